@@ -106,8 +106,8 @@ class FakeIpvs:
         self.timeouts = Timeouts(900, 120, 300)
         self.left_out: set[ServiceKey] = set()
         """Services that a dump lacks, as with Linux 7.2 while it resizes its table."""
-        self.flush_after_dump = False
-        """Whether another program flushes the table once, right after a dump of the services."""
+        self.flush_after_dumps = 0
+        """Another program flushes the table after this many more dumps; 0 for never."""
         self.answered = 0
         """Messages that were answered."""
         self.writes: list[Command] = []
@@ -303,9 +303,6 @@ class FakeIpvs:
                 for key, held in self._held.items()
                 if key not in self.left_out
             ]
-            if self.flush_after_dump:
-                self.flush_after_dump = False
-                self._held.clear()
         elif command == Command.GET_DAEMON:
             parts = [
                 _reply(sequence, Command.NEW_DAEMON, daemon, NLM_F_MULTI)
@@ -324,6 +321,10 @@ class FakeIpvs:
                     _reply(sequence, Command.NEW_LADDR, self._format_local(each), NLM_F_MULTI)
                     for each in held.locals
                 ]
+        if self.flush_after_dumps:
+            self.flush_after_dumps -= 1
+            if not self.flush_after_dumps:
+                self._held.clear()
         done = message(NLMSG_DONE, NLM_F_MULTI, sequence, pack("=i", 0))
         groups = [b"".join(parts[at : at + 17]) for at in range(0, len(parts), 17)]
         return [*groups, done]

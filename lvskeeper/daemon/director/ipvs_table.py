@@ -257,13 +257,16 @@ class IpvsTable:
         """
         async with self._lock:
             started = time.monotonic()
-            services = await self._services()
-            services |= await self._find((self._desired.keys() | self._removing) - services.keys())
+            services = await self._own_services()
             self._removing &= services.keys()
             refused = set(self._refused.services)
-            suspects = self._removing | refused
-            suspects |= await self._changed_services(services)
+            suspects = await self._changed_services(services)
             suspects |= await self._next_turn(started, services)
+            if suspects - refused:
+                # A flush during the comparison has also removed the services that came before it.
+                services = await self._own_services()
+                suspects |= await self._changed_services(services)
+            suspects |= self._removing | refused
             actual = await self._entries(services[key] for key in suspects & services.keys())
             # Leave out services whose desired state has changed: their sync() waits for the lock.
             suspects -= self._unsynced
@@ -276,6 +279,11 @@ class IpvsTable:
                 took = format_duration(time.monotonic() - started)
                 self._emit(events.DriftRepaired(len(repaired), _in_words(repaired), took))
             return refused - self._refused.services
+
+    async def _own_services(self) -> dict[ServiceKey, Service]:
+        """Return the services of a dump, with all owned ones that the kernel has."""
+        services = await self._services()
+        return services | await self._find(self.owned - services.keys())
 
     async def _changed_services(self, services: Mapping[ServiceKey, Service]) -> set[ServiceKey]:
         """Return the keys whose service differs from *services* in the kernel."""

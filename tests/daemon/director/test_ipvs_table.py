@@ -166,14 +166,14 @@ async def test_what_the_kernel_takes_at_last_was_not_changed_by_others(
     assert len(site.named("drift_repaired")) == 1
 
 
-@pytest.mark.parametrize("amid_the_comparison", [False, True])
-async def test_all_of_a_flushed_table_is_counted_as_repaired(amid_the_comparison: bool) -> None:
+@pytest.mark.parametrize("dumps", [0, 1, 2], ids=["before", "after the services", "half compared"])
+async def test_all_of_a_flushed_table_is_repaired_at_once(dumps: int) -> None:
     site = Site()
     site.keeper.want(WANTED)
     await site.keeper.sync()
     site.events.clear()
-    if amid_the_comparison:
-        site.kernel.flush_after_dump = True
+    if dumps:
+        site.kernel.flush_after_dumps = dumps
     else:
         site.kernel.load({})
     await site.keeper.check_drift()
