@@ -7,7 +7,7 @@
 set -uo pipefail
 cd "$(dirname "$0")/.."
 python=.venv/bin/python
-pytest=("$python" -m pytest -p no:cacheprovider)
+pytest=("$python" -m pytest -p no:cacheprovider --durations 40 --durations-min 5)
 # Half of them for tests that wait for timers, half for those that compute (tests/conftest.py)
 workers=4
 vm_limit=2400 # seconds for the tests in the VM, on an emulated machine beside others
