@@ -1,6 +1,7 @@
 """``on_server_down reset``: ends the TCP connections of clients whose real server has failed.
 
-nftables answers the next packet of such a client with RST; connection tracking knows the server.
+With NAT and FULLNAT, nftables answers the next packet of such a client with RST: conntrack knows
+the server. With DR and TUN the kernel does so, once IPVS has forgotten the connection.
 An idle client sends nothing. So it gets two acknowledgements with impossible numbers in the name
 of the virtual server, and answers one of them (RFC 9293, 3.10.7.4).
 """
@@ -10,7 +11,7 @@ from struct import pack
 from typing import Final, NamedTuple
 
 from lvskeeper.checksum import internet_sum
-from lvskeeper.ipvs.types import DestKey, Family, ServiceKey
+from lvskeeper.ipvs.types import DestKey, Family, Forward, Protocol, ServiceKey
 from lvskeeper.units import Address, format_address
 
 TABLE: Final = "lvskeeper_resets"
@@ -28,16 +29,32 @@ class FailedServer(NamedTuple):
 
     service: ServiceKey
     server: DestKey
+    forward: Forward
+
+    @property
+    def virtual(self) -> DestKey:
+        """Address and port of the service."""
+        return DestKey(self.service.address, self.service.port)
+
+    @property
+    def translated(self) -> bool:
+        """Whether connection tracking knows the server of each connection."""
+        return self.forward in {Forward.NAT, Forward.FULLNAT}
 
 
 def resets_text(failed: Collection[FailedServer]) -> str:
     """Return the table that resets the clients of *failed*."""
     sets, rules = "", ""
+    known = sorted(
+        one
+        for one in failed
+        if one.translated and one.service.protocol is Protocol.TCP and one.service.port
+    )
     for family, digit, kind in (("ip", "4", "ipv4_addr"), ("ip6", "6", "ipv6_addr")):
         found = ", ".join(
             f"{format_address(one.service.address)} . {one.service.port} . "
             f"{format_address(one.server.address)} . {one.server.port}"
-            for one in sorted(failed)
+            for one in known
             if (one.service.family is Family.INET) is (digit == "4")
         )
         elements = f" elements = {{ {found} }};" if found else ""

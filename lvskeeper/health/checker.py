@@ -166,6 +166,8 @@ class Checker(msgspec.Struct, eq=False, gc=False):
     """When the state was entered; minus infinity while it is unknown."""
     hurried: bool = False
     """Whether failed probes are repeated without a pause until one decides."""
+    refused_at: float | None = None
+    """When a refused client last made it due."""
     cause: str = ""
     """Why the server fails, and what to do, if the caller has found out; reset by a success."""
     weight: int | None = None
@@ -206,9 +208,9 @@ class Checker(msgspec.Struct, eq=False, gc=False):
         if not self.in_flight:
             self.due = due if self.due <= now else min(self.due, due)
 
-    def hurry(self) -> None:
+    def hurry(self, now: float) -> None:
         """Decide as soon as possible, because clients of the server were refused."""
-        self.hurried = True
+        self.hurried, self.refused_at = True, now
 
     def on_silence(self, now: float) -> list[CheckSilent]:
         """Change to unknown, and return that once, after three intervals without any result."""

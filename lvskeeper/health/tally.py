@@ -33,6 +33,8 @@ class ProbeTally:
 
     def __init__(self) -> None:
         self.kinds: dict[CheckKind, KindTally] = {}
+        self.hurried = 0
+        """How often refused clients have made the checks of a server due."""
 
     def note(self, kind: CheckKind, result: ProbeResult) -> None:
         """Count a probe."""

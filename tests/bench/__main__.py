@@ -68,10 +68,10 @@ def main() -> int:
     lost_time.main()
     print("     cluster: time from a failure to the last failed request, and open connections")
     cluster.main()
+    module = ["env", f"PYTHONPATH={tests}", sys.executable, "-m"]
+    status = run_where_ipvs_is([*module, "bench.server_failure"], Machine(timeout=1800))
     machine = Machine(cpus=1, memory_mib=2048, icount=True, timeout=2400)
-    status = run_where_ipvs_is(
-        ["env", f"PYTHONPATH={tests}", sys.executable, "-m", "bench.counted"], machine
-    )
+    status |= run_where_ipvs_is([*module, "bench.counted"], machine)
     print(f"took {time.monotonic() - started:.0f} s")
     return status
 

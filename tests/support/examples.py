@@ -445,7 +445,7 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
     (("'^ok'", '"a b"'), ('""', "''", "{{ p }}"), {"url": "regex", "TCP_CHECK": "regex"}),
     (("1", "100"), ("0", "101", "x", "-1"), {"virtual_server": "failover_threshold"}),
     (("keep", "reset", "reset 10"), ("no", "keep 10", "reset x", "reset -1"),
-     {"virtual_server": "on_server_down"}),
+     {"virtual_server": "on_server_down", "real_server": "on_server_down"}),
     (("x", r'"PING\r\n"'), ('""', "{{ p }}"),
      {"TCP_CHECK": "send expect", "AGENT_CHECK": "send"}),
     (("utf caseless",), ("UTF", "utf x"), {"url": "regex_options", "TCP_CHECK": "regex_options"}),

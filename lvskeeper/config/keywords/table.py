@@ -243,11 +243,10 @@ _VIRTUAL: Final = (
         default="all at once", origin="L",
     ),
     Keyword(
-        "on_server_down", "keep|reset [SECONDS]", "What happens to the TCP connections of a failed "
-        "real server. `reset` ends them after SECONDS (default: 0), so that clients connect again "
-        "to another server; `keep` leaves them until their timeout. For NAT and FNAT, on Linux "
-        "5.12 or newer. With DR, TUN and UDP, set `expire_nodest_conn 1` in `ipvs_sysctls`, which "
-        "works for all services at once.", "L", v.on_server_down, least=2, most=3, default="keep",
+        "on_server_down", "keep|reset [SECONDS]", "What happens to the connections of a failed "
+        "real server. `reset` ends them after SECONDS (default: 0), so that its clients reach "
+        "another server; `keep` leaves them until their timeout. Needs Linux 5.12.", "L",
+        v.on_server_down, least=2, most=3, default="keep",
     ),
     k.bare("ha_suspend", "Check real servers only while an address of the virtual server is on "
            "this host."),
@@ -297,6 +296,10 @@ _REAL: Final = (
     k.command("notify_down", "Run when the server goes down."),
     *checks.TIMING,
     k.flag("inhibit_on_failure", _INHIBIT),
+    Keyword(
+        "on_server_down", "keep|reset [SECONDS]", "What happens to its connections when it fails.",
+        "L", v.on_server_down, least=2, most=3, default="that of the virtual server",
+    ),
     checks.VIRTUALHOST,
     k.flag("alpha", checks.ALPHA),
     fullnat.REAL,

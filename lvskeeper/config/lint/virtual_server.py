@@ -118,11 +118,13 @@ def sticks(site: Site) -> Iterator[Diagnostic]:
 def sticks_by_udp(site: Site) -> Iterator[Diagnostic]:
     """Find UDP services whose clients stay with a failed server."""
     server = site.server
-    if server.protocol == "UDP" and not server.ops and any(one.checks for one in server.settings):
+    if server.protocol != "UDP" or server.ops:
+        return
+    if any(one.checks and server.reset_after(one) is None for one in server.settings):
         message = "UDP clients that never pause stay with a failed server"
         hint = (
-            "Add `expire_nodest_conn 1` to ipvs_sysctls. It also ends the TCP connections of a "
-            "server that fails for a moment."
+            "Add `on_server_down reset`. Before Linux 5.12, add `expire_nodest_conn 1` to "
+            "ipvs_sysctls; it also ends the TCP connections of a server that fails for a moment."
         )
         yield warning(Code.UDP_STICKS, site.span("protocol"), message, hint)
 

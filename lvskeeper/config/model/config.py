@@ -110,6 +110,7 @@ class ServerSettings(Model, frozen=True):
     uthreshold: int = 0
     lthreshold: int = 0
     inhibit_on_failure: bool | None = None
+    on_server_down: float | Literal["keep"] | None = None
     notify_up: Command | None = None
     notify_down: Command | None = None
     alpha: bool | None = None
@@ -205,13 +206,18 @@ class VirtualServer(Protection, frozen=True):
     sorry_server_lvs_method: Forwarding | None = None
     check_vip: bool = False
     slow_start: float = 0.0
-    on_server_down: float | None = None
-    """Seconds until clients of a failed server are reset; ``None`` leaves them alone."""
+    on_server_down: float | Literal["keep"] = "keep"
+    """Seconds until the clients of a failed server are reset."""
     ha_suspend: bool = False
     smtp_alert: bool | None = None
     vip_bind_dev: str | None = None
     announce: bool = False
     real_servers: tuple[RealServer, ...] = ()
+
+    def reset_after(self, settings: ServerSettings) -> float | None:
+        """Return when the clients of a failed server with *settings* are reset, if ever."""
+        given = self.on_server_down if settings.on_server_down is None else settings.on_server_down
+        return None if given == "keep" else given
 
     @property
     def protocol(self) -> Literal["TCP", "UDP", "SCTP"]:

@@ -266,12 +266,12 @@ def local_ports(words: Sequence[str]) -> tuple[int, int]:
 
 
 @typed(Kind.WORDS)
-def on_server_down(words: Sequence[str]) -> float | None:
-    """Read ``keep`` as ``None``, and ``reset [SECONDS]`` as a number."""
+def on_server_down(words: Sequence[str]) -> float | str:
+    """Read ``keep`` as that word, and ``reset [SECONDS]`` as a number."""
     if choice("keep", "reset")(words) == "keep":
         if len(words) > 2:
             raise BadValueError(2, "keep takes no time", "Write `keep` alone, or `reset SECONDS`.")
-        return None
+        return "keep"
     seconds_given = read_from(words, 1, seconds(zero=True)) if len(words) > 2 else 0.0
     assert isinstance(seconds_given, float)
     return seconds_given

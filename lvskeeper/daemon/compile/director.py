@@ -312,7 +312,7 @@ def _virtual_server(
         suspends=server.ha_suspend and not device,
         vip_device=device,
         announce=server.announce,
-        reset_after=server.on_server_down,
+        resets=any(one.reset_after is not None for one in real_servers),
         slow_start=server.slow_start if server.lb_algo in WEIGHING else 0.0,
     )
 
@@ -404,6 +404,7 @@ def _real_server(
         mail=first(given.smtp_alert, common.mails, default=True),
         toa=first(given.toa, default=server.toa) if _carries_toa(server, kind) else 0,
         backup=one.backup,
+        reset_after=server.reset_after(given),
     )
 
 

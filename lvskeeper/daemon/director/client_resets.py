@@ -1,120 +1,170 @@
 """``on_server_down reset``: ends connections to real servers that have been down for a while."""
 
 import asyncio
-from collections.abc import Iterable
+import contextlib
+from collections.abc import Collection, Iterable, Iterator
 from typing import Final, final
 
 from lvskeeper.daemon.director.attached_programs import LOOPBACK
-from lvskeeper.daemon.director.virtual_servers import VirtualServerState
+from lvskeeper.daemon.director.desired_ipvs import idle_entries, server_key
+from lvskeeper.daemon.director.ipvs_table import IpvsTable
+from lvskeeper.daemon.director.virtual_servers import VirtualServers
+from lvskeeper.daemon.runtime.time_slice import TimeSlice
+from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.fullnat.client_resets import FailedServer
-from lvskeeper.ipvs.types import DestKey, Family, Forward, Protocol
+from lvskeeper.ipvs.types import DestKey, Entry, Protocol, ServiceKey
 from lvskeeper.kernel.conntrack.client import ConntrackClient
+from lvskeeper.kernel.ipvs.proc import clients_of
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.nft.client_resets import ResetTable, nudge
 from lvskeeper.observe.events import health as events
+from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.logs.render import Emit
 
-AGAIN: Final = 1.0
-"""Seconds until idle clients are asked again. Packets get lost; Linux answers twice a second."""
+ANSWER_TIME: Final = 0.2
+"""Seconds in which idle clients answer. After that the kernel forgets which server they had."""
+AGAIN: Final = (0.3, 1.0)
+"""Pauses in seconds until idle clients are asked again. Packets get lost, and Linux answers only
+twice a second."""
 
 
 @final
 class ClientResets:
-    """Keeps the table as the health of the servers requires."""
+    """Resets the clients of failed servers, and makes the kernel forget their connections."""
 
-    def __init__(self, emit: Emit) -> None:
+    def __init__(self, emit: Emit, virtual_servers: VirtualServers) -> None:
         self._emit = emit
-        self._table: ResetTable | None = None
+        self._virtual_servers = virtual_servers
+        self._may_set_sysctls = True
+        self._rules: ResetTable | None = None
         self._failed: frozenset[FailedServer] = frozenset()
         self._lock = asyncio.Lock()
-        self._waking: set[asyncio.Task[None]] = set()
+        self._ending: set[asyncio.Task[None]] = set()
+        self.total = 0
+        """Connections that were ended."""
 
-    async def look(self, virtual_servers: Iterable[VirtualServerState]) -> None:
+    def configure(self, spec: DirectorSpec) -> None:
+        """Follow ``lvs_manage_sysctls`` in *spec*."""
+        self._may_set_sysctls = spec.manage_sysctls
+
+    async def look(self, table: IpvsTable) -> None:
         """Reset the clients of servers that have been down for long enough, and of no others.
 
         Raises :class:`OperatorError`.
         """
-        await self._reset(_all_failed(virtual_servers))
+        async with self._lock:
+            failed = frozenset(self._find_failed())
+            news = failed - self._failed
+            await self._reject(failed)
+        if news:
+            # Rules that must change meanwhile do not wait for idle clients.
+            task = asyncio.create_task(self._end_connections(news, table))
+            self._ending.add(task)
+            task.add_done_callback(self._ending.discard)
 
-    async def spare(self, virtual_servers: Iterable[VirtualServerState]) -> None:
+    async def spare(self) -> None:
         """Only stop to reset the clients of servers that are about to return to the IPVS table.
 
         A server that has just failed must leave that table first. Raises as :meth:`look` does.
         """
-        if self._failed:
-            await self._reset(self._failed & _all_failed(virtual_servers))
+        if self._failed or self._lock.locked():
+            async with self._lock:
+                await self._reject(self._failed.intersection(self._find_failed()))
 
-    async def _reset(self, failed: frozenset[FailedServer]) -> None:
-        if failed == self._failed:
-            return
-        async with self._lock:
-            news, self._failed = failed - self._failed, failed
-            if self._table is None:
-                self._table = ResetTable()
-            await asyncio.to_thread(self._table.change, failed)
-        if news:
-            # A table that must change now does not wait for idle clients.
-            task = asyncio.create_task(self._wake(news))
-            self._waking.add(task)
-            task.add_done_callback(self._waking.discard)
-
-    async def _wake(self, failed: frozenset[FailedServer]) -> None:
-        for one in sorted(failed):
-            if clients := await asyncio.to_thread(_wake_clients, one):
-                self._emit(events.ClientsReset(str(one.service), str(one.server), clients))
-        await asyncio.sleep(AGAIN)
-        for one in sorted(failed & self._failed):
-            await asyncio.to_thread(_wake_clients, one)
-
-    def close(self) -> None:
-        """Remove the table."""
-        if self._table is not None:
-            self._table.close()
-            self._table = None
+    async def close(self) -> None:
+        """Remove the rules."""
+        for task in self._ending:
+            task.cancel()
+        await asyncio.gather(*self._ending, return_exceptions=True)
+        if self._rules is not None:
+            self._rules.close()
+            self._rules = None
         self._failed = frozenset()
 
+    def _find_failed(self) -> Iterator[FailedServer]:
+        now = asyncio.get_running_loop().time()
+        for virtual in self._virtual_servers:
+            for server in virtual.spec.real_servers if virtual.spec.resets else ():
+                state = virtual.pool.servers[server_key(server)]
+                if state.up or server.reset_after is None or now - state.since < server.reset_after:
+                    continue
+                for key in virtual.spec.keys:
+                    name = DestKey(server.address, server.port or key.port)
+                    yield FailedServer(key, name, server.forward)
 
-def _all_failed(virtual_servers: Iterable[VirtualServerState]) -> frozenset[FailedServer]:
-    now = asyncio.get_running_loop().time()
-    return frozenset(one for virtual in virtual_servers for one in _failed(virtual, now))
+    async def _reject(self, failed: frozenset[FailedServer]) -> None:
+        if failed != self._failed:
+            self._rules = self._rules or ResetTable()
+            await asyncio.to_thread(self._rules.change, failed)
+            self._failed = failed
+
+    async def _end_connections(self, failed: frozenset[FailedServer], table: IpvsTable) -> None:
+        clients = await asyncio.to_thread(_find_clients, failed)
+        for one, found in sorted(clients.items()):
+            self.total += len(found)
+            self._emit(events.ClientsReset(str(one.service), str(one.server), len(found)))
+        if await self._wake(clients):
+            await asyncio.sleep(ANSWER_TIME)
+        try:
+            await self._forget(failed, table)
+        except OperatorError as error:
+            self._emit(UpkeepFailed(error.message, error.hint))
+        for pause in AGAIN:
+            await asyncio.sleep(pause)
+            await self._wake(clients)
+
+    async def _wake(self, clients: dict[FailedServer, list[DestKey]]) -> bool:
+        """Make the TCP *clients* send a packet; return whether there are any."""
+        connections = [
+            (client, one.virtual)
+            for one, found in clients.items()
+            if one.service.protocol is Protocol.TCP
+            for client in found
+        ]
+        if connections:
+            await asyncio.to_thread(nudge, connections)
+        return bool(connections)
+
+    async def _forget(self, failed: frozenset[FailedServer], table: IpvsTable) -> None:
+        """Let the next packet of each client find a living server, even from the same port."""
+        if not self._may_set_sysctls:
+            return
+        idle: dict[ServiceKey, Entry] = {}
+        time_slice = TimeSlice()
+        for virtual in list(self._virtual_servers):
+            idle |= idle_entries(virtual.spec, virtual.pool.serving())
+            await time_slice.yield_if_used()
+        await table.expire({(one.service, one.server) for one in self._failed}, idle)
+        await asyncio.to_thread(_forget_flows, failed & self._failed)
 
 
-def _failed(virtual: VirtualServerState, now: float) -> Iterable[FailedServer]:
-    spec = virtual.spec
-    if spec.reset_after is None:
-        return
-    for server in spec.real_servers:
-        if server.forward not in {Forward.NAT, Forward.FULLNAT}:
-            continue
-        state = virtual.pool.servers[DestKey(server.address, server.port)]
-        if state.up or now - state.since < spec.reset_after:
-            continue
-        for key in spec.keys:
-            port = server.port or key.port
-            if (
-                key.protocol is Protocol.TCP
-                and key.port
-                and key.family is Family.of(server.address)
-            ):
-                yield FailedServer(key, DestKey(server.address, port))
+def _find_clients(failed: Collection[FailedServer]) -> dict[FailedServer, list[DestKey]]:
+    """Return the clients of *failed*, for the services whose packets come here.
 
-
-def _wake_clients(failed: FailedServer) -> int:
-    """Make the clients of a failed server send a packet; return how many there are.
-
-    A backup may know the connections too (``state_sync``), but their packets do not come here.
+    A backup may know the connections too (``state_sync``), but does not have the virtual address.
     """
-    service = DestKey(failed.service.address, failed.service.port)
-    client = ConntrackClient()
-    try:
-        with RouteClient() as routes:
-            if routes.way_out(service.address) != LOOPBACK:
-                return 0
-        found = client.clients_of(Protocol.TCP, service, failed.server)
-    except OperatorError:
-        return 0  # clients that send something are reset anyway
-    finally:
-        client.close()
-    nudge((one, service) for one in found)
-    return len(found)
+    found: dict[FailedServer, list[DestKey]] = {}
+    # Without this list, clients are still reset when they send something.
+    with contextlib.suppress(OperatorError), RouteClient() as routes:
+        here = [
+            one
+            for one in failed
+            if one.service.port and routes.way_out(one.service.address) == LOOPBACK
+        ]
+        # IPVS does not know the connections that came from the peer by conntrackd.
+        asked = {(one.service, one.server): one for one in here if not one.translated}
+        found = {asked[key]: clients for key, clients in clients_of(asked.keys()).items()}
+        with contextlib.closing(ConntrackClient()) as conntrack:
+            for one in here:
+                if one.translated:
+                    found[one] = conntrack.clients_of(one.service.protocol, one.virtual, one.server)
+    return {one: clients for one, clients in found.items() if clients}
+
+
+def _forget_flows(failed: Iterable[FailedServer]) -> None:
+    """Delete the UDP flows that came from the peer by conntrackd, because they bypass IPVS."""
+    with contextlib.closing(ConntrackClient()) as conntrack:
+        for one in failed:
+            if one.translated and one.service.protocol is Protocol.UDP:
+                conntrack.forget(Protocol.UDP, one.virtual, one.server)

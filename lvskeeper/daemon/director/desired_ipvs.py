@@ -23,6 +23,7 @@ from lvskeeper.health.pool import (
     ServerDown,
     ServerUp,
     Serving,
+    Share,
     WeightChanged,
     effective_quorum,
 )
@@ -215,6 +216,14 @@ def entries(
             ordered,
         )
     return result
+
+
+def idle_entries(virtual: VirtualServerSpec, serving: Serving[DestKey]) -> dict[ServiceKey, Entry]:
+    """Return the services of *virtual* with the real servers that are not live, with weight 0."""
+    if all(share.live for share in serving.servers):
+        return {}
+    shares = tuple(Share(share.key, not share.live, 0) for share in serving.servers)
+    return entries(virtual, Serving(shares, False), None)
 
 
 def is_served(virtual: VirtualServerSpec, serving: Serving[DestKey]) -> bool:

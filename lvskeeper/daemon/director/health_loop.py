@@ -31,11 +31,12 @@ from lvskeeper.health.schedule import TICKS, Wheel, first_delay, start_span
 from lvskeeper.health.spec import CheckKind, CheckSpec, ClientsWay, Phase, ProbeResult, TcpOffer
 from lvskeeper.health.tally import ProbeTally
 from lvskeeper.ipvs.types import DestKey
+from lvskeeper.observe.events.health import ClientRefused
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.probe_records import DirectorFlight, ProbeRecord
 from lvskeeper.probes.closing import MAX_CLOSING
 from lvskeeper.probes.runner import MAX_PROBES, ProbeRunner
-from lvskeeper.units import Address
+from lvskeeper.units import Address, format_address
 
 if TYPE_CHECKING:
     from lvskeeper.daemon.director.file_check import FileProber
@@ -471,13 +472,16 @@ class HealthLoop:
                 if target.spec.kind in CONNECTING:
                     self._by_address.setdefault(target.spec.address, []).append(target)
         now = monotonic()
-        if now - self._hurried.get(address, -inf) < REFUSAL_PAUSE:
+        recent = now - self._hurried.get(address, -inf) < REFUSAL_PAUSE
+        if recent or address not in self._by_address:
             return
         self._hurried[address] = now
+        self.tally.hurried += 1
+        self._emit(ClientRefused(format_address(address)))
         for target in self._by_address.get(address, ()):
             for member in target.members:
                 if member.checker.up:
-                    member.checker.hurry()
+                    member.checker.hurry(now)
             if target in self._wheel:
                 self._wheel.add(target, now)
         self._arm()

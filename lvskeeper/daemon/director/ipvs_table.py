@@ -22,6 +22,7 @@ from lvskeeper.daemon.specs.director import VirtualServerSpec
 from lvskeeper.ipvs.desired import render_entry
 from lvskeeper.ipvs.dialect import Traits
 from lvskeeper.ipvs.diff import diff
+from lvskeeper.ipvs.expiry import plan_expiry
 from lvskeeper.ipvs.operation import (
     AddDest,
     AddLocal,
@@ -36,7 +37,7 @@ from lvskeeper.ipvs.operation import (
 from lvskeeper.ipvs.types import DestKey, Entry, Forward, Service, ServiceKey, Table
 from lvskeeper.kernel.ipvs.client import LOOKUPS, Failure, IpvsClient, LostAnswerError, ReadDump
 from lvskeeper.kernel.ipvs.local_marks import wrong_local_marks
-from lvskeeper.kernel.system.sysctls import read_number
+from lvskeeper.kernel.system.sysctls import read_number, switched_on
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
@@ -57,6 +58,9 @@ SHOWN: Final = 3
 """Most repairs that one event describes."""
 
 EXPIRE_NODEST: Final = "net/ipv4/vs/expire_nodest_conn"
+
+EXPIRY_TIME: Final = 0.2
+"""Seconds for the kernel to go through its connections; it does not report the end."""
 
 LOST: Final = errno.ETIMEDOUT
 """Error number of a change without an answer from the kernel: it may have been made."""
@@ -279,6 +283,25 @@ class IpvsTable:
                 took = format_duration(time.monotonic() - started)
                 self._emit(events.DriftRepaired(len(repaired), _in_words(repaired), took))
             return refused - self._refused.services
+
+    async def expire(self, failed: AbstractSet[tuple[ServiceKey, DestKey]], idle: Table) -> None:
+        """Make the kernel forget the connections of *failed*; see :func:`plan_expiry`.
+
+        Raises :class:`OperatorError`.
+        """
+        async with self._lock:
+            rendered = {key: render_entry(entry, self.traits) for key, entry in idle.items()}
+            steps = plan_expiry(await self.read(idle.keys()), rendered, failed)
+            if not steps.deleting:
+                return
+            with self._reject_filter if steps.rejects else nullcontext():
+                try:
+                    await self._apply(steps.before, set())
+                    with switched_on(EXPIRE_NODEST):
+                        await self._apply(steps.deleting, set())
+                    await asyncio.sleep(EXPIRY_TIME if steps.after else 0)
+                finally:
+                    await self._apply(steps.after, set())
 
     async def _own_services(self) -> dict[ServiceKey, Service]:
         """Return the services of a dump, with all owned ones that the kernel has."""

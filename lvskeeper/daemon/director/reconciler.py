@@ -77,6 +77,9 @@ SLOW_TURN: Final = 2.0
 STEP_INTERVAL: Final = 0.5
 """Seconds between two looks at real servers in a ``slow_start``."""
 
+RESET_INTERVAL: Final = 0.25
+"""Seconds between two looks for servers whose clients must be reset."""
+
 SCRIPT_PATIENCE: Final = 5.0
 """Seconds that scripts have to end at a stop."""
 
@@ -118,13 +121,13 @@ class Reconciler:
         self._offers = ServerTcpOptions(emit)
         self.health = HealthLoop(self._on_effects, self._offers.note, emit)
         self.refusal_reports = RefusalReports(self.health.on_refusal)
-        self.client_resets = ClientResets(emit)
         self.vip_checks = VipChecks(emit, run_dir, self.health.use_marks)
         self._vips = VipPlacement(
             emit, self._host, self._owned.vips, self.health.rest, self._note_addresses
         )
         self.overrides = Overrides(emit, run_dir)
         self.virtual_servers = VirtualServers(emit, self._announcer, self.overrides.book)
+        self.client_resets = ClientResets(emit, self.virtual_servers)
         self.announced = AnnouncedAddresses(emit, run_dir, self._vips, self.virtual_servers)
         self._flush_wanted = asyncio.Event()
         self.changing = asyncio.Lock()
@@ -144,7 +147,7 @@ class Reconciler:
             (SLOW_TURN, self._check_surroundings),
             (LOOK_INTERVAL, self._count),
             (STEP_INTERVAL, self._take_steps),
-            (STEP_INTERVAL, self._reset_clients),
+            (RESET_INTERVAL, self._reset_clients),
             (SLOW_TURN, self._remove_unused_addresses),
             (CAPACITY_INTERVAL, self._look_at_capacity),
             (OVERRIDE_INTERVAL, self._look_at_overrides),
@@ -155,6 +158,7 @@ class Reconciler:
 
     async def close(self) -> None:
         """Close all connections, and leave the kernel as it is."""
+        await self.client_resets.close()
         await self.health.close()
         self._host.close()
         await self._announcer.close(SCRIPT_PATIENCE)
@@ -162,7 +166,6 @@ class Reconciler:
         self.toa.close()
         self.vip_checks.close()
         self.refusal_reports.close()
-        self.client_resets.close()
         self.capacity.close()
         self.firewalls.close()
         self.overrides.close()
@@ -185,6 +188,7 @@ class Reconciler:
     async def apply(self, spec: DirectorSpec, table: IpvsTable) -> Outcome:
         """Apply *spec* to the kernel: sysctls and LIPs, then the table, then the removals."""
         self.replies.follow(spec)
+        self.client_resets.configure(spec)
         await self.vip_checks.apply(spec)
         await self.refusal_reports.follow(spec)
         try:
@@ -378,8 +382,7 @@ class Reconciler:
     async def _flush(
         self, changed: list[VirtualServerState], since: float, table: IpvsTable
     ) -> None:
-        spare = partial(self.client_resets.spare, self.virtual_servers)
-        await self.upkeep.guarded("resets of clients", spare)
+        await self.upkeep.guarded("resets of clients", self.client_resets.spare)
         await self.virtual_servers.want(changed, table)
         keys = {key for item in changed for key in item.spec.keys}
         self._vips.hold(changed, table.unserved(keys))
@@ -524,7 +527,8 @@ class Reconciler:
         await self._note_changes(self.table)
 
     async def _reset_clients(self) -> None:
-        await self.client_resets.look(self.virtual_servers)
+        if self.table is not None:
+            await self.client_resets.look(self.table)
 
     async def _take_steps(self) -> None:
         if self.virtual_servers.take_steps(asyncio.get_running_loop().time()):

@@ -215,6 +215,7 @@ class DirectorRole:
             handover=self._reconciler.announced.view_handover(now),
             blocking=self._reconciler.firewalls.blocking,
             refusals=self._reconciler.refusals,
+            reset_clients=self._reconciler.client_resets.total,
         )
 
     async def _hand_over(self, asked: OrderHandover, by: str) -> HandoverProgressView:

@@ -57,6 +57,7 @@ async def view_director(
     handover: HandoverView | None = None,
     blocking: tuple[BlockingRule, ...] = (),
     refusals: tuple[RefusalView, ...] = (),
+    reset_clients: int = 0,
 ) -> DirectorView:
     """Return the state of *virtual_servers* at the time *now*, with pools, cookies and overrides.
 
@@ -79,6 +80,8 @@ async def view_director(
         syn_cookies=dict(cookies.values) if cookies else None,
         toa=toa,
         repairs=table.repairs if table else 0,
+        reset_clients=reset_clients,
+        refusal_checks=tally.hurried if tally else 0,
         probes=tuple(_view_probes(tally)) if tally else (),
         state_sync=state_sync,
         handover=handover,
@@ -294,7 +297,8 @@ def view_virtual(
         and table.replies.is_silent(spec.name),
         sticks=keeps_flows
         and ServiceFlag.ONE_PACKET not in spec.flags
-        and all(key.protocol is Protocol.UDP for key in spec.keys),
+        and all(key.protocol is Protocol.UDP for key in spec.keys)
+        and any(server.reset_after is None for server in spec.real_servers),
     )
 
 
@@ -310,6 +314,7 @@ def _view_server(
     starting: int,
 ) -> ServerView:
     state = virtual.pool.servers[share.key]
+    refusals = [one.refused_at for one in state.checkers if one.refused_at is not None]
     return ServerView(
         name=str(share.key),
         up=state.up and not refused,
@@ -326,6 +331,8 @@ def _view_server(
         silent=silent if state.up else "",
         starting=starting,
         backup=server.backup,
+        reset_after=server.reset_after,
+        refused_client=max(0.0, now - max(refusals)) if refusals else None,
     )
 
 

@@ -238,9 +238,15 @@ def _needs_of(spec: DirectorSpec, traits: Traits) -> _Needs:
     shares = spec.state_sync is not None and any(one.announce for one in spec.virtual_servers)
     servers = servers_behind(spec) if families else {}
     syncs = spec.sync is not None and spec.sync.implied
+    resets = any(
+        server.reset_after is not None and server.forward in {Forward.NAT, Forward.FULLNAT}
+        for virtual in spec.virtual_servers
+        if virtual.resets
+        for server in virtual.real_servers
+    )
     return _Needs(
         frozenset(families), cookies, frozenset(forwards - families), servers, pings(spec), shares,
-        syncs, any(one.reset_after is not None for one in spec.virtual_servers),
+        syncs, resets,
     )  # fmt: skip
 
 

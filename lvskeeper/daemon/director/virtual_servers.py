@@ -24,11 +24,13 @@ from lvskeeper.daemon.director.state_file import LastKnownHealth
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.health.pool import Pool, PoolEffect, Serving
-from lvskeeper.health.slow_start import reduce_weights, steps_of
+from lvskeeper.health.slow_start import STEPS, reduce_weights, steps_of
 from lvskeeper.ipvs.overrides import Book, Orders
 from lvskeeper.ipvs.types import DestKey, ServiceKey
 from lvskeeper.observe.events import catalogue as events
+from lvskeeper.observe.events.health import SlowStartBegan, SlowStartEnded
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.units import format_duration
 
 
 @final
@@ -230,11 +232,24 @@ class VirtualServers:
             name for name in found.keys() | self._steps.keys()
             if found.get(name) != self._steps.get(name) and name in self._items
         }  # fmt: skip
+        for name in sorted(moved):
+            self._report_steps(self._items[name], self._steps.get(name, {}), found.get(name, {}))
         self._steps = found
         if moved and not self._changed:
             self._changed_since = time.monotonic()
         self._changed |= moved
         return bool(moved)
+
+    def _report_steps(
+        self, virtual: VirtualServerState, old: Mapping[DestKey, int], new: Mapping[DestKey, int]
+    ) -> None:
+        name, takes = virtual.spec.name, format_duration(virtual.spec.slow_start)
+        for key, server in virtual.pool.servers.items():
+            was, now = (steps.get(key, STEPS) < STEPS for steps in (old, new))
+            if now and not was:
+                self._emit(SlowStartBegan(name, str(key), takes))
+            elif was and not now and server.up:
+                self._emit(SlowStartEnded(name, str(key)))
 
     async def reorder(self, names: Iterable[str]) -> None:
         """Apply the current orders of operators to the virtual servers *names*.

@@ -69,11 +69,12 @@ _VIRTUAL: Final[dict[str, Meaning]] = {
     "mail": ("smtp_alert", Effect.NOTHING),
     "suspends": ("ha_suspend", Effect.NOTHING),
     "announce": ("announce", Effect.NOTHING),
+    "slow_start": ("slow_start", Effect.NOTHING),
 }
 _IN_TABLE: Final = frozenset(
     {
         "name", "keys", "scheduler", "real_servers", "flags", "persistence", "prefix", "engine",
-        "established", "defence", "vip_device",
+        "established", "defence", "vip_device", "resets",
     }
 )  # fmt: skip
 """Fields of a virtual server whose changes show in the table, or are compared separately."""
@@ -83,6 +84,7 @@ _SERVER: Final[dict[str, Meaning]] = {
     "inhibit_on_failure": ("inhibit_on_failure", Effect.NOTHING),
     "notify_up": ("notify_up", Effect.NOTHING),
     "notify_down": ("notify_down", Effect.NOTHING),
+    "reset_after": ("on_server_down", Effect.NOTHING),
     "toa": ("toa", Effect.IN_PLACE),
     "backup": ("its pool (backup_real_server)", Effect.IN_PLACE),
 }

@@ -68,6 +68,8 @@ class RealServerSpec(Struct, frozen=True, omit_defaults=True, gc=False):
     """Kind of the TCP option with the address of an IPv6 client, 0 for no option."""
     backup: bool = False
     """``backup_real_server``."""
+    reset_after: float | None = None
+    """Seconds after its failure at which its clients are reset; ``None``: never."""
 
 
 Ports: TypeAlias = tuple[int, int]
@@ -150,8 +152,8 @@ class VirtualServerSpec(Struct, frozen=True, omit_defaults=True):
     """Device that has its addresses while its quorum is reached; empty for none."""
     announce: bool = False
     """Its addresses are withdrawn some time before a stop."""
-    reset_after: float | None = None
-    """Seconds after a failure at which the clients of a real server are reset; ``None``: never."""
+    resets: bool = False
+    """Whether any real server has :attr:`RealServerSpec.reset_after`."""
     slow_start: float = 0.0
     """Seconds in which a real server that comes up gets its whole share; 0: at once."""
     ordered: bool = False

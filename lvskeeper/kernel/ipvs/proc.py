@@ -6,14 +6,15 @@ page, the kernel counts the services of all namespaces that it has passed, but t
 this namespace (``ip_vs_info_seq_next``, ``ip_vs_info_array``).
 """
 
-from collections.abc import Iterable
+import contextlib
+from collections.abc import Iterable, Iterator
 from itertools import islice
 from pathlib import Path
 from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.ipvs.types import DestKey, Family
+from lvskeeper.ipvs.types import DestKey, Family, ServiceKey
 from lvskeeper.units import Address, format_address
 
 TABLE: Final = Path("/proc/net/ip_vs")
@@ -66,22 +67,48 @@ def has_several_clients(server: DestKey) -> bool:
 
     Reads at most :data:`MAX_CONNECTIONS` lines, which takes a tenth of a second.
     """
-    family = Family.of(server.address)
-    host = server.address.hex().upper()
-    if family is Family.INET6:
-        host = ":".join(host[at : at + 4] for at in range(0, 32, 4)).lower()
-    place = f" {host} {server.port:04X} ".encode()
+    place = f" {_written(server)} ".encode()
     clients = set()
-    try:
-        with CONNECTIONS.open("rb") as lines:
-            for line in islice(lines, MAX_CONNECTIONS):
-                if place in line:
-                    clients.add(line.split(None, 2)[1])
-                    if len(clients) > 1:
-                        return True
-    except OSError:
-        pass
+    for line in _connections():
+        if place in line:
+            clients.add(line.split(None, 2)[1])
+            if len(clients) > 1:
+                return True
     return False
+
+
+def clients_of(
+    wanted: Iterable[tuple[ServiceKey, DestKey]],
+) -> dict[tuple[ServiceKey, DestKey], list[DestKey]]:
+    """Return the clients that have open connections to each *wanted* server of a service.
+
+    Reads at most :data:`MAX_CONNECTIONS` lines.
+    """
+    places = {}
+    for service, server in wanted:
+        virtual = DestKey(service.address, service.port)
+        text = f"{service.protocol.name} {_written(virtual)} {_written(server)}"
+        places[tuple(text.encode().split())] = service, server
+    found: dict[tuple[ServiceKey, DestKey], list[DestKey]] = {}
+    for words in map(bytes.split, _connections() if places else ()):
+        key = places.get((*words[:1], *words[3:7]))
+        if key is not None and words[7] in {b"ESTABLISHED", b"UDP"}:
+            address = Address(bytes.fromhex(words[1].replace(b":", b"").decode()))
+            found.setdefault(key, []).append(DestKey(address, int(words[2], 16)))
+    return found
+
+
+def _connections() -> Iterator[bytes]:
+    with contextlib.suppress(OSError), CONNECTIONS.open("rb") as lines:
+        yield from islice(lines, MAX_CONNECTIONS)
+
+
+def _written(end: DestKey) -> str:
+    """Return address and port as ``ip_vs_conn`` has them."""
+    host = end.address.hex().upper()
+    if Family.of(end.address) is Family.INET6:
+        host = ":".join(host[at : at + 4] for at in range(0, 32, 4)).lower()
+    return f"{host} {end.port:04X}"
 
 
 def read_traffic() -> IpvsTraffic | None:

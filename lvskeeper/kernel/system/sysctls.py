@@ -3,13 +3,15 @@
 ``/proc/sys/net`` shows the network namespace of the process that reads it.
 """
 
-from collections.abc import Iterable
+import contextlib
+from collections.abc import Iterable, Iterator
 from enum import Enum
 from pathlib import Path
 from typing import Final, final
 
 from msgspec import Struct
 
+from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.ipvs.types import Family
 
 ROOT: Final = Path("/proc/sys")
@@ -227,6 +229,21 @@ def read_number(name: str, root: Path = ROOT) -> int | None:
         return int((root / name).read_text(encoding="ascii"))
     except (OSError, ValueError):
         return None
+
+
+@contextlib.contextmanager
+def switched_on(name: str, root: Path = ROOT) -> Iterator[None]:
+    """Let the sysctl *name* be 1 meanwhile. Raises :class:`OperatorError`."""
+    finding = _ensure_one(Requirement(name, 1, ""), True, root)
+    if not finding.ok:
+        raise OperatorError(
+            f"cannot set {finding.requirement.dotted} to 1: {finding.reason or 'it is missing'}",
+            status=ExitStatus.KERNEL,
+        )
+    try:
+        yield
+    finally:
+        _ensure_one(Requirement(name, finding.found, ""), True, root)
 
 
 def ensure(

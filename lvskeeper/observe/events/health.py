@@ -126,6 +126,34 @@ class ClientsReset(Event, frozen=True):
 
 
 @final
+class ClientRefused(Event, frozen=True):
+    """A real server has refused a client, so it is checked at once; at most once a second."""
+
+    NAME: ClassVar = "client_refused"
+    LEVEL: ClassVar = Level.DEBUG
+    address: Annotated[str, "address of the real server"]
+
+
+@final
+class SlowStartBegan(Event, frozen=True):
+    """A real server has come up, and gets its share of the clients step by step."""
+
+    NAME: ClassVar = "slow_start_began"
+    virtual_server: Annotated[str, "the virtual server"]
+    real_server: Annotated[str, "the real server"]
+    takes: Annotated[str, "time until it gets its whole share"]
+
+
+@final
+class SlowStartEnded(Event, frozen=True):
+    """A real server gets its whole share of the clients now."""
+
+    NAME: ClassVar = "slow_start_ended"
+    virtual_server: Annotated[str, "the virtual server"]
+    real_server: Annotated[str, "the real server"]
+
+
+@final
 class VipUnanswered(Event, frozen=True):
     """A real server answers at its own address, but not at the virtual one (``check_vip``)."""
 

@@ -157,6 +157,23 @@ def _repairs(facts: Facts) -> Iterable[Sample]:
     return one(director.repairs if director else None)
 
 
+def _reset_clients(facts: Facts) -> Iterable[Sample]:
+    director = facts.snapshot.director
+    return one(director.reset_clients if director else None)
+
+
+def _refusal_checks(facts: Facts) -> Iterable[Sample]:
+    director = facts.snapshot.director
+    return one(director.refusal_checks if director else None)
+
+
+def _starting(facts: Facts) -> Iterable[Sample]:
+    for virtual in _virtuals(facts):
+        for it in virtual.servers:
+            if it.starting < 100:
+                yield (virtual.name, it.name), it.starting / 100
+
+
 def _entries(facts: Facts) -> Iterable[Sample]:
     director = facts.snapshot.director
     return one(director.conntrack_entries if director else None)
@@ -221,6 +238,12 @@ SERVICE_METRICS: Final = (
         lambda it: bool(it.silent),
     ),
     _server("weight", "Weight in the kernel's IPVS table.", lambda it: it.weight),
+    Metric(
+        "lvskeeper_real_server_slow_start_ratio",
+        "Part of its share that the real server gets (0 to 1); only during its `slow_start`.",
+        ("virtual_server", "real_server"),
+        _starting,
+    ),
     _server(
         "state_age_seconds",
         "Seconds since the real server went up or down.",
@@ -276,6 +299,20 @@ SERVICE_METRICS: Final = (
         ("kind",),
         _lengths,
         Kind.HISTOGRAM,
+    ),
+    Metric(
+        "lvskeeper_refusal_checks_total",
+        "How often a real server was checked at once because it had refused a client.",
+        (),
+        _refusal_checks,
+        Kind.COUNTER,
+    ),
+    Metric(
+        "lvskeeper_reset_clients_total",
+        "Connections to failed real servers that `on_server_down` has ended.",
+        (),
+        _reset_clients,
+        Kind.COUNTER,
     ),
     Metric(
         "lvskeeper_repairs_total",

@@ -259,6 +259,7 @@ def explain_server(server: ServerView, virtual: VirtualView, delay: float = 0.0)
             Reason(f"its checks changed its weight from {server.configured} to {server.effective}")
         )
     because += _while_serving(server) if server.serving else ()
+    because += _of_clients(server, delay)
     if server.traffic is not None:
         because.append(Reason(_traffic(server.traffic)))
     changes = list(_server_changes(server, virtual, delay))
@@ -271,6 +272,16 @@ def _while_serving(server: ServerView) -> Iterable[Reason]:
         yield Reason("it is a backup server: too many of the others are down")
     if server.starting < 100:
         yield Reason(f"slow start: it gets {server.starting}% of its share now")
+
+
+def _of_clients(server: ServerView, delay: float) -> Iterable[Reason]:
+    if server.refused_client is not None:
+        ago = format_age(server.refused_client + delay)
+        yield Reason(f"it refused a client {ago} ago, so it was checked at once")
+    if server.reset_after is not None and not server.up and not server.refused:
+        left = server.reset_after - server.for_seconds - delay
+        when = f"are reset in {format_age(left)} unless it returns" if left > 0 else "were reset"
+        yield Reason(f"its clients {when} (`on_server_down`)")
 
 
 def _traffic(it: TrafficView) -> str:

@@ -309,7 +309,22 @@ def _server_row(server: ServerView, virtual: VirtualView, delay: float, *, wide:
     if wide:
         well = sum(check.up for check in server.checks)
         row += [str(server.configured), f"{well}/{len(server.checks)}"]
-    return [*row, *_traffic_cells(server.traffic, wide=wide), why_down(server)]
+    return [*row, *_traffic_cells(server.traffic, wide=wide), _why(server, virtual, delay)]
+
+
+def _why(server: ServerView, virtual: VirtualView, delay: float) -> str:
+    """Return why *server* is down, or gets fewer or more clients than usual."""
+    notes = [why_down(server)]
+    if server.starting < 100:
+        notes.append(f"slow start: {server.starting}%")
+    if server.backup:
+        notes.append("backup server")
+    elif virtual.backups_serve and server.up:
+        notes.append("the backup servers serve")
+    if server.reset_after is not None and not server.up and not server.refused:
+        left = server.reset_after - server.for_seconds - delay
+        notes.append(f"clients are reset in {format_age(left)}" if left > 0 else "clients reset")
+    return "; ".join(filter(None, notes))
 
 
 def _traffic_cells(traffic: TrafficView | None, *, wide: bool) -> list[str]:

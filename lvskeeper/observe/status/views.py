@@ -165,6 +165,10 @@ class ServerView(Struct, frozen=True):
     """Percentage of its share that it gets now; below 100 during a ``slow_start``."""
     backup: bool = False
     """Whether it serves only in place of the others (``backup_real_server``)."""
+    reset_after: float | None = None
+    """Seconds after its failure at which its clients are reset (``on_server_down``)."""
+    refused_client: float | None = None
+    """Seconds since a client that it refused started its checks; ``None`` if none did."""
 
     @property
     def failing(self) -> Iterator[CheckView]:
@@ -353,6 +357,10 @@ class DirectorView(Struct, frozen=True):
     """Counters of TOA; None if no virtual server uses it, or it does not work."""
     repairs: int = 0
     """Repairs of the IPVS table since the role started."""
+    reset_clients: int = 0
+    """Connections that ``on_server_down`` has ended since the role started."""
+    refusal_checks: int = 0
+    """How often refused clients have started the checks of a server since then."""
     probes: tuple[ProbesView, ...] = ()
     state_sync: StateSyncView | None = None
     """``None`` if it is not configured."""

@@ -213,7 +213,7 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         ("sorry_server_lvs_method", "DR", Forwarding(method="DR")),
         ("check_vip", "", True),
         ("slow_start", "60", 60.0),
-        ("on_server_down", "keep", None),
+        ("on_server_down", "keep", "keep"),
         ("on_server_down", "reset", 0.0),
         ("on_server_down", "reset 10", 10.0),
         ("ha_suspend", "", True),
@@ -223,6 +223,8 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
     ],
     "real_server": [
         ("weight", "0", 0),
+        ("on_server_down", "keep", "keep"),
+        ("on_server_down", "reset 10", 10.0),
         ("lvs_method", "TUN", Forwarding(method="TUN")),
         ("uthreshold", "9", 9),
         ("lthreshold", "0", 0),

@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import AbstractContextManager, nullcontext
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -10,6 +11,7 @@ from support.fake_ipvs import FakeIpvs
 from support.ipvs_strategies import KEYS
 
 from lvskeeper.daemon.director.ipvs_table import IpvsTable
+from lvskeeper.daemon.runtime import time_slice
 from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.ipvs.encode import Command
 from lvskeeper.ipvs.operation import AddService, DelDest, DelService
@@ -209,9 +211,12 @@ async def test_a_foreign_service_that_a_dump_lacks_is_taken_over() -> None:
 
 @pytest.mark.parametrize("refused", [False, True])
 async def test_the_loop_goes_on_while_thousands_of_services_are_read_and_changed(
-    refused: bool,
+    refused: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     site = Site()
+    # Each request takes 20 microseconds, however fast this machine is.
+    clock = SimpleNamespace(monotonic=lambda: site.kernel.answered * 20e-6)
+    monkeypatch.setattr(time_slice, "time", clock)
     table = big_table(3000, 1)
     longest = 0
 

@@ -2,13 +2,18 @@
 
 import asyncio
 import socket
+import time
+from ipaddress import ip_address
+from itertools import islice
 from pathlib import Path
 
 import pytest
 from support.director_site import site
 from support.fake_ipvs import FakeIpvs
+from support.flood import Kind, packets
 from support.fullnat_net import (
     CLIENT,
+    CLIENT4,
     DIRECTOR,
     SERVER,
     SERVER4,
@@ -48,3 +53,35 @@ async def test_a_stopped_server_is_out_long_before_its_next_check(tmp_path: Path
                     await asyncio.get_running_loop().sock_connect(client, (VIP4, 80))
                 await here.until(lambda: here.named("real_server_down"))
                 assert len(here.named("probe_failed")) == 2
+
+
+def knock(sender: socket.socket, count: int, rate: float) -> None:
+    """Send *count* SYNs to the virtual server."""
+    syns = list(islice(packets(Kind.SYN, VIP4, 80, (ip_address(CLIENT4),)), count))
+    started = time.monotonic()
+    for number, packet in enumerate(syns):
+        time.sleep(max(0.0, started + number / rate - time.monotonic()))
+        sender.sendto(packet, (VIP4, 0))
+
+
+@pytest.mark.asyncio
+async def test_a_flood_of_refusals_causes_one_check_a_second(tmp_path: Path) -> None:
+    """The server is healthy at the port of its check, and refuses all clients."""
+    with Network() as network:
+        run(f"ip -n {network.name(SERVER)} route add default via 10.0.0.1")
+        with network.inside(SERVER):
+            listener = socket.create_server((SERVER4, 81), backlog=100)
+        with network.inside(CLIENT):
+            sender = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW)
+        with listener, sender, network.inside(DIRECTOR):
+            run("nft -f -", data=STAND_IN.replace(":8080", ":82"))
+            async with site(FakeIpvs(MAINLINE), tmp_path) as here:
+                await here.applied(TEXT)
+                tally = here.director._reconciler.health.tally
+                await here.until(lambda: tally.kinds)
+                (probes,) = tally.kinds.values()
+                before, started = probes.good, time.monotonic()
+                await asyncio.to_thread(knock, sender, 30_000, 10_000)
+                assert 1 <= probes.good - before <= 1 + (time.monotonic() - started)
+                assert len(here.named("client_refused")) == tally.hurried >= 1
+                assert not here.named("real_server_down")

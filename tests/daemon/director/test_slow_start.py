@@ -44,6 +44,9 @@ async def test_weights_rise_and_end_as_configured(tmp_path: Path) -> None:
         async with listening(PORTS[1]):
             await here.until(lambda: len(weights()) == 2)
             await here.until(whole)
+            for name in ("slow_start_began", "slow_start_ended"):
+                (event,) = here.named(name)
+                assert event.real_server.endswith(f":{PORTS[1]}")
     steps = [one[PORTS[1]] for one in seen]
     assert {one[PORTS[0]] for one in seen[:-1]} == {10}
     assert steps[:-1] == sorted(set(steps[:-1]))

@@ -1,0 +1,243 @@
+"""Benchmark of a real server that fails and returns, as 160 clients see it. It needs ip_vs.
+
+Three services, with NAT, FULLNAT and DR, have three servers each, and ``wlc``. A client connects,
+asks, asks again two seconds later, closes, and rests for two seconds. After an error it comes back
+half a second later. The first server of each service fails just after one of its checks.
+"""
+
+import asyncio
+import contextlib
+import signal
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from support.flat_network import LIPS, flat_network, real_servers, server_address
+from support.keepalived_program import pid_files
+from support.waiting import until
+
+from lvskeeper.lab.daemon import Daemon
+from lvskeeper.lab.netns import Namespace, inside
+from lvskeeper.lab.topology import VIPS4, Laboratory
+
+CLIENTS: Final = 160
+PAUSE: Final = 2.0
+AFTER_ERROR: Final = 0.5
+PATIENCE: Final = 20.0
+"""Seconds after which a client gives up."""
+SLOW_START: Final = 20
+WINDOW: Final = 80
+"""New connections over which the share of a returning server is counted: those of two seconds."""
+OPTIONS: Final = f"on_server_down reset\nslow_start {SLOW_START}\n"
+NGINX: Final = """\
+user root; daemon off; master_process off; pid {folder}/pid; error_log {folder}/error.log;
+events {{ worker_connections 2048; }}
+http {{
+  access_log off;
+  server {{
+    listen {port} backlog=1024;
+    location / {{ return 200 '{name}.'; }}
+    location /check {{ access_log {folder}/checks; return 200; }}
+  }}
+}}
+"""
+
+
+class Service(NamedTuple):
+    """A virtual server; each has its own port, and its own addresses on the servers."""
+
+    kind: str
+    alias: int
+
+    @property
+    def port(self) -> int:
+        return 80 + self.alias
+
+    def text(self, more: str) -> str:
+        check = "HTTP_GET {\nurl {\npath /check\n}\nconnect_timeout 3\n}\n"
+        servers = "".join(
+            f"real_server {server_address(number, self.alias)} {self.port} {{\n{check}}}\n"
+            for number in (1, 2, 3)
+        )
+        more += "laddr_group_name lips\n" if self.kind == "FNAT" else ""
+        return (
+            f"virtual_server {VIPS4[self.alias]} {self.port} {{\nprotocol TCP\nlb_algo wlc\n"
+            f"lb_kind {self.kind}\ndelay_loop 6\nretry 1\ndelay_before_retry 1\n{more}{servers}}}\n"
+        )
+
+
+SERVICES: Final = (Service("NAT", 0), Service("FNAT", 1), Service("DR", 2))
+
+
+class WebServer:
+    """An nginx of one service."""
+
+    def __init__(self, space: Namespace, name: str, port: int, folder: Path) -> None:
+        self._space, self._port, self._folder = space, port, folder / f"{name}-{port}"
+        self._folder.mkdir()
+        (self._folder / "conf").write_text(NGINX.format(folder=self._folder, port=port, name=name))
+        self._start()
+
+    def _start(self) -> None:
+        files = ["-p", str(self._folder), "-e", "error.log", "-c", "conf"]
+        self._process = self._space.popen(["nginx", *files])
+
+    def _nft(self, text: str) -> None:
+        self._space.run(["nft", "-f", "-"], input_text=text)
+
+    def checks(self) -> int:
+        return (self._folder / "checks").stat().st_size
+
+    @contextlib.contextmanager
+    def failing(self, how: str) -> Iterator[None]:
+        """Let it fail meanwhile."""
+        table = f"table inet silent{self._port}"
+        if how == "refuses":
+            self._process.kill()
+        elif how == "hangs":
+            self._process.send_signal(signal.SIGSTOP)
+        else:
+            chain = f"type filter hook input priority 0; tcp dport {self._port} drop;"
+            self._nft(f"{table} {{ chain input {{ {chain} }}; }}")
+        yield
+        self._process.kill()
+        self._process.wait()
+        self._start()
+        if how == "stops":
+            self._nft(f"delete {table}")
+
+
+@dataclass
+class Clients:
+    """The clients of one service, and what happened to them."""
+
+    service: Service
+    servers: list[str] = field(default_factory=list)
+    """The server of each new connection."""
+    errors: list[int] = field(default_factory=list)
+    """The client of each."""
+    longest: float = 0.0
+    """Seconds from a request to its answer, with all errors in between."""
+    waiting: dict[int, float] = field(default_factory=dict)
+    """By client: when it began to ask."""
+
+    async def run(self, number: int) -> None:
+        await asyncio.sleep(number * 2 * PAUSE / CLIENTS)
+        while True:
+            try:
+                await self._visit(number)
+            except (OSError, asyncio.IncompleteReadError):
+                self.errors.append(number)
+                await asyncio.sleep(AFTER_ERROR)
+            else:
+                await asyncio.sleep(PAUSE)
+
+    async def _visit(self, number: int) -> None:
+        self.waiting.setdefault(number, time.monotonic())
+        place = VIPS4[self.service.alias], self.service.port
+        reader, writer = await asyncio.wait_for(asyncio.open_connection(*place), PATIENCE)
+        with contextlib.closing(writer):
+            self.servers.append(await self._ask(number, reader, writer))
+            await asyncio.sleep(PAUSE)
+            await self._ask(number, reader, writer)
+
+    async def _ask(
+        self, number: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> str:
+        began = self.waiting.setdefault(number, time.monotonic())
+        writer.write(b"GET / HTTP/1.1\r\nHost: laboratory\r\n\r\n")
+        async with asyncio.timeout(PATIENCE):
+            await reader.readuntil(b"\r\n\r\n")
+            name = await reader.readuntil(b".")
+        del self.waiting[number]
+        self.longest = max(self.longest, time.monotonic() - began)
+        return name.decode()[:-1]
+
+    def calm(self) -> bool:
+        """Return whether no client has waited for more than a second."""
+        return all(time.monotonic() - began < 1 for began in self.waiting.values())
+
+    def greatest_share(self, server: str) -> float:
+        starts = range(len(self.servers) - WINDOW)
+        return max(self.servers[at : at + WINDOW].count(server) for at in starts) / WINDOW
+
+
+async def measure(service: Service, server: WebServer) -> dict[str, str]:
+    """Let *server* fail in each way; return the cells of the table by row."""
+    clients = Clients(service)
+    tasks = [asyncio.create_task(clients.run(number)) for number in range(CLIENTS)]
+    await asyncio.sleep(3 * PAUSE)
+    cells, shares = {}, []
+    for how in ("refuses", "stops", "hangs"):
+        await until(lambda before=server.checks(): server.checks() > before, 60)  # noqa: B008
+        await asyncio.sleep(0.4)
+        clients.errors, clients.longest = [], 0.0
+        with contextlib.ExitStack() as failure:
+            await asyncio.to_thread(failure.enter_context, server.failing(how))
+            await asyncio.sleep(15)  # until the checks have decided
+            await until(clients.calm, 90)
+            cells[how] = f"{len(set(clients.errors))}, {clients.longest:.1f} s"
+            clients.servers = []
+            await asyncio.to_thread(failure.close)
+        await until(lambda: "rs1" in clients.servers, 60)
+        await asyncio.sleep(SLOW_START + PAUSE)
+        shares.append(clients.greatest_share("rs1"))
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
+    return cells | {"returns": f"{max(shares):.0%}"}
+
+
+@contextlib.contextmanager
+def director(lab: Laboratory, who: str, services: list[Service], folder: Path) -> Iterator[None]:
+    file = folder / "director.conf"
+    text = "".join(one.text(OPTIONS if "options" in who else "") for one in services)
+    if who == "keepalived":
+        file.write_text(text)
+        command = ["keepalived", "-n", "-C", "--no-syslog", "-f", str(file), *pid_files(folder)]
+        process = lab.director.popen(command, stderr=subprocess.DEVNULL)
+        while lab.director.run(["ipvsadm", "-Sn"]).stdout.count(" -r ") < 3 * len(services):
+            assert process.poll() is None
+        yield
+    else:
+        file.write_text(LIPS + text)
+        with Daemon(lab.director, file, folder / "run") as daemon:
+            daemon.start()
+            yield
+
+
+def column(who: str) -> dict[Service, dict[str, str]]:
+    """Measure all services that *who* can serve, at the same time."""
+    services = [one for one in SERVICES if who != "keepalived" or one.kind != "FNAT"]
+    with tempfile.TemporaryDirectory() as name, flat_network(3) as lab:
+        folder = Path(name)
+        first, *_ = [
+            [WebServer(space, f"rs{number}", one.port, folder) for one in services]
+            for number, space in enumerate(real_servers(lab), 1)
+        ]
+
+        async def measure_all() -> list[dict[str, str]]:
+            return await asyncio.gather(*map(measure, services, first))
+
+        with director(lab, who, services, folder):
+            found = inside(lab.client.name, lambda: asyncio.run(measure_all()))
+    return dict(zip(services, found, strict=True))
+
+
+def main() -> None:
+    """Print the table."""
+    columns = {who: column(who) for who in ("keepalived", "lvskeeper", "with the options")}
+    print(f"     clients of {CLIENTS} with an error, longest wait; share of a server that returns")
+    print(f"     {'':16}" + "".join(f"{who:>18}" for who in columns))
+    for service in SERVICES:
+        for row in ("refuses", "stops", "hangs", "returns"):
+            cells = (found.get(service, {}).get(row, "-") for found in columns.values())
+            print(f"     {service.kind:6}{row:10}" + "".join(f"{cell:>18}" for cell in cells))
+
+
+if __name__ == "__main__":
+    main()
