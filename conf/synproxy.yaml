@@ -22,7 +22,7 @@ virtual_servers:
     lb_kind: FNAT
     laddr_group_name: lips
     laddr_ports: 10000-65535
-    syn_proxy: yes
+    syn_proxy: above 500/s
     defence_tcp_drop: vip
     delay_loop: 5
     real_servers:
@@ -35,7 +35,7 @@ virtual_servers:
     lb_algo: wlc
     lb_kind: FNAT
     laddr_group_name: lips
-    syn_proxy: yes
+    syn_proxy: above 500/s
     syn_proxy_mss: 1420
     delay_loop: 5
     real_servers:

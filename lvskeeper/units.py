@@ -50,6 +50,11 @@ def format_address(address: Address) -> str:
 
 
 @lru_cache(maxsize=1)  # a check usually has the endpoint of its server, and both are named together
+def mapped_address(address: Address) -> bytes:
+    """Return *address* in 16 bytes: an IPv4 address as ``::ffff:a.b.c.d``."""
+    return address if len(address) == 16 else bytes(10) + b"\xff\xff" + address
+
+
 def format_endpoint(address: Address, port: int) -> str:
     """Return ``192.0.2.1:80`` or ``[2001:db8::1]:80``."""
     text = format_address(address)

@@ -105,7 +105,7 @@ other_system() {
 }
 
 # Without these programs all but TOA works, and its tests are skipped with a reason.
-bpf_programs() { packaging/bpf.sh || say "going on without toa, check_vip and trace"; }
+bpf_programs() { packaging/bpf.sh || say "going on without toa, check_vip, trace and XDP"; }
 
 virtual_environment() {
     local extra=lab stamp constraints=packaging/constraints.txt

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Compiles the eBPF programs of `toa`, `check_vip` and `lvskeeper trace` beside their sources, if they are
+# Compiles the eBPF programs in lvskeeper/bpf beside their sources, if they are
 # older than these. Needs clang and libbpf-dev; the objects run on all kernels and little-endian machines.
 set -euo pipefail
 cd "$(dirname "$0")/../lvskeeper/bpf"

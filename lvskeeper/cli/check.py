@@ -180,10 +180,16 @@ def _counts(config: "Config") -> dict[str, int]:
 
 
 def _notes(config: "Config") -> list[str]:
-    """Return the capacity of the pools in use, and a limit of services that share real servers."""
+    """Return the capacity of the pools in use, and advice that is no warning."""
     from lvskeeper.config.lint.shared_ports import shared_port
 
     notes = [note] if (note := shared_port(config)) else []
+    if any(server.syn_proxy for server in config.served):
+        from lvskeeper.config.lint.syn_rate import syn_rate_advice
+        from lvskeeper.kernel.system.sysctls import CONNTRACK_MINIMUM, read_number
+
+        size = read_number("net/netfilter/nf_conntrack_max") or CONNTRACK_MINIMUM
+        notes += filter(None, [syn_rate_advice(config, size)])
     if not config.local_address_groups:
         return notes
     from lvskeeper.daemon.compile.director import compile_director

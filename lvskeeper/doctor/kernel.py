@@ -61,7 +61,9 @@ OLDEST_KERNELS: Final = {
     "TUN by GRE": "5.3",
     COOKIES: "5.3",
     "FULLNAT connections that outlive `nft flush ruleset`": "5.12",
+    "`on_server_down reset`; checks that refused clients start": "5.12",
     "SYN cookies for SSH, SMTP and FTP without a delay of 1 s": "5.18",
+    "SYN cookies in XDP": "6.0",
     "`toa`: real servers see the client's address behind FULLNAT": "6.1",
 }
 """The first version of Linux with each feature; docs/operate.md has the same table."""

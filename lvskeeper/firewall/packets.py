@@ -30,7 +30,7 @@ class ServicePath(Struct, frozen=True):
     tracked: bool = True
     """Whether connection tracking knows the connections of IPVS."""
     proxied: bool = False
-    """Whether SYN cookies answer its clients."""
+    """Whether SYN cookies always answer its clients."""
 
     def traffic(self, direction: Direction) -> Traffic:
         """Return which packets of the service a command must let pass."""

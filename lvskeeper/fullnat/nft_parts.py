@@ -34,6 +34,15 @@ SWITCH: Final = "hold"
 FELLOW_MACS: Final = "fellow_mac"
 """The MAC addresses of other real servers; see :mod:`lvskeeper.fullnat.shared_machine`."""
 
+SYN_DEVICES: Final = "syn_devices"
+"""The devices at which SYNs have got cookies lately."""
+
+FLOOD_TIME: Final = 10
+"""Seconds for which a service gets cookies after it was last above its rate of SYNs."""
+
+COOKIE_LIFE: Final = 130
+"""Seconds in which an ACK may answer a cookie; the kernel accepts it for two minutes."""
+
 References: TypeAlias = tuple[str, ...]
 """What identifies a rule in a listing, in order.
 
@@ -52,9 +61,10 @@ class Shape(Enum):
     PORT = "{address} . inet_service"
     """For one protocol only, like the next one."""
     ADDRESS = "{address}"
-    FAMILY = "nf_proto; flags timeout"
-    """Other code and the kernel add and remove its elements, also of the next one."""
-    MAC = "ether_addr; size 4096; flags dynamic,timeout; timeout 1h"
+    FAMILY = "nf_proto"
+    MAC = "ether_addr"
+    DEVICE = "iface_index"
+    CONNECTION = "{address} . inet_service . {address} . inet_service"
 
 
 @final
@@ -68,6 +78,8 @@ class Container(Struct, frozen=True):
     what: str = ""
     """Its purpose, in words that follow "is missing in"."""
     protocol: Protocol = Protocol.TCP
+    dynamic: str = ""
+    """The options of a set whose elements other code and the kernel add and remove."""
 
     def declaration(self) -> str:
         """Return the line that declares it."""
@@ -75,7 +87,8 @@ class Container(Struct, frozen=True):
         kind = self.shape.value.format(address=address)
         if self.verdicts:
             return f"map {self.name} {{ type {kind} : verdict; }}"
-        return f"set {self.name} {{ type {kind}; }}"
+        options = f" {self.dynamic};" if self.dynamic else ""
+        return f"set {self.name} {{ type {kind};{options} }}"
 
     def element(self, key: ServiceKey) -> str:
         """Return the text of *key* as an element."""
@@ -91,7 +104,7 @@ class Container(Struct, frozen=True):
                 return f"{format_address(key.address)} . {key.port}"
             case Shape.ADDRESS:
                 return format_address(key.address)
-            case Shape.FAMILY | Shape.MAC:
+            case Shape.FAMILY | Shape.MAC | Shape.DEVICE | Shape.CONNECTION:
                 raise ValueError(f"no ruleset has elements of the set {self.name}")
 
     def holds(self, key: ServiceKey) -> bool:
@@ -100,12 +113,16 @@ class Container(Struct, frozen=True):
         port = self.shape in {Shape.ENDPOINT, Shape.PORT}
         several = self.shape in {Shape.ENDPOINT, Shape.EVERY_PORT}
         return (
-            self.shape not in {Shape.FAMILY, Shape.MAC}
+            not self.dynamic
             and key.family is self.family
             and bool(key.fwmark) is mark
             and bool(key.port) is port
             and (several or key.protocol is self.protocol)
         )
+
+
+def _expiring(seconds: int) -> str:
+    return f"flags dynamic,timeout; timeout {seconds}s"
 
 
 def _of_family(family: Family) -> tuple[Container, ...]:
@@ -117,6 +134,13 @@ def _of_family(family: Family) -> tuple[Container, ...]:
     def members(name: str, shape: Shape, what: str, protocol: Protocol = Protocol.TCP) -> Container:
         return Container(name + digit, shape, family, what=what, protocol=protocol)
 
+    def dynamic(name: str, options: str) -> tuple[Container, ...]:
+        kinds = (("port", Shape.PORT), ("any", Shape.ADDRESS))
+        return tuple(
+            Container(f"{name}_{kind}{digit}", shape, family, dynamic=options)
+            for kind, shape in kinds
+        )
+
     return (
         verdicts("mark", Shape.MARK),
         verdicts("port", Shape.ENDPOINT),
@@ -126,6 +150,11 @@ def _of_family(family: Family) -> tuple[Container, ...]:
         members("cookie_port", Shape.PORT, "the set behind SYN cookies"),
         members("cookie_any", Shape.ADDRESS, "the set behind SYN cookies"),
         members("direct", Shape.PORT, "the exceptions from SYN cookies"),
+        *dynamic("syn_rate", _expiring(FLOOD_TIME)),
+        *dynamic("syn_flood", _expiring(FLOOD_TIME)),
+        *dynamic("syn_sent", _expiring(COOKIE_LIFE)),
+        *dynamic("syn_count", "flags dynamic"),
+        Container(f"stale{digit}", Shape.CONNECTION, family, dynamic=_expiring(FLOOD_TIME)),
         verdicts("tcp_port", Shape.PORT, "the defence against stray TCP segments"),
         verdicts("tcp_any", Shape.ADDRESS, "the defence against stray TCP segments"),
         members("udp", Shape.ADDRESS, "the defence against UDP", Protocol.UDP),
@@ -150,8 +179,14 @@ CONTAINERS: Final = {
     item.name: item
     for item in (
         *(item for family in Family for item in _of_family(family)),
-        Container(SWITCH, Shape.FAMILY, Family.INET),
-        Container(FELLOW_MACS, Shape.MAC, Family.INET),
+        Container(SWITCH, Shape.FAMILY, Family.INET, dynamic="flags timeout"),
+        Container(
+            FELLOW_MACS,
+            Shape.MAC,
+            Family.INET,
+            dynamic="size 4096; flags dynamic,timeout; timeout 1h",
+        ),
+        Container(SYN_DEVICES, Shape.DEVICE, Family.INET, dynamic=_expiring(FLOOD_TIME)),
     )
 }
 """Every map and set that lvskeeper's table may have, by name.

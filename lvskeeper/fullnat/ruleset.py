@@ -59,6 +59,9 @@ The LIP must win over a masquerade rule of the machine's own firewall at the usu
 MAPS: Final = ("mark4", "port4", "any4", "mark6", "port6", "any6")
 """FULLNAT's maps in lookup order."""
 
+REPLACING: Final = f"add table {FAMILY} {TABLE}\ndelete table {FAMILY} {TABLE}\n"
+"""Begin of each transaction that replaces the whole table."""
+
 _BASE_CHAIN: Final = "post"
 _TRANSPORT: Final = "meta l4proto { tcp, udp, sctp }"
 _NAME_LIMIT: Final = 96
@@ -204,16 +207,15 @@ def render(ruleset: Ruleset) -> str:
     connections keep their LIP, because nat chains see only the first packet of each, and their
     translated sequence numbers. If no table is needed, the text removes it.
     """
-    head = f"add table {FAMILY} {TABLE}\ndelete table {FAMILY} {TABLE}\n"
     if not ruleset.used:
-        return head
+        return REPLACING
     lines = _structure(ruleset)
     comment = f'comment "{DIGEST_PREFIX}{_digest(lines)}"'
     # nft 1.0.6 omits a table's comment from its JSON listing, but not a rule's.
     marked = [f"{line} {comment}" if line == _MARKED_LINE else line for line in lines]
     body = "".join(f"\t{line}\n" for line in (comment, *marked))
     table = f"table {FAMILY} {TABLE} {{\n{body}}}\n"
-    return head + table + _elements("add", ruleset.elements())
+    return REPLACING + table + _elements("add", ruleset.elements())
 
 
 def changes(old: Ruleset, new: Ruleset) -> str:
@@ -225,7 +227,8 @@ def changes(old: Ruleset, new: Ruleset) -> str:
     """
     if old == new or not (old.used or new.used):
         return ""
-    if not (old.used and new.used) or _structure(old) != _structure(new):
+    alike = old.used and new.used and _structure(old) == _structure(new)
+    if not alike or old.cookies.changes_rates(new.cookies):
         return render(new)
     return _turn(old.elements(), new.elements())
 

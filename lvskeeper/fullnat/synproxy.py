@@ -4,6 +4,9 @@ Conntrack does not see a client's SYN; the input hook answers it with a cookie. 
 client's ACK the kernel sends its own SYN, which IPVS schedules like the SYN of a local client.
 After that conntrack translates sequence numbers and timestamps as long as the connection lives. So
 the hooks of ``synproxy`` must stay in the kernel while any such connection may be open.
+
+A service with a rate has ordinary connections. Its rules count the SYNs, and send cookies only for
+some seconds after the rate was exceeded.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -11,10 +14,12 @@ from typing import Final, final
 
 from msgspec import Struct, field
 
+from lvskeeper.fullnat import cookie_rules
 from lvskeeper.fullnat.nft_parts import (
     CONTAINERS,
-    INPUT_PRIORITY,
+    FAMILY,
     MEMBER,
+    TABLE,
     Chain,
     Container,
     Rule,
@@ -45,9 +50,12 @@ HOOKS: Final = tuple(
 )
 """The maps and sets that stay as long as the hooks do."""
 
-STRIP_CHAIN: Final = "cookie_out"
-
-_FLAGS: Final = "tcp flags & (fin | syn | rst | ack)"
+NOTED: Final = tuple(
+    name
+    for name, container in CONTAINERS.items()
+    if container.dynamic and name.startswith(("syn_", "stale"))
+)
+"""The sets that the rules fill."""
 
 
 @final
@@ -61,6 +69,8 @@ class SynProxy(Struct, frozen=True, order=True):
     wscale: int = WSCALE
     timestamp: bool = True
     sack: bool = True
+    above: int = 0
+    """SYNs a second above which the service gets cookies; 0 for always."""
 
     def __post_init__(self) -> None:
         if not MSS_LIMITS[0] <= self.mss <= MSS_LIMITS[1]:
@@ -68,16 +78,49 @@ class SynProxy(Struct, frozen=True, order=True):
         if not 0 <= self.wscale <= WSCALE_LIMIT:
             raise ValueError(f"wscale {self.wscale} is not within 0 to {WSCALE_LIMIT}")
 
-    def chain(self, family: Family) -> Chain:
-        """Return the chain that answers for services of *family*."""
-        flags = [word for word in ("timestamp", "sack-perm") if self._has(word)]
-        name = "-".join((f"syn{family_digit(family)}.{self.mss}-{self.wscale}", *flags))
+    def statement(self) -> Rule:
+        """Return the rule that answers SYNs, and checks the ACKs that follow."""
+        flags = self._flags()
         text = " ".join(("synproxy", f"mss {self.mss} wscale {self.wscale}", *flags))
         reference = " ".join(("synproxy", str(self.mss), str(self.wscale), *sorted(flags)))
-        return Chain(name, (Rule(text, (reference,)),))
+        return Rule(text, (reference,))
 
-    def _has(self, flag: str) -> bool:
-        return self.timestamp if flag == "timestamp" else self.sack
+    def chains(self, family: Family, *, every_port: bool) -> tuple[Chain, ...]:
+        """Return the chains for services of *family*; their packets go to the last one."""
+        words = (f"syn{family_digit(family)}.{self.mss}-{self.wscale}", *self._flags())
+        name = "-".join(words) + ("-any" if every_port else "")
+        cookies = cookie_rules.answering(name, self.statement(), family, every_port=every_port)
+        if not self.above:
+            return (cookies,)
+        rated = f"{name}-above{self.above}"
+        return cookies, cookie_rules.deciding(
+            rated, self.above, name, family, every_port=every_port
+        )
+
+    def _flags(self) -> list[str]:
+        return ["timestamp"] * self.timestamp + ["sack-perm"] * self.sack
+
+
+@final
+class Floods(Struct, frozen=True):
+    """What the rules have noted; the numbers are the seconds until they forget a service."""
+
+    flooded: Mapping[ServiceKey, float] = field(default_factory=dict)
+    """Services that were above their rate."""
+    sent: Mapping[ServiceKey, float] = field(default_factory=dict)
+    """Services whose clients may still answer a cookie."""
+    devices: frozenset[int] = frozenset()
+    """Indices of the devices at which SYNs got cookies."""
+
+    def commands(self) -> str:
+        """Return what a new table needs, so that cookies go on and stay valid."""
+        lines = []
+        for prefix, services in (("syn_flood", self.flooded), ("syn_sent", self.sent)):
+            for key, seconds in services.items():
+                name = f"{prefix}_{'port' if key.port else 'any'}{family_digit(key.family)}"
+                element = f"{CONTAINERS[name].element(key)} timeout {int(seconds) + 1}s"
+                lines.append(f"add element {FAMILY} {TABLE} {name} {{ {element} }}\n")
+        return "".join(lines)
 
 
 @final
@@ -102,7 +145,8 @@ class Cookies(Struct, frozen=True):
     """Whether to remove the timestamp from the ACK that ends the handshake with a real server.
 
     The kernel writes a wrong echo into it. Linux 6.15 and newer drop such an ACK. A protocol in
-    which the server speaks first would then start a second late.
+    which the server speaks first would then start a second late. Kernels that cannot remove it
+    also do without the reset of a server's old connection.
     """
 
     def __post_init__(self) -> None:
@@ -122,15 +166,25 @@ class Cookies(Struct, frozen=True):
 
     def containers(self) -> tuple[Container, ...]:
         """Return the maps and sets."""
-        return tuple(CONTAINERS[name] for name in HOOKS) if self.used else ()
+        return tuple(CONTAINERS[name] for name in (*HOOKS, *NOTED)) if self.used else ()
 
     def chains(self) -> tuple[Chain, ...]:
         """Return the chains of the options in use, and the chains with hooks."""
         if not self.used:
             return ()
-        options = sorted({(key.family, options) for key, options in self.proxied.items()})
-        answering = tuple(one.chain(family) for family, one in options)
-        return (_KEEP, *answering, *(_BASE_CHAINS if self.strip else _BASE_CHAINS[:-1]))
+        kinds = sorted({(key.family, not key.port, one) for key, one in self.proxied.items()})
+        answering = dict.fromkeys(
+            chain for family, whole, one in kinds for chain in one.chains(family, every_port=whole)
+        )
+        return (_KEEP, *answering, *cookie_rules.hooked_chains(modern=self.strip))
+
+    def changes_rates(self, new: "Cookies") -> bool:
+        """Return whether a service has another rate in *new*; its element keeps the first one."""
+        return any(
+            one.above != new.proxied.get(key, one).above
+            for key, one in self.proxied.items()
+            if one.above
+        )
 
     def elements(self) -> dict[Slot, str]:
         """Return the elements of the maps and sets, with their targets."""
@@ -138,21 +192,22 @@ class Cookies(Struct, frozen=True):
 
     def elements_of(self, keys: Iterable[ServiceKey]) -> Iterator[tuple[Slot, str]]:
         """Return the elements for *keys*."""
-        names: dict[tuple[Family, SynProxy], str] = {}
+        names: dict[tuple[Family, str, SynProxy], str] = {}
         for key in keys:
             digit, kind = family_digit(key.family), "port" if key.port else "any"
-            options = self.proxied.get(key)
-            if options is not None and key not in self.serverless:
-                answer = (key.family, options)
+            options = None if key in self.serverless else self.proxied.get(key)
+            if options is not None:
+                answer = (key.family, kind, options)
                 if answer not in names:
-                    names[answer] = options.chain(key.family).name
+                    names[answer] = options.chains(key.family, every_port=not key.port)[-1].name
                 yield Slot(f"syn_{kind}{digit}", key), names[answer]
+            if options is not None and not options.above:
                 yield Slot(f"cookie_{kind}{digit}", key), MEMBER
             elif key.port and every_port(key) in self.proxied:
                 yield Slot(f"direct{digit}", key), MEMBER
 
 
-_KEEP: Final = Chain("cookie_keep", SynProxy(MSS[Family.INET]).chain(Family.INET).rules)
+_KEEP: Final = Chain("cookie_keep", (SynProxy(MSS[Family.INET]).statement(),))
 """No packet passes it: any `synproxy` statement keeps the kernel's hooks, of both families."""
 
 
@@ -164,74 +219,3 @@ def exempt(
     IPVS prefers a service with a port, so clients must reach it without a cookie.
     """
     return frozenset(key for key in others if key.port and every_port(key) in proxied)
-
-
-def _served(family: str, digit: str, act: str, reference: str) -> tuple[Rule, Rule]:
-    port, every = f"@cookie_port{digit}", f"@cookie_any{digit}"
-    except_for = f"{family} daddr . tcp dport != @direct{digit}"
-    return (
-        Rule(f"{family} daddr . tcp dport {port} {act}", (port, reference)),
-        Rule(
-            f"meta l4proto tcp {family} daddr {every} {except_for} {act}",
-            (every, f"@direct{digit}", reference),
-        ),
-    )
-
-
-def _answered(family: str, digit: str) -> tuple[Rule, Rule]:
-    port, every = f"@syn_port{digit}", f"@syn_any{digit}"
-    except_for = f"{family} daddr . tcp dport != @direct{digit}"
-    return (
-        Rule(f"{family} daddr . tcp dport vmap {port}", (port,)),
-        Rule(f"{except_for} {family} daddr vmap {every}", (f"@direct{digit}", every)),
-    )
-
-
-def _unless(match: str) -> Rule:
-    """Return the first rule of a chain: packets that it matches need no other."""
-    return Rule(f"{match} accept", ("accept",))
-
-
-# Conntrack takes a client's ACK for the begin of a connection, so `new` ones get cookies too. The
-# timestamp is removed only from pure ACKs that the proxy sends to a VIP, before IPVS rewrites the
-# destination.
-_BASE_CHAINS: Final = (
-    Chain(
-        "cookie_raw",
-        (
-            _unless(f"{_FLAGS} != syn"),
-            *_served("ip", "4", "notrack", "notrack"),
-            *_served("ip6", "6", "notrack", "notrack"),
-        ),
-        "filter prerouting -300",
-    ),
-    Chain(
-        "cookie_in",
-        (
-            _unless("ct state established,related"),
-            *_answered("ip", "4"),
-            *_answered("ip6", "6"),
-        ),
-        f"filter input {INPUT_PRIORITY}",
-    ),
-    # The kernel offers no window until a real server has answered. If the client's ACK gets lost,
-    # the client then sends only window probes. Their sequence number does not fit the cookie, so
-    # the client hangs. With a window of one byte it sends data instead.
-    Chain(
-        "cookie_window",
-        (
-            _unless(f"{_FLAGS} != (syn | ack)"),
-            Rule("tcp window 0 tcp window set 1", ("window",)),
-        ),
-        "filter output -150",
-    ),
-    Chain(
-        STRIP_CHAIN,
-        (
-            _unless(f"{_FLAGS} != ack"),
-            *_served("ip", "4", "reset tcp option timestamp", "reset"),
-            *_served("ip6", "6", "reset tcp option timestamp", "reset"),
-        ),
-        "filter output -150",
-    ),
-)

@@ -156,7 +156,7 @@ def _items(text: str) -> Iterator[Any]:
 
 def _read_element(name: str, element: Any, elements: dict[Slot, str], unknown: list[str]) -> None:
     container = CONTAINERS.get(name)
-    if container is not None and container.shape in {Shape.FAMILY, Shape.MAC}:
+    if container is not None and container.dynamic:
         return
     match element:
         case [data, {"goto": {"target": str(target)}}]:

@@ -12,7 +12,7 @@ from msgspec import Struct, field
 from lvskeeper.fullnat.nft_parts import is_tcp
 from lvskeeper.fullnat.pools import Pool
 from lvskeeper.fullnat.ruleset import MAPS, Ruleset, Source, covering
-from lvskeeper.fullnat.synproxy import HOOKS, Cookies, SynProxy, exempt
+from lvskeeper.fullnat.synproxy import HOOKS, NOTED, Cookies, SynProxy, exempt
 from lvskeeper.fullnat.table_content import Content
 from lvskeeper.ipvs.types import Family, ServiceKey
 from lvskeeper.units import Address, parse_address
@@ -37,7 +37,7 @@ def read_translation(content: Content | None) -> Translation:
         return Translation()
     local: dict[ServiceKey, tuple[Address, ...]] = {}
     cookies: dict[ServiceKey, SynProxy] = {}
-    own = content.containers <= {*MAPS, *HOOKS} and not content.unknown
+    own = content.containers <= {*MAPS, *HOOKS, *NOTED} and not content.unknown
     for slot, target in content.elements.items():
         if slot.container in MAPS and target.startswith("lip"):
             local[slot.key] = _addresses(content, target)
@@ -56,7 +56,8 @@ def _addresses(content: Content, chain: str) -> tuple[Address, ...]:
 def _cookie_options(chain: str) -> SynProxy:
     """Return the options in the name of a chain: ``syn4.1460-7-timestamp-sack-perm``."""
     mss, wscale, *flags = chain.partition(".")[2].split("-")
-    return SynProxy(int(mss), int(wscale), "timestamp" in flags, "sack" in flags)
+    above = int(chain.partition("-above")[2] or 0)
+    return SynProxy(int(mss), int(wscale), "timestamp" in flags, "sack" in flags, above)
 
 
 def ruleset_of(translation: Translation, services: Iterable[ServiceKey]) -> Ruleset:

@@ -9,16 +9,18 @@ import asyncio
 import contextlib
 import signal
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from support.flat_network import LIPS, flat_network, real_servers, server_address
 from support.keepalived_program import pid_files
-from support.waiting import until
+from support.waiting import until, wait_until
 
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import Namespace, inside
@@ -38,6 +40,8 @@ user root; daemon off; master_process off; pid {folder}/pid; error_log {folder}/
 events {{ worker_connections 2048; }}
 http {{
   access_log off;
+  client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .;
+  scgi_temp_path .;
   server {{
     listen {port} backlog=1024;
     location / {{ return 200 '{name}.'; }}
@@ -181,6 +185,7 @@ async def measure(service: Service, server: WebServer) -> dict[str, str]:
             await asyncio.sleep(15)  # until the checks have decided
             await until(clients.calm, 90)
             cells[how] = f"{len(set(clients.errors))}, {clients.longest:.1f} s"
+            print(f"     {service.kind}, {how}: {cells[how]}", file=sys.stderr, flush=True)
             clients.servers = []
             await asyncio.to_thread(failure.close)
         await until(lambda: "rs1" in clients.servers, 60)
@@ -199,9 +204,12 @@ def director(lab: Laboratory, who: str, services: list[Service], folder: Path) -
     if who == "keepalived":
         file.write_text(text)
         command = ["keepalived", "-n", "-C", "--no-syslog", "-f", str(file), *pid_files(folder)]
-        process = lab.director.popen(command, stderr=subprocess.DEVNULL)
-        while lab.director.run(["ipvsadm", "-Sn"]).stdout.count(" -r ") < 3 * len(services):
-            assert process.poll() is None
+        lab.director.popen(command, stderr=subprocess.DEVNULL)
+        table = partial(lab.director.run, ["ipvsadm", "-Sn"])
+        wait_until(
+            lambda: table().stdout.count(" -r ") == 3 * len(services),
+            lambda: table().stdout, limit=60, pause=0.5,
+        )  # fmt: skip
         yield
     else:
         file.write_text(LIPS + text)

@@ -63,6 +63,7 @@ TOA_AIM, TOA_FLOOR = 1.2, 1.3
 SYNPROXY, TOA = "SYNPROXY", "TOA"
 VIP_CHECKS = "router, check_vip"
 VIP_CHECKS_AIM = 1.02
+RATED, RATED_AIM = "syn_proxy above, no flood", 1.02
 CLIENTS = "192.0.2.0/24"
 FIREWALL = """
 table inet bench {
@@ -117,11 +118,11 @@ def table(services: int) -> dict[ServiceKey, Entry]:
     return {key: Entry(Service(key, "rr"), held) for key in map(service, range(services))}
 
 
-def fullnat(services: int, *, syn_proxy: bool = False, toa: bool = False) -> str:
+def fullnat(services: int, *, syn_proxy: bool = False, toa: bool = False, above: int = 0) -> str:
     """Return our ruleset for the services, with the laboratory's pool."""
     pool = Pool.of("lips", (parse_address(lip) for lip in local_addresses()[0]))
     keys = [service(number) for number in range(services)]
-    cookies = Cookies(dict.fromkeys(keys, SynProxy(MSS)) if syn_proxy else {})
+    cookies = Cookies(dict.fromkeys(keys, SynProxy(MSS, above=above)) if syn_proxy or above else {})
     sources = dict.fromkeys(keys, Source(pool.name))
     return render(Ruleset((pool,), sources, cookies, disarm=toa))
 
@@ -144,6 +145,7 @@ def modes() -> list[Mode]:
         ours(1),
         ours(1, toa=True),
         ours(1, syn_proxy=True),
+        Mode(RATED, nft=NAT_HOOK + fullnat(1, above=1_000_000)),
         Mode("NAT, conntrack", nft=FIREWALL),
         Mode("NAT, conntrack, nat hook", nft=NAT_HOOK),
         ours(MANY),
@@ -257,6 +259,8 @@ def main() -> None:
         print(f"     D1 {name:36} {1e3 * cost.fresh:7.1f} {1e3 * cost.kept:7.1f} ms", flush=True)
         if name == VIP_CHECKS:
             print_pair(name, cost, costs["router"], VIP_CHECKS_AIM, VIP_CHECKS_AIM)
+        if name == RATED:
+            print_pair(name, cost, costs["FULLNAT"], RATED_AIM, RATED_AIM)
         if name.startswith("FULLNAT"):
             print_rows(name, cost, costs["NAT"])
     router = costs["router"]
@@ -278,7 +282,7 @@ def print_rows(name: str, cost: Cost, nat: Cost) -> None:
 
 def print_pair(name: str, cost: Cost, other: Cost, floor: float, aim: float) -> None:
     """Print the rows of a mode for new and for kept connections."""
-    against = "a router" if name == VIP_CHECKS else "IPVS NAT, 1,000 times"
+    against = {VIP_CHECKS: "a router", RATED: "FULLNAT"}.get(name, "IPVS NAT, 1,000 times")
     for what, spent, anchor in (("new", cost.fresh, other.fresh), ("kept", cost.kept, other.kept)):
         print(Row("D1", f"{what}: {name}", spent, against, anchor, floor, aim), flush=True)
 

@@ -79,6 +79,7 @@ COOKIES = Cookies(
         tcp("198.51.100.2", 0): LONG,
         tcp("2001:db8:f::1", 80): SynProxy(1440, sack=False),
         tcp("2001:db8:f::2", 0): SynProxy(1440),
+        tcp("2001:db8:f::2", 443): SynProxy(1440, above=1000),
     },
     direct=frozenset({tcp("198.51.100.2", 22)}),
 )

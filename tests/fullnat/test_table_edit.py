@@ -23,7 +23,11 @@ LIPS = tuple(map(parse_address, ("203.0.113.1", "203.0.113.2")))
 LIPS6 = (parse_address("fd00::1"),)
 TRANSLATION = Translation(
     {WEB: LIPS, DNS: LIPS[:1], EVERY_PORT: LIPS[1:], WEB6: LIPS6, MARK: LIPS6},
-    {WEB: SynProxy(1460), WEB6: SynProxy(1440, 9, timestamp=False), EVERY_PORT: SynProxy(900, 3)},
+    {
+        WEB: SynProxy(1460),
+        WEB6: SynProxy(1440, 9, timestamp=False),
+        EVERY_PORT: SynProxy(900, 3, above=7),
+    },
 )
 SERVICES = {WEB, WEB6, DNS, EVERY_PORT, MARK, key("192.0.2.9", 443), key("192.0.2.50")}
 

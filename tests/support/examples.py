@@ -79,7 +79,7 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
        "lvs_netlink_monitor_rcv_bufs_force process_monitor_rcv_bufs_force reload_repeat "
        "data_use_instance proxy_protocol",
       "virtual_server":
-       "syn_proxy syn_proxy_timestamp syn_proxy_sack defence_udp_drop defence_frag_drop ops "
+       "syn_proxy_timestamp syn_proxy_sack defence_udp_drop defence_frag_drop ops "
        "sh-port sh-fallback mh-port mh-fallback inhibit_on_failure alpha omega "
        "sorry_server_inhibit check_vip ha_suspend announce smtp_alert hashed flag-1 flag-2 flag-3 "
        "expire_quiescent_conn quic",
@@ -444,6 +444,10 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
      {"url": "digest"}),
     (("'^ok'", '"a b"'), ('""', "''", "{{ p }}"), {"url": "regex", "TCP_CHECK": "regex"}),
     (("1", "100"), ("0", "101", "x", "-1"), {"virtual_server": "failover_threshold"}),
+    (("generic", "driver", "no"), ("yes", "x"), {"global_defs": "syn_proxy_xdp"}),
+    (("", "yes", "off", "above 1/s", "above 1000/s"),
+     ("maybe", "1", "No", "above", "above 0/s", "above 1000", "above 5/m", "1000/s", "yes 5/s"),
+     {"virtual_server": "syn_proxy"}),
     (("keep", "reset", "reset 10"), ("no", "keep 10", "reset x", "reset -1"),
      {"virtual_server": "on_server_down", "real_server": "on_server_down"}),
     (("x", r'"PING\r\n"'), ('""', "{{ p }}"),

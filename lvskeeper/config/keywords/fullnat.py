@@ -15,6 +15,7 @@ MAX_MSS: Final = 65_495
 MAX_WSCALE: Final = 14
 """Largest window scale (RFC 7323, 2.3)."""
 MAX_FLOOD_RATE: Final = 1_000_000_000
+MAX_SYN_RATE: Final = 10_000_000
 
 _FOLLOWS: Final = "`auto` uses the value measured at the real servers, and until then"
 
@@ -46,13 +47,15 @@ def _shared(place: str) -> tuple[Keyword, ...]:
 
 
 VIRTUAL: Final = (
-    k.bare(
-        "syn_proxy",
+    Keyword(
+        "syn_proxy", "[BOOL|above N/s]",
         "Answer SYNs with cookies, so that clients reach a real server only after a complete "
-        "handshake. For TCP with NAT or FNAT. The following options are for stock kernels; "
+        "handshake. With `above`, only while more than N SYNs a second arrive, and 10 s longer. "
+        "For TCP with NAT or FNAT. `above` and the following options are for stock kernels; "
         "FULLNAT kernels have `synproxy_*` in `ipvs_sysctls` for all virtual servers. For IPv6, "
         "the network card must verify checksums completely. Most cards do; mlx5 needs "
         "`ethtool --set-priv-flags DEVICE rx_no_csum_complete on`.", "TD",
+        v.flag_or_rate(MAX_SYN_RATE), most=3, default="no", bare=True,
     ),
     *_shared(""),
     Keyword(
@@ -81,6 +84,10 @@ GLOBALS: Final = (
     k.value("syn_flood_rate", "N",
             "`syn_proxy`: number of SYNs per second without a handshake that counts as a flood.",
             v.integer(1, MAX_FLOOD_RATE), default="1000", origin="L"),
+    k.value("syn_proxy_xdp", "generic|driver|no",
+            "`syn_proxy`: answer the SYNs of a flood in XDP (Linux 6.0). `driver` costs least, "
+            "but many network cards interrupt their link when the program comes and goes.",
+            v.choice("generic", "driver", "no"), default="generic", origin="L"),
     k.block(
         "ipvs_sysctls", "",
         "Sysctls below `net.ipv4.vs`. lvskeeper sets and verifies them with each configuration, "

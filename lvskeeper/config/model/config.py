@@ -42,6 +42,7 @@ class GlobalDefs(Protection, frozen=True):
     lvs_keep_on_stop: bool = False
     announce_stop_delay: float = 5.0
     syn_flood_rate: int = 1000
+    syn_proxy_xdp: Literal["no", "generic", "driver"] = "generic"
     ipvs_sysctls: dict[str, int] = field(default_factory=dict)
     lvs_timeouts: dict[str, int] = field(default_factory=dict)
     startup_script: Command | None = None
@@ -155,6 +156,13 @@ class SorryServer(Model, frozen=True):
 
 
 @final
+class SynRate(Model, frozen=True):
+    """``syn_proxy above N/s``."""
+
+    above: int
+
+
+@final
 class VirtualServer(Protection, frozen=True):
     """``virtual_server`` with either an address, a fwmark or a group."""
 
@@ -170,7 +178,7 @@ class VirtualServer(Protection, frozen=True):
     laddr_ports: tuple[int, int] | None = None
     toa: int = 0
     """Kind of the TCP option for IPv6, 0 for none."""
-    syn_proxy: bool = False
+    syn_proxy: bool | SynRate = False
     ops: bool = False
     sh_port: bool = False
     sh_fallback: bool = False

@@ -183,7 +183,8 @@ def _forms(keyword: Keyword) -> list[Schema]:
         return [{"$ref": "#/$defs/word"}]
     match kind.kind:
         case Kind.FLAG:
-            return [{"enum": [True, False, *sorted(TRUE | FALSE), *kind.choices]}]
+            several: list[Schema] = [{"type": "string", "pattern": " "}] * (keyword.most > 2)
+            return [{"enum": [True, False, *sorted(TRUE | FALSE), *kind.choices]}, *several]
         case Kind.CHOICE:
             return [{"enum": _choices(keyword, kind)}]
         case Kind.INTEGER | Kind.SECONDS:

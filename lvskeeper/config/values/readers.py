@@ -277,6 +277,25 @@ def on_server_down(words: Sequence[str]) -> float | str:
     return seconds_given
 
 
+def flag_or_rate(high: int) -> Reader:
+    """Return a reader of ``keyword [yes|no]`` or ``keyword above N/s``."""
+
+    @typed(Kind.FLAG)
+    def read(words: Sequence[str]) -> bool | dict[str, int]:
+        hint = f"Write for example `{words[0]} above 1000/s`."
+        if len(words) > 1 and (words[1].endswith("/s") or words[1].lower() == "above" != words[1]):
+            raise BadValueError(1, f"'{words[1]}' is neither yes, no nor above", hint)
+        if list(words[1:2]) != ["above"]:
+            if len(words) > 2:
+                raise BadValueError(2, f"{words[0]} {words[1]} takes no further word", hint)
+            return flag(words)
+        if len(words) < 3 or not words[2].endswith("/s"):
+            raise BadValueError(len(words) - 1, "above needs a rate per second", hint)
+        return {"above": to_int(words[2].removesuffix("/s"), 2, 1, high)}
+
+    return read
+
+
 @typed(Kind.CHOICE, choices=("yes", "no", "vip"))
 def tcp_defence(words: Sequence[str]) -> str:
     """Read ``keyword [yes|no|vip]``; without a value it means yes."""

@@ -25,6 +25,7 @@ from lvskeeper.config.model.config import (
     GroupMember,
     LocalAddressGroup,
     RealServer,
+    SynRate,
     VirtualServer,
     crosses_families,
 )
@@ -47,6 +48,7 @@ from lvskeeper.daemon.specs.director import (
     TcpDefence,
     TunnelSpec,
     VirtualServerSpec,
+    XdpMode,
 )
 from lvskeeper.daemon.specs.director_message import Addresses, DirectorMessage
 from lvskeeper.health import spec as health
@@ -144,6 +146,7 @@ def compile_message(config: Config, last: LastCompilation | None = None) -> Dire
         sysctls=tuple(defs.ipvs_sysctls.items()),
         timeouts=_timeouts(defs.lvs_timeouts),
         syn_flood_rate=defs.syn_flood_rate,
+        syn_proxy_xdp=XdpMode(defs.syn_proxy_xdp),
         sync=(_sync(config.vrrp) if config.vrrp else None) or _implied_sync(config),
         state_sync=_state_sync(config),
         keep_on_stop=defs.lvs_keep_on_stop,
@@ -337,6 +340,7 @@ def _syn_proxy(server: VirtualServer, defs: GlobalDefs) -> SynProxySpec:
         wscale=_number(server.syn_proxy_wscale, defs.syn_proxy_wscale),
         timestamp=first(server.syn_proxy_timestamp, defs.syn_proxy_timestamp, default=True),
         sack=first(server.syn_proxy_sack, defs.syn_proxy_sack, default=True),
+        above=server.syn_proxy.above if isinstance(server.syn_proxy, SynRate) else 0,
     )
 
 

@@ -135,6 +135,7 @@ def _cookie_options(key: ServiceKey, spec: SynProxySpec, measured: Measured) -> 
         wscale if spec.wscale is None else spec.wscale,
         spec.timestamp,
         spec.sack,
+        spec.above,
     )
 
 

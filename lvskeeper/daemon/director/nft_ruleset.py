@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import time
+from collections import Counter
 from collections.abc import Set as AbstractSet
 from heapq import nsmallest
 from typing import Final, final
@@ -19,10 +20,13 @@ from lvskeeper.daemon.director.desired_ruleset import (
 from lvskeeper.daemon.runtime.gc_pause import GC
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.fullnat.ruleset import Ruleset, adopting, changes, render, serving_changes
+from lvskeeper.fullnat.nft_parts import COOKIE_LIFE
+from lvskeeper.fullnat.ruleset import REPLACING, Ruleset, adopting, changes, render, serving_changes
+from lvskeeper.fullnat.synproxy import Cookies, Floods
 from lvskeeper.fullnat.table_content import Content
 from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.nft.client import Nft
+from lvskeeper.kernel.nft.cookie_sets import read_answered, read_floods
 from lvskeeper.kernel.nft.guard_table import RulesetGuard
 from lvskeeper.kernel.nft.watch import RulesetWatch
 from lvskeeper.observe.events import fullnat as events
@@ -65,6 +69,36 @@ class NftRuleset:
         self._serving: frozenset[ServiceKey] = frozenset()
         self._probed = False
         self._strip = True
+        self._floods = Floods()
+        """As last read, for the case that another program deletes the table."""
+        self._answered: Counter[ServiceKey] = Counter()
+        """SYNs that got a cookie from earlier tables."""
+
+    @property
+    def cookies(self) -> Cookies:
+        """The SYN cookies in the table."""
+        return self._current.cookies
+
+    @property
+    def serving(self) -> frozenset[ServiceKey]:
+        """The services that may send SYN cookies, because they have a real server."""
+        return self._serving
+
+    async def floods(self) -> Floods:
+        """Return the floods that the rules have noted. Raises :class:`OperatorError`."""
+        if not self.cookies.proxied:
+            return Floods()
+        async with self._lock:
+            found = await asyncio.to_thread(read_floods)
+            if self._nft is not None and self._nft.table_is_there():
+                self._floods = found
+            return self._floods
+
+    async def answered(self) -> Counter[ServiceKey]:
+        """Return how many SYNs of each service have got a cookie from the rules."""
+        with contextlib.suppress(OperatorError):
+            return self._answered + Counter(await asyncio.to_thread(read_answered))
+        return self._answered
 
     def _wanted(self, spec: DirectorSpec) -> Ruleset:
         return ruleset_of(spec, self.measured, tracked=self.tracked, own=self.own)
@@ -128,10 +162,6 @@ class NftRuleset:
             self._serving -= keys
             async with self._lock:
                 await self._serve()
-
-    async def withdraw_others(self, served: AbstractSet[ServiceKey]) -> None:
-        """Switch off SYN cookies for all services except *served*."""
-        await self.withdraw(self._serving - served)
 
     async def admit(self, keys: AbstractSet[ServiceKey]) -> None:
         """Switch on SYN cookies for *keys*; call it after the IPVS table has their servers."""
@@ -212,7 +242,7 @@ class NftRuleset:
         makers = self._watch.makers(self._known_generation)
         with GC.paused():
             text = await asyncio.to_thread(render, self._current)
-            self._known_generation = await nft.apply(text)
+            self._known_generation = await self._apply(nft, text, self._current)
         took = format_duration(time.monotonic() - started)
         self._emit(events.RulesetRepaired("; ".join(found[:SHOWN]), makers, took))
 
@@ -311,13 +341,29 @@ class NftRuleset:
             self._known_generation = generation
             return
         if text:
-            generation = await nft.apply(text)
+            generation = await self._apply(nft, text, wanted)
         self._known_generation, self._current = generation, wanted
         self._emit(
             events.FullnatApplied(
                 len(wanted.services), len(wanted.pools), len(wanted.cookies.proxied)
             )
         )
+
+    async def _apply(self, nft: Nft, text: str, wanted: Ruleset) -> int:
+        """Run the transaction to *wanted*; a new table takes over what the old one has noted.
+
+        Otherwise a flood would get through, and clients that answer a cookie would be reset.
+        """
+        if not (wanted.cookies.proxied and text.startswith(REPLACING)):
+            return await nft.apply(text)
+        answered = await self.answered()
+        floods = Floods(self._floods.flooded, dict.fromkeys(self._floods.flooded, COOKIE_LIFE))
+        with contextlib.suppress(OperatorError):
+            if nft.table_is_there():
+                floods = await asyncio.to_thread(read_floods, sent=True)
+        generation = await nft.apply(text + floods.commands())
+        self._answered = answered
+        return generation
 
     async def _is_known(self, nft: Nft) -> bool:
         """Return whether the table is unchanged; false if it cannot be read."""
@@ -338,7 +384,8 @@ class NftRuleset:
             generation = await self._nft.apply(text)
         except OperatorError:
             # The table has changed, so replace all of it at once.
-            generation = await self._nft.apply(await asyncio.to_thread(render, wanted))
+            text = await asyncio.to_thread(render, wanted)
+            generation = await self._apply(self._nft, text, wanted)
             known = True
         before, after = self._current.cookies.serverless, wanted.cookies.serverless
         self._current = wanted

@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Set as AbstractSet
 from functools import partial
 from pathlib import Path
 from typing import Final, final
@@ -31,6 +32,7 @@ from lvskeeper.daemon.director.overrides import OVERRIDE_INTERVAL, Overrides
 from lvskeeper.daemon.director.refusal_reports import RefusalReports
 from lvskeeper.daemon.director.reply_watch import ReplyWatch
 from lvskeeper.daemon.director.server_tcp_options import ServerTcpOptions
+from lvskeeper.daemon.director.service_cookies import ServiceCookies
 from lvskeeper.daemon.director.shared_machine import own_entries
 from lvskeeper.daemon.director.state_file import LastKnownHealth, OwnedState, StateFile
 from lvskeeper.daemon.director.synproxy_counters import LOOK_INTERVAL, SynproxyCounters
@@ -115,6 +117,7 @@ class Reconciler:
         self._sysctls = ManagedSysctls(emit)
         self.firewalls = Firewalls(emit, self._track_connections)
         self.counters = SynproxyCounters(emit)
+        self.cookies = ServiceCookies(emit, run_dir, self.fullnat)
         self.capacity = LipUsageMonitor(emit)
         self.replies = ReplyWatch(emit)
         self._wanted_entries = 0
@@ -162,6 +165,7 @@ class Reconciler:
         await self.health.close()
         self._host.close()
         await self._announcer.close(SCRIPT_PATIENCE)
+        self.cookies.close()
         self.fullnat.close()
         self.toa.close()
         self.vip_checks.close()
@@ -237,7 +241,7 @@ class Reconciler:
             self._announcer.leaving(item.spec, item.pool)
         await time_slice.yield_if_used()
         ready = await served(self.virtual_servers)
-        await self.upkeep.guarded("SYN cookies", partial(self.fullnat.withdraw_others, ready))
+        await self._withdraw_cookies(self.fullnat.serving - ready)
         await self.upkeep.guarded("virtual addresses", self._vips.withdraw)
         if not table.traits.native_fullnat:
             await self.upkeep.guarded("TOA", partial(self.toa.apply, spec))
@@ -388,7 +392,7 @@ class Reconciler:
         self._vips.hold(changed, table.unserved(keys))
         await self.upkeep.guarded("virtual addresses", self._vips.withdraw)
         ready = await served(changed)
-        await self.upkeep.guarded("SYN cookies", partial(self.fullnat.withdraw, keys - ready))
+        await self._withdraw_cookies(keys - ready)
         outcome = await table.sync(keys)
         self._vips.hold(changed, table.unserved(keys))
         await self.upkeep.guarded("virtual addresses", self._vips.settle)
@@ -427,6 +431,7 @@ class Reconciler:
             self._announcer.leaving(item.spec, item.pool, stopping=True)
         await self.health.replace({})
         self._spec = DirectorSpec()
+        self.cookies.close()
         left: list[str] = []
         self.sync.configure(None)
         for work in (
@@ -498,6 +503,7 @@ class Reconciler:
             await self.upkeep.guarded("addresses", self._check_addresses)
 
     async def _check_addresses(self) -> None:
+        self.cookies.update_xdp()
         if self.table is not None and self.virtual_servers and not self.changing.locked():
             self.toa.expect_change()
             self.vip_checks.expect_change()
@@ -535,7 +541,16 @@ class Reconciler:
             self._flush_wanted.set()
 
     async def _count(self) -> None:
-        self.counters.look(self._spec, asyncio.get_running_loop().time())
+        now = asyncio.get_running_loop().time()
+        self.counters.look(self._spec, now, self.cookies.answered_in_xdp())
+        await self.cookies.look(self._spec, now, flooded=self.counters.flooded)
+
+    async def _withdraw_cookies(self, keys: AbstractSet[ServiceKey]) -> None:
+        async def withdraw() -> None:
+            await self.fullnat.withdraw(keys)
+            self.cookies.update_xdp()
+
+        await self.upkeep.guarded("SYN cookies", withdraw)
 
     async def _look_at_capacity(self) -> None:
         if self.table is not None:

@@ -202,12 +202,15 @@ class DirectorRole:
         return view
 
     async def _look(self, now: float) -> DirectorView:
+        specs = (virtual.spec for virtual in self._reconciler.virtual_servers)
+        service_cookies = await self._reconciler.cookies.view(specs)
         return await view_director(
             self._reconciler.virtual_servers,
             now,
             table=self._reconciler.table,
             capacity=self._reconciler.capacity.snapshot,
             cookies=self._reconciler.counters.snapshot,
+            service_cookies=service_cookies,
             toa=self._reconciler.toa.counters(),
             tally=self._reconciler.health.tally,
             state_sync=self._reconciler.state_sync.view(now),

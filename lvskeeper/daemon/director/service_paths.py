@@ -92,9 +92,10 @@ def _paths(
             (_method(server.forward, ways.servers.get(server.address, "")))
             for server in virtual.servers[:MAX_SERVERS]
         )
+        proxied = virtual.syn_proxy is not None and not virtual.syn_proxy.above
         for key in virtual.keys:
             for forward, device in methods:
-                yield ServicePath(key, forward, device, tracked, virtual.syn_proxy is not None)
+                yield ServicePath(key, forward, device, tracked, proxied)
 
 
 def _method(forward: Forward, device: str) -> tuple[Forward, str]:

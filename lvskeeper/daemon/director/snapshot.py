@@ -3,9 +3,11 @@
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from math import isfinite
+from types import MappingProxyType
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from lvskeeper.daemon.director.desired_ipvs import server_key
 from lvskeeper.daemon.director.ipvs_table import EXPIRE_NODEST, IpvsTable
@@ -27,6 +29,7 @@ from lvskeeper.observe.status.nodes import DirectorHealth, ServiceHealth
 from lvskeeper.observe.status.served import Served, ServedView
 from lvskeeper.observe.status.views import (
     CheckView,
+    CookiesView,
     DirectorView,
     HandoverView,
     PoolView,
@@ -50,6 +53,7 @@ async def view_director(
     table: IpvsTable | None = None,
     capacity: Capacity | None = None,
     cookies: Cookies | None = None,
+    service_cookies: Mapping[str, CookiesView] = MappingProxyType({}),
     toa: dict[str, int] | None = None,
     tally: ProbeTally | None = None,
     state_sync: StateSyncView | None = None,
@@ -67,7 +71,10 @@ async def view_director(
     views = []
     keeps_flows = read_number(EXPIRE_NODEST) == 0
     for virtual in list(virtual_servers):
-        views.append(view_virtual(virtual, now, table, overrides, keeps_flows=keeps_flows))
+        view = view_virtual(virtual, now, table, overrides, keeps_flows=keeps_flows)
+        if view.name in service_cookies:
+            view = replace(view, cookies=service_cookies[view.name])
+        views.append(view)
         await time_slice.yield_if_used()
     tracked = capacity.conntrack if capacity else None
     return DirectorView(

@@ -34,13 +34,24 @@ class SynproxyCounters:
         self.snapshot: Snapshot | None = None
         """The last poll; None before the first, and while no virtual server has SYNPROXY."""
 
-    def look(self, spec: DirectorSpec, now: float) -> None:
-        """Poll, and report the start or end of a flood; costs at most some 50 microseconds."""
+    @property
+    def flooded(self) -> bool:
+        """Whether a flood was reported, and goes on."""
+        return self._watch.flooded
+
+    def look(self, spec: DirectorSpec, now: float, in_xdp: int = 0) -> None:
+        """Poll, and report the start or end of a flood; costs at most some 50 microseconds.
+
+        *in_xdp* is the number of SYNs that got their cookie before the kernel counted them.
+        """
         if not any(virtual.syn_proxy for virtual in spec.virtual_servers):
             self._report_flood(self._watch.stop())
             self.snapshot = None
             return
-        seen = snapshot(self._read(), now, self.snapshot)
+        values = dict(self._read())
+        if in_xdp:
+            values["syn_received"] = values.get("syn_received", 0) + in_xdp
+        seen = snapshot(values, now, self.snapshot)
         before, self.snapshot = self.snapshot or seen, seen
         syns = growth(before.syns, seen.syns)
         handshakes = growth(before.handshakes, seen.handshakes)

@@ -45,6 +45,7 @@ _SETTINGS: Final[dict[str, Meaning]] = {
     "router_id": ("router_id", Effect.NOTHING),
     "manage_sysctls": ("lvs_manage_sysctls", Effect.IN_PLACE),
     "syn_flood_rate": ("syn_flood_rate", Effect.NOTHING),
+    "syn_proxy_xdp": ("syn_proxy_xdp", Effect.NOTHING),
     "keep_on_stop": ("lvs_keep_on_stop", Effect.NOTHING),
     "fifos": ("FIFOs of the director", Effect.NOTHING),
     "mail": ("mail of the director", Effect.NOTHING),

@@ -87,6 +87,17 @@ class SynProxySpec(Struct, frozen=True, omit_defaults=True):
     timestamp: bool = True
     """Without timestamps stock kernels offer neither window scale nor SACK."""
     sack: bool = True
+    above: int = 0
+    """SYNs a second above which the service gets cookies; 0 for always."""
+
+
+@final
+class XdpMode(Enum):
+    """``syn_proxy_xdp``: where XDP answers the SYNs of a flood."""
+
+    NO = "no"
+    GENERIC = "generic"
+    DRIVER = "driver"
 
 
 @final
@@ -226,6 +237,7 @@ class DirectorSpec(Struct, frozen=True, omit_defaults=True):
     """Timeouts of connections (``lvs_timeouts``); 0 keeps the kernel's."""
     syn_flood_rate: int = 1000
     """SYNs per second without a handshake above which a flood is reported."""
+    syn_proxy_xdp: XdpMode = XdpMode.GENERIC
     sync: SyncSpec | None = None
     state_sync: StateSyncSpec | None = None
     keep_on_stop: bool = False

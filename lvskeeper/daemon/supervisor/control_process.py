@@ -82,6 +82,9 @@ class ControlProcess:
         if serve != AccessRules():
             self._needed.set()  # only the process can look up groups and talk to other nodes
         if self._running is None:
+            with contextlib.suppress(OSError):  # the process tries it again, and reports it
+                self._listener = listen(self._run_dir / SOCKET_NAME)
+                keep_private(self._listener)
             self._running = tasks.create_task(self._run(tasks))
         elif changed and self._channel is not None:
             with contextlib.suppress(ConnectionError):
@@ -96,11 +99,9 @@ class ControlProcess:
             self._listener.close()
 
     async def _wait_for_client(self) -> None:
-        """Listen until a client connects, or until the process is needed for something else."""
-        listener = self._listener = listen(self._run_dir / SOCKET_NAME)
-        keep_private(listener)
+        """Wait until a client connects, or until the process is needed for something else."""
         loop = asyncio.get_running_loop()
-        listeners = [one for one in (listener, self._web) if one is not None]
+        listeners = [one for one in (self._listener, self._web) if one is not None]
         for one in listeners:
             loop.add_reader(one, self._needed.set)
         try:
@@ -125,9 +126,8 @@ class ControlProcess:
                 listener.close()
 
     async def _run(self, tasks: asyncio.TaskGroup) -> None:
-        if not self._needed.is_set():
-            with contextlib.suppress(OSError):  # the process tries it again, and reports it
-                await self._wait_for_client()
+        if self._listener is not None:
+            await self._wait_for_client()
         backoff = Backoff(first=0.5, most=30.0, stable_after=60.0)
         while True:
             born = time.monotonic()

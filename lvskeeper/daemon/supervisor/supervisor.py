@@ -179,8 +179,6 @@ class Supervisor:
                 self._catch_dump_signals()
                 status = await self._unless_stopped(self._start(started))
                 if status is None or status is ExitStatus.OK:
-                    if status is not None:
-                        await self._apply_access_rules()
                     await self._serve()
                     keeps = self._keeps_services()
                     if not keeps:
@@ -276,6 +274,7 @@ class Supervisor:
         match answer:
             case Applied():
                 self._reloads.on_applied(loaded)
+                await self._apply_access_rules()  # `status` must work once the start has returned
                 self._systemd_status.on_ready(answer)
                 self._emit(
                     events.DaemonReady(

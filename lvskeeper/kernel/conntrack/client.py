@@ -23,14 +23,18 @@ from lvskeeper.ipvs.wire import (
     walk,
 )
 from lvskeeper.kernel.network.netlink import (
-    KernelSocket,
     NetlinkChannel,
     NetlinkError,
     NetlinkLostError,
-    NetlinkSocket,
     SocketFactory,
 )
-from lvskeeper.kernel.nft.nfnetlink import FIRST, NESTED, NETLINK_NETFILTER, attributes, request
+from lvskeeper.kernel.nft.nfnetlink import (
+    FIRST,
+    NESTED,
+    attributes,
+    open_netfilter_socket,
+    request,
+)
 from lvskeeper.units import NO_ADDRESS, Address
 
 CT_GET: Final = 0x101
@@ -62,11 +66,6 @@ STATS_DROP: Final = 10
 STATS_EARLY_DROP: Final = 11
 STATS_ENTRIES: Final = 1
 STATS_LIMIT: Final = 2
-
-
-def open_netfilter_socket() -> NetlinkSocket:
-    """Return a netlink socket to this kernel's netfilter."""
-    return KernelSocket(protocol=NETLINK_NETFILTER)
 
 
 @final

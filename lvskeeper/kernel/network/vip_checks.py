@@ -12,7 +12,7 @@ from typing import Final, final
 from lvskeeper.health.spec import ClientsWay, Tunnel
 from lvskeeper.kernel.network.device_programs import Filters, Hook
 from lvskeeper.kernel.system.libbpf import PinnedPrograms, Programs
-from lvskeeper.units import Address
+from lvskeeper.units import Address, mapped_address
 
 HOOK: Final = Hook("lvskeeper_vip_check", 4712)
 ONCE_HOOK: Final = Hook("lvskeeper_doctor", 4713)
@@ -63,7 +63,7 @@ class VipCheckPrograms:
     def fill(self, marks: Mapping[ClientsWay, int]) -> None:
         """Change the maps to *marks*; ways that stay are never missing."""
         ways = {mark.to_bytes(4, "little"): _encode(way) for way, mark in marks.items()}
-        addresses = {_mapped(way.address): bytes(4) for way in marks}
+        addresses = {mapped_address(way.address): bytes(4) for way in marks}
         self._endings.set(bytes(4), _endings(addresses))
         for table, wanted in ((self._addresses, addresses), (self._ways, ways)):
             for key, value in wanted.items():
@@ -81,7 +81,7 @@ class VipCheckPrograms:
             return False
         protocol = _PROTOCOLS[way.tunnel][len(server) == 16]
         port = way.port if way.tunnel is Tunnel.GUE else 0
-        key = _mapped(server) + port.to_bytes(2, "big") + bytes((protocol, 0))
+        key = mapped_address(server) + port.to_bytes(2, "big") + bytes((protocol, 0))
         found = self._refusals.get(key)
         return found is not None and int.from_bytes(found, "little") / 1e9 >= since
 
@@ -94,11 +94,7 @@ class VipCheckPrograms:
 
 def _encode(way: ClientsWay) -> bytes:
     tunnel = way.tunnel.value.to_bytes(4, "little")
-    return _mapped(way.address) + tunnel + way.port.to_bytes(2, "big") + bytes(2)
-
-
-def _mapped(address: Address) -> bytes:
-    return address if len(address) == 16 else bytes(10) + b"\xff\xff" + address
+    return mapped_address(way.address) + tunnel + way.port.to_bytes(2, "big") + bytes(2)
 
 
 def _endings(addresses: Iterable[bytes]) -> bytes:

@@ -4,6 +4,7 @@ from struct import Struct
 from typing import Final
 
 from lvskeeper.ipvs.wire import HEADER_SIZE, NLM_F_REQUEST, attribute, message, walk
+from lvskeeper.kernel.network.netlink import KernelSocket, NetlinkSocket
 
 NETLINK_NETFILTER: Final = 12
 NFTABLES: Final = 10
@@ -22,6 +23,11 @@ _HEADER: Final = Struct("!BBH")
 """``struct nfgenmsg``: family, version, resource."""
 FIRST: Final = HEADER_SIZE + _HEADER.size
 """Offset of the first attribute of a message."""
+
+
+def open_netfilter_socket() -> NetlinkSocket:
+    """Return a netlink socket to this kernel's netfilter."""
+    return KernelSocket(protocol=NETLINK_NETFILTER)
 
 
 def request(

@@ -23,6 +23,12 @@ _KEPT_LINES: Final = 200
 _STATFS_SIZE: Final = 256
 _BPF_FS_MAGIC: Final = 0xCAFE4A11
 
+_XDP: Final = 37
+"""``BPF_XDP``"""
+_XDP_GENERIC, _XDP_DRIVER = 2, 4
+_LINK_OPTIONS: Final = struct.Struct("NI4x")
+"""The begin of ``struct bpf_link_create_opts``: its size, and the flags."""
+
 _ENUM: Final = 6
 """``BTF_KIND_ENUM``"""
 _ENUM_HEADER: Final = 12
@@ -45,6 +51,7 @@ _SIGNATURES: Final[dict[str, tuple[Any, list[Any]]]] = {
     "bpf_map__fd": (_INT, [_POINTER]),
     "bpf_program__fd": (_INT, [_POINTER]),
     "bpf_program__attach_cgroup": (_POINTER, [_POINTER, _INT]),
+    "bpf_link_create": (_INT, [_INT, _INT, _INT, _TEXT]),
     "bpf_link__open": (_POINTER, [_TEXT]),
     "bpf_link__pin": (_INT, [_POINTER, _TEXT]),
     "bpf_link__update_program": (_INT, [_POINTER, _POINTER]),
@@ -281,6 +288,19 @@ class PinnedPrograms:
         """Close the file descriptors of the programs."""
         while self._programs:
             os.close(self._programs.popitem()[1])
+
+
+def attach_xdp(program: int, device: int, *, driver: bool) -> int:
+    """Attach *program* to a device until the returned descriptor is closed.
+
+    Raises :class:`OperatorError`, also if the device has another XDP program.
+    """
+    options = _LINK_OPTIONS.pack(_LINK_OPTIONS.size, _XDP_DRIVER if driver else _XDP_GENERIC)
+    _lines.clear()
+    link: int = _library().bpf_link_create(program, device, _XDP, options)
+    if link < 0:
+        raise _failure("cannot attach an XDP program")
+    return link
 
 
 def enum_names(name: str) -> dict[int, str]:

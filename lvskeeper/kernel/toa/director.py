@@ -15,7 +15,7 @@ from lvskeeper.fullnat.toa import ServerPlace, ToaTables
 from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.network.device_programs import Filters, Hook
 from lvskeeper.kernel.system.libbpf import PinnedPrograms, Programs, Table
-from lvskeeper.units import Address
+from lvskeeper.units import mapped_address
 
 COUNTERS: Final = ("inserted", "no_room", "above_mtu", "segmented", "no_conntrack", "forged")
 """In the order of ``enum counter`` in ``toa_director.bpf.c``."""
@@ -47,7 +47,7 @@ class DirectorPrograms:
         exceptions = {_exception(place): kind for place, kind in wanted.exceptions.items()}
         _fill(self._exceptions, exceptions)
         _fill(self._services, {_service(key): kind for key, kind in wanted.services.items()})
-        _fill(self._local, {_address(address): 1 for address in wanted.local})
+        _fill(self._local, {mapped_address(address): 1 for address in wanted.local})
 
     def filters(self) -> Filters:
         """Return the programs for both sides of a device."""
@@ -95,16 +95,12 @@ def _fill(table: Table, wanted: Mapping[bytes, int]) -> None:
         table.set(key, value.to_bytes(4, "little"))
 
 
-def _address(address: Address) -> bytes:
-    return address if len(address) == _ADDRESS_SIZE else bytes(10) + b"\xff\xff" + address
-
-
 def _service(key: ServiceKey) -> bytes:
     if key.fwmark:
         return bytes(_SERVICE_SIZE - 4) + key.fwmark.to_bytes(4, "little")
-    return _address(key.address) + key.port.to_bytes(2, "big") + bytes(6)
+    return mapped_address(key.address) + key.port.to_bytes(2, "big") + bytes(6)
 
 
 def _exception(place: ServerPlace) -> bytes:
     service, address, port = place
-    return _service(service) + _address(address) + port.to_bytes(2, "big") + bytes(2)
+    return _service(service) + mapped_address(address) + port.to_bytes(2, "big") + bytes(2)

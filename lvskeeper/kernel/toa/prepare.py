@@ -5,7 +5,7 @@ a daemon with a user of its own:
 
     python3 -m lvskeeper.kernel.toa.prepare RUN_DIR USER CONFIGURATION_DIR
 
-It does nothing if no file of the configuration has the keyword ``toa`` or ``check_vip``.
+It does nothing if no file of the configuration has ``toa``, ``check_vip`` or ``syn_proxy``.
 """
 
 import contextlib
@@ -22,7 +22,7 @@ from typing import Final, final
 
 from lvskeeper import __version__
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.network import vip_checks
+from lvskeeper.kernel.network import vip_checks, xdp_cookies
 from lvskeeper.kernel.system.libbpf import Programs, is_bpf_file_system
 from lvskeeper.kernel.toa import director
 
@@ -42,7 +42,10 @@ TOA: Final = ProgramSet("toa", director.load_programs, director.TABLES, director
 VIP_CHECK: Final = ProgramSet(
     "check_vip", partial(Programs, "vip_check"), vip_checks.TABLES, vip_checks.PROGRAMS
 )
-SETS: Final = (TOA, VIP_CHECK)
+SYN_COOKIES: Final = ProgramSet(
+    "syn_proxy", partial(Programs, "syn_cookies"), xdp_cookies.TABLES, xdp_cookies.PROGRAMS
+)
+SETS: Final = (TOA, VIP_CHECK, SYN_COOKIES)
 
 
 def pins_of(run_dir: Path, programs: ProgramSet) -> Path:

@@ -14,10 +14,9 @@ from lvskeeper.kernel.conntrack.client import (
     TUPLE_ORIGINAL,
     TUPLE_REPLY,
     ends_of,
-    open_netfilter_socket,
 )
 from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError
-from lvskeeper.kernel.nft.nfnetlink import FIRST, attributes, request
+from lvskeeper.kernel.nft.nfnetlink import FIRST, attributes, open_netfilter_socket, request
 from lvskeeper.trace.steps import Endpoint, IpvsConnection, TrackedConnection
 from lvskeeper.units import Address
 

@@ -13,7 +13,7 @@ from typing import Final, final
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.libbpf import Programs, enum_names
 from lvskeeper.trace.steps import Endpoint, Flag, IcmpError, Place, Step
-from lvskeeper.units import NO_ADDRESS, Address
+from lvskeeper.units import NO_ADDRESS, Address, mapped_address
 
 _EVENT: Final = Struct("=QQQ16s16s2s2sHH16sIIII2sBBBB2x16s")
 """``struct event`` of ``trace.bpf.c``."""
@@ -37,7 +37,7 @@ class PacketTrace:
         if not _BTF.exists():
             raise OperatorError("the kernel has no BTF", status=ExitStatus.UNSUPPORTED)
         namespace = Path("/proc/thread-self/ns/net").stat().st_ino
-        constants = _CONSTANTS.pack(_mapped(client), namespace)
+        constants = _CONSTANTS.pack(mapped_address(client), namespace)
         self._steps: Final[list[Step]] = []
         self._reasons: Final = enum_names("skb_drop_reason")
         with contextlib.ExitStack() as undo:
@@ -95,10 +95,6 @@ class PacketTrace:
 
     def _reason(self, number: int) -> str:
         return self._reasons.get(number, str(number)).removeprefix(_PREFIX)
-
-
-def _mapped(address: Address) -> bytes:
-    return address if len(address) == 16 else _MAPPED + address
 
 
 def _plain(address: bytes) -> Address:

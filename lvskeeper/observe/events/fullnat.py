@@ -105,6 +105,45 @@ class SynProxyChanged(Event, frozen=True):
 
 
 @final
+class SynCookiesOn(Event, frozen=True):
+    """A service gets more SYNs than ``syn_proxy above`` allows, so it answers with cookies."""
+
+    NAME: ClassVar = "syn_cookies_on"
+    LEVEL: ClassVar = Level.NOTICE
+    service: Annotated[str, "the virtual service"]
+    above: Annotated[int, "its limit of SYNs per second"]
+
+
+@final
+class SynCookiesOff(Event, frozen=True):
+    """The connections of a service with ``syn_proxy above`` are ordinary again."""
+
+    NAME: ClassVar = "syn_cookies_off"
+    LEVEL: ClassVar = Level.NOTICE
+    service: Annotated[str, "the virtual service"]
+    lasted: Annotated[str, "how long it has sent cookies"]
+
+
+@final
+class XdpChanged(Event, frozen=True):
+    """XDP began or ceased to answer the SYNs of a flood at a device."""
+
+    NAME: ClassVar = "xdp_changed"
+    device: Annotated[str, "the device"]
+    change: Annotated[str, "attached or detached"]
+
+
+@final
+class XdpUnavailable(Event, frozen=True):
+    """XDP cannot answer the SYNs of a flood. nftables answers them, with more CPU time."""
+
+    NAME: ClassVar = "xdp_unavailable"
+    LEVEL: ClassVar = Level.NOTICE
+    CURE: ClassVar = "It needs Linux 6.0, libbpf, and a device without another XDP program."
+    reason: Annotated[str, "why"]
+
+
+@final
 class TimestampKept(Event, frozen=True):
     """The kernel or nft cannot remove TCP timestamps from the handshake with real servers.
 

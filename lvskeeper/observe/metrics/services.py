@@ -7,6 +7,7 @@ from lvskeeper.observe.metrics.metric import Facts, Histogram, Kind, Metric, Sam
 from lvskeeper.observe.status.kernel_state import placed_addresses
 from lvskeeper.observe.status.views import (
     CheckView,
+    CookiesView,
     PoolView,
     ServerView,
     StateSyncView,
@@ -26,6 +27,15 @@ def _virtual(name: str, text: str, value: Callable[[VirtualView], float]) -> Met
         return (((it.name,), float(value(it))) for it in _virtuals(facts))
 
     return Metric(f"lvskeeper_virtual_server_{name}", text, ("virtual_server",), read)
+
+
+def _of_cookies(
+    name: str, text: str, value: Callable[[CookiesView], float], kind: Kind = Kind.GAUGE
+) -> Metric:
+    def read(facts: Facts) -> Iterable[Sample]:
+        return (((it.name,), float(value(it.cookies))) for it in _virtuals(facts) if it.cookies)
+
+    return Metric(f"lvskeeper_virtual_server_{name}", text, ("virtual_server",), read, kind)
 
 
 def _server(name: str, text: str, value: Callable[[ServerView], float]) -> Metric:
@@ -335,6 +345,17 @@ SERVICE_METRICS: Final = (
         "lvskeeper_conntrack_entries", "Connections in the connection-tracking table.", (), _entries
     ),
     Metric("lvskeeper_conntrack_limit", "Size limit of the connection-tracking table.", (), _limit),
+    _of_cookies(
+        "syn_cookies", "1 if its clients get SYN cookies now, otherwise 0.", lambda it: it.on
+    ),
+    _of_cookies(
+        "syn_cookies_age_seconds",
+        "Seconds since its SYN cookies were switched on or off.",
+        lambda it: it.for_seconds,
+    ),
+    _of_cookies(
+        "syns_answered_total", "SYNs that got a cookie.", lambda it: it.answered, Kind.COUNTER
+    ),
     Metric(
         "lvskeeper_syn_cookies_total",
         "The kernel's counters of SYN cookies, by the kernel's names.",

@@ -74,9 +74,21 @@ def explain_virtual(
     because += _addresses(virtual, director)
     because += _holders(virtual, router)
     because += _pool(virtual, director)
+    because += _cookies(virtual, delay)
     because += map(Reason, causes(virtual))
     changes = _what_gains(virtual, delay) if virtual.state != "up" else _what_loses(virtual)
     return Explanation(Reason(f"{virtual.name} {how}.", tuple(because)), tuple(changes))
+
+
+def _cookies(virtual: VirtualView, delay: float) -> Iterable[Reason]:
+    if (it := virtual.cookies) is None:
+        return
+    since = format_age(it.for_seconds + delay)
+    state = f"it has sent SYN cookies for {since}" if it.on else "it sends no SYN cookies"
+    if it.above:
+        state += f", because {'more' if it.on else 'fewer'} than {it.above} SYNs a second arrive"
+    how = "; XDP answers most of them" if it.xdp else ""
+    yield Reason(f"{state}{how}; {count(it.answered, 'SYN')} got one so far")
 
 
 def _firewalls(virtual: VirtualView, director: DirectorView) -> list[Reason]:

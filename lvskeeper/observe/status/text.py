@@ -197,14 +197,23 @@ def _virtual_row(virtual: VirtualView, delay: float, *, wide: bool) -> list[str]
     ]
     if wide:
         row += [str(virtual.gain_at), str(virtual.lose_below), virtual.sorry, virtual.pool]
-        row += ["yes" if virtual.syn_proxy else "", in_words(virtual.services)]
+        row += [_cookies_of(virtual, delay), in_words(virtual.services)]
     return row
+
+
+def _cookies_of(virtual: VirtualView, delay: float) -> str:
+    if (it := virtual.cookies) is None:
+        return "yes" if virtual.syn_proxy else ""
+    since = format_age(it.for_seconds + delay)
+    return f"{'yes' if it.on else 'no'} for {since}, {it.answered} SYNs"
 
 
 def _state_of(virtual: VirtualView) -> str:
     state = virtual.state.upper() if virtual.state != "up" else "up"
     if virtual.silent and virtual.state != "down":
         state = "SILENT"
+    if virtual.cookies is not None and virtual.cookies.on and virtual.cookies.above:
+        state += ", FLOOD"
     return state if virtual.override is None else f"{state}, {state_of(virtual.override)}"
 
 

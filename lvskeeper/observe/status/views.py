@@ -177,6 +177,22 @@ class ServerView(Struct, frozen=True):
 
 
 @final
+class CookiesView(Struct, frozen=True):
+    """The SYN cookies of one virtual server."""
+
+    on: bool
+    """Whether its clients get cookies now."""
+    for_seconds: float
+    """Seconds since they were switched on or off."""
+    answered: int
+    """SYNs that got a cookie."""
+    above: int = 0
+    """SYNs per second above which it sends cookies; 0 for always."""
+    xdp: bool = False
+    """Whether XDP answers most of its SYNs."""
+
+
+@final
 class VirtualView(Struct, frozen=True):
     """One virtual server."""
 
@@ -222,6 +238,8 @@ class VirtualView(Struct, frozen=True):
     """Whether no client gets a reply."""
     backups_serve: bool = False
     """Whether its backup servers replace the others."""
+    cookies: CookiesView | None = None
+    """``None`` without ``syn_proxy``, and on kernels that are patched for FULLNAT."""
 
     @property
     def state(self) -> str:

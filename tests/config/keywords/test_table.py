@@ -14,7 +14,7 @@ from lvskeeper.config.keywords.vrrp import GLOBALS, TABLES
 from lvskeeper.config.load import Loaded, load
 from lvskeeper.config.model.base import Command, ScriptUser
 from lvskeeper.config.model.checks import FileWeight
-from lvskeeper.config.model.config import ClusterNode, Config, Forwarding, SorryServer
+from lvskeeper.config.model.config import ClusterNode, Config, Forwarding, SorryServer, SynRate
 from lvskeeper.ipvs.sysctl_table import SYSCTLS
 from lvskeeper.probes.pcre import compiled
 from lvskeeper.units import parse_address
@@ -130,6 +130,7 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         ("lvs_manage_sysctls", "no", False),
         ("lvs_keep_on_stop", "yes", True),
         ("syn_flood_rate", "500", 500),
+        ("syn_proxy_xdp", "driver", "driver"),
         *PROTECTION,
     ],
     "SSL": [
@@ -170,6 +171,7 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         ("lvs_method", "DR", Forwarding(method="DR")),
         ("laddr_group_name", "g", "g"),
         ("syn_proxy", "off", False),
+        ("syn_proxy", "above 1000/s", SynRate(1000)),
         *PROTECTION,
         (
             "laddr_ports",

@@ -138,7 +138,9 @@ marks = st.builds(
     ServiceKey, st.sampled_from(Family), st.just(Protocol.TCP), fwmark=st.integers(1, 2**32 - 1)
 )
 SOURCES = (Source("web"), Source("büro nord"), Source("büro nord", (5000, 5999)), KEEP)
-promises = st.sampled_from([SynProxy(1460), SynProxy(1440, 9, timestamp=False)])
+promises = st.sampled_from(
+    [SynProxy(1460), SynProxy(1440, 9, timestamp=False), SynProxy(1460, above=9)]
+)
 tcp_services = st.sampled_from([key("198.51.100.1", 80), key("198.51.100.1", 0), key("::1", 443)])
 cookies = st.builds(
     Cookies,
