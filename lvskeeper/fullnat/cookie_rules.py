@@ -114,6 +114,8 @@ def hooked_chains(*, modern: bool) -> tuple[Chain, ...]:
     # the client then sends only window probes. Their sequence number does not fit the cookie, so
     # the client hangs. With a window of one byte it sends data instead.
     leaving = [
+        # Before conntrack, only packets that IPVS forwards have this direction.
+        _unless("ct direction original"),
         _unless(_NO_HANDSHAKE),
         Rule("tcp flags & syn == syn tcp window 0 tcp window set 1", ("window",)),
     ]
@@ -128,7 +130,7 @@ def hooked_chains(*, modern: bool) -> tuple[Chain, ...]:
         *chains,
         Chain("cookie_raw", tuple(raw), "filter prerouting -300"),
         Chain("cookie_in", arriving, f"filter input {INPUT_PRIORITY}"),
-        Chain("cookie_out", tuple(leaving), "filter output -150"),
+        Chain("cookie_out", tuple(leaving), "filter output -210"),
     )
 
 

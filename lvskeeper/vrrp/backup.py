@@ -84,7 +84,7 @@ def on_master_lost(r: Record, event: ev.MasterLost, now: float) -> None:
     deadline = max(now, r.stalled + r.known) + r.resignation_skew
     if deadline < r.deadline:
         r.deadline, r.cause = deadline, Cause.NO_BFD
-        r.suspicion = suspicion.of(master.address, deadline, r.known)
+        r.suspicion = suspicion.of(master, deadline, r.known)
 
 
 def _is_held_by(r: Record, advert: Advert, source: Address, now: float) -> bool:
@@ -179,7 +179,7 @@ def on_stand_back(r: Record, _event: ev.StandBack, _now: float) -> None:
 
 
 def _become_master(r: Record, now: float) -> None:
-    first = 0 if r.impaired else r.priority
+    first = 0 if r.impaired else r.advertised
     r.out += (fx.SendAdvert(r.key, first), fx.Announce(r.key, Occasion.MASTER))
     former = r.former
     r.change(State.MASTER, r.cause, now)

@@ -2,13 +2,16 @@
 
 BFD only shortens the wait for the master: the timer still depends on the priority, and the sockets
 are still read before a take-over. If only BFD packets are lost, the master's adverts prove that it
-is alive. Then the usual rules decide which router stays master, and BFD is ignored for a pause, so
-that a link that loses BFD packets does not cause one take-over after another.
+is alive. Until it has had time for that, the new master advertises less than its priority, so that
+a live master stays, also with equal priorities or ``nopreempt``. BFD is then ignored for a pause,
+so that a link that loses BFD packets does not cause one take-over after another.
 """
 
 from typing import Final, NamedTuple, final
 
 from lvskeeper.units import NO_ADDRESS, Address
+from lvskeeper.vrrp.contention import Claim
+from lvskeeper.vrrp.timers import LOWEST
 
 PAUSE: Final = 60.0
 """Seconds that BFD is ignored after a false alarm; each further one soon after doubles the pause.
@@ -28,13 +31,21 @@ class Suspicion(NamedTuple):
     paused_until: float = 0.0
     pause: float = 0.0
     """The length of the latest pause."""
+    priority: int = 0
+    """The priority of the suspected router."""
 
-    def of(self, address: Address, taken: float, interval: float) -> "Suspicion":
-        """Suspect the master *address*, which sends an advert each *interval* if it is alive.
+    def of(self, master: Claim, taken: float, interval: float) -> "Suspicion":
+        """Suspect *master*, which sends an advert each *interval* if it is alive.
 
         At the time *taken*, the backup takes over.
         """
-        return self._replace(address=address, until=taken + max(interval, ANSWER))
+        until = taken + max(interval, ANSWER)
+        return self._replace(address=master.address, until=until, priority=master.priority)
+
+    def limit(self, priority: int, now: float) -> int:
+        """Return what a router with *priority* advertises at the time *now*."""
+        waits = self.address != NO_ADDRESS and self.priority and now <= self.until
+        return max(LOWEST, min(priority, self.priority - 1)) if waits else priority
 
     def after_advert(self, now: float) -> "Suspicion":
         """End the suspicion; if the router proved to be alive in time, begin a pause."""

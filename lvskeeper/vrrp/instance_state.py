@@ -160,6 +160,11 @@ class Record(Struct, eq=False):
         return OWNER - 1 if self.demoted and not self.impaired else self._undemoted
 
     @property
+    def advertised(self) -> int:
+        """The priority in adverts: lower while the master that BFD found dead may still answer."""
+        return self.suspicion.limit(self.priority, self.seen)
+
+    @property
     def skew(self) -> float:
         """The skew time in force."""
         return skew_time(self.spec.version, self._undemoted, self.known)
@@ -251,7 +256,7 @@ class Record(Struct, eq=False):
 
     def advertise(self) -> None:
         """Send an advert."""
-        priority = self.priority
+        priority = self.advertised
         if self.own_advert is None or self.own_advert.priority != priority:
             self.own_advert = fx.SendAdvert(self.key, priority)
         self.out.append(self.own_advert)

@@ -35,6 +35,7 @@ def on_advert(r: Record, event: ev.AdvertHeard, now: float) -> None:
             r.offer_ends = min(r.offer_ends, now)
             _answer(r, now)
         return
+    advertised = r.advertised
     r.acquit(source, now)
     if advert.priority == r.priority and source == r.source:
         if r.complains(source):
@@ -44,6 +45,8 @@ def on_advert(r: Record, event: ev.AdvertHeard, now: float) -> None:
         _bear_owner(r, advert, source, now)
     if (advert.priority, source) > (r.priority, r.source) or r.offering:
         _yield(r, advert, source, now)
+    elif (advert.priority, source) > (min(advertised, r.priority), r.source):
+        _yield(r, advert, source, now, Cause.FALSE_ALARM)
     else:
         _insist(r, advert, source, now)
 
@@ -63,7 +66,9 @@ def _bear_owner(r: Record, advert: Advert, source: Address, now: float) -> None:
         r.out.append(fx.OwnerConflict(r.key, source))
 
 
-def _yield(r: Record, advert: Advert, source: Address, now: float) -> None:
+def _yield(
+    r: Record, advert: Advert, source: Address, now: float, cause: Cause | None = None
+) -> None:
     r.give_up(resign=False)
     weaker = (advert.priority, source) > (r.priority, r.source)
     if r.spec.higher_prio_send_advert and weaker:
@@ -73,7 +78,7 @@ def _yield(r: Record, advert: Advert, source: Address, now: float) -> None:
     higher = advert.priority > r.priority
     r.change(
         State.BACKUP,
-        Cause.HIGHER_PRIORITY if higher else Cause.HIGHER_ADDRESS,
+        cause or (Cause.HIGHER_PRIORITY if higher else Cause.HIGHER_ADDRESS),
         now,
         peer=source,
         peer_priority=advert.priority,
@@ -86,9 +91,11 @@ def _insist(r: Record, advert: Advert, source: Address, now: float) -> None:
     if r.is_last_advert(source, now):
         r.out.append(fx.Announce(r.key, Occasion.LOWER_PRIORITY))
         return
+    # After a false alarm of BFD, the backup stays master until it receives an advert.
+    alarmed = r.spec.fast_failover is not None and r.watch.current is None
     r.note_claim(advert, source, r.own_claim(), now)
     r.out.append(fx.LowerHeard(r.key, source, advert.priority))
-    if not r.spec.lower_prio_no_advert:
+    if alarmed or not r.spec.lower_prio_no_advert:
         _answer(r, now)
     r.out.append(fx.Announce(r.key, Occasion.LOWER_PRIORITY))
 

@@ -87,6 +87,7 @@ class Cause(Enum):
     PRIORITY_ZERO = "the master resigned"
     HIGHER_PRIORITY = "a higher priority was heard"
     HIGHER_ADDRESS = "an equal priority from a higher address was heard"
+    FALSE_ALARM = "the master that BFD found dead is alive"
     FAULT = "fault"
     HEALED = "all faults healed"
     GROUP = "sync group"

@@ -68,14 +68,13 @@ def main() -> None:
         lab.director.run(["nft", "-f", "-"], input_text=fullnat(1, above=10), timeout=PATIENCE)
         lab.director.ip(f"neighbour add {forged_sources(4)[0]} lladdr {SENDER} dev {FRONT}")
         (link,) = json.loads(lab.director.run(["ip", "-j", "link", "show", FRONT]).stdout)
-        sending = spent(lab, OTHER_HOST)
-        rules = spent(lab, link["address"]) - sending
+        rules = spent(lab, link["address"]) - spent(lab, OTHER_HOST)
         assert inside(lab.director.name, read_answered)[service(0)] > 0.99 * COUNT
         for mode, aim in AIMS.items():
             driver = mode == "driver"
             peer = receiving_xdp(lab) if driver else contextlib.nullcontext()
             with peer, in_xdp(lab, driver=driver) as program:
-                cost = spent(lab, link["address"]) - sending
+                cost = spent(lab, link["address"]) - spent(lab, OTHER_HOST)
                 assert program.answered()[service(0)] > 0.99 * COUNT
             print(Row("D2", f"1,000 forged SYNs, XDP {mode}", cost, "nftables", rules, 1.0, aim))
 

@@ -128,10 +128,11 @@ class Clients:
     """Seconds from a request to its answer, with all errors in between."""
     waiting: dict[int, float] = field(default_factory=dict)
     """By client: when it began to ask."""
+    ended: bool = False
 
     async def run(self, number: int) -> None:
         await asyncio.sleep(number * 2 * PAUSE / CLIENTS)
-        while True:
+        while not self.ended:
             try:
                 await self._visit(number)
             except (OSError, asyncio.IncompleteReadError):
@@ -191,9 +192,9 @@ async def measure(service: Service, server: WebServer) -> dict[str, str]:
         await until(lambda: "rs1" in clients.servers, 60)
         await asyncio.sleep(SLOW_START + PAUSE)
         shares.append(clients.greatest_share("rs1"))
-    for task in tasks:
-        task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)
+        print(f"     {service.kind}, returns: {shares[-1]:.0%}", file=sys.stderr, flush=True)
+    clients.ended = True
+    await asyncio.gather(*tasks)
     return cells | {"returns": f"{max(shares):.0%}"}
 
 

@@ -18,6 +18,7 @@ from sim.world import (
     LINK_PAUSE,
     LOOP_LAG,
     MAX_DELAY,
+    OVERLAP,
     World,
     transitions_are_declared,
 )
@@ -40,6 +41,8 @@ pytestmark = pytest.mark.timeout(2 * SCHEDULES)
 """The tests compute only, and have low priority beside those that wait for timers."""
 PORT_DELAYS = 4
 """A switch port takes longer than other disturbances: spanning tree needs up to 30 s."""
+STALL = 0.9
+"""Seconds; longer than BFD waits."""
 durations = st.sampled_from([0.05, 0.5, 1.2, 2.5, 3.7, 7.0])
 
 
@@ -298,3 +301,37 @@ def test_lost_bfd_packets_alone_move_nothing_for_long(seed: int, schedule: list[
     taken = [at for at, effect in world.nodes[1].told if isinstance(effect, fx.StateChanged)
              and effect.new is State.MASTER]  # fmt: skip
     assert all(later - earlier >= PAUSE for earlier, later in pairwise(taken))
+
+
+@given(
+    st.integers(0, 2**32), st.sampled_from([50, 100, 150]), st.booleans(), st.booleans(),
+    steps(["alarm", "mute", "bfd loss", "stall", "run"]),
+)  # fmt: skip
+@settings(thorough, max_examples=max(1, SCHEDULES // 4))
+def test_a_false_alarm_ends_with_the_same_master(
+    seed: int, priority: int, strict: bool, last_advert: bool, schedule: list[Step]
+) -> None:
+    """The backup has the higher address, and a priority that would win against the master's."""
+    made = [
+        InstanceSpec(
+            FIRST, "VI", Address(bytes([192, 0, 2, number])), version=3, priority=own,
+            preempt=priority <= 100, lower_prio_no_advert=strict, fast_failover=FAST,
+            higher_prio_send_advert=last_advert,
+        )
+        for number, own in enumerate((100, priority), 1)
+    ]  # fmt: skip
+    world = World([Node(f"n{one.source[-1]}", (one,), ()) for one in made], seed)
+    for node in world.nodes:
+        world.boot(node)
+        world.run(10)
+    for step in schedule:
+        if step.what == "stall":
+            world.freeze(world.nodes[0], STALL, machine=False)
+            world.run(STALL)
+        else:
+            deeds(world, step)[step.what]()
+        for _ in range(round(step.then / OVERLAP) + 1):
+            before = world.masters(FIRST)
+            world.run(OVERLAP)
+            assert "n1" in world.masters(FIRST)
+            assert before == ["n1"] or world.masters(FIRST) == ["n1"]

@@ -111,6 +111,8 @@ _GLOBAL_VRRP: Final = (
            "header (RFC 9568) until a peer uses the other form."),
     k.value("vrrp_startup_delay", "SECONDS", "How long the router only listens after its start.",
             v.seconds(zero=True), default="0"),
+    k.value("vrrp_delay_after_boot", "SECONDS", "Only listen until the machine has been up for "
+            "this long; a later restart does not wait.", v.seconds(zero=True), default="0"),
     k.bare("log_unknown_vrids", "Log adverts with an unknown VRID."),
     Keyword("dynamic_interfaces", "[allow_if_changes]",
             "Allow interfaces that do not exist yet. The daemon always does; `check` then reports "

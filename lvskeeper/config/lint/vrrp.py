@@ -89,7 +89,7 @@ def _same_vrid(sites: Sequence[VrrpSite]) -> Iterator[Diagnostic]:
 
 
 def _same_vip(sites: Sequence[VrrpSite]) -> Iterator[Diagnostic]:
-    seen: dict[Address, tuple[VrrpSite, str]] = {}
+    seen: dict[tuple[Address, str], tuple[VrrpSite, str]] = {}
     for site in sites:
         one = site.instance
         for block, entries in (
@@ -98,7 +98,10 @@ def _same_vip(sites: Sequence[VrrpSite]) -> Iterator[Diagnostic]:
         ):
             for entry in entries:
                 device = entry.dev or one.interface
-                other, there = seen.setdefault(entry.address, (site, device))
+                # A router has the same link-local address in each of its networks.
+                local = len(entry.address) == 16 and entry.address.startswith(b"\xfe\x80")
+                link = device if local else ""
+                other, there = seen.setdefault((entry.address, link), (site, device))
                 if other is site:
                     continue
                 name = format_address(entry.address)

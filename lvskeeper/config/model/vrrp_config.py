@@ -68,6 +68,7 @@ class VrrpGlobals(Model, frozen=True):
     vrrp_strict: bool = False
     v3_checksum_as_v2: bool = False
     vrrp_startup_delay: float = 0.0
+    vrrp_delay_after_boot: float = 0.0
     log_unknown_vrids: bool = False
     dynamic_interfaces: bool = False
     default_interface: str = "eth0"

@@ -43,8 +43,8 @@ ROUNDS: Final = 10
 WORTH: Final = 1
 """With fewer packets in a round, it is cheaper to wake up for each packet."""
 
-SocketKey: TypeAlias = tuple[int, bool]
-"""Family, and whether there may be several hops."""
+SocketKey: TypeAlias = tuple[int, bool, int]
+"""Family, whether there may be several hops, and the index of a VRF or 0."""
 
 
 @final
@@ -141,21 +141,25 @@ class BfdDriver:
 
     def _replace(self) -> None:
         specs = self._specs()
-        self._open_receivers({(_family(spec), spec.multihop) for spec in specs})
+        self._open_receivers({(_family(spec), spec.multihop, 0) for spec in specs})
         self.node.replace(specs, self._loop.time())
         self._turn()
 
     def _open_receivers(self, wanted: set[SocketKey]) -> None:
-        wanted |= {(_family_of(master.source), False) for master in self.vrrp.requested.masters}
+        requested = self.vrrp.requested
+        families = {_family_of(master.source) for master in requested.masters}
+        wanted |= {(family, False, vrf) for family in families for vrf in (0, *requested.vrfs)}
         if self.node.by_key:
             wanted |= self._receivers.keys()  # closing sessions still wait for an answer
         self._failed &= wanted
         for key in self._receivers.keys() - wanted:
             self._close_receiver(key)
-        for key in wanted - self._receivers.keys():
-            family, multihop = key
+        for key in sorted(wanted - self._receivers.keys()):
+            family, multihop, vrf = key
             try:
-                self._receivers[key] = Receiver(family, multihop=multihop)
+                if vrf and (outside := self._receivers.get((family, multihop, 0))):
+                    outside.share_port()
+                self._receivers[key] = Receiver(family, multihop=multihop, vrf=vrf)
             except OperatorError as error:
                 if key not in self._failed:
                     self.events.emit(events.BfdSocketFailed(error.message, error.hint))

@@ -74,6 +74,7 @@ def compile_router(config: Config) -> r.RouterSpec | None:
         if config.served
         else 0.0,
         startup_delay=settings.vrrp_startup_delay,
+        boot_delay=settings.vrrp_delay_after_boot,
         unknown_vrids=settings.log_unknown_vrids,
         fifos=tuple(fifos(settings, user, director=bool(config.served))),
         script_security=settings.enable_script_security,

@@ -95,6 +95,8 @@ class VrrpSessions(msgspec.Struct, frozen=True, tag=True):
 
     watches: tuple[MasterWatch, ...] = ()
     masters: tuple[MasterAddress, ...] = ()
+    vrfs: tuple[int, ...] = ()
+    """Indices of the VRFs of their interfaces."""
 
 
 @final

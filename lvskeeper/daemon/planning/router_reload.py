@@ -26,6 +26,7 @@ _SETTINGS: Final[dict[str, Meaning]] = {
     "fence": ("vrrp_fence", Effect.IN_PLACE),
     "director_timeout": ("vrrp_director_timeout", Effect.NOTHING),
     "startup_delay": ("vrrp_startup_delay", Effect.RESTART),
+    "boot_delay": ("vrrp_delay_after_boot", Effect.RESTART),
     "unknown_vrids": ("log_unknown_vrids", Effect.NOTHING),
     "fifos": ("FIFOs of the router", Effect.NOTHING),
     "script_security": ("enable_script_security", Effect.NOTHING),

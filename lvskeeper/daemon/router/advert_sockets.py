@@ -149,20 +149,22 @@ class AdvertSockets:
         """Send an advert to all destinations of *runtime*; raise :class:`OperatorError` on failure.
 
         If one unicast peer cannot be reached, the others still get the advert. The last advert of a
-        master that is *leaving* may have a source address that was already removed.
+        master that is *leaving* may have a source address that was already removed. The link-local
+        source of a virtual device may belong to the interface below.
         """
         key = runtime.wire
         wire = self._advert_sockets.get(key)
         if wire is None:
             raise InterfaceGoneError(key.device)
         failure: OperatorError | None = None
+        borrowed = leaving or (key.family == 6 and key.device != runtime.key.interface)
         for destination, message in runtime.messages(priority, wall):
             try:
                 if wire.signed is not None and runtime.signed:
                     wire.signed.send(message)
                 else:
                     wire.sender.send(
-                        message, runtime.source, destination, runtime.ttl, transparent=leaving
+                        message, runtime.source, destination, runtime.ttl, transparent=borrowed
                     )
             except OperatorError as error:
                 failure = failure or error

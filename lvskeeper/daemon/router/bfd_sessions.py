@@ -5,6 +5,8 @@ import socket
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final, final
 
+from msgspec.structs import replace
+
 from lvskeeper.daemon.ipc.bfd import (
     MasterAddress,
     MasterChanged,
@@ -15,12 +17,16 @@ from lvskeeper.daemon.ipc.bfd import (
 )
 from lvskeeper.daemon.ipc.bfd_client import BfdClient
 from lvskeeper.daemon.router.driver import VrrpDriver
-from lvskeeper.daemon.router.instance import InstanceRuntime
-from lvskeeper.units import NO_ADDRESS, Address
+from lvskeeper.daemon.router.interface_monitor import InterfaceMonitor
+from lvskeeper.observe.events import vrrp as events
+from lvskeeper.units import NO_ADDRESS, Address, format_address
 from lvskeeper.vrrp import events as ev
 from lvskeeper.vrrp.instance import Instance
 from lvskeeper.vrrp.tracking import FAILED, WELL, Status, TrackId, TrackKind
 from lvskeeper.vrrp.types import InstanceKey
+
+SESSION_PATIENCE: Final = 5.0
+"""Seconds without a session to the master after which a backup says that it has none."""
 
 
 @final
@@ -33,16 +39,44 @@ class BfdSessions:
     def __init__(
         self,
         driver: VrrpDriver,
+        interfaces: InterfaceMonitor,
         end: socket.socket | None,
         on_status: Callable[[TrackId, Status], None],
     ) -> None:
         """Use the connection *end* to the bfd role; without one there are no sessions."""
         self._driver: Final = driver
+        self._interfaces: Final = interfaces
         self._on_status: Final = on_status
         self._loop: Final = asyncio.get_running_loop()
         self._client = BfdClient(self._loop, end, self._on_change) if end is not None else None
         self._statuses: Final[dict[TrackId, Status]] = {}
         self._following: asyncio.Handle | None = None
+        self._up: set[tuple[str, Address]] = set()
+        """Interface and address of the masters to which a session is up."""
+        self._missing: dict[InstanceKey, float] = {}
+        """Since when a backup has had no session to its master."""
+        self.unwatched: frozenset[InstanceKey] = frozenset()
+        """The backups with ``fast_failover`` that rely on adverts."""
+        self.ended: Final[set[str]] = set()
+        """Tracked sessions that the neighbour has ended, which is no failure."""
+
+    def look(self, now: float) -> None:
+        """Find the backups that lack their session; call this every second."""
+        instances = self._driver.core.instances
+        watched = {key: one.watched for key, one in instances.items() if one.watched != NO_ADDRESS}
+        self._up &= {(key.interface, master) for key, master in watched.items()}
+        self._missing = {
+            key: self._missing.get(key, now)
+            for key, master in watched.items()
+            if (key.interface, master) not in self._up
+        }
+        before = self.unwatched
+        self.unwatched = frozenset(
+            key for key, since in self._missing.items() if now - since >= SESSION_PATIENCE
+        )
+        for key in self.unwatched - before:
+            name = instances[key].spec.name
+            self._driver.tell(events.VrrpBfdMissing(name, format_address(watched[key])))
 
     def statuses(self) -> Mapping[TrackId, Status]:
         """Return the status of each configured session that BFD has reported."""
@@ -64,17 +98,21 @@ class BfdSessions:
     def _follow(self) -> None:
         self._following = None
         if self._client is not None:
-            instances, runtimes = self._driver.core.instances.values(), self._driver.runtimes
-            self._client.request(
-                needed_sessions(instances, lambda key: _source_device(runtimes[key]))
-            )
+            instances = self._driver.core.instances.values()
+            needed = needed_sessions(instances, self._interfaces.source_device)
+            vrfs = {self._interfaces.vrf_of(one.interface) for one in needed.masters} - {0}
+            self._client.request(replace(needed, vrfs=tuple(sorted(vrfs))))
 
     def _on_change(self, change: SessionChanged | MasterChanged) -> None:
         if isinstance(change, MasterChanged):
+            note = self._up.add if change.status is SessionStatus.UP else self._up.discard
+            note((change.interface, change.master))
             if change.status is SessionStatus.DOWN and change.silent:
                 self._lose(change.interface, change.master, change.since)
             return
         track = TrackId(TrackKind.BFD, change.name)
+        ended = change.status is SessionStatus.ADMIN_DOWN
+        (self.ended.add if ended else self.ended.discard)(change.name)
         status = FAILED if change.status is SessionStatus.DOWN else WELL
         if self._statuses.get(track) != status:
             self._statuses[track] = status
@@ -111,11 +149,3 @@ def needed_sessions(
             watch = MasterWatch(below, own, instance.watched, fast.interval, fast.multiplier)
             watches[watch] = None
     return VrrpSessions(tuple(watches), tuple(masters))
-
-
-def _source_device(runtime: InstanceRuntime) -> str:
-    device = runtime.config.vmac
-    if device is None or device.xmit_base:
-        return runtime.key.interface
-    own = runtime.key.family == 6 or device.address != NO_ADDRESS
-    return device.name if own else runtime.key.interface

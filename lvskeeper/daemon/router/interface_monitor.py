@@ -20,7 +20,7 @@ from lvskeeper.daemon.router.link_table import LinkTable
 from lvskeeper.daemon.router.resignation import SavedInstances, resign
 from lvskeeper.daemon.router.vip_installer import AddressName
 from lvskeeper.daemon.router.vip_manager import VipManager
-from lvskeeper.daemon.router.vmacs import VIRTUAL_MAC, VmacManager, advert_address
+from lvskeeper.daemon.router.vmacs import VIRTUAL_MAC, VmacManager, advert_source
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec, VmacKind
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network.ipv6 import has_ipv6
@@ -450,9 +450,9 @@ class InterfaceMonitor:
             return named if self._links.has(named) else NO_ADDRESS
         key, vmac = config.spec.key, config.vmac
         device = key.interface
-        own = advert_address(vmac, key.family, self._links.link(key.interface))
-        if own is not None:
-            return own.address if has_ipv6(own.device) else NO_ADDRESS
+        own = advert_source(vmac, key.family, key.interface, self._links)
+        if vmac and own != NO_ADDRESS:
+            return own if has_ipv6(vmac.name) else NO_ADDRESS
         if vmac and not vmac.xmit_base and vmac.kind is VmacKind.IPVLAN:
             device = vmac.name
         found = self._links.source(device, key.family, self._virtual)
@@ -461,6 +461,21 @@ class InterfaceMonitor:
             others = self._virtual - {held.address for held in config.addresses}
             found = self._links.source(device, key.family, others)
         return found
+
+    def source_device(self, key: InstanceKey) -> str:
+        """Return the device that has the source address of an instance while it is master."""
+        vmac, source = (
+            self._driver.runtimes[key].config.vmac,
+            self._driver.core.instances[key].source,
+        )
+        if vmac is None or vmac.xmit_base or self._links.has(source, key.interface):
+            return key.interface
+        return vmac.name if key.family == 6 or vmac.address != NO_ADDRESS else key.interface
+
+    def vrf_of(self, device: str) -> int:
+        """Return the index of the VRF of *device*; 0 for none."""
+        link = self._links.link(device)
+        return link.vrf if link else 0
 
     def is_local(self, mac: bytes) -> bool:
         """Return whether only this machine has *mac*: directors share virtual MAC addresses."""

@@ -45,6 +45,7 @@ from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.daemon.tracking.trackers import Tracking
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.system.older_kernels import time_since_boot
 from lvskeeper.kernel.system.scheduling import set_scheduling
 from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.logs.render import Emit
@@ -95,7 +96,7 @@ class RouterRole:
         self._claims = ClaimListener(self._driver, self._guard.is_local)
         self._notifier = VrrpNotifier(self._driver.tell, self._send_soon, self._programs)
         self._trackers = Tracking(self._driver.on_status, self._notifier.on_track)
-        self._bfd = BfdSessions(self._driver, bfd, self._driver.on_status)
+        self._bfd = BfdSessions(self._driver, self._guard, bfd, self._driver.on_status)
         self._accept = VipFirewallManager(self._driver.tell, self._programs)
         self._strays = TakeoverHold(self._driver.tell)
         self._spec: RouterSpec | None = None
@@ -109,7 +110,7 @@ class RouterRole:
         self._first = inf
         """When the first configuration arrived."""
         self._starting: asyncio.TimerHandle | None = None
-        """The timer of a start that ``vrrp_startup_delay`` delays."""
+        """The timer of a start that ``vrrp_startup_delay`` or ``vrrp_delay_after_boot`` delays."""
         self._refused = ReportedProblems()
         """Scheduling settings that the kernel refused."""
         self._rounds = 0
@@ -169,7 +170,9 @@ class RouterRole:
                 refusals = (
                     *self._guard.refusals, *self._accept.failures, *self._refused.current
                 )  # fmt: skip
-                view = view_router(self._driver, self._loop.time(), refusals)
+                view = view_router(
+                    self._driver, self._loop.time(), refusals, self._bfd.unwatched, self._bfd.ended
+                )
                 self._send_soon(Response(number, msgspec.Raw(msgspec.json.encode(view))))
             case Stop():
                 return True
@@ -232,8 +235,9 @@ class RouterRole:
         if self._starting is not None:
             self._starting.cancel()
             self._starting = None
-        if self._first + spec.startup_delay > now:
-            self._starting = self._loop.call_at(self._first + spec.startup_delay, self._start)
+        due = max(self._first + spec.startup_delay, now + spec.boot_delay - time_since_boot())
+        if due > now:
+            self._starting = self._loop.call_at(due, self._start)
         else:
             self._start()
 
@@ -387,6 +391,7 @@ class RouterRole:
             if self._spec is not None:
                 self._guard.upkeep()
                 self._bfd.follow_soon()  # a source address may have changed
+                self._bfd.look(self._loop.time())
                 self._driver.announce_aside(self._loop.time())
             self._rounds += 1
 

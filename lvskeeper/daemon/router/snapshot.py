@@ -1,7 +1,9 @@
 """The router's view of its instances and sync groups, as values for ``status``."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from math import isfinite
+
+from msgspec.structs import replace
 
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.events import address_text
@@ -19,17 +21,36 @@ from lvskeeper.observe.status.views import (
 from lvskeeper.units import NO_ADDRESS, format_address
 from lvskeeper.vrrp.instance import Instance
 from lvskeeper.vrrp.states import State
+from lvskeeper.vrrp.tracking import TrackKind
+from lvskeeper.vrrp.types import InstanceKey
 
 
-def view_router(driver: VrrpDriver, now: float, refusals: Iterable[object] = ()) -> RouterView:
+def view_router(
+    driver: VrrpDriver,
+    now: float,
+    refusals: Iterable[object] = (),
+    unwatched: Collection[InstanceKey] = (),
+    ended: Collection[str] = (),
+) -> RouterView:
     """Return the state of *driver*'s instances and groups at the time *now*.
 
-    *refusals* are the events of what the kernel refuses.
+    *refusals* are the events of what the kernel refuses, *unwatched* the backups without their BFD
+    session, and *ended* the tracked sessions that a neighbour has ended.
     """
     core = driver.core
     group_of = {member.key: name for name, group in core.groups.items() for member in group.members}
     instances = [
-        _view_instance(driver, driver.runtimes[key], instance, now, group_of.get(key, ""))
+        replace(
+            _view_instance(driver, driver.runtimes[key], instance, now, group_of.get(key, "")),
+            fast=None
+            if instance.watched == NO_ADDRESS
+            else key not in unwatched and instance.distrusts_bfd_until <= now,
+            ended_sessions=tuple(
+                track.id.name
+                for track, _ in core.tracks(key)
+                if track.id.kind is TrackKind.BFD and track.id.name in ended
+            ),
+        )
         for key, instance in core.instances.items()
     ]
     groups = [

@@ -14,7 +14,7 @@ from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.daemon.router.link_table import LinkTable
 from lvskeeper.daemon.router.vip_installer import AddressName, Holdings, Result, VipInstaller
 from lvskeeper.daemon.router.vip_refusals import VipRefusals
-from lvskeeper.daemon.router.vmacs import advert_address
+from lvskeeper.daemon.router.vmacs import master_address
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.errors import OperatorError
@@ -170,9 +170,9 @@ class VipManager:
         return fault
 
     def _wanted(self, config: InstanceConfig) -> Holdings:
-        """Return what an instance holds as master, with the source address of its adverts."""
+        """Return what an instance holds as master, with the link-local address of its VMAC."""
         held, key = _holdings(config), config.spec.key
-        own = advert_address(config.vmac, key.family, self._links.link(key.interface))
+        own = master_address(config.vmac, key.family, key.interface, self._links)
         return replace(held, addresses=(own, *held.addresses)) if own else held
 
     def fault(self, config: InstanceConfig) -> Fault | None:

@@ -1,5 +1,7 @@
 """Maintain the virtual devices of instances (``use_vmac``, ``use_ipvlan``) and their settings."""
 
+import zlib
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, final
 
@@ -13,8 +15,7 @@ from lvskeeper.kernel.network.rtnetlink_changes import (
     AddMacvlan,
     DeleteAddress,
 )
-from lvskeeper.kernel.network.rtnetlink_codec import Link
-from lvskeeper.kernel.network.vmac import Device, Vmacs
+from lvskeeper.kernel.network.vmac import Device, Vmacs, is_like
 from lvskeeper.kernel.system.sysctls import Finding
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.events.event import Event
@@ -27,6 +28,8 @@ VIRTUAL_MAC: Final = bytes.fromhex("00005e00")
 """The first 4 bytes of VRRP's virtual MAC addresses."""
 LINK_SCOPE: Final = 253
 """``RT_SCOPE_LINK``."""
+MOST_REPAIRS: Final = 10
+"""Repairs of a device in a row. If it is still wrong, the kernel stores something else."""
 
 
 @final
@@ -44,6 +47,8 @@ class VmacManager:
         """Devices by name, with their settings and the address family of their instance."""
         self._promoted: set[str] = set()
         """Interfaces that keep their secondary addresses when the primary one is removed."""
+        self._repairs: Counter[str] = Counter()
+        """By device: repairs since it was last right."""
         self._problems = ReportedProblems()
         self.failed: frozenset[str] = frozenset()
         """Devices that cannot be created, for example because another device has their name."""
@@ -59,6 +64,7 @@ class VmacManager:
         *left* names the devices that an earlier router created.
         """
         self._wanted = {device.name: (device, needs) for device, needs in _devices(spec)}
+        self._repairs.clear()
         gone = [name for name in self._vmacs.names if name not in self._wanted]
         if gone:
             outcome = self._vmacs.remove(gone)
@@ -97,6 +103,10 @@ class VmacManager:
             for device, needs in self._wanted.values()
             if self._links.link(device.lower) and not self._is_well(device, *needs)
         ]
+        self._repairs = Counter({device.name: self._repairs[device.name] for device, _ in missing})
+        hopeless = [device for device, _ in missing if self._repairs[device.name] >= MOST_REPAIRS]
+        self._report("hopeless", map(_stays_wrong, hopeless), ())
+        missing = [(device, needs) for device, needs in missing if device not in hopeless]
         if not missing:
             self._report("repair", (), ())
             self.failed = frozenset()
@@ -109,11 +119,13 @@ class VmacManager:
             if device.name not in there:
                 continue
             changes += map(AddAddress, self._own_addresses(device, vmac, family))
-            first = advert_address(vmac, family, self._links.link(device.lower))
+            first = master_address(vmac, family, device.lower, self._links)
             if first is not None:
                 # IPv6 receives multicast there only after a first address; a master adds it again
                 changes += AddAddress(first), DeleteAddress(first)
         refusals = (*outcome.refusals, *self._client.apply(changes))
+        if not refusals:  # what the kernel refuses is reported, and may work later
+            self._repairs.update(there)
         self._report("repair", refusals, outcome.findings)
         return bool(there)
 
@@ -123,7 +135,7 @@ class VmacManager:
         if link is None or below is None or device.name not in self._vmacs.names:
             return False
         # When an interface is renamed, the devices above it stay attached to it.
-        if not link.up or link.lower != below.index:
+        if not (link.up and is_like(link, device, below)) or below.vrf not in {0, link.vrf}:
             return False
         if isinstance(device, AddMacvlan) and link.mtu < below.mtu:
             return False
@@ -137,7 +149,7 @@ class VmacManager:
         elif vmac.kind is VmacKind.IPVLAN and family == 6 and not vmac.xmit_base:
             below = self._links.link(device.lower)
             if below is not None and len(below.mac) == 6:
-                yield _link_local(vmac, below)
+                yield _held(_other_link_local(below.mac, vmac), vmac)
 
     def _report(self, step: str, refusals: Iterable[Refusal], findings: Iterable[Finding]) -> None:
         """Report the problems of *step*, each one once until the step succeeds."""
@@ -159,20 +171,51 @@ class VmacManager:
         self._vmacs.demote_secondaries("spec")
 
 
-def advert_address(vmac: VmacSpec | None, family: int, below: Link | None) -> HeldAddress | None:
-    """Return the source address of IPv6 adverts on a VMAC above *below*, or ``None``.
+def _stays_wrong(device: Device) -> Refusal:
+    reason = f"it is still different after {MOST_REPAIRS} repairs"
+    return Refusal(device, reason, "see `ip -d link`; a reload tries again")
+
+
+def _sends_ipv6(vmac: VmacSpec | None, family: int) -> bool:
+    return vmac is not None and family == 6 and not vmac.xmit_base and vmac.address == NO_ADDRESS
+
+
+def advert_source(vmac: VmacSpec | None, family: int, lower: str, links: LinkTable) -> Address:
+    """Return the source of IPv6 adverts on a virtual device, or ``NO_ADDRESS`` for the usual one.
+
+    As in keepalived, it is the link-local address that the MAC of the interface below gives.
+    """
+    below = links.link(lower)
+    if vmac is None or not _sends_ipv6(vmac, family) or below is None or len(below.mac) != 6:
+        return NO_ADDRESS
+    address = link_local(below.mac)
+    return address if vmac.kind is VmacKind.MACVLAN or links.has(address, lower) else NO_ADDRESS
+
+
+def master_address(
+    vmac: VmacSpec | None, family: int, lower: str, links: LinkTable
+) -> HeldAddress | None:
+    """Return the link-local address of a VMAC for IPv6, or ``None``.
 
     Only a master has this address: a backup would answer for it with the virtual MAC, and switches
-    would send it the master's traffic. As in keepalived, it is the link-local address of the
-    interface below, which is on the same link.
+    would send it the master's traffic. It is the source of the adverts, unless the interface below
+    has that address: neighbours would then learn two MACs for it.
     """
-    if vmac is None or vmac.kind is not VmacKind.MACVLAN or family != 6 or vmac.xmit_base:
+    source, below = advert_source(vmac, family, lower, links), links.link(lower)
+    if vmac is None or vmac.kind is not VmacKind.MACVLAN or below is None or source == NO_ADDRESS:
         return None
-    return _link_local(vmac, below) if below is not None and len(below.mac) == 6 else None
+    taken = links.stands(source, 64, lower)
+    return _held(_other_link_local(below.mac, vmac) if taken else source, vmac)
 
 
-def _link_local(vmac: VmacSpec, below: Link) -> HeldAddress:
-    return HeldAddress(link_local(below.mac), 64, vmac.name, scope=LINK_SCOPE)
+def _held(address: Address, vmac: VmacSpec) -> HeldAddress:
+    return HeldAddress(address, 64, vmac.name, scope=LINK_SCOPE)
+
+
+def _other_link_local(mac: bytes, vmac: VmacSpec) -> Address:
+    """Return a link-local address that neither the interface with *mac* nor another device has."""
+    usual = link_local(mac)
+    return Address(usual[:11] + (zlib.crc32(vmac.name.encode()) & 0x7FFF).to_bytes(2) + usual[13:])
 
 
 def link_local(mac: bytes) -> Address:

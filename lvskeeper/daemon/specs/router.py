@@ -178,6 +178,8 @@ class RouterSpec(Struct, frozen=True):
     """Seconds without a sign of the director role until all instances go to FAULT; 0 for never."""
     startup_delay: float = 0.0
     """``vrrp_startup_delay``."""
+    boot_delay: float = 0.0
+    """``vrrp_delay_after_boot``."""
     unknown_vrids: bool = False
     """Report adverts for VRIDs that are not configured here (``log_unknown_vrids``)."""
     fifos: tuple[Fifo, ...] = ()

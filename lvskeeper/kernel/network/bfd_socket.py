@@ -37,6 +37,7 @@ KNOWN: Final = 4096
 PORT_ATTEMPTS: Final = 16
 """How many source ports are tried."""
 
+_SO_BINDTOIFINDEX: Final = 62
 _IP_PKTINFO: Final = 8
 _IP_RECVTTL: Final = 12
 _PKTINFO4: Final = Struct("@i4s4s")
@@ -74,9 +75,12 @@ def _open(family: int) -> socket.socket:
 
 @final
 class Receiver:
-    """Receives the packets for all sessions of *family*, 4 or 6. Raises :class:`OperatorError`."""
+    """Receives the packets for all sessions of *family*, 4 or 6. Raises :class:`OperatorError`.
 
-    def __init__(self, family: int, *, multihop: bool) -> None:
+    With the index of a *vrf* it receives only those of that VRF, otherwise those of none.
+    """
+
+    def __init__(self, family: int, *, multihop: bool, vrf: int = 0) -> None:
         self._multihop: Final = multihop
         self._known: dict[object, Received | None] = {}
         port = MULTIHOP_PORT if multihop else SINGLE_HOP_PORT
@@ -91,6 +95,9 @@ class Receiver:
                 else:
                     self._socket.setsockopt(socket.IPPROTO_IP, _IP_RECVTTL, 1)
                     self._socket.setsockopt(socket.IPPROTO_IP, _IP_PKTINFO, 1)
+                if vrf:
+                    self._socket.setsockopt(socket.SOL_SOCKET, _SO_BINDTOIFINDEX, vrf)
+                    self.share_port()
                 self._socket.bind(("", port))
             except OSError:
                 self._socket.close()
@@ -99,6 +106,10 @@ class Receiver:
             raise _refused(error, f"receive BFD packets on UDP port {port}") from error
         self.invalid = 0
         """Number of packets that were refused."""
+
+    def share_port(self) -> None:
+        """Let receivers of VRFs have the same port."""
+        self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
 
     def fileno(self) -> int:
         """Return the file descriptor."""

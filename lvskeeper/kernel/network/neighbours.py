@@ -16,6 +16,7 @@ from lvskeeper.units import Address, format_address
 from lvskeeper.vrrp.announcement_frames import gratuitous_arp, unsolicited_advertisement
 
 _ARPHRD_ETHER: Final = 1
+_ARPHRD_INFINIBAND: Final = 32
 _GONE: Final = frozenset({errno.ENODEV, errno.ENXIO})
 _FULL: Final = frozenset({errno.EAGAIN, errno.ENOBUFS, errno.ENETDOWN})
 """Errors that later frames would get as well."""
@@ -80,7 +81,14 @@ class NeighbourAnnouncer:
             self._socket.bind((name, 0))
         except OSError as error:
             raise InterfaceGoneError(name) from error
-        if self._socket.getsockname()[3] != _ARPHRD_ETHER:
+        kind = self._socket.getsockname()[3]
+        if kind == _ARPHRD_INFINIBAND:
+            raise OperatorError(
+                "InfiniBand is not supported: neighbours find the new master only when their cache "
+                "expires",
+                status=ExitStatus.UNSUPPORTED,
+            )
+        if kind != _ARPHRD_ETHER:
             raise NoNeighboursError(name)
         # Stays open, so that it refers to this interface in this namespace, whatever the names
         # become.

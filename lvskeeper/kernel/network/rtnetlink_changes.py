@@ -124,6 +124,8 @@ class SetLink(Struct, frozen=True):
     up: bool
     mtu: int = 0
     """Bytes. The new MTU; 0 keeps the present one."""
+    vrf: int = 0
+    """Index of the VRF that it must join; 0 for no change."""
 
     def __str__(self) -> str:
         return f"set interface {self.name} {'up' if self.up else 'down'}"

@@ -27,9 +27,12 @@ IFLA_ADDRESS: Final = 1
 IFLA_IFNAME: Final = 3
 IFLA_MTU: Final = 4
 IFLA_LINK: Final = 5
+IFLA_MASTER: Final = 10
 IFLA_LINKINFO: Final = 18
+IFLA_GROUP: Final = 27
 IFLA_INFO_KIND: Final = 1
 IFLA_INFO_DATA: Final = 2
+IFLA_INFO_SLAVE_KIND: Final = 4
 
 IFADDR: Final = Struct("=BBBBI")
 """``struct ifaddrmsg``: family, prefix, flags, scope, index."""
@@ -108,6 +111,9 @@ class Link(msgspec.Struct, frozen=True):
     lower: int = 0
     """Index of the interface below it."""
     mtu: int = 0
+    vrf: int = 0
+    """Index of the VRF of which it is a member."""
+    group: int = 0
 
 
 @final
@@ -196,7 +202,8 @@ def decode_link(data: bytes, start: int, end: int) -> Link | None:
         return None
     found = attributes(data, start + HEADER_SIZE + IFINFO.size, end)
     info = found.get(IFLA_LINKINFO, b"")
-    kind = attributes(info, 0, len(info)).get(IFLA_INFO_KIND, b"")
+    kinds = attributes(info, 0, len(info))
+    in_vrf = _text(kinds.get(IFLA_INFO_SLAVE_KIND, b"")) == "vrf"
     up = bool(flags & IFF_UP)
     return Link(
         index,
@@ -204,9 +211,11 @@ def decode_link(data: bytes, start: int, end: int) -> Link | None:
         up,
         up and bool(flags & IFF_RUNNING),
         found.get(IFLA_ADDRESS, b""),
-        _text(kind),
+        _text(kinds.get(IFLA_INFO_KIND, b"")),
         _number(found, IFLA_LINK),
         _number(found, IFLA_MTU),
+        _number(found, IFLA_MASTER) if in_vrf else 0,
+        _number(found, IFLA_GROUP),
     )
 
 

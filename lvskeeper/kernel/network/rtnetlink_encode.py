@@ -43,7 +43,6 @@ NLM_F_REPLACE: Final = 0x100
 NLM_F_EXCL: Final = 0x200
 NLM_F_CREATE: Final = 0x400
 
-_IFLA_GROUP: Final = 27
 _MACVLAN_MODE: Final = 1
 _MACVLAN_PRIVATE: Final = NUMBER.pack(1)
 _IPVLAN_MODE: Final = 1
@@ -264,13 +263,14 @@ def _of_link(change: DeleteLink | SetLink | SetGroup | DeleteGroup) -> tuple[int
         case DeleteLink():
             return RTM_DELLINK, nothing + _name(codec.IFLA_IFNAME, change.name)
         case DeleteGroup():
-            return RTM_DELLINK, nothing + _number(_IFLA_GROUP, change.group)
+            return RTM_DELLINK, nothing + _number(codec.IFLA_GROUP, change.group)
         case SetGroup():
             name = _name(codec.IFLA_IFNAME, change.name)
-            return RTM_NEWLINK, nothing + name + _number(_IFLA_GROUP, change.group)
+            return RTM_NEWLINK, nothing + name + _number(codec.IFLA_GROUP, change.group)
         case SetLink():
             state = codec.IFF_UP if change.up else 0
             header = codec.IFINFO.pack(0, 0, 0, state, codec.IFF_UP)
             mtu = _number(codec.IFLA_MTU, change.mtu) if change.mtu else b""
-            return RTM_NEWLINK, header + _name(codec.IFLA_IFNAME, change.name) + mtu
+            vrf = _number(codec.IFLA_MASTER, change.vrf) if change.vrf else b""
+            return RTM_NEWLINK, header + _name(codec.IFLA_IFNAME, change.name) + mtu + vrf
     assert_never(change)

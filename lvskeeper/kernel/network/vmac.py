@@ -14,7 +14,7 @@ from typing import Final, TypeAlias, final
 from msgspec import Struct
 
 from lvskeeper.kernel.network.rtnetlink import Refusal, RouteClient
-from lvskeeper.kernel.network.rtnetlink_changes import AddIpvlan, AddMacvlan, SetLink
+from lvskeeper.kernel.network.rtnetlink_changes import AddIpvlan, AddMacvlan, SetGroup, SetLink
 from lvskeeper.kernel.network.rtnetlink_codec import Link
 from lvskeeper.kernel.system.sysctls import ROOT, Finding, Requirement, State
 from lvskeeper.kernel.system.temporary_sysctls import HeldSysctls
@@ -69,7 +69,11 @@ class Vmacs:
         of another kind is a refusal. Costs about a millisecond per device.
         """
         links = {link.name: link for link in self._client.links()}
-        adopted = [device for device in wanted if _is_like(links.get(device.name), device, links)]
+        adopted = [
+            device
+            for device in wanted
+            if is_like(links.get(device.name), device, links.get(device.lower))
+        ]
         absent = [device for device in wanted if device not in adopted]
         stale = [
             device.name
@@ -82,9 +86,14 @@ class Vmacs:
         findings: list[Finding] = []
         for device in (*adopted, *made):
             findings += self._prepare(device)
-        up = self._client.apply(
-            [SetLink(each.name, up=True, mtu=_mtu(each, links)) for each in (*adopted, *made)]
-        )
+        # Firewalls may match the group of the interface below.
+        groups = [
+            SetGroup(each.name, links[each.lower].group) for each in made if each.lower in links
+        ]
+        up = self._client.apply([
+            *(one for one in groups if one.group),
+            *(_switching_on(each, links.get(each.lower)) for each in (*adopted, *made)),
+        ])  # fmt: skip
         return Outcome(
             tuple(device.name for device in made),
             tuple(device.name for device in adopted),
@@ -188,17 +197,22 @@ def _kind(device: Device) -> str:
     return "macvlan" if isinstance(device, AddMacvlan) else "ipvlan"
 
 
-def _mtu(device: Device, links: dict[str, Link]) -> int:
-    """Return the MTU of the interface below; 0 if the kernel keeps the device's MTU equal to it.
+def _switching_on(device: Device, below: Link | None) -> SetLink:
+    """Return the change that switches *device* on, with the VRF and the MTU of *below*.
 
-    A macvlan's MTU shrinks with it, but does not grow again.
+    A macvlan's MTU shrinks with that one, but does not grow again; an ipvlan's follows it.
     """
-    lower = links.get(device.lower)
-    return lower.mtu if lower and isinstance(device, AddMacvlan) else 0
+    if below is None:
+        return SetLink(device.name, up=True)
+    mtu = below.mtu if isinstance(device, AddMacvlan) else 0
+    return SetLink(device.name, up=True, mtu=mtu, vrf=below.vrf)
 
 
-def _is_like(link: Link | None, device: Device, links: dict[str, Link]) -> bool:
-    lower = links.get(device.lower)
-    if link is None or lower is None or link.lower != lower.index or link.kind != _kind(device):
+def is_like(link: Link | None, device: Device, below: Link | None) -> bool:
+    """Return whether *link* is what the kernel makes of *device* on the interface *below*."""
+    if link is None or below is None or link.kind != _kind(device):
+        return False
+    # On a device of its own kind, the kernel attaches it to the interface below that one.
+    if link.lower != (below.lower if below.kind == link.kind else below.index):
         return False
     return isinstance(device, AddIpvlan) or link.mac == device.mac

@@ -113,6 +113,20 @@ class VrrpMasterLearned(Event, frozen=True):
 
 
 @final
+class VrrpBfdMissing(Event, frozen=True):
+    """A backup with `fast_failover` has no BFD session to its master, and relies on adverts."""
+
+    NAME: ClassVar = "vrrp_bfd_missing"
+    LEVEL: ClassVar = Level.WARNING
+    CURE: ClassVar = (
+        "Set `fast_failover` on the master too, and let UDP port 3784 through. "
+        "`lvskeeper status bfd` shows the session."
+    )
+    instance: Annotated[str, "name of the instance"]
+    master: Annotated[str, "address of the master"]
+
+
+@final
 class VrrpBfdFalseAlarm(Event, frozen=True):
     """The master was alive, although no BFD packet came from it: fast fail-over pauses."""
 

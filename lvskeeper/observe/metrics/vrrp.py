@@ -141,6 +141,11 @@ VRRP_METRICS: Final = (
         lambda it: it.contention_for or 0.0,
     ),
     _gauge(
+        "fast_failover",
+        "Backups with `fast_failover`: 1 if BFD watches the master, 0 if they rely on adverts.",
+        lambda it: it.fast,
+    ),
+    _gauge(
         "announced_age_seconds",
         "Seconds since a master last announced one of its addresses (gratuitous ARP).",
         lambda it: it.announced,

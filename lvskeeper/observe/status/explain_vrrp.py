@@ -58,10 +58,22 @@ def explain_instance(instance: InstanceView, router: RouterView, delay: float = 
             because, changes = _fault(instance), _fault_changes(instance)
         case _:
             because, changes = _init(instance), _init_changes(instance)
-    refused = (one for one in router.refusals if one.part == instance.name)
+    # A virtual device that the kernel refuses belongs to no instance; the fault names it.
+    devices = [f" {fault.partition('(')[2].rstrip(')')} on " for fault in instance.faults]
+    refused = (
+        one
+        for one in router.refusals
+        if one.part == instance.name or any(device in one.text for device in devices)
+    )
     because = (
         *because,
         *_in_kernel(instance),
+        *(
+            Reason(
+                f"BFD session {name} is DOWN; that is no failure, because the neighbour ended it"
+            )
+            for name in instance.ended_sessions
+        ),
         *(Reason(f"the kernel refuses: {one}") for one in refused),
     )
     return Explanation(Reason(f"{how}.", because), tuple(changes))
@@ -125,7 +137,7 @@ def _master_changes(instance: InstanceView) -> Iterable[str]:
         yield "a healthy director is there: lvskeeper offers it the addresses every 10 s"
         return
     if instance.priority == OWNER:
-        yield "only a fault or a stop: it owns its addresses (priority {OWNER})"
+        yield f"only a fault or a stop: it owns its addresses (priority {OWNER})"
     else:
         yield (
             f"an advert with a priority above {instance.priority}, or with the same priority from "
@@ -139,7 +151,11 @@ def _backup(instance: InstanceView, router: RouterView, delay: float) -> Iterabl
     yield from _impaired(instance)
     priority = f"its priority is {priority_text(instance)}"
     if not instance.master:
-        yield Reason("no master advertises")
+        weaker = [one for one in instance.peers if one.priority and one.age <= instance.master_down]
+        for one in weaker:
+            yield Reason(f"{one.address} is master with the lower priority {one.priority}")
+        if not weaker:
+            yield Reason("no master advertises")
         yield Reason(priority)
         if instance.waits:
             yield from _held_back(instance, router)
@@ -150,6 +166,8 @@ def _backup(instance: InstanceView, router: RouterView, delay: float) -> Iterabl
         "ago"
     )
     yield Reason(f"{priority}: {_compare(instance, delay)}")
+    if instance.fast is False:
+        yield Reason("BFD does not watch the master, so a fail-over relies on adverts")
     for track in instance.tracks:
         if (gain := _gain(track)) > 0:
             yield Reason(f"{_troubled(track)}, which lowers the priority by {gain}")

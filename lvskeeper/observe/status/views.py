@@ -505,6 +505,10 @@ class InstanceView(Struct, frozen=True):
     impairments: tuple[str, ...] = ()
     """Faults with which it serves only while no healthy director does; ``faults`` has the others.
     """
+    fast: bool | None = None
+    """Whether ``fast_failover`` works; ``None`` unless it is a backup with that keyword."""
+    ended_sessions: tuple[str, ...] = ()
+    """Tracked BFD sessions that are down because the neighbour has ended them."""
 
 
 @final

@@ -101,6 +101,7 @@ TABLE: dict[str, list[Row]] = {
         ("vrrp_mcast_group6", "ff02::14", addr("ff02::14")),
         ("vrrp_down_timer_adverts", "100", 100),
         ("vrrp_startup_delay", "0.5", 0.5),
+        ("vrrp_delay_after_boot", "30", 30.0),
         ("dynamic_interfaces", "allow_if_changes", True),
         ("default_interface", "eth1", "eth1"),
         ("vmac_prefix", "v", "v"),

@@ -31,6 +31,7 @@ from lvskeeper.daemon.router.role import RouterRole
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.fullnat.ruleset import Ruleset, render
 from lvskeeper.fullnat.takeover_hold import Hold
+from lvskeeper.kernel.system.older_kernels import time_since_boot
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.vrrp import VrrpImpaired, VrrpReport, VrrpStateChanged
 from lvskeeper.units import parse_address
@@ -175,6 +176,17 @@ async def test_an_instance_that_waits_to_begin_is_reported_too(tmp_path: Path) -
             await boss.apply(1, RouterSpec(instances=(config(1),), startup_delay=60.0))
             (told,) = await boss.report()
             assert (told.why, told.since) == ("INIT: not started", "")
+
+
+@pytest.mark.parametrize(("more", "waits"), [(60, True), (-1, False)])
+async def test_the_delay_after_a_boot(tmp_path: Path, more: int, waits: bool) -> None:
+    spec = RouterSpec(instances=(config(1),), boot_delay=time_since_boot() + more)
+    with empty_namespace():
+        run("ip link set lo up")
+        async with role(tmp_path) as boss:
+            await boss.apply(1, spec)
+            (report,) = await boss.report()
+            assert (report.why == "INIT: not started") is waits
 
 
 async def test_reloads_do_not_put_off_the_first_start_again_and_again(tmp_path: Path) -> None:
