@@ -5,6 +5,8 @@ from typing import Final
 from lvskeeper.fullnat.nft_parts import INPUT_PRIORITY, SYN_DEVICES, Chain, Rule, family_digit
 from lvskeeper.ipvs.types import Family
 
+RAW_CHAIN: Final = "cookie_raw"
+
 _FLAGS: Final = "tcp flags & (fin | syn | rst | ack)"
 _NO_HANDSHAKE: Final = "tcp flags & (fin | rst | psh | ack) != ack"
 """Neither a SYN-ACK nor a bare ACK."""
@@ -101,37 +103,39 @@ def _resetting_stale(family: str, digit: str) -> Rule:
     return Rule(text, (stale, stale))
 
 
-def hooked_chains(*, modern: bool) -> tuple[Chain, ...]:
+def lasting_chains(*, modern: bool) -> tuple[Chain, ...]:
     """Return the chains that all services share; without *modern*, what Linux 5.3 can do."""
-    untracking = Chain("cookie_syn", _of_services("cookie", "notrack", "notrack"))
-    raw = [Rule(f"{_FLAGS} == syn goto {untracking.name}")]
     # Conntrack takes a client's ACK for the begin of a connection, so `new` ones get cookies too.
     arriving = (
         _unless("ct state established,related"),
         *(rule for names in _FAMILIES for rule in _answered(*names)),
     )
-    # The kernel offers no window until a real server has answered. If the client's ACK gets lost,
-    # the client then sends only window probes. Their sequence number does not fit the cookie, so
-    # the client hangs. With a window of one byte it sends data instead.
     leaving = [
         # Before conntrack, only packets that IPVS forwards have this direction.
         _unless("ct direction original"),
         _unless(_NO_HANDSHAKE),
+        # The kernel offers no window until a real server has answered. If the client's ACK gets
+        # lost, the client then sends only window probes. Their sequence number does not fit the
+        # cookie, so the client hangs. With a window of one byte it sends data instead.
         Rule("tcp flags & syn == syn tcp window 0 tcp window set 1", ("window",)),
     ]
-    chains = [untracking]
     if modern:
         # IPVS has not rewritten the destination of the proxy's own ACK yet.
         stripping = _of_services("syn_sent", "reset tcp option timestamp", "reset")
         leaving += [_unless("tcp flags & syn == syn"), *stripping]
-        raw += [_unless(_NO_HANDSHAKE), *(_resetting_stale(*names) for names in _FAMILIES)]
-        chains.append(_STALE)
     return (
-        *chains,
-        Chain("cookie_raw", tuple(raw), "filter prerouting -300"),
         Chain("cookie_in", arriving, f"filter input {INPUT_PRIORITY}"),
         Chain("cookie_out", tuple(leaving), "filter output -210"),
     )
+
+
+def sending_chains(*, modern: bool) -> tuple[Chain, ...]:
+    """Return the chains that are needed only while cookies are sent; they cost 4 % of a request."""
+    untracking = Chain("cookie_syn", _of_services("cookie", "notrack", "notrack"))
+    raw = [Rule(f"{_FLAGS} == syn goto {untracking.name}")]
+    if modern:
+        raw += [_unless(_NO_HANDSHAKE), *(_resetting_stale(*names) for names in _FAMILIES)]
+    return untracking, Chain(RAW_CHAIN, tuple(raw), "filter prerouting -300"), *[_STALE] * modern
 
 
 # A server that still has an old connection from the same port answers the proxy's SYN with a bare

@@ -19,6 +19,7 @@ from typing import Final, final
 from msgspec import Struct, field
 from msgspec.structs import force_setattr, replace
 
+from lvskeeper.fullnat.cookie_rules import RAW_CHAIN
 from lvskeeper.fullnat.defence import Defences
 from lvskeeper.fullnat.nft_parts import (
     CONTAINERS,
@@ -210,7 +211,7 @@ def render(ruleset: Ruleset) -> str:
     if not ruleset.used:
         return REPLACING
     lines = _structure(ruleset)
-    comment = f'comment "{DIGEST_PREFIX}{_digest(lines)}"'
+    comment = f'comment "{DIGEST_PREFIX}{_digest(ruleset)}"'
     # nft 1.0.6 omits a table's comment from its JSON listing, but not a rule's.
     marked = [f"{line} {comment}" if line == _MARKED_LINE else line for line in lines]
     body = "".join(f"\t{line}\n" for line in (comment, *marked))
@@ -242,6 +243,18 @@ def serving_changes(old: Cookies, new: Cookies) -> str:
     return _turn(dict(old.elements_of(moved)), dict(new.elements_of(moved)))
 
 
+def flood_changes(old: Cookies, new: Cookies) -> str:
+    """Return the transaction between two values that differ only in ``in_flood``."""
+    before, after = old.chains(), new.chains()
+    gone = [chain.name for chain in reversed(before) if chain not in after]
+    text = "".join(
+        f"{verb} chain {FAMILY} {TABLE} {name}\n" for name in gone for verb in ("flush", "delete")
+    )
+    if added := [line for chain in after if chain not in before for line in chain.lines()]:
+        text += "\n".join((f"table {FAMILY} {TABLE} {{", *added, "}\n"))
+    return text
+
+
 def _turn(old: Mapping[Slot, str], new: Mapping[Slot, str]) -> str:
     removed = {slot: target for slot, target in old.items() if new.get(slot) != target}
     added = {slot: target for slot, target in new.items() if old.get(slot) != target}
@@ -253,7 +266,7 @@ def expected_content(ruleset: Ruleset) -> Content | None:
     if not ruleset.used:
         return None
     return Content(
-        _digest(_structure(ruleset)),
+        _digest(ruleset),
         frozenset(container.name for container in ruleset.containers()),
         {chain.name: chain.listed() for chain in ruleset.chains()},
         ruleset.elements(),
@@ -268,7 +281,8 @@ def adopting(wanted: Ruleset, found: Content | None) -> Ruleset:
     """
     if found is None or not found.hooked:
         return wanted
-    return replace(wanted, cookies=replace(wanted.cookies, hooked=True))
+    in_flood = RAW_CHAIN in found.chains
+    return replace(wanted, cookies=replace(wanted.cookies, hooked=True, in_flood=in_flood))
 
 
 def guard_text() -> str:
@@ -371,7 +385,9 @@ def _structure(ruleset: Ruleset) -> list[str]:
     return lines
 
 
-def _digest(structure: Iterable[str]) -> str:
+def _digest(ruleset: Ruleset) -> str:
+    calm = replace(ruleset.cookies, in_flood=False)
+    structure = _structure(replace(ruleset, cookies=calm) if ruleset.cookies.in_flood else ruleset)
     return hashlib.sha256("\n".join(structure).encode()).hexdigest()
 
 

@@ -148,6 +148,8 @@ class Cookies(Struct, frozen=True):
     which the server speaks first would then start a second late. Kernels that cannot remove it
     also do without the reset of a server's old connection.
     """
+    in_flood: bool = False
+    """Whether a service with a rate sends cookies at present."""
 
     def __post_init__(self) -> None:
         for key in self.proxied:
@@ -176,7 +178,9 @@ class Cookies(Struct, frozen=True):
         answering = dict.fromkeys(
             chain for family, whole, one in kinds for chain in one.chains(family, every_port=whole)
         )
-        return (_KEEP, *answering, *cookie_rules.hooked_chains(modern=self.strip))
+        sends = self.in_flood or any(not one.above for _, _, one in kinds)
+        sending = cookie_rules.sending_chains(modern=self.strip) if sends else ()
+        return (_KEEP, *answering, *cookie_rules.lasting_chains(modern=self.strip), *sending)
 
     def changes_rates(self, new: "Cookies") -> bool:
         """Return whether a service has another rate in *new*; its element keeps the first one."""

@@ -21,7 +21,15 @@ from lvskeeper.daemon.runtime.gc_pause import GC
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.fullnat.nft_parts import COOKIE_LIFE
-from lvskeeper.fullnat.ruleset import REPLACING, Ruleset, adopting, changes, render, serving_changes
+from lvskeeper.fullnat.ruleset import (
+    REPLACING,
+    Ruleset,
+    adopting,
+    changes,
+    flood_changes,
+    render,
+    serving_changes,
+)
 from lvskeeper.fullnat.synproxy import Cookies, Floods
 from lvskeeper.fullnat.table_content import Content
 from lvskeeper.ipvs.types import ServiceKey
@@ -84,15 +92,29 @@ class NftRuleset:
         """The services that may send SYN cookies, because they have a real server."""
         return self._serving
 
-    async def floods(self) -> Floods:
-        """Return the floods that the rules have noted. Raises :class:`OperatorError`."""
-        if not self.cookies.proxied:
+    async def follow_floods(self) -> Floods:
+        """Return the floods that the rules have noted, and keep the chains that these need.
+
+        Raises :class:`OperatorError`.
+        """
+        if not self.cookies.used:
             return Floods()
         async with self._lock:
             found = await asyncio.to_thread(read_floods)
             if self._nft is not None and self._nft.table_is_there():
                 self._floods = found
+                await self._adjust_to_floods(self._nft)
             return self._floods
+
+    async def _adjust_to_floods(self, nft: Nft) -> None:
+        old, in_flood = self.cookies, bool(self._floods.flooded or self._floods.devices)
+        # A table that another program may have changed waits for check_drift().
+        if in_flood is old.in_flood or nft.generation() != self._known_generation:
+            return
+        new = replace(old, in_flood=in_flood)
+        if text := await asyncio.to_thread(flood_changes, old, new):
+            self._known_generation = await nft.apply(text)
+        self._current = replace(self._current, cookies=new)
 
     async def answered(self) -> Counter[ServiceKey]:
         """Return how many SYNs of each service have got a cookie from the rules."""
@@ -326,6 +348,7 @@ class NftRuleset:
             serverless=frozenset(wanted.cookies.proxied.keys() - self._serving),
             hooked=wanted.cookies.used or self._current.cookies.used,
             strip=self._strip,
+            in_flood=self._current.cookies.in_flood,
         )
         return replace(wanted, cookies=cookies, disarm=wanted.disarm and self._strip)
 

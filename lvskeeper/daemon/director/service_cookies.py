@@ -56,7 +56,7 @@ class ServiceCookies:
 
         Raises :class:`OperatorError`.
         """
-        self._spec, self._floods = spec, await self._ruleset.floods()
+        self._spec, self._floods = spec, await self._ruleset.follow_floods()
         cookies = self._ruleset.cookies
         states, self._helped = {}, []
         for key, options in cookies.proxied.items():

@@ -6,6 +6,7 @@ forwards those that began with a cookie. So each page says how its connection be
 
 import asyncio
 import contextlib
+import re
 import socket
 import time
 from collections.abc import AsyncIterator, Iterator
@@ -111,6 +112,10 @@ async def cookies_of(here: Site, vip: str) -> CookiesView:
     return next(one.cookies for one in view.virtual_servers if vip in one.addresses)
 
 
+def chains(lab: Laboratory) -> set[str]:
+    return set(re.findall(r"chain (\S+)", lab.director.run(["nft", "list", "chains"]).stdout))
+
+
 def xdp_mode(lab: Laboratory) -> int:
     """Return where the device of the clients has a program: 0 nowhere, 1 driver, 2 generic."""
     (link,) = decode(lab.director.run(["ip", "-j", "link", "show", FRONT]).stdout)
@@ -120,6 +125,7 @@ def xdp_mode(lab: Laboratory) -> int:
 async def test_only_a_flooded_service_gets_cookies(lab: Laboratory, tmp_path: Path) -> None:
     vips = [VIP4, VIP6, EVERY_PORT]
     async with running(lab, tmp_path, text()) as here:
+        calm = chains(lab)
         for number, vip in enumerate(vips, 1):
             assert ask(lab.client, vip, 80).server == ORDINARY
             burst(lab, vip)
@@ -128,10 +134,15 @@ async def test_only_a_flooded_service_gets_cookies(lab: Laboratory, tmp_path: Pa
             cookies = await cookies_of(here, vip)
             assert cookies.on
             assert 5 * RATE < cookies.answered <= 9 * RATE + 2
+        assert chains(lab) - calm == {"cookie_syn", "cookie_raw", "cookie_stale"}
         await asyncio.sleep(FLOOD_TIME - 2)
         await here.until(lambda: len(here.named("syn_cookies_off")) == len(vips))
         assert {ask(lab.client, vip, 80).server for vip in vips} == {ORDINARY}
         assert not (await cookies_of(here, VIP4)).on
+        await here.until(lambda: chains(lab) == calm)
+        # Another program's transaction makes the director compare its table.
+        lab.director.run(["nft", "add", "table", "inet", "other"])
+        await here.director._reconciler.fullnat.check_drift()
         assert not here.named("ruleset_repaired")
 
 
@@ -287,12 +298,15 @@ async def test_nftables_sees_a_flood_as_long_as_xdp_answers_it(
     assert xdp_mode(lab) == 0, "it leaves with its process"
 
 
-@pytest.mark.parametrize("vip", [VIP4, VIP6])
+@pytest.mark.parametrize(("vip", "cookies"), [(VIP4, ""), (VIP6, f"above {RATE}/s")])
 async def test_a_client_that_meets_an_old_connection_of_the_server(
-    lab: Laboratory, tmp_path: Path, vip: str
+    lab: Laboratory, tmp_path: Path, vip: str, cookies: str
 ) -> None:
     """As after a fail-over without ``state_sync``."""
-    async with running(lab, tmp_path, text("")):
+    async with running(lab, tmp_path, text(cookies)) as here:
+        if cookies:
+            burst(lab, vip)
+            await here.until(lambda: here.named("syn_cookies_on"))
         with connect_in(lab.client, vip, 80, 5) as old:
             old.sendall(b"GET / HTTP/1.1\r\nHost: laboratory\r\n\r\n")
             assert old.recv(1000)

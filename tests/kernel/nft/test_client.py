@@ -148,6 +148,7 @@ cookies = st.builds(
     serverless=st.frozensets(tcp_services),
     hooked=st.booleans(),
     strip=st.booleans(),
+    in_flood=st.booleans(),
 )
 chosen_addresses = st.sets(st.sampled_from([parse_address("198.51.100.1"), parse_address("::1")]))
 defences = st.builds(
