@@ -171,8 +171,11 @@ class Clients:
         return max(self.servers[at : at + WINDOW].count(server) for at in starts) / WINDOW
 
 
-async def measure(service: Service, server: WebServer) -> dict[str, str]:
-    """Let *server* fail in each way; return the cells of the table by row."""
+async def measure(service: Service, server: WebServer, ramp: float) -> dict[str, str]:
+    """Let *server* fail in each way; return the cells of the table by row.
+
+    It takes *ramp* seconds until it has its whole share again.
+    """
     clients = Clients(service)
     tasks = [asyncio.create_task(clients.run(number)) for number in range(CLIENTS)]
     await asyncio.sleep(3 * PAUSE)
@@ -190,7 +193,7 @@ async def measure(service: Service, server: WebServer) -> dict[str, str]:
             clients.servers = []
             await asyncio.to_thread(failure.close)
         await until(lambda: "rs1" in clients.servers, 60)
-        await asyncio.sleep(SLOW_START + PAUSE)
+        await asyncio.sleep(ramp + 2 * PAUSE)
         shares.append(clients.greatest_share("rs1"))
         print(f"     {service.kind}, returns: {shares[-1]:.0%}", file=sys.stderr, flush=True)
     clients.ended = True
@@ -230,7 +233,8 @@ def column(who: str) -> dict[Service, dict[str, str]]:
         ]
 
         async def measure_all() -> list[dict[str, str]]:
-            return await asyncio.gather(*map(measure, services, first))
+            ramp = SLOW_START if "options" in who else 0
+            return await asyncio.gather(*map(partial(measure, ramp=ramp), services, first))
 
         with director(lab, who, services, folder):
             found = inside(lab.client.name, lambda: asyncio.run(measure_all()))

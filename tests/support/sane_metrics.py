@@ -26,6 +26,8 @@ GROUP = "web"
 TRACKED = {"interface front", "interface back", "file leave", "script stay"}
 SERVERS = 3
 """Real servers of each virtual server, all of weight 1."""
+WITH_COOKIES = 8
+"""Virtual servers with `syn_proxy`."""
 AGE = 60.0
 """Most seconds since something that comes again and again; an emulated machine is slow."""
 LIFE = 3600.0
@@ -284,7 +286,7 @@ SANE: Mapping[str, Judge] = {
     "lvskeeper_vrrp_holdings_lost_total": each(2, 0, 10),
     "lvskeeper_virtual_server_state": _virtual_states,
     "lvskeeper_virtual_server_quorum": each(_virtual_servers, 1),
-    "lvskeeper_virtual_server_backups_serve": each(_virtual_servers, 1),
+    "lvskeeper_virtual_server_backups_serve": each(_virtual_servers, 0),
     "lvskeeper_virtual_server_live_weight": each(_virtual_servers, SERVERS),
     "lvskeeper_virtual_server_quorum_gained_at": each(_virtual_servers, 1, SERVERS),
     "lvskeeper_virtual_server_quorum_lost_below": each(_virtual_servers, 1, SERVERS),
@@ -317,6 +319,13 @@ SANE: Mapping[str, Judge] = {
     "lvskeeper_conntrack_entries": each(1, 1, 1e6),
     "lvskeeper_conntrack_limit": each(1, 1000, 1e9),
     "lvskeeper_syn_cookies_total": _cookies,
+    "lvskeeper_virtual_server_syn_cookies": each(WITH_COOKIES, 0, 1),
+    "lvskeeper_virtual_server_syn_cookies_age_seconds": each(WITH_COOKIES, 0, LIFE),
+    "lvskeeper_virtual_server_syns_answered_total": summed(WITH_COOKIES, 1),
+    "lvskeeper_refusal_checks_total": _COUNTER,
+    "lvskeeper_reset_clients_total": each(1, 0),
+    "lvskeeper_real_server_slow_start_ratio": each(0, 0),
+    "lvskeeper_vrrp_fast_failover": each(0, 0),
     "lvskeeper_toa_packets_total": _toa,
     "lvskeeper_state_sync_keeps": by_state(each(1, 1), each(1, 1), alone=each(1, 0)),
     "lvskeeper_state_sync_peer_up": by_state(each(1, 1), each(1, 1), alone=each(1, 0)),

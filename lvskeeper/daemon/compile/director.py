@@ -315,7 +315,6 @@ def _virtual_server(
         suspends=server.ha_suspend and not device,
         vip_device=device,
         announce=server.announce,
-        resets=any(one.reset_after is not None for one in real_servers),
         slow_start=server.slow_start if server.lb_algo in WEIGHING else 0.0,
     )
 

@@ -36,6 +36,8 @@ class ClientResets:
     def __init__(self, emit: Emit, virtual_servers: VirtualServers) -> None:
         self._emit = emit
         self._virtual_servers = virtual_servers
+        self._names: frozenset[str] = frozenset()
+        """The virtual servers in which a real server has the keyword."""
         self._may_set_sysctls = True
         self._rules: ResetTable | None = None
         self._failed: frozenset[FailedServer] = frozenset()
@@ -45,7 +47,13 @@ class ClientResets:
         """Connections that were ended."""
 
     def configure(self, spec: DirectorSpec) -> None:
-        """Follow ``lvs_manage_sysctls`` in *spec*."""
+        """Follow the keywords of *spec*."""
+        self._names = frozenset(
+            virtual.name
+            for virtual in spec.virtual_servers
+            for server in virtual.real_servers
+            if server.reset_after is not None
+        )
         self._may_set_sysctls = spec.manage_sysctls
 
     async def look(self, table: IpvsTable) -> None:
@@ -84,8 +92,8 @@ class ClientResets:
 
     def _find_failed(self) -> Iterator[FailedServer]:
         now = asyncio.get_running_loop().time()
-        for virtual in self._virtual_servers:
-            for server in virtual.spec.real_servers if virtual.spec.resets else ():
+        for virtual in self._virtual_servers if self._names else ():
+            for server in virtual.spec.real_servers if virtual.spec.name in self._names else ():
                 state = virtual.pool.servers[server_key(server)]
                 if state.up or server.reset_after is None or now - state.since < server.reset_after:
                     continue

@@ -241,7 +241,6 @@ def _needs_of(spec: DirectorSpec, traits: Traits) -> _Needs:
     resets = any(
         server.reset_after is not None and server.forward in {Forward.NAT, Forward.FULLNAT}
         for virtual in spec.virtual_servers
-        if virtual.resets
         for server in virtual.real_servers
     )
     return _Needs(

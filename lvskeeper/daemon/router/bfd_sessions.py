@@ -76,7 +76,7 @@ class BfdSessions:
         )
         for key in self.unwatched - before:
             name = instances[key].spec.name
-            self._driver.tell(events.VrrpBfdMissing(name, format_address(watched[key])))
+            self._driver.emit(events.VrrpBfdMissing(name, format_address(watched[key])))
 
     def statuses(self) -> Mapping[TrackId, Status]:
         """Return the status of each configured session that BFD has reported."""

@@ -85,7 +85,7 @@ class ClaimListener:
         except OperatorError as error:
             problems[error.message] = UpkeepFailed(error.message, error.hint)
         for event in self._problems.update(key, problems):
-            self._driver.tell(event)
+            self._driver.emit(event)
 
     def _drop(self, key: SocketKey) -> None:
         receiver = self._receivers.pop(key)
@@ -125,7 +125,7 @@ class ClaimListener:
         self._driver.garp_sender.announce(announcements)
         for one in announcements:
             for event in self._unreported.pop(one.place, ()):
-                self._driver.tell(event)
+                self._driver.emit(event)
         if self._answering is not None:
             self._answering.cancel()
             self._answering = None

@@ -110,7 +110,7 @@ class VrrpDriver:
         instance = self._core.instances.get(key)
         return instance.state if instance else State.INIT
 
-    def tell(self, event: Event) -> None:
+    def emit(self, event: Event) -> None:
         """Queue *event* for the log; it is written after the urgent work of this turn."""
         self._log.emit(event)
 
@@ -221,7 +221,7 @@ class VrrpDriver:
         """Log the state of every instance."""
         now = self._seen
         for key, instance in self._core.instances.items():
-            self.tell(
+            self.emit(
                 report(self.runtimes[key], instance, self.planner, max(now, self._loop.time()))
             )
 
@@ -232,7 +232,7 @@ class VrrpDriver:
         now = self._seen = max(self._seen, self._loop.time())
         gone = self._away()
         if gone - self._gone > AWAY and self._running:
-            self.tell(vrrp_events.RouterResumed(f"{gone - self._gone:.1f} s"))
+            self.emit(vrrp_events.RouterResumed(f"{gone - self._gone:.1f} s"))
             self.apply(self._core.on_all(ev.Resumed(), now), now)
         self._gone = gone
         late = now - self._tick_due
@@ -291,7 +291,7 @@ class VrrpDriver:
         self.end_turn(self._seen)
 
     def _on_socket_failure(self, wire: SocketKey, error: OperatorError) -> None:
-        self.tell(vrrp_events.VrrpSocketFailed(wire.device or "any", error.message, error.hint))
+        self.emit(vrrp_events.VrrpSocketFailed(wire.device or "any", error.message, error.hint))
 
     def announce_aside(self, now: float) -> None:
         """Announce masters' addresses on interfaces without adverts (``garp_extra_if``)."""
@@ -312,7 +312,7 @@ class VrrpDriver:
     def _on_unannounced(self, key: InstanceKey, device: str, reason: str) -> None:
         runtime = self.runtimes.get(key)
         if runtime is not None:
-            self.tell(vrrp_events.VrrpAnnounceFailed(runtime.name, device, reason))
+            self.emit(vrrp_events.VrrpAnnounceFailed(runtime.name, device, reason))
 
     def _hear(self, wire: SocketKey, receiver: Receiver, now: float) -> None:
         try:
@@ -346,7 +346,7 @@ class VrrpDriver:
         if isinstance(verdict, Reject):
             runtime.counters.rejected[verdict.kind] += 1
             if runtime.first(verdict.kind):
-                self.tell(vrrp_events.VrrpAdvertRejected(
+                self.emit(vrrp_events.VrrpAdvertRejected(
                     runtime.name, str(runtime.key), verdict.kind.value, verdict.detail,
                     address_text(packet.source),
                 ))  # fmt: skip
@@ -354,7 +354,7 @@ class VrrpDriver:
         for note in verdict.notes:
             if runtime.first(note.kind):
                 peer = address_text(verdict.source)
-                self.tell(
+                self.emit(
                     vrrp_events.VrrpAdvertNoted(runtime.name, note.kind.value, note.detail, peer)
                 )
         self._take(runtime, verdict, now)
@@ -370,7 +370,7 @@ class VrrpDriver:
         if self._once(wire, reject.kind):
             where = wire.device or "any"
             event = vrrp_events.VrrpAdvertRejected("", where, reject.kind.value, reject.detail, "")
-            self.tell(event)
+            self.emit(event)
 
     def _note_foreign(self, wire: SocketKey, packet: Received) -> None:
         """Report a VRID that no instance here has, once, if this is configured."""
@@ -383,7 +383,7 @@ class VrrpDriver:
         )
         if not configured and self._once(wire, packet.vrid):
             peer = address_text(packet.source)
-            self.tell(vrrp_events.VrrpUnknownVrid(wire.device, packet.vrid, peer))
+            self.emit(vrrp_events.VrrpUnknownVrid(wire.device, packet.vrid, peer))
 
     def _once(self, *what: object) -> bool:
         if what in self._foreign or len(self._foreign) >= MAX_NOTED:
@@ -459,7 +459,7 @@ class VrrpDriver:
         """Report an effect to the log and to the callbacks."""
         if isinstance(effect, fx.GroupChanged):
             name, old, new = effect.name, effect.old.value, effect.new.value
-            self.tell(vrrp_events.VrrpGroupChanged(name, old, new))
+            self.emit(vrrp_events.VrrpGroupChanged(name, old, new))
             self._duties.on_group(effect)
             return
         runtime = self.runtimes[effect.key]
@@ -469,7 +469,7 @@ class VrrpDriver:
                 self._core.tape.changed(effect, now)
         event = event_of(effect, runtime, self.state(effect.key), now)
         if event is not None:
-            self.tell(event)
+            self.emit(event)
         if isinstance(effect, fx.StateChanged):
             self._duties.on_state(runtime, effect)
         else:
@@ -488,7 +488,7 @@ class VrrpDriver:
             # A resignation over a missing link always fails, and the fault is already reported.
             if priority and not runtime.mute:
                 runtime.mute = True
-                self.tell(vrrp_events.VrrpSendFailed(runtime.name, error.message, error.hint))
+                self.emit(vrrp_events.VrrpSendFailed(runtime.name, error.message, error.hint))
             return
         runtime.mute = False
         runtime.counters.sent += 1

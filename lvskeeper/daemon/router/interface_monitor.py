@@ -68,7 +68,7 @@ class InterfaceMonitor:
         self._client = RouteClient()
         self._links: Final = LinkTable()
         self.vips: Final = VipManager(driver, self._client, self._links, run_dir)
-        self._vmacs = VmacManager(self._client, self._links, driver.tell)
+        self._vmacs = VmacManager(self._client, self._links, driver.emit)
         self._saved = SavedInstances(run_dir)
         self._checksums: dict[InstanceKey, ChecksumKind] = {}
         """The kinds of checksum that peers use, as last saved."""
@@ -154,7 +154,7 @@ class InterfaceMonitor:
             self._resign()
             self.vips.sweep()
         except OperatorError as error:
-            self._driver.tell(UpkeepFailed(error.message, error.hint))
+            self._driver.emit(UpkeepFailed(error.message, error.hint))
 
     def _resign(self) -> None:
         """Resign for an earlier router if its addresses are still installed: it was master."""
@@ -173,7 +173,7 @@ class InterfaceMonitor:
             self._vmacs.sweep(self.vips.left_devices)
             self.vips.sweep()
         except OperatorError as error:
-            self._driver.tell(UpkeepFailed(error.message, error.hint))
+            self._driver.emit(UpkeepFailed(error.message, error.hint))
 
     def _listen(self, protocols: frozenset[int]) -> None:
         if self._monitor is not None:
@@ -306,7 +306,7 @@ class InterfaceMonitor:
             self._vmacs.repair()
         except OperatorError as error:
             self._behind = True
-            self._driver.tell(UpkeepFailed(error.message, error.hint))
+            self._driver.emit(UpkeepFailed(error.message, error.hint))
 
     def _catch_up(self, now: float) -> None:
         """Read everything again after lost notifications; if that fails, the next upkeep does."""
@@ -315,7 +315,7 @@ class InterfaceMonitor:
             self._fill()
             self.vips.recover(now, self._spec)
         except OperatorError as error:
-            self._driver.tell(UpkeepFailed(error.message, error.hint))
+            self._driver.emit(UpkeepFailed(error.message, error.hint))
             return
         self._behind = False
 
@@ -365,7 +365,7 @@ class InterfaceMonitor:
             before = self._words.get(name)
             self._words[name] = word
             if before != word and (before is not None or word != "up"):
-                self._driver.tell(vrrp_events.LinkChanged(name, word, view.flaps))
+                self._driver.emit(vrrp_events.LinkChanged(name, word, view.flaps))
                 if word == "up":
                     back.add(name)
                     self._driver.planner.on_link(name, now)

@@ -94,11 +94,11 @@ class RouterRole:
         self._guard = InterfaceMonitor(self._driver, run_dir)
         self._programs = ScriptRunner()
         self._claims = ClaimListener(self._driver, self._guard.is_local)
-        self._notifier = VrrpNotifier(self._driver.tell, self._send_soon, self._programs)
+        self._notifier = VrrpNotifier(self._driver.emit, self._send_soon, self._programs)
         self._trackers = Tracking(self._driver.on_status, self._notifier.on_track)
         self._bfd = BfdSessions(self._driver, self._guard, bfd, self._driver.on_status)
-        self._accept = VipFirewallManager(self._driver.tell, self._programs)
-        self._strays = TakeoverHold(self._driver.tell)
+        self._accept = VipFirewallManager(self._driver.emit, self._programs)
+        self._strays = TakeoverHold(self._driver.emit)
         self._spec: RouterSpec | None = None
         self._retiring = False
         """A reload is removing instances."""
@@ -302,7 +302,7 @@ class RouterRole:
         )
         problems = {one.what: vrrp_events.SchedulingFailed(one.what, one.reason) for one in refused}
         for event in self._refused.update("scheduling", problems):
-            self._driver.tell(event)
+            self._driver.emit(event)
 
     # -- callbacks of the driver
 
@@ -345,7 +345,7 @@ class RouterRole:
         self._suspected = min(self._suspected, now)
         if now - self._suspected >= SECOND_LOOK:
             self._silent = True
-            self._driver.tell(vrrp_events.DirectorSilent(format_duration(silent)))
+            self._driver.emit(vrrp_events.DirectorSilent(format_duration(silent)))
             self._loop.call_soon(self._miss_director)
 
     def _miss_director(self) -> None:
@@ -357,7 +357,7 @@ class RouterRole:
         silent, self._beaten = now - self._beaten, now
         if self._silent:
             self._silent = False
-            self._driver.tell(vrrp_events.DirectorBack(format_duration(silent)))
+            self._driver.emit(vrrp_events.DirectorBack(format_duration(silent)))
             self._driver.event_for_all(ev.Healed(_DIRECTOR))
 
     # -- stop and periodic work

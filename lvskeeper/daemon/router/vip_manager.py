@@ -113,7 +113,7 @@ class VipManager:
             self._holder.note(possible, owned, devices)
         except OSError as error:
             # Continue: the note only helps a later router to clean up.
-            self._driver.tell(
+            self._driver.emit(
                 UpkeepFailed(
                     f"the runtime directory cannot be written: {error.strerror}",
                     "It must be writable and have room; /run is usual.",
@@ -138,7 +138,7 @@ class VipManager:
         names, result = self._holder.remove_leftovers(possible, owned)
         if names:
             took = format_duration(result.seconds)
-            self._driver.tell(vrrp_events.VipsReleased("earlier run", names, took))
+            self._driver.emit(vrrp_events.VipsReleased("earlier run", names, took))
 
     def follow(self, before: Mapping[InstanceKey, InstanceConfig]) -> None:
         """Update what masters hold after a reload; *before* has their old configurations."""
@@ -197,11 +197,11 @@ class VipManager:
         if owner in self._in_place:
             self._in_place.discard(owner)
             took = format_duration(result.seconds)
-            self._driver.tell(vrrp_events.VipsReleased(runtime.name, str(held), took))
+            self._driver.emit(vrrp_events.VipsReleased(runtime.name, str(held), took))
         self._tell_kept(owner, result)
 
     def _tell_held(self, owner: str, held: Holdings, seconds: float) -> None:
-        self._driver.tell(
+        self._driver.emit(
             vrrp_events.VipsHeld(
                 self._names.get(owner, owner),
                 ", ".join(map(str, held.addresses)),
@@ -225,7 +225,7 @@ class VipManager:
             for one in refusals
         }
         for event in self._problems.update(what, problems):
-            self._driver.tell(event)
+            self._driver.emit(event)
 
     def _set_fence(self, fence: float) -> None:
         if self._fence is not None:
@@ -253,7 +253,7 @@ class VipManager:
         try:
             gone = self._holder.remove_strays(self._virtual)
         except OperatorError as error:
-            self._driver.tell(UpkeepFailed(error.message, error.hint))
+            self._driver.emit(UpkeepFailed(error.message, error.hint))
             return
         for stray in gone:
             by = _who(added[stray.name]) if stray.name in added else ""
@@ -262,7 +262,7 @@ class VipManager:
                 for runtime in self._driver.runtimes.values()
                 if any(held.address == stray.address for held in runtime.config.addresses)
             )
-            self._driver.tell(vrrp_events.VipStray(instances, str(stray), by))
+            self._driver.emit(vrrp_events.VipStray(instances, str(stray), by))
 
     # -- losses
 
@@ -285,7 +285,7 @@ class VipManager:
         try:
             missing = self._holder.missing_routes()
         except OperatorError as error:
-            self._driver.tell(UpkeepFailed(error.message, error.hint))
+            self._driver.emit(UpkeepFailed(error.message, error.hint))
             self.look_for_routes()
             return
         now = self._driver.turn()
@@ -340,7 +340,7 @@ class VipManager:
         if runtime is not None:
             runtime.counters.lost += 1
             count = runtime.counters.lost
-        self._driver.tell(vrrp_events.VipLost(self._names.get(owner, owner), what, by, count))
+        self._driver.emit(vrrp_events.VipLost(self._names.get(owner, owner), what, by, count))
         if owner in self._waiting:
             return
         pause = self._restored.get(owner, -inf) + RESTORE_PAUSE - now

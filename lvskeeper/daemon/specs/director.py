@@ -163,8 +163,6 @@ class VirtualServerSpec(Struct, frozen=True, omit_defaults=True):
     """Device that has its addresses while its quorum is reached; empty for none."""
     announce: bool = False
     """Its addresses are withdrawn some time before a stop."""
-    resets: bool = False
-    """Whether any real server has :attr:`RealServerSpec.reset_after`."""
     slow_start: float = 0.0
     """Seconds in which a real server that comes up gets its whole share; 0: at once."""
     ordered: bool = False

@@ -77,7 +77,7 @@ def _open(family: int) -> socket.socket:
 class Receiver:
     """Receives the packets for all sessions of *family*, 4 or 6. Raises :class:`OperatorError`.
 
-    With the index of a *vrf* it receives only those of that VRF, otherwise those of none.
+    With the index of a *vrf* it receives only in that VRF, otherwise only outside all VRFs.
     """
 
     def __init__(self, family: int, *, multihop: bool, vrf: int = 0) -> None:
