@@ -80,6 +80,8 @@ def make_interface(it: Site, host: Namespace, number: int, kind: str) -> None:
         host.ip(f"link set {DEVICE} netns {it.lan.third.name} name {parent}")
         it.lan.third.ip(f"link set {parent} up")
     elif kind not in {"ethernet", "vrf"}:
+        # Otherwise Linux answers on a macvlan's parent for all addresses of the host.
+        set_sysctls(host.name, {f"ipv4/conf/{DEVICE}/arp_ignore": "1"})
         host.ip(f"link set {DEVICE} up")
     own = {f"{LINK}/addr_gen_mode": "0", f"{LINK}/accept_dad": "0", "all/forwarding": "1"}
     sysctls = {f"ipv6/conf/{name}": value for name, value in own.items()}

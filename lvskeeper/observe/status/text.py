@@ -169,7 +169,7 @@ def why_instance(instance: InstanceView) -> str:
     if instance.contention:
         return f"contention: {instance.contention}"
     if instance.fast is False:
-        return "fast_failover has no BFD session: fail-over relies on adverts"
+        return "BFD does not watch the master: fail-over relies on adverts"
     if instance.waits:
         return f"waits for the rest of sync group {instance.group}"
     return f"priority {priority_text(instance)}" if instance.terms else instance.cause

@@ -697,6 +697,7 @@ def test_the_same_vrid_is_free_on_another_interface_and_in_another_family() -> N
     assert codes(first + text.format("B", "eth0", "2001:db8::1")) == []
     assert codes(first + text.format("B", "eth0", "192.0.2.2")) == [Code.SAME_VRID]
     assert codes(first + text.format("B", "eth1", "192.0.2.1")) == [Code.SAME_VIP]
+    assert codes(text.format("A", "eth0", "fe80::1") + text.format("B", "eth1", "fe80::1")) == []
 
 
 def test_vrrp_strict_has_a_first_vip_that_is_link_local() -> None:

@@ -10,8 +10,8 @@ from lvskeeper.health.spec import Phase
 from lvskeeper.observe.status.explain import explain_server, explain_virtual
 from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
 from lvskeeper.observe.status.snapshot import Snapshot
-from lvskeeper.observe.status.text import render_status
-from lvskeeper.observe.status.views import TrafficView
+from lvskeeper.observe.status.text import render_status, server_section
+from lvskeeper.observe.status.views import CookiesView, TrafficView
 
 pytestmark = pytest.mark.asyncio
 
@@ -132,3 +132,30 @@ async def test_a_firewall_that_stops_clients() -> None:
     sentence = f"{chain} drops the replies of tcp 192.0.2.1:80"
     assert f"PROBLEM: {sentence}: run {command}\n" in status
     assert f"  - its clients get no answer: {sentence}\n    - run {command}\n" in explained
+
+
+async def test_status_and_explain_say_when_clients_are_reset() -> None:
+    text = SITE.replace("PROTOCOL", "UDP\non_server_down reset 10").replace("PORT", "80")
+    it = Incident(text.replace("FIRST", "198.51.100.1"))
+    it.probe(FIRST, Phase.CONNECT, "connection refused")
+    for seconds, row, reason in (
+        (4, "are reset in 6.0 s", "are reset in 6.0 s"),
+        (7, "reset", "were reset"),
+    ):
+        it.wait(seconds)
+        snapshot = await it.snapshot()
+        (virtual,) = snapshot.director.virtual_servers
+        assert f"clients {row}" in str(server_section(snapshot, it.now).rows[0])
+        assert f"its clients {reason}" in str(explain_server(virtual.servers[0], virtual))
+        assert not virtual.sticks
+
+
+async def test_status_and_explain_show_a_flood() -> None:
+    it = site()
+    snapshot = await it.snapshot()
+    cookies = CookiesView(on=True, for_seconds=5, answered=1234, above=100, xdp=True)
+    virtual = replace(snapshot.director.virtual_servers[0], cookies=cookies)
+    director = replace(snapshot.director, virtual_servers=(virtual,))
+    status, explained = told(replace(snapshot, director=director), it.now)
+    assert "up, FLOOD" in status
+    assert "SYN cookies for 5.0 s, because more than 100 SYNs a second arrive; XDP" in explained

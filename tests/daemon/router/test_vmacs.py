@@ -1,0 +1,32 @@
+"""The repair of virtual devices ends, even if the kernel never has what was requested."""
+
+import pytest
+from support.fullnat_net import namespace
+from support.memfiles import MemoryFiles
+from support.vrrp_net import DEVICE, two_hosts
+from support.vrrp_site import instance
+
+from lvskeeper.config.load import load
+from lvskeeper.daemon.compile.router import compile_router
+from lvskeeper.daemon.router.link_table import LinkTable
+from lvskeeper.daemon.router.vmacs import MOST_REPAIRS, VmacManager
+from lvskeeper.kernel.network.rtnetlink import RouteClient
+
+pytestmark = pytest.mark.root
+
+
+def test_a_device_that_stays_wrong_is_reported():
+    config = load("it.conf", MemoryFiles({"it.conf": instance("one", "use_vmac")})).config
+    events, links = [], LinkTable()
+    with two_hosts() as (here, _), namespace(here.name), RouteClient() as client:
+        manager = VmacManager(client, links, events.append)
+        links.fill(client.links(), client.addresses(), 0.0)
+        repairs = int(manager.prepare(compile_router(config)))
+        for _ in range(2 * MOST_REPAIRS):
+            here.ip("link set vrrp.5 down")
+            links.fill(client.links(), client.addresses(), 0.0)
+            repairs += manager.repair()
+        assert repairs == MOST_REPAIRS
+        (refusal,) = manager.refusals
+        assert refusal.what == f"make macvlan vrrp.5 on {DEVICE}"
+        manager.close()
