@@ -297,8 +297,9 @@ class IpvsTable:
             with self._reject_filter if steps.rejects else nullcontext():
                 try:
                     await self._apply(steps.before, set())
+                    # No other task may see the sysctl in this state.
                     with switched_on(EXPIRE_NODEST):
-                        await self._apply(steps.deleting, set())
+                        self._client.apply(steps.deleting)
                     await asyncio.sleep(EXPIRY_TIME if steps.after else 0)
                 finally:
                     await self._apply(steps.after, set())
