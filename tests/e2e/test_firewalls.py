@@ -46,6 +46,8 @@ pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(900)]
 
 PATIENCE = 60.0
 """Seconds; an emulated machine needs several times as long as a real one."""
+NOTICED = 10.0
+"""Seconds in which the daemon must have noticed new rules."""
 
 
 @dataclass
@@ -178,7 +180,9 @@ def judge(site: Site, rules: str, stopped: set[str], opened: str) -> None:
     site.load(rules)
     commands = site.until_blocked(stopped)
     assert site.doctor() == set(commands.values())
-    assert site.served() == set(site.names) - stopped
+    # Plain NAT may need a sysctl, which the daemon sets when it has read the rules.
+    expected = set(site.names) - stopped
+    wait_until(lambda: site.served() == expected, lambda: str(site.served()), limit=NOTICED)
     if commands:
         for command in dict.fromkeys(commands.values()):
             site.follow(command, opened)
