@@ -109,11 +109,14 @@ class ClientResets:
 
     async def _end_connections(self, failed: frozenset[FailedServer], table: IpvsTable) -> None:
         clients = await asyncio.to_thread(_find_clients, failed)
+        if await self._wake(clients):
+            await asyncio.sleep(ANSWER_TIME)
+        # The kernel's lists skip entries while others come and go.
+        for one, found in (await asyncio.to_thread(_find_clients, failed)).items():
+            clients[one] = list({*found, *clients.get(one, ())})
         for one, found in sorted(clients.items()):
             self.total += len(found)
             self._emit(events.ClientsReset(str(one.service), str(one.server), len(found)))
-        if await self._wake(clients):
-            await asyncio.sleep(ANSWER_TIME)
         try:
             await self._forget(failed, table)
         except OperatorError as error:
