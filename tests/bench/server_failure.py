@@ -171,6 +171,11 @@ class Clients:
         return max(self.servers[at : at + WINDOW].count(server) for at in starts) / WINDOW
 
 
+async def next_check(server: WebServer) -> None:
+    before = server.checks()
+    await until(lambda: server.checks() > before, 60)
+
+
 async def measure(service: Service, server: WebServer, ramp: float) -> dict[str, str]:
     """Let *server* fail in each way; return the cells of the table by row.
 
@@ -181,7 +186,7 @@ async def measure(service: Service, server: WebServer, ramp: float) -> dict[str,
     await asyncio.sleep(3 * PAUSE)
     cells, shares = {}, []
     for how in ("refuses", "stops", "hangs"):
-        await until(lambda before=server.checks(): server.checks() > before, 60)  # noqa: B008
+        await next_check(server)
         await asyncio.sleep(0.4)
         clients.errors, clients.longest = [], 0.0
         with contextlib.ExitStack() as failure:
@@ -192,7 +197,7 @@ async def measure(service: Service, server: WebServer, ramp: float) -> dict[str,
             print(f"     {service.kind}, {how}: {cells[how]}", file=sys.stderr, flush=True)
             clients.servers = []
             await asyncio.to_thread(failure.close)
-        await until(lambda: "rs1" in clients.servers, 60)
+        await next_check(server)
         await asyncio.sleep(ramp + 2 * PAUSE)
         shares.append(clients.greatest_share("rs1"))
         print(f"     {service.kind}, returns: {shares[-1]:.0%}", file=sys.stderr, flush=True)
