@@ -8,12 +8,14 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
+from functools import partial
 from typing import NamedTuple
 
 import pytest
 from support.asking import ask, family_of
 from support.flat_network import LIPS, flat_network, real_servers, server_address
 from support.flood import Flood
+from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
 from lvskeeper.lab.daemon import Daemon
@@ -25,6 +27,8 @@ from lvskeeper.lab.topology import VIPS4, VIPS6, Laboratory
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.long, pytest.mark.timeout(1800)]
 
 CLIENT_FIRST, SERVER_FIRST = 80, 25
+SHIFTS = {"NAT": 0, "FNAT": 8000}
+"""From the port of a virtual server to that of its real server."""
 CONNECTIONS = 2000
 AT_ONCE = 400
 PATIENCE = 15.0
@@ -41,9 +45,11 @@ class Service(NamedTuple):
     def text(self, rate: int) -> str:
         pool = "laddr_group_name lips\n" if self.kind == "FNAT" else ""
         server = server_address(1, ipv6=":" in self.vip)
+        # IPVS confuses two services with the same real server if a client uses one port for both.
+        port = self.port + SHIFTS[self.kind]
         return (
             f"virtual_server {self.vip} {self.port} {{\nprotocol TCP\nlb_kind {self.kind}\n{pool}"
-            f"syn_proxy above {rate}/s\nreal_server {server} {self.port} {{\n}}\n}}\n"
+            f"syn_proxy above {rate}/s\nreal_server {server} {port} {{\n}}\n}}\n"
         )
 
 
@@ -72,12 +78,11 @@ class Site(NamedTuple):
     def flooded(self) -> Iterator[None]:
         """Flood all services, until XDP answers too."""
         self.set_rate(LOW)
-        since = time.monotonic()
         with contextlib.ExitStack() as stack:
             for one in SERVICES:
                 flood = Flood(self.lab.client, one.vip, one.port, count=5000, rate=3 * LOW)
                 stack.callback(stack.enter_context(flood).stop)
-            self.daemon.wait_for("xdp_changed", since=since, change="attached", timeout=90)
+            wait_until(lambda: all(one.xdp for one in self.cookies()), limit=90, pause=2)
             yield
 
 
@@ -93,16 +98,19 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     folder = tmp_path_factory.mktemp("rate")
     file = folder / "lvskeeper.conf"
     file.write_text(LIPS + "".join(one.text(CALM) for one in SERVICES))
-    with flat_network(1) as lab, Daemon(lab.director, file, folder / "run") as daemon:
+    with contextlib.ExitStack() as stack:
+        lab = stack.enter_context(flat_network(1))
+        daemon = stack.enter_context(Daemon(lab.director, file, folder / "run"))
         (server,) = real_servers(lab)
-        nginx_server(server, "rs1", CLIENT_FIRST, folder / "nginx")
         options = {"family": socket.AF_INET6, "dualstack_ipv6": True, "backlog": 4096}
-        place = ("::", SERVER_FIRST)
-        with inside(server.name, lambda: socket.create_server(place, **options)) as listener:
+        for kind, shift in SHIFTS.items():
+            nginx_server(server, "rs1", CLIENT_FIRST + shift, folder / kind)
+            listen = partial(socket.create_server, ("::", SERVER_FIRST + shift), **options)
+            listener = stack.enter_context(inside(server.name, listen))
+            stack.callback(listener.shutdown, socket.SHUT_RDWR)
             threading.Thread(target=greet, args=(listener,), daemon=True).start()
-            daemon.start()
-            yield Site(lab, daemon)
-            listener.shutdown(socket.SHUT_RDWR)
+        daemon.start()
+        yield Site(lab, daemon)
 
 
 @contextlib.contextmanager
