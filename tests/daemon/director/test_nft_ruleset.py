@@ -328,7 +328,7 @@ async def test_without_reset_of_options_the_timestamp_stays_and_that_is_told_onc
     await stage.start(director(WEB), WEB)
     await stage.start(director(WEB, TLS), WEB, TLS)
     assert elements() == {80, 443}
-    assert "cookie_out" not in run("nft list table inet lvskeeper")
+    assert "reset tcp option" not in run("nft list table inet lvskeeper")
     assert stage.kinds().count(TimestampKept) == 1
 
 
