@@ -11,6 +11,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 from open_checkout import open_checkout
 from xdist.scheduler import LoadScopeScheduling
+from xdist.workermanage import WorkerController
 
 from lvskeeper.lab.kernels import ipvs_is_here, lab_kernel
 from lvskeeper.lab.topology import Laboratory
@@ -52,18 +53,18 @@ def measures_time(file: Path) -> bool:
 class FilesApart(LoadScopeScheduling):
     """Gives whole files to workers, and those that measure time to few workers at a time."""
 
-    def __init__(self, config: pytest.Config, log: object) -> None:
-        super().__init__(config, log)
-        self._scopes: dict[str, str] = {}
-        self._groups = max(1, config.option.numprocesses // 2)
-        """How many files that wait for timers may run at the same time."""
-
     def _split_scope(self, nodeid: str) -> str:
-        name = nodeid.partition("::")[0]
-        if not measures_time(self.config.rootpath / name):
-            return name
-        # In turn, so that all groups have about as many
-        return self._scopes.setdefault(name, f"waiting {len(self._scopes) % self._groups}")
+        return nodeid.partition("::")[0]
+
+    def _assign_work_unit(self, node: WorkerController) -> None:
+        # Half of the workers take any file, each when it is free, so that they end together.
+        takes_any = node in self.nodes[: max(1, self.numnodes // 2)]
+        for name in self.workqueue:
+            if takes_any or not measures_time(self.config.rootpath / name):
+                self.workqueue.move_to_end(name, last=False)
+                super()._assign_work_unit(node)
+                return
+        node.shutdown()
 
 
 @pytest.hookimpl(optionalhook=True)
