@@ -221,10 +221,12 @@ def load(lab: Laboratory, url: str, *, kept: bool) -> float:
     unused, began = idle(), time.monotonic()
     said = lab.client.run(words, timeout=PATIENCE).stdout
     took, unused = time.monotonic() - began, idle() - unused
-    done = re.search(r"(\d+) requests in ([\d.]+)(m?)s", said)
+    # wrk rounds its duration to 10 ms, which is 1 % of a run. Its rate is exact.
+    done = re.search(r"(\d+) requests in .*Requests/sec: *([\d.]+)", said, re.DOTALL)
     if done is None or "Non-2xx" in said or "Socket errors" in said:
         sys.exit(f"wrk has failed:\n{said}")
-    count, lasted = int(done[1]), float(done[2]) / (1000 if done[3] else 1)
+    count = int(done[1])
+    lasted = count / float(done[2])
     if took - unused < 0.9 * lasted:
         sys.exit(f"the CPU was idle for {lasted - took + unused:.2f} of {lasted:.2f} s")
     return 1000 * lasted / count
