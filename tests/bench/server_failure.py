@@ -197,7 +197,7 @@ async def measure(service: Service, server: WebServer, ramp: float) -> dict[str,
             print(f"     {service.kind}, {how}: {cells[how]}", file=sys.stderr, flush=True)
             clients.servers = []
             await asyncio.to_thread(failure.close)
-        await next_check(server)
+        await until(lambda: "rs1" in clients.servers, 60)
         await asyncio.sleep(ramp + 2 * PAUSE)
         shares.append(clients.greatest_share("rs1"))
         print(f"     {service.kind}, returns: {shares[-1]:.0%}", file=sys.stderr, flush=True)
