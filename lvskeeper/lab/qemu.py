@@ -7,6 +7,7 @@ import contextlib
 import fcntl
 import json
 import os
+import platform
 import select
 import shlex
 import shutil
@@ -41,6 +42,10 @@ BOOT_DEADLINE: Final = 600.0
 CONSOLE_TAIL: Final = 25
 KERNEL_OPTIONS: Final = "mitigations=off"
 """Switches off protections against CPU attacks: the VM needs none, and they cost seconds."""
+EMULATED_CPU: Final = "max,-erms,-fsrm,-la57,-smap,-smep,-pku,-pks"
+"""Without the features that are slow in emulation, such as copying memory byte by byte."""
+EMULATED_OPTIONS: Final = "init_on_alloc=0 norandmaps"
+"""With the CPU above, they save a fifth of the time in which a program starts."""
 TIMED_OUT: Final = 124
 """Exit status of a command that reached its time limit, as with timeout(1)."""
 PASSED: Final = (
@@ -128,13 +133,18 @@ class Vm:
             "-fsdev local,id=labroot,path=/,security_model=none,readonly=on,multidevs=remap",
             f"-device virtio-9p-pci,fsdev=labroot,mount_tag={guest.ROOT_TAG}",
         ]
+        options = KERNEL_OPTIONS
         if self._machine.icount:
+            # Benchmarks count the instructions that an ordinary machine runs.
             qemu.append("-icount shift=0,sleep=off")
+        elif self._accelerator is Accelerator.EMULATION and platform.machine() == "x86_64":
+            qemu.append(f"-cpu {EMULATED_CPU}")
+            options += f" {EMULATED_OPTIONS}"
         command = [
             vng, "--verbose", "--force-9p", "--disable-monitor", "--user", "root",
             "--run", str(image), "--cpus", str(1 if self._machine.icount else self._machine.cpus),
             "--memory", f"{self._machine.memory_mib}M", "--cwd", "/",
-            f"--qemu-opts={' '.join(qemu)}", "--append", KERNEL_OPTIONS,
+            f"--qemu-opts={' '.join(qemu)}", "--append", options,
             "--exec", shlex.join(agent),
         ]  # fmt: skip
         if self._accelerator is Accelerator.EMULATION:
