@@ -192,6 +192,9 @@ def judge(site: Site, rules: str, stopped: set[str], opened: str) -> None:
 
 def test_services_without_a_reply_are_noticed(site: Site) -> None:
     """The counters of IPVS show it, whatever drops the replies."""
+    # The rules of an earlier test may have silenced the same services.
+    site.load("")
+    wait_until(lambda: site.served() and not site.silent(), site.silent, limit=PATIENCE, pause=0.5)
     over, since = Event(), time.monotonic()
 
     def ask_in_vain(name: str) -> None:
