@@ -108,11 +108,11 @@ class ClientResets:
             self._failed = failed
 
     async def _end_connections(self, failed: frozenset[FailedServer], table: IpvsTable) -> None:
-        clients = await asyncio.to_thread(_find_clients, failed)
+        clients = await self._list_clients(failed)
         if await self._wake(clients):
             await asyncio.sleep(ANSWER_TIME)
         # The kernel's lists skip entries while others come and go.
-        for one, found in (await asyncio.to_thread(_find_clients, failed)).items():
+        for one, found in (await self._list_clients(failed)).items():
             clients[one] = list({*found, *clients.get(one, ())})
         for one, found in sorted(clients.items()):
             self.total += len(found)
@@ -124,6 +124,16 @@ class ClientResets:
         for pause in AGAIN:
             await asyncio.sleep(pause)
             await self._wake(clients)
+
+    async def _list_clients(
+        self, failed: frozenset[FailedServer]
+    ) -> dict[FailedServer, list[DestKey]]:
+        try:
+            return await asyncio.to_thread(_find_clients, failed)
+        except OperatorError as error:
+            message = f"idle clients are reset only at their next packet: {error.message}"
+            self._emit(UpkeepFailed(message, error.hint))
+            return {}
 
     async def _wake(self, clients: dict[FailedServer, list[DestKey]]) -> bool:
         """Make the TCP *clients* send a packet; return whether there are any."""
@@ -154,10 +164,9 @@ def _find_clients(failed: Collection[FailedServer]) -> dict[FailedServer, list[D
     """Return the clients of *failed*, for the services whose packets come here.
 
     A backup may know the connections too (``state_sync``), but does not have the virtual address.
+    Raises :class:`OperatorError`.
     """
-    found: dict[FailedServer, list[DestKey]] = {}
-    # Without this list, clients are still reset when they send something.
-    with contextlib.suppress(OperatorError), RouteClient() as routes:
+    with RouteClient() as routes:
         here = [
             one
             for one in failed
