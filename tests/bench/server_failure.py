@@ -5,22 +5,24 @@ asks, asks again two seconds later, closes, and rests for two seconds. After an 
 half a second later. The first server of each service fails just after one of its checks.
 """
 
-import asyncio
 import contextlib
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from threading import Thread
 from typing import Final, NamedTuple
 
 from support.flat_network import LIPS, flat_network, real_servers, server_address
 from support.keepalived_program import pid_files
-from support.waiting import until, wait_until
+from support.waiting import wait_until
 
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import Namespace, inside
@@ -130,79 +132,78 @@ class Clients:
     """By client: when it began to ask."""
     ended: bool = False
 
-    async def run(self, number: int) -> None:
-        await asyncio.sleep(number * 2 * PAUSE / CLIENTS)
+    def run(self, number: int) -> None:
+        """Be one client, in a thread: asyncio would keep an emulated machine too busy."""
+        time.sleep(number * 2 * PAUSE / CLIENTS)
         while not self.ended:
             try:
-                await self._visit(number)
-            except (OSError, asyncio.IncompleteReadError):
+                self._visit(number)
+            except OSError:
                 self.errors.append(number)
-                await asyncio.sleep(AFTER_ERROR)
+                time.sleep(AFTER_ERROR)
             else:
-                await asyncio.sleep(PAUSE)
+                time.sleep(PAUSE)
 
-    async def _visit(self, number: int) -> None:
+    def _visit(self, number: int) -> None:
         self.waiting.setdefault(number, time.monotonic())
-        place = VIPS4[self.service.alias], self.service.port
-        reader, writer = await asyncio.wait_for(asyncio.open_connection(*place), PATIENCE)
-        with contextlib.closing(writer):
-            self.servers.append(await self._ask(number, reader, writer))
-            await asyncio.sleep(PAUSE)
-            await self._ask(number, reader, writer)
+        with socket.socket() as connection:
+            connection.settimeout(PATIENCE)
+            connection.connect((VIPS4[self.service.alias], self.service.port))
+            self.servers.append(self._ask(number, connection))
+            time.sleep(PAUSE)
+            self._ask(number, connection)
 
-    async def _ask(
-        self, number: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
-    ) -> str:
+    def _ask(self, number: int, connection: socket.socket) -> str:
         began = self.waiting.setdefault(number, time.monotonic())
-        writer.write(b"GET / HTTP/1.1\r\nHost: laboratory\r\n\r\n")
-        async with asyncio.timeout(PATIENCE):
-            await reader.readuntil(b"\r\n\r\n")
-            name = await reader.readuntil(b".")
+        connection.sendall(b"GET / HTTP/1.1\r\nHost: laboratory\r\n\r\n")
+        if not (page := connection.recv(1000)):
+            raise ConnectionResetError
         del self.waiting[number]
         self.longest = max(self.longest, time.monotonic() - began)
-        return name.decode()[:-1]
+        return page[-4:-1].decode()
 
     def calm(self) -> bool:
         """Return whether no client has waited for more than a second."""
-        return all(time.monotonic() - began < 1 for began in self.waiting.values())
+        return all(time.monotonic() - began < 1 for began in [*self.waiting.values()])
 
     def greatest_share(self, server: str) -> float:
         starts = range(len(self.servers) - WINDOW)
         return max(self.servers[at : at + WINDOW].count(server) for at in starts) / WINDOW
 
 
-async def next_check(server: WebServer) -> None:
+def next_check(server: WebServer) -> None:
     before = server.checks()
-    await until(lambda: server.checks() > before, 60)
+    wait_until(lambda: server.checks() > before, "no check", limit=60, pause=0.1)
 
 
-async def measure(service: Service, server: WebServer, ramp: float) -> dict[str, str]:
+def measure(service: Service, server: WebServer, ramp: float) -> dict[str, str]:
     """Let *server* fail in each way; return the cells of the table by row.
 
     It takes *ramp* seconds until it has its whole share again.
     """
     clients = Clients(service)
-    tasks = [asyncio.create_task(clients.run(number)) for number in range(CLIENTS)]
-    await asyncio.sleep(3 * PAUSE)
+    threads = [Thread(target=clients.run, args=(one,), daemon=True) for one in range(CLIENTS)]
+    for thread in threads:
+        thread.start()
+    time.sleep(3 * PAUSE)
     cells, shares = {}, []
     for how in ("refuses", "stops", "hangs"):
-        await next_check(server)
-        await asyncio.sleep(0.4)
+        next_check(server)
+        time.sleep(0.4)
         clients.errors, clients.longest = [], 0.0
-        with contextlib.ExitStack() as failure:
-            await asyncio.to_thread(failure.enter_context, server.failing(how))
-            await asyncio.sleep(15)  # until the checks have decided
-            await until(clients.calm, 90)
+        with server.failing(how):
+            time.sleep(15)  # until the checks have decided
+            wait_until(clients.calm, "clients still wait", limit=90, pause=0.5)
             cells[how] = f"{len(set(clients.errors))}, {clients.longest:.1f} s"
             print(f"     {service.kind}, {how}: {cells[how]}", file=sys.stderr, flush=True)
             clients.servers = []
-            await asyncio.to_thread(failure.close)
-        await until(lambda: "rs1" in clients.servers, 60)
-        await asyncio.sleep(ramp + 2 * PAUSE)
+        wait_until(lambda: "rs1" in clients.servers, "it does not return", limit=60, pause=0.5)
+        time.sleep(ramp + 2 * PAUSE)
         shares.append(clients.greatest_share("rs1"))
         print(f"     {service.kind}, returns: {shares[-1]:.0%}", file=sys.stderr, flush=True)
     clients.ended = True
-    await asyncio.gather(*tasks)
+    for thread in threads:
+        thread.join()
     return cells | {"returns": f"{max(shares):.0%}"}
 
 
@@ -237,12 +238,13 @@ def column(who: str) -> dict[Service, dict[str, str]]:
             for number, space in enumerate(real_servers(lab), 1)
         ]
 
-        async def measure_all() -> list[dict[str, str]]:
+        def measure_all() -> list[dict[str, str]]:
             ramp = SLOW_START if "options" in who else 0
-            return await asyncio.gather(*map(partial(measure, ramp=ramp), services, first))
+            with ThreadPoolExecutor(len(services)) as threads:
+                return list(threads.map(partial(measure, ramp=ramp), services, first))
 
         with director(lab, who, services, folder):
-            found = inside(lab.client.name, lambda: asyncio.run(measure_all()))
+            found = inside(lab.client.name, measure_all)
     return dict(zip(services, found, strict=True))
 
 
