@@ -74,10 +74,12 @@ def what_the_admitted_may_read(daemon: Daemon) -> dict[str, str]:
     shown = {
         " ".join(words): command(*words, "--run-dir", run).out
         for words in (
-            ("status", "-o", "json"), ("status", "-o", "wide"), ("metrics",), ("explain", "one"),
+            ("status", "-o", "json"), ("status", "-o", "wide"), ("metrics",),
+            ("explain", "instance", "one"),
             ("events", "-n", "999", "-l", "debug", "-o", "json"), ("dump",), ("reload",),
         )
     }  # fmt: skip
+    assert "one (" in shown["explain instance one"]
     for file in run.rglob("*"):
         if file.name == "adverts.json":  # who resigns for a dead router has to sign
             assert file.stat().st_mode & 0o777 == 0o600
