@@ -56,8 +56,8 @@ def cases() -> Iterator[Any]:
 
 
 def configuration(device: str, *, fast: bool, slow: bool) -> str:
-    words = ["nopreempt", *["fast_failover 500 5"] * fast]
-    text = ""
+    words = ["nopreempt", "track_file {\nleave weight 0\n}", *["fast_failover 500 5"] * fast]
+    text = "track_file leave {\nfile LEAVE\n}\n"
     for name, vips in (("four", (f"{VIPS['four']}/24",)), ("six", (f"{VIPS['six']}/64",))):
         own = {
             "plain": "",
@@ -171,26 +171,45 @@ def instances(daemon: Daemon) -> list[Any]:
     return list(Client(daemon.run_dir).snapshot().router.instances)
 
 
+def check_own_addresses(neighbour: Neighbour, host: Namespace) -> None:
+    (own,) = shown(host, "address", "show", LINK)
+    for address in {one["local"] for one in own["addr_info"]} - {*VIPS.values()}:
+        assert neighbour.macs_of(address) == {own["address"]}, address
+
+
+def watching(daemon: Daemon) -> int:
+    """Return the number of its BFD sessions to masters that are up."""
+    sessions = Client(daemon.run_dir).snapshot().bfd.sessions
+    return sum((one.purpose, one.state) == ("watches master", "UP") for one in sessions)
+
+
 @pytest.mark.parametrize(("kind", "device", "fast"), list(cases()))
 def test_clients_are_served_through_four_changes_of_roles(
     tmp_path: Path, kind: str, device: str, fast: bool
 ) -> None:
-    text = configuration(device, fast=fast, slow=bool(ONLY_IN_THE_VM & {kind, device}))
-    texts = (text.replace("OWN", own) for own in ("11", "12"))
+    """Masters get a fault or stop in turn. In the VM a start is slow, so only the last stops."""
+    slow = bool(ONLY_IN_THE_VM & {kind, device})
+    text = configuration(device, fast=fast, slow=slow)
+    leave = {number: tmp_path / f"leave{number}" for number in (1, 2)}
+    texts = (text.replace("OWN", f"1{n}").replace("LEAVE", str(leave[n])) for n in leave)
     with site(tmp_path, *texts) as it, contextlib.ExitStack() as stack:
         pair = [(OURS, it.lan.ours, it.daemon, 1), (THEIRS, it.lan.theirs, it.peer, 2)]
         for _, host, _, number in pair:
             make_interface(it, host, number, kind)
         neighbour = Neighbour(it, kind)
         listeners = {who: stack.enter_context(listen(host, kind)) for who, host, *_ in pair}
+        leave[2].write_text("1")
+        it.peer.start(wait=False)
         it.daemon.start()
         since = float("-inf")
         for change in range(5):
-            (who, host, master, _), (_, _, backup, _) = pair
+            (who, host, master, number), (_, _, backup, other) = pair
             for name in VIPS:
                 master.wait_for("vrrp_state_changed", since=since, instance=name, new="MASTER")
             since = time.monotonic()
-            backup.start()
+            leave[other].write_text("0")
+            if not backup.pids:
+                backup.start()
             for name, vip in VIPS.items():
                 backup.wait_for("vrrp_master_learned", since=since, instance=name)
                 assert neighbour.served_by(vip, listeners) == who
@@ -198,20 +217,23 @@ def test_clients_are_served_through_four_changes_of_roles(
                 (link,) = shown(host, "link", "show", carrier)
                 assert neighbour.macs_of(vip) == {link["address"]}
                 assert link["group"] == str(GROUP)
-            (own,) = shown(host, "address", "show", LINK)
-            for address in {one["local"] for one in own["addr_info"]} - {*VIPS.values()}:
-                assert neighbour.macs_of(address) == {own["address"]}, address
+            check_own_addresses(neighbour, host)
             assert forwards(neighbour, host, kind)
             if fast:
                 wait_until(
-                    lambda now=since, one=backup: len(one.events("bfd_session_up", since=now)) == 2,
+                    lambda one=backup: watching(one) == 2,
                     "no BFD session for each family", limit=PATIENCE, pause=0.1,
                 )  # fmt: skip
                 assert [one.fast for one in instances(backup)] == [True, True]
-            if change < 4:
-                since = time.monotonic()
+            since = time.monotonic()
+            if change == 4 or (change % 2 and not slow):
                 assert master.stop() == 0
-                pair.reverse()
+            else:
+                leave[number].write_text("1")
+            pair.reverse()
+        for name, vip in VIPS.items():
+            backup.wait_for("vrrp_state_changed", since=since, instance=name, new="MASTER")
+            assert neighbour.served_by(vip, listeners) == pair[0][0]
         for daemon in (it.daemon, it.peer):
             assert not daemon.events("vip_refused", "vrrp_send_failed", "vrrp_contention_began")
 
