@@ -23,9 +23,9 @@ ALL = "\n".join(TEXTS.values())
 BLOCKS = re.findall(r"^```\n(.*?)^```", TEXTS["operate.md"], re.DOTALL | re.MULTILINE)
 
 
-@pytest.mark.parametrize("number", range(4), ids=["fast", "group", "fullnat", "syn cookies"])
+@pytest.mark.parametrize("number", range(5), ids=["service", "fast", "group", "fullnat", "cookies"])
 def test_the_configurations_are_right(tmp_path: Path, number: int) -> None:
-    assert len(BLOCKS) == 4
+    assert len(BLOCKS) == 5
     file = tmp_path / "guide.conf"
     file.write_text(BLOCKS[number])
     loaded = load(str(file), LocalFiles(), local_surroundings(""), allow_empty=True)

@@ -18,6 +18,7 @@ from lvskeeper.kernel.network.vrrp_socket import Receiver
 from lvskeeper.kernel.system.older_kernels import network_namespace
 from lvskeeper.kernel.system.sysctls import ROOT, read_number, strict_filter
 from lvskeeper.units import Address, format_address
+from lvskeeper.vrrp.packet import NO_VRID
 from lvskeeper.vrrp.validate import Received
 
 MAX_LINKS: Final = 16
@@ -202,7 +203,7 @@ def _listen(
             for number, _ in poll.poll(left * 1000):
                 receiver, device, family = receivers[number]
                 for one in receiver.drain():
-                    if isinstance(one, Received):
+                    if isinstance(one, Received) and one.vrid != NO_VRID:
                         found[device, family, one.vrid, one.source] = one
     return found
 

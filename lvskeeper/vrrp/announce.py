@@ -114,6 +114,9 @@ class Planner:
         rounds, delay = spec.repeat, spec.delay
         if occasion is Occasion.LOWER_PRIORITY:
             rounds, delay = spec.lower_prio_repeat, spec.lower_prio_delay
+        elif occasion is Occasion.CONTENTION:
+            # The other master receives no adverts. Only announcements show it that this one exists.
+            rounds, delay = max(1, spec.lower_prio_repeat), spec.lower_prio_delay
         _begin(plan, rounds)
         if delay:
             at = plan.later[0] if plan.later else now + delay

@@ -78,13 +78,19 @@ def on_master_lost(r: Record, event: ev.MasterLost, now: float) -> None:
     master, suspicion = r.master, r.suspicion
     if r.spec.fast_failover is None or master is None or master.address != event.address:
         return
-    if r.taking or r.wants or master.heard > event.at or now < suspicion.paused_until:
+    if r.taking or r.wants or master.received > event.at or now < suspicion.paused_until:
         return
     # After a stall, BFD may have missed packets like VRRP: the master gets time for one advert
     deadline = max(now, r.stalled + r.known) + r.resignation_skew
     if deadline < r.deadline:
         r.deadline, r.cause = deadline, Cause.NO_BFD
         r.suspicion = suspicion.of(master, deadline, r.known)
+
+
+def on_addresses_elsewhere(r: Record, event: ev.AddressesElsewhere, now: float) -> None:
+    """Without a master of its own, wait in the same way for the master with the addresses."""
+    if r.master is None and not (r.taking or r.wants):
+        r.deadline = max(now, event.until) + r.skew
 
 
 def _is_held_by(r: Record, advert: Advert, source: Address, now: float) -> bool:

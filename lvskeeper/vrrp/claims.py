@@ -4,8 +4,13 @@ A claim is a gratuitous ARP or a neighbour advertisement that another machine se
 of this master. The other machine may be a second director behind a switch port that starts to
 forward late, or a host with the same address. The master announces the address again after a short
 while, in which the advert of a rightful new master arrives, and also after the last claim of a
-series. If the other machine continues, the master answers less
-often, because two machines that answer each other only send clients back and forth.
+series.
+
+Two machines that answer each other only send clients back and forth, so one of them must stop:
+
+- A machine that claims the address after each advert of this master is a *rival*: a master that
+  receives these adverts, while its own do not arrive here. It gets no answer.
+- Any other machine that replies to the answers gets a few of them, a last one later, and no more.
 """
 
 from math import inf
@@ -14,16 +19,22 @@ from typing import Final, NamedTuple, final
 from msgspec import Struct
 
 from lvskeeper.vrrp.announce import Place
+from lvskeeper.vrrp.contention import SILENT_AFTER
 
 GRACE: Final = 0.2
 """Seconds. Time before the first answer: some routers announce a new master before its advert."""
 PAUSE: Final = 0.5
 """Seconds. Shortest time between two answers for one address."""
-ANSWERS: Final = 10
-"""Answers for one address that need only the short pause."""
+REPLY: Final = 2.0
+"""Seconds after an answer in which a claim counts as a reply to it."""
+ANSWERS: Final = 2
+"""Answers that need only the short pause, although the other machine replies to each."""
 LONGEST_PAUSE: Final = 10.0
-"""Seconds. Pause between two later answers. Without answers, one quick answer returns in this time.
-"""
+"""Seconds. Pause before the last answer to such a machine."""
+ECHO: Final = GRACE + 0.1
+"""Seconds after an advert of this master in which a claim may be a rival's reply to it."""
+RIVAL_AFTER: Final = 1.5
+"""A rival has replied to all adverts for so many advert intervals, and for so many seconds."""
 CALM: Final = 60.0
 """Seconds without a claim after which the next claim is reported as new."""
 MAX_CLAIMANTS: Final = 64
@@ -40,20 +51,61 @@ class Verdict(NamedTuple):
 
 
 @final
+class LastAdvert(NamedTuple):
+    """When this master sent its last advert, and its advert interval."""
+
+    sent: float
+    interval: float
+
+
+@final
+class Rival(NamedTuple):
+    """A machine that has replied to each advert with a claim."""
+
+    mac: bytes
+    since: float
+
+
+@final
 class _Defence(Struct):
     answered: float = -inf
     claimed: float = -inf
     since: float = -inf
     """Time of the first claim after the last answer."""
-    used: float = -inf
-    """When all quick answers are available again."""
+    replies: int = 0
+    """Answers in a row to which the other machine has replied."""
+    suspect: Rival | None = None
+    """The machine that has replied to the last adverts."""
+    proven: bool = False
+    """Whether it has done so for long enough to be a rival."""
+    wait: float = -inf
+    """Until when it may reply to another advert."""
 
     @property
     def due(self) -> float:
-        """The earliest time of the next answer."""
-        return max(
-            self.since + GRACE, self.answered + PAUSE, self.used - (ANSWERS - 1) * LONGEST_PAUSE
-        )
+        """The time of the next answer; infinite for none."""
+        if self.claimed <= self.answered or self.replies > ANSWERS:
+            return inf
+        pause = LONGEST_PAUSE if self.replies == ANSWERS else PAUSE
+        return max(self.since + GRACE, self.answered + pause, self.wait)
+
+    def note_claim(self, now: float) -> None:
+        is_reply = now - self.answered <= REPLY
+        if self.claimed <= self.answered:
+            self.since, self.replies = now, self.replies + 1 if is_reply else 0
+        elif self.replies > ANSWERS and not is_reply:
+            self.since, self.replies = now, 0
+        self.claimed = now
+
+    def note_echo(self, mac: bytes, advert: LastAdvert, now: float) -> None:
+        if self.suspect is None or now > self.wait:
+            self.suspect = Rival(mac, advert.sent)
+        elif mac != self.suspect.mac:
+            return
+        self.proven = advert.sent - self.suspect.since >= RIVAL_AFTER * max(advert.interval, 1.0)
+        if self.proven:
+            self.replies = 0
+        self.wait = advert.sent + advert.interval * (SILENT_AFTER if self.proven else 1) + ECHO
 
 
 @final
@@ -64,45 +116,46 @@ class Claims:
         self._defences: dict[Place, _Defence] = {}
         self._claimants: dict[tuple[Place, bytes], float] = {}
 
-    def hear(self, place: Place, mac: bytes, now: float) -> Verdict:
-        """Record a claim of *place* by the machine with *mac*; return what to do about it."""
+    def hear(
+        self, place: Place, mac: bytes, now: float, advert: LastAdvert | None = None
+    ) -> Verdict:
+        """Record a claim of *place* by the machine with *mac*; return what to do about it.
+
+        Give the last own *advert*, unless adverts of another master arrive.
+        """
         defence = self._defences.setdefault(place, _Defence())
-        if not _is_open(defence):
-            defence.since = now
-        defence.claimed = now
+        defence.note_claim(now)
+        if advert is not None and now - advert.sent <= ECHO:
+            defence.note_echo(mac, advert, now)
         last_claim = self._claimants.pop((place, mac), -inf)
         self._claimants[place, mac] = now
         if len(self._claimants) > MAX_CLAIMANTS:
             del self._claimants[next(iter(self._claimants))]
-        return Verdict(self._answers(defence, now), now - last_claim > CALM)
+        return Verdict(_answers(defence, now), now - last_claim > CALM)
+
+    def rivals(self) -> dict[Place, Rival]:
+        """Return the rivals that claim addresses; one ends with the answer to its last claim."""
+        return {
+            place: one.suspect
+            for place, one in self._defences.items()
+            if one.proven and one.suspect is not None
+        }
 
     def deadline(self) -> float:
         """Return when :meth:`on_timer` has an address to announce; infinite for never."""
-        return min(
-            (one.due for one in self._defences.values() if _is_open(one)),
-            default=inf,
-        )
+        return min((one.due for one in self._defences.values()), default=inf)
 
     def on_timer(self, now: float) -> list[Place]:
         """Return the places to announce again now: they were claimed after the last answer."""
-        return [
-            place
-            for place, defence in self._defences.items()
-            if _is_open(defence) and self._answers(defence, now)
-        ]
+        return [place for place, defence in self._defences.items() if _answers(defence, now)]
 
     def forget(self, place: Place) -> None:
         """End the defence of *place*, because this machine no longer holds it."""
         self._defences.pop(place, None)
 
-    def _answers(self, defence: _Defence, now: float) -> bool:
-        if now < defence.due:
-            return False
-        defence.answered = now
-        defence.used = max(defence.used, now) + LONGEST_PAUSE
-        return True
 
-
-def _is_open(defence: _Defence) -> bool:
-    """Return whether a claim came after the last answer."""
-    return defence.claimed > defence.answered
+def _answers(defence: _Defence, now: float) -> bool:
+    if now < defence.due:
+        return False
+    defence.answered, defence.proven = now, False
+    return True

@@ -25,7 +25,7 @@ class Claim(NamedTuple):
     address: Address
     priority: int
     interval: float
-    heard: float
+    received: float
     """When the last advert came; infinite for this router itself."""
 
     def __str__(self) -> str:
@@ -40,7 +40,7 @@ class Claim(NamedTuple):
 
     def over(self, now: float) -> bool:
         """Return whether the claim ended because too many adverts are missing."""
-        return now - self.heard > SILENT_AFTER * self.interval
+        return now - self.received > SILENT_AFTER * self.interval
 
 
 @final
@@ -57,6 +57,11 @@ class Contention(Struct, frozen=True):
         """The reason why the stronger router wins."""
         same = self.stronger.priority == self.weaker.priority
         return "equal priority, higher address" if same else "higher priority"
+
+    @property
+    def is_one_way(self) -> bool:
+        """Whether the weaker router went on advertising, so it receives no adverts."""
+        return self.weaker.received - self.since > SILENT_AFTER * self.stronger.interval
 
     def __str__(self) -> str:
         return f"{self.stronger} and {self.weaker}: the latter is to yield ({self.why})"
@@ -81,16 +86,16 @@ class ContentionWatch:
         self._claims[claim.address] = claim
         if len(self._claims) > MAX_CLAIMS:
             del self._claims[next(iter(self._claims))]
-        if holder is None or holder.address == claim.address or holder.over(claim.heard):
+        if holder is None or holder.address == claim.address or holder.over(claim.received):
             return None
-        if holder.heard != inf:
+        if holder.received != inf:
             self._claims[holder.address] = holder
             # The first advert of a second router may simply be a change of master
-            if known is None or known.over(claim.heard):
+            if known is None or known.over(claim.received):
                 return None
         weaker, stronger = sorted((claim, holder), key=lambda c: c.strength)
         before = self.current
-        since = before.since if before else claim.heard
+        since = before.since if before else claim.received
         self.current = Contention(stronger, weaker, since)
         return None if before else self.current
 
@@ -113,4 +118,4 @@ class ContentionWatch:
         return ended
 
     def _silent(self, side: Claim, now: float) -> bool:
-        return side.heard != inf and self._claims.get(side.address, side).over(now)
+        return side.received != inf and self._claims.get(side.address, side).over(now)

@@ -82,6 +82,13 @@ class AddressesLost(Struct, frozen=True):
 
 
 @final
+class AddressesElsewhere(Struct, frozen=True):
+    """The master of another virtual router has all addresses of a backup, at least *until* then."""
+
+    until: float
+
+
+@final
 class AnnouncementDue(Struct, frozen=True):
     """The neighbours may have lost their entries for the addresses, so announce them again."""
 
@@ -139,6 +146,7 @@ Event: TypeAlias = (
     | Judged
     | SourceChanged
     | AddressesLost
+    | AddressesElsewhere
     | AnnouncementDue
     | Resumed
     | LoopStalled

@@ -55,7 +55,7 @@ def _backup(instance: Instance, now: float) -> str:
     master = instance.master
     if master is None:
         return f"{priority}, no master is heard; takes over in {soon}"
-    ago = format_duration(now - master.heard)
+    ago = format_duration(now - master.received)
     who = f"{format_address(master.address)} is master with priority {master.priority}"
     then = f"takes over in {soon} unless it advertises"
     return (

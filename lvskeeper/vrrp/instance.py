@@ -80,6 +80,7 @@ TRANSITIONS: Final[dict[tuple[State, type[ev.Event]], Transition]] = {
     (_B, ev.Judged): _to(lifecycle.on_judged, _B, _F),
     (_B, ev.SourceChanged): _to(lifecycle.on_source, _B, _F),
     (_B, ev.AddressesLost): _to(lifecycle.ignore, _B),
+    (_B, ev.AddressesElsewhere): _to(backup.on_addresses_elsewhere, _B),
     (_B, ev.AnnouncementDue): _to(lifecycle.ignore, _B),
     (_B, ev.Resumed): _to(lifecycle.on_resumed, _B),
     (_B, ev.LoopStalled): _to(backup.on_stalled, _B),

@@ -190,7 +190,7 @@ class Record(Struct, eq=False):
         """Return the master of a backup, with the time of its last repeated advert."""
         if self.renewal is None or self.master is None:
             return self.master
-        return self.master._replace(heard=self.seen)
+        return self.master._replace(received=self.seen)
 
     def follow_master(self) -> None:
         """Let BFD watch the present master of a backup, and no router in any other state."""

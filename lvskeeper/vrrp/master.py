@@ -97,7 +97,8 @@ def _insist(r: Record, advert: Advert, source: Address, now: float) -> None:
     r.out.append(fx.LowerHeard(r.key, source, advert.priority))
     if alarmed or not r.spec.lower_prio_no_advert:
         _answer(r, now)
-    r.out.append(fx.Announce(r.key, Occasion.LOWER_PRIORITY))
+    lasts = r.watch.current is not None and now - r.watch.current.since > advert.interval / 2
+    r.out.append(fx.Announce(r.key, Occasion.CONTENTION if lasts else Occasion.LOWER_PRIORITY))
 
 
 def on_timer(r: Record, _event: ev.TimerFired, now: float) -> None:

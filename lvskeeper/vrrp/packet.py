@@ -39,6 +39,8 @@ LOCAL_TTL: Final = 255
 """TTL and hop limit of adverts; a packet that was routed has a lower value."""
 ADVERTISEMENT: Final = 1
 """The only message type."""
+NO_VRID: Final = 0
+"""No virtual router has it, so routers ignore such a message."""
 HEADER_SIZE: Final = 8
 MAX_ADDRESSES: Final = 255
 MAX_SECONDS: Final = 255
@@ -270,3 +272,9 @@ def encode_signed(
     icv = packet_icv(secret, bytes(ip_header), header, message)
     ip_header[10:12] = (0xFFFF - internet_sum(bytes(ip_header))).to_bytes(2, "big")
     return bytes(ip_header) + format_auth_header(replace(header, icv=icv)) + message
+
+
+def without_vrid(data: bytes, *, signed: bool) -> bytes:
+    """Return an encoded advert in a form that routers ignore; *signed* ones have an IP header."""
+    at = (IPV4_HEADER_SIZE + AH_SIZE if signed else 0) + 1
+    return data[:at] + bytes((NO_VRID,)) + data[at + 1 :]

@@ -232,9 +232,17 @@ def _input(raw: Raw) -> Input:
         event.fault if isinstance(event, ev.Faulted | ev.Healed) else None,
         event.occasion if isinstance(event, ev.AnnouncementDue) else None,
         event.by if isinstance(event, ev.LoopStalled) else 0.0,
-        event.at if isinstance(event, ev.MasterLost) else 0.0,
+        _time(event),
         *(news or (None, None)),
     )
+
+
+def _time(event: ev.Event | None) -> float:
+    match event:
+        case ev.MasterLost(_, at) | ev.AddressesElsewhere(at):
+            return at
+        case _:
+            return 0.0
 
 
 def _source(event: ev.Event | None) -> Address:
@@ -262,6 +270,8 @@ def event_of(it: Input) -> ev.Event:  # noqa: PLR0911 - one case an event
             return ev.SourceChanged(it.source)
         case "MasterLost":
             return ev.MasterLost(it.source, it.at)
+        case "AddressesElsewhere":
+            return ev.AddressesElsewhere(it.at)
         case "AnnouncementDue" if it.occasion is not None:
             return ev.AnnouncementDue(it.occasion)
         case "LoopStalled":

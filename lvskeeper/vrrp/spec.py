@@ -7,7 +7,7 @@ from msgspec import Struct, field
 
 from lvskeeper.units import NO_ADDRESS, Address
 from lvskeeper.vrrp.timers import OWNER
-from lvskeeper.vrrp.tracking import Track
+from lvskeeper.vrrp.tracking import Track, TrackId, TrackKind
 from lvskeeper.vrrp.types import InstanceKey
 
 
@@ -94,6 +94,11 @@ class InstanceSpec(Struct, frozen=True):
     def owner(self) -> bool:
         """Whether this router owns the virtual addresses."""
         return self.priority == OWNER
+
+    @property
+    def services(self) -> tuple[TrackId, ...]:
+        """The tracked virtual servers."""
+        return tuple(track.id for track in self.tracks if track.id.kind is TrackKind.SERVICE)
 
     @property
     def preempts(self) -> bool:

@@ -48,14 +48,18 @@ class FaultKind(Enum):
     FILE = "tracked file"
     PROCESS = "too few or too many processes"
     BFD = "BFD session down"
+    SERVICE = "a peer serves more virtual servers"
     GROUP = "member of sync group in fault"
     GROUP_IMPAIRED = "member of sync group impaired"
     DIRECTOR = "director does not answer"
     MAINTENANCE = "maintenance"
+    MUTE = "adverts cannot be sent"
+    """Only after an advert of another master, which has taken over because of that."""
 
 
 IMPAIRMENTS: Final = frozenset({
     FaultKind.PARTLY_REFUSED, FaultKind.NO_IPV6, FaultKind.DIRECTOR, FaultKind.GROUP_IMPAIRED,
+    FaultKind.MUTE,
 })  # fmt: skip
 """Faults that all routers may have at once, for example because of the same configuration.
 
@@ -101,6 +105,7 @@ class Occasion(Enum):
 
     MASTER = "became master"
     LOWER_PRIORITY = "another router claimed the addresses"
+    CONTENTION = "another master does not yield"
     STALL = "stood still for more than an advert interval"
     LINK = "link came back"
     RESTORED = "addresses were put back"

@@ -33,6 +33,7 @@ class TrackKind(Enum):
     FILE = "file"
     PROCESS = "process"
     BFD = "bfd"
+    SERVICE = "virtual_server"
 
 
 _FAULTS: Final = {
@@ -41,15 +42,20 @@ _FAULTS: Final = {
     TrackKind.FILE: FaultKind.FILE,
     TrackKind.PROCESS: FaultKind.PROCESS,
     TrackKind.BFD: FaultKind.BFD,
+    TrackKind.SERVICE: FaultKind.SERVICE,
 }
+_WEIGHTED: Final = frozenset({TrackKind.INTERFACE, TrackKind.PROCESS, TrackKind.SERVICE})
+"""Kinds whose weights count for a member of a sync group."""
 
 
 @final
-class TrackId(Struct, frozen=True):
+class TrackId(Struct, frozen=True, omit_defaults=True):
     """Kind and name of a tracked object."""
 
     kind: TrackKind
     name: str
+    instance: str = ""
+    """Virtual servers only: the instance that tracks it, because its peers decide the status."""
 
     def __str__(self) -> str:
         return f"{self.kind.value} {self.name}"
@@ -171,11 +177,11 @@ def without_weights(tracks: Iterable[Track]) -> tuple[Track, ...]:
 
     The rules are keepalived's. Scripts, BFD sessions and files with a weight are ignored, but a
     file with its default weight gets the weight 0, so that a number other than 0 is a fault.
-    Interfaces and processes keep their weights.
+    Interfaces, processes and virtual servers keep their weights.
     """
     found: list[Track] = []
     for track in tracks:
-        if not track.weight or track.id.kind in {TrackKind.INTERFACE, TrackKind.PROCESS}:
+        if not track.weight or track.id.kind in _WEIGHTED:
             found.append(track)
         elif track.id.kind is TrackKind.FILE and track.weight == FILE_WEIGHT:
             found.append(replace(track, weight=0))

@@ -55,6 +55,7 @@ __all__ = [
     "Reject",
     "RejectKind",
     "Rules",
+    "is_from_peer",
     "received_ipv4",
     "received_ipv6",
     "validate",
@@ -351,6 +352,12 @@ def _checksum(received: Received, rules: Rules) -> ChecksumKind | None:
         ),
         None,
     )
+
+
+def is_from_peer(received: Received, rules: Rules) -> bool:
+    """Return whether an advert may come from where *received* has come."""
+    near = bool(rules.peers) or received.ttl == LOCAL_TTL
+    return near and not (_cast(received, rules) or _peer(received, rules))
 
 
 def _cast(received: Received, rules: Rules) -> Reject | None:

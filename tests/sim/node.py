@@ -34,6 +34,8 @@ class Node:
     inbox: deque[tuple[InstanceKey, Advert, Address]] = field(default_factory=deque)
     claimed: deque[tuple[InstanceKey, str]] = field(default_factory=deque)
     """Addresses that others announced, and who."""
+    sent: dict[InstanceKey, float] = field(default_factory=dict)
+    """When each instance sent its last advert."""
     holds: set[InstanceKey] = field(default_factory=set)
     on: bool = False
     frozen: bool = False

@@ -60,7 +60,7 @@ class Step:
 BFD_KINDS = ["alarm", "mute", "bfd loss", "bfd delay"]
 KINDS = ["cut", "loss", "twice", "heal", "freeze", "pause", "suspend", "off", "boot", "stop",
          "fault", "mend", "refuse", "impair", "impair all", "accept",
-         "port", "claim", "run", *BFD_KINDS]  # fmt: skip
+         "port", "claim", "firewall", "run", *BFD_KINDS]  # fmt: skip
 
 
 def steps(kinds: list[str]) -> st.SearchStrategy[list[Step]]:
@@ -112,6 +112,7 @@ def deeds(world: World, step: Step) -> dict[str, Callable[[], None]]:
     key = world.keys[step.other % len(world.keys)]
     return {
         "cut": lambda: world.cuts.add((node.name, other.name)),
+        "firewall": lambda: world.unheard.add((node.name, other.name)),
         "loss": lambda: world.lose(0.5),
         "twice": lambda: world.duplicate(0.3),
         "heal": world.heal,

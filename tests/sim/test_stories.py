@@ -156,3 +156,38 @@ def test_of_two_backups_with_bfd_one_takes_over(seed: int, preempt: bool) -> Non
     world.run(2)
     (master,) = world.masters(FIRST)
     assert master == "n2" or not preempt
+
+
+@pytest.mark.parametrize("repeat", [5, 0], ids=["default", "strict"])
+@pytest.mark.parametrize("seed", range(10))
+def test_with_one_way_adverts_the_neighbour_stays_with_the_first_master(
+    seed: int, repeat: int
+) -> None:
+    world = pair(seed, announce=AnnounceSpec(lower_prio_repeat=repeat))
+    for node in world.nodes:
+        world.boot(node)
+    world.run(20)
+    world.unheard.add(("n1", "n2"))
+    world.run(4.5)
+    assert world.masters(FIRST) == ["n1", "n2"]
+    moves = world.moves
+    world.run(120)
+    assert (world.caches[FIRST], world.moves) == ("n1", moves)
+    assert [rival.mac for rival in world.nodes[1].claims.rivals().values()] == [b"n1"]
+    world.power_off(world.nodes[0])
+    world.run(world.nodes[1].router.instances[FIRST].master_down)
+    assert world.caches[FIRST] == "n2"
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_two_masters_that_receive_no_adverts_stop_answering_each_other(seed: int) -> None:
+    world = pair(seed, announce=AnnounceSpec())
+    for node in world.nodes:
+        world.boot(node)
+    world.run(20)
+    world.unheard |= {("n1", "n2"), ("n2", "n1")}
+    world.run(40)
+    moves = world.moves
+    world.run(300)
+    assert world.masters(FIRST) == ["n1", "n2"]
+    assert world.moves == moves

@@ -23,11 +23,11 @@ from lvskeeper.units import Address
 from lvskeeper.vrrp import effects as fx
 from lvskeeper.vrrp import events as ev
 from lvskeeper.vrrp.announce import Place
-from lvskeeper.vrrp.claims import CALM, LONGEST_PAUSE
+from lvskeeper.vrrp.claims import CALM, ECHO, LONGEST_PAUSE, LastAdvert
 from lvskeeper.vrrp.instance import TRANSITIONS
 from lvskeeper.vrrp.instance_state import OFFER_PAUSE
 from lvskeeper.vrrp.spec import InstanceSpec
-from lvskeeper.vrrp.states import Fault, FaultKind, State
+from lvskeeper.vrrp.states import Fault, FaultKind, Occasion, State
 from lvskeeper.vrrp.timers import LOWEST, master_down_time
 from lvskeeper.vrrp.types import Advert, InstanceKey
 
@@ -54,6 +54,8 @@ class World:
         self.nodes = tuple(nodes)
         self.random = Random(seed)
         self.cuts: set[tuple[str, str]] = set()
+        self.unheard: set[tuple[str, str]] = set()
+        """Pairs of nodes between which only adverts are lost in this direction."""
         self.closed: set[tuple[str, str]] = set()
         """Nodes with the interfaces whose switch ports do not forward."""
         self.loss = 0.0
@@ -63,6 +65,8 @@ class World:
         self.duplicates = 0.0
         self.caches: dict[InstanceKey, str] = {}
         """Who announced the addresses last, as the neighbour sees it."""
+        self.moves = 0
+        """How often the neighbour has turned to another machine."""
         self.undisturbed = self.now
         self._wrong: dict[tuple[InstanceKey, str], float] = {}
         """Since when there is none, or more than one, by instance and part of the link."""
@@ -204,6 +208,7 @@ class World:
     def heal(self) -> None:
         self.disturb()
         self.cuts.clear()
+        self.unheard.clear()
         self.closed.clear()
         self.loss = self.duplicates = self.bfd_loss = self.bfd_delay = 0.0
         self.mutes.clear()
@@ -260,10 +265,14 @@ class World:
             return
         for said in node.planner.on_timer(self.now):
             self.say(node.name, said.key)
+        rivals = node.claims.rivals()
         claimed = node.claims.on_timer(self.now)
         for key in node.holds:
             if place_of(key) in claimed:
                 self.say(node.name, key)
+                if place_of(key) in rivals:
+                    due = ev.AnnouncementDue(Occasion.RESTORED)
+                    self.apply(node, node.router.on(key, due, self.now))
 
     def drain(self, node: Node) -> None:
         while node.inbox and node.awake:
@@ -272,7 +281,13 @@ class World:
         while node.claimed and node.awake:
             key, name = node.claimed.popleft()
             if key in node.holds:
-                verdict = node.claims.hear(place_of(key), name.encode(), self.now)
+                instance = node.router.instances[key]
+                last = LastAdvert(node.sent.get(key, -inf), instance.spec.interval)
+                verdict = node.claims.hear(
+                    place_of(key), name.encode(), self.now, None if instance.contention else last
+                )
+                if place_of(key) in node.claims.rivals():
+                    node.planner.stop(key)
                 if verdict.announce:
                     self.say(node.name, key)
 
@@ -363,12 +378,19 @@ class World:
     def send(self, sender: Node, key: InstanceKey, priority: int) -> None:
         instance = sender.router.instances[key]
         spec, source = instance.spec, instance.source
+        sender.sent[key] = self.now
         advert = Advert(spec.version, key.vrid, priority, spec.interval, (VIP,))
-        self.deliver(sender.name, key, lambda node: node.inbox.append((key, advert, source)))
+
+        def put(node: Node) -> None:
+            if (sender.name, node.name) not in self.unheard:
+                node.inbox.append((key, advert, source))
+
+        self.deliver(sender.name, key, put)
 
     def say(self, name: str, key: InstanceKey) -> None:
         """Let the neighbour and the other nodes hear that *name* has the addresses of *key*."""
         if (name, key.interface) not in self.closed:
+            self.moves += self.caches.get(key, name) != name
             self.caches[key] = name
             self.deliver(name, key, lambda node: node.claimed.append((key, name)))
 
@@ -401,7 +423,9 @@ class World:
 
     @property
     def disturbed(self) -> bool:
-        return bool(self.cuts or self.loss or any(map(self._is_strained, self.nodes)))
+        return bool(self.cuts or self.unheard or self.loss) or any(
+            map(self._is_strained, self.nodes)
+        )
 
     def _is_strained(self, node: Node) -> bool:
         """Whether *node* stands still, or hears the others on some of its interfaces only."""
@@ -473,7 +497,9 @@ class World:
         if len(claims) > 2:
             return LONGEST_PAUSE  # who insists is answered more rarely
         if all(spec.higher_prio_send_advert for spec in specs):
-            return CACHE_LATE
+            # A stranger's claim just after an advert may be a rival's, until the next advert.
+            longest = max(spec.interval for spec in specs)
+            return max(CACHE_LATE, longest + ECHO + LOOP_LAG) if claims else CACHE_LATE
         # A winner that never heard the other one announces again only when it is time
         return max(spec.announce.delay + spec.announce.refresh for spec in specs) + LOOP_LAG
 

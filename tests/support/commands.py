@@ -1,5 +1,7 @@
 """Commands of lvskeeper, run in this process: the same as in another one, without its start."""
 
+import subprocess
+import sys
 from contextlib import redirect_stderr, redirect_stdout
 from dataclasses import dataclass
 from io import StringIO
@@ -20,3 +22,11 @@ def command(*arguments: object) -> Done:
     with redirect_stdout(out), redirect_stderr(err):
         status = main([str(argument) for argument in arguments])
     return Done(int(status), out.getvalue(), err.getvalue())
+
+
+def output(*arguments: object) -> str:
+    """Return what a command writes, as one line. It has a process of its own, for threads."""
+    words = [sys.executable, "-m", "lvskeeper", *map(str, arguments)]
+    done = subprocess.run(words, capture_output=True, text=True, check=False)
+    assert done.stdout, done.stderr
+    return " ".join(done.stdout.split())

@@ -22,6 +22,7 @@ from support.vrrp_net import DEVICE, prepare_device
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import Address, format_address
+from lvskeeper.vrrp.packet import NO_VRID
 from lvskeeper.vrrp.validate import Received, received_ipv4, received_ipv6
 
 BRIDGE: Final = "br0"
@@ -86,7 +87,7 @@ def _read(frame: bytes) -> Received | Announced | None:
     else:
         return None
     assert isinstance(found, Received), found
-    return found
+    return found if found.vrid != NO_VRID else None
 
 
 @final

@@ -8,11 +8,14 @@ from lvskeeper.vrrp.announce import Place
 from lvskeeper.vrrp.claims import (
     ANSWERS,
     CALM,
+    ECHO,
     GRACE,
     LONGEST_PAUSE,
     MAX_CLAIMANTS,
     PAUSE,
     Claims,
+    LastAdvert,
+    Rival,
     Verdict,
 )
 
@@ -53,21 +56,39 @@ def test_the_last_word_of_a_row_is_ours() -> None:
     assert claims.deadline() == inf
 
 
-def test_a_machine_that_insists_is_answered_rarely_after_a_while() -> None:
+def test_a_machine_that_replies_to_each_answer_has_the_last_word() -> None:
     claims = Claims()
     answers = []
-    now = 100.0
-    while now < 1000:
-        if claims.hear(PLACE, MAC, now).announce or claims.on_timer(now):
-            answers.append(now)
-        now += 0.25
+    claims.hear(PLACE, MAC, 100.0)
+    while (due := claims.deadline()) < inf:
+        assert claims.on_timer(due) == [PLACE]
+        answers.append(due)
+        claims.hear(PLACE, MAC, due + 0.1)
     pauses = [after - before for before, after in pairwise(answers)]
-    assert pauses[: ANSWERS - 1] == [PAUSE] * (ANSWERS - 1)
-    assert set(pauses[ANSWERS:]) == {LONGEST_PAUSE}
-    assert claims.on_timer(now + LONGEST_PAUSE) == [PLACE]
-    again = now + LONGEST_PAUSE + CALM + 1
+    assert pauses == [PAUSE] * (ANSWERS - 1) + [LONGEST_PAUSE]
+    again = answers[-1] + CALM + 1
     assert claims.hear(PLACE, MAC, again) == Verdict(announce=False, report=True)
     assert claims.deadline() == again + GRACE
+
+
+def test_a_machine_that_claims_after_each_advert_is_answered_only_when_it_stops() -> None:
+    claims = Claims()
+    for sent in range(100, 110):
+        assert claims.on_timer(sent) == []
+        assert not claims.hear(PLACE, MAC, sent + 0.01, LastAdvert(sent, 1.0)).announce
+        assert claims.rivals() == ({PLACE: Rival(MAC, 100)} if sent >= 102 else {})
+    assert claims.deadline() == 109 + 3 + ECHO
+    assert claims.on_timer(claims.deadline()) == [PLACE]
+    assert claims.rivals() == {}
+
+
+def test_a_single_claim_after_an_advert_is_answered_after_the_next_one() -> None:
+    claims = Claims()
+    claims.hear(PLACE, MAC, 100.1, LastAdvert(100.0, 1.0))
+    claims.hear(PLACE, SECOND, 101.1, LastAdvert(101.0, 1.0))
+    claims.hear(OTHER, MAC, 101.5, LastAdvert(101.0, 1.0))
+    assert claims.on_timer(101.0 + ECHO) == [PLACE]
+    assert claims.deadline() == 101.5 + GRACE
 
 
 def test_what_is_given_up_is_defended_no_longer() -> None:

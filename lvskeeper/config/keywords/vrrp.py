@@ -209,6 +209,11 @@ _TRACKS: Final = (
     _entries("track_file", f"Files to track; {_TRACKED}.", w.track(w.MAX_FILE_WEIGHT)),
     _entries("track_process", f"Processes to track; {_TRACKED}.", w.track(w.MAX_FILE_WEIGHT)),
     bfd.TRACK,
+    Keyword("track_virtual_server", "",
+            "Virtual servers to track; `ADDRESS [PORT]`, `fwmark N` or `group NAME` per line, then "
+            "`[weight -N]`. Without a weight, a lost quorum causes FAULT. It counts only while a "
+            "peer can serve more. Set it on all directors.",
+            "L", most=1, block=True, entries=w.tracked_service),
 )  # fmt: skip
 
 _NOTIFIES: Final = (

@@ -241,12 +241,20 @@ def _own_interface(site: VrrpSite) -> Iterator[Diagnostic]:
 def _weights(site: VrrpSite) -> Iterator[Diagnostic]:
     if site.resolved.priority != OWNER:
         return
-    for block in ("track_interface", "track_script", "track_file", "track_process", "track_bfd"):
+    for block in (
+        "track_interface",
+        "track_script",
+        "track_file",
+        "track_process",
+        "track_bfd",
+        "track_virtual_server",
+    ):
         for entry in entries_of(site.at, block):
-            if len(entry.words) > 2 and entry.words[2] != "0":
+            at = entry.words.index("weight", 1) + 1 if "weight" in entry.words[1:-1] else 0
+            if at and entry.words[at] != "0":
                 message = "weights have no effect on priority 255, so the entry is ignored"
                 hint = "Remove the weight to cause FAULT on failure, or set a priority up to 254."
-                yield warning(Code.WEIGHT, entry.span(2), message, hint)
+                yield warning(Code.WEIGHT, entry.span(at), message, hint)
 
 
 RULES: Final[tuple[_Rule, ...]] = (

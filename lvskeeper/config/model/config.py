@@ -11,7 +11,7 @@ from msgspec import field
 from lvskeeper.config.model.base import Command, Model, ScriptUser
 from lvskeeper.config.model.checks import Ssl
 from lvskeeper.config.model.rules import Broken, Refusal
-from lvskeeper.units import NO_ADDRESS, Address
+from lvskeeper.units import NO_ADDRESS, Address, format_endpoint
 
 if TYPE_CHECKING:
     from lvskeeper.config.model.checks import AnyCheck
@@ -233,6 +233,11 @@ class VirtualServer(Protection, frozen=True):
         return self.given_protocol or "TCP"
 
     @property
+    def tracked_as(self) -> str:
+        """Its name in ``track_virtual_server``."""
+        return service_name(self.address, self.port, self.fwmark, self.group)
+
+    @property
     def persistent(self) -> bool:
         """Whether clients keep their server; also true with a granularity or an engine."""
         given = (
@@ -380,3 +385,12 @@ class Config(Model, frozen=True):
                 and self.vrrp.globals.lvs_sync_daemon is None
             )
         )
+
+
+def service_name(
+    address: Address = NO_ADDRESS, port: int = 0, fwmark: int = 0, group: str = ""
+) -> str:
+    """Return one name for all virtual servers whose blocks begin with these values."""
+    if group:
+        return f"group {group}"
+    return f"fwmark {fwmark}" if fwmark else format_endpoint(address, port)

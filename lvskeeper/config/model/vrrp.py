@@ -119,6 +119,7 @@ class _Tracking(Block):
     track_file: tuple[Tracked, ...] = ()
     track_process: tuple[Tracked, ...] = ()
     track_bfd: tuple[Tracked, ...] = ()
+    track_virtual_server: tuple[Tracked, ...] = ()
     notify_master: Command | None = None
     notify_backup: Command | None = None
     notify_fault: Command | None = None

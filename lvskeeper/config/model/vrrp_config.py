@@ -146,6 +146,12 @@ class VrrpConfig(Model, frozen=True):
         return not self.instances and not any(static)
 
     @property
+    def services(self) -> tuple[str, ...]:
+        """The names of the virtual servers that instances or groups track."""
+        trackers = (*self.instances, *self.groups)
+        return tuple(sorted({it.name for one in trackers for it in one.track_virtual_server}))
+
+    @property
     def synced_instance(self) -> str:
         """The name of the instance that the IPVS sync daemon follows, or an empty text."""
         daemon = self.globals.lvs_sync_daemon

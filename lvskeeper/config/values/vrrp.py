@@ -8,6 +8,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
+from lvskeeper.config.model.config import service_name
 from lvskeeper.config.values import readers as v
 from lvskeeper.config.values.numbers import to_address, to_int, to_port, to_whole_seconds
 from lvskeeper.config.values.value_error import BadValueError
@@ -128,6 +129,31 @@ def track(high: int, *, link: bool = False) -> v.Reader:
             raise bad.keep({"name": name, **weight}) from None
 
     return read
+
+
+@typed(Kind.WORDS)
+def tracked_service(words: Sequence[str]) -> dict[str, object]:
+    """Read an entry that names a virtual server as its block does, and perhaps has a weight."""
+    form = "Write `ADDRESS [PORT]`, `fwmark N` or `group NAME`, and perhaps `weight -N`."
+    end = 2 if len(words) > 1 and words[1] != "weight" else 1
+    if words[0] not in {"fwmark", "group"}:
+        port = to_port(words[1], 1) if end == 2 else 0
+        name = service_name(to_address(words[0], 0), port)
+    elif end == 1:
+        raise BadValueError(0, f"'{words[0]}' needs a value", form)
+    elif words[0] == "fwmark":
+        name = service_name(fwmark=to_int(words[1], 1, 1, 2**32 - 1))
+    else:
+        name = service_name(group=words[1])
+    if len(words) == end:
+        return {"name": name}
+    if words[end] != "weight":
+        raise BadValueError(end, f"'{words[end]}' is not allowed here", form)
+    if len(words) == end + 1:
+        raise BadValueError(end, "'weight' needs a number", form)
+    if len(words) > end + 2:
+        raise BadValueError(end + 2, f"'{words[end + 2]}' is not allowed here", form)
+    return {"name": name, "weight": to_signed(words[end + 1], end + 1, -MAX_WEIGHT, 0)}
 
 
 def to_name(word: str, index: int) -> str:

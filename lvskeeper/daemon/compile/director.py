@@ -3,7 +3,7 @@
 The model must have passed the lint. A fault that lint would have refused raises ``KeyError``.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from operator import attrgetter
 from typing import Final, Literal, final
@@ -154,8 +154,17 @@ def compile_message(config: Config, last: LastCompilation | None = None) -> Dire
         mail=mail(settings),
         init_notifies=settings.rs_init_notifies,
         script_security=secure,
+        tracked=_tracked(config, names),
     )
     return DirectorMessage(spec, tuple(addresses for *_, addresses in last.specs.values()))
+
+
+def _tracked(config: Config, names: Sequence[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    """Return the *names* of the virtual servers for each entry of ``track_virtual_server``."""
+    found: dict[str, list[str]] = {one: [] for one in config.vrrp.services} if config.vrrp else {}
+    for server, name in zip(config.served, names, strict=True) if found else ():
+        found.get(server.tracked_as, []).append(name)
+    return tuple((entry, tuple(matching)) for entry, matching in found.items())
 
 
 def _timeouts(given: dict[str, int]) -> Timeouts:

@@ -289,10 +289,23 @@ class _Compiler:
 
     def own_tracks(self, one: m.VrrpInstance, *, owner: bool) -> tuple[Track, ...]:
         """Return what an instance tracks by itself. Weights do not change an owner's priority."""
-        tracks = tuple(self.tracks(one, own=one.interface))
+        tracks = (*self.tracks(one, own=one.interface), *self.service_tracks(one))
         if not owner:
             return tracks
         return tuple(track for track in without_weights(tracks) if not track.weight)
+
+    def service_tracks(self, one: m.VrrpInstance) -> Iterator[Track]:
+        """Yield the tracked virtual servers; all members of a group track the same ones.
+
+        Otherwise one member could be better here and another one at the peer.
+        """
+        trackers: list[m.VrrpInstance | m.SyncGroup] = [one]
+        for group in self.vrrp.groups:
+            if one.name in group.group:
+                trackers = [*(it for it in self.vrrp.instances if it.name in group.group), group]
+        weights = {it.name: it.weight for each in trackers for it in each.track_virtual_server}
+        for name, weight in weights.items():
+            yield Track(TrackId(TrackKind.SERVICE, name, one.name), weight or 0)
 
     def group_tracks(self, one: m.SyncGroup) -> tuple[Track, ...]:
         """Return what all members of a group track.

@@ -486,6 +486,10 @@ class HealthLoop:
                 self._wheel.add(target, now)
         self._arm()
 
+    def check_now(self, addresses: AbstractSet[Address]) -> None:
+        """Make the checks that ask one of *addresses* due."""
+        self._make_due(lambda spec: spec.address in addresses)
+
     def _make_due(self, concerns: Callable[[CheckSpec], bool]) -> None:
         now = monotonic()
         for target in self._targets.values():

@@ -24,16 +24,19 @@ from lvskeeper.daemon.director.snapshot import (
     view_director,
     view_health,
 )
+from lvskeeper.daemon.director.tracked_services import TrackedServices
 from lvskeeper.daemon.ipc.bfd import MasterChanged, SessionChanged
 from lvskeeper.daemon.ipc.bfd_client import BfdClient
 from lvskeeper.daemon.ipc.channel import (
     Applied,
     Apply,
     Channel,
+    CheckServices,
     Failed,
     Heartbeat,
     Mail,
     Report,
+    ServiceStates,
     Stop,
     Stopped,
     SyncRole,
@@ -87,6 +90,9 @@ SWITCH_INTERVAL: Final = 0.001
 BEAT_INTERVAL: Final = 1.0
 """Seconds between two heartbeats to the supervisor."""
 
+SERVICE_INTERVAL: Final = 0.2
+"""Seconds between two messages about the virtual servers that VRRP tracks."""
+
 ORDER_PATIENCE: Final = 10.0
 """Seconds that an operator's order waits for a reload to end."""
 
@@ -111,15 +117,15 @@ class DirectorRole:
             if bfd is not None
             else None
         )
+        self._tracked_services = TrackedServices(self._reconciler.virtual_servers)
         self._keep = False
 
     async def run(self) -> None:
         """Handle messages until the supervisor sends a stop or ends."""
         async with asyncio.TaskGroup() as tasks:
             self._tasks = tasks
-            background = [
-                tasks.create_task(work) for work in (self._beat(), *self._reconciler.tend())
-            ]
+            works = (self._beat(), self._send_services(), *self._reconciler.tend())
+            background = [tasks.create_task(work) for work in works]
             await self._receive()
             for task in background:
                 task.cancel()
@@ -148,6 +154,10 @@ class DirectorRole:
                     self._reconciler.sync.follow(master=master)
                     self._reconciler.state_sync.follow(active=master)
                     await self._reconciler.upkeep.guarded("sync daemon", self._reconciler.follow)
+                case CheckServices(names):
+                    self._reconciler.health.check_now(
+                        self._tracked_services.checked_addresses(names)
+                    )
                 case Report():
                     self._reconciler.counters.report()
                     self._reconciler.state_sync.report()
@@ -288,6 +298,7 @@ class DirectorRole:
         except OperatorError as error:
             return Failed(message.generation, error.message, error.hint, error.status, intact)
         self._reconciler.state_sync.configure(spec.state_sync)
+        self._tracked_services.tracked = dict(spec.tracked)
         return Applied(
             message.generation,
             outcome.operations,
@@ -304,6 +315,14 @@ class DirectorRole:
             good, total = self._reconciler.virtual_servers.count_up(table)
             await self._send(Heartbeat(self._reconciler.rounds, good, total))
             await asyncio.sleep(BEAT_INTERVAL)
+
+    async def _send_services(self) -> None:
+        """Send the router what this director can serve, except in the middle of a reload."""
+        services = self._tracked_services
+        while True:
+            if services.tracked and not self._reconciler.changing.locked():
+                await self._send(ServiceStates(services.states(asyncio.get_running_loop().time())))
+            await asyncio.sleep(SERVICE_INTERVAL if services.tracked else BEAT_INTERVAL)
 
     async def _send(self, message: msgspec.Struct) -> None:
         # If the supervisor has ended, so does the channel, and then the director.

@@ -80,6 +80,9 @@ class VirtualServers:
     def __len__(self) -> int:
         return len(self._items)
 
+    def __contains__(self, name: str) -> bool:
+        return name in self._items
+
     def __iter__(self) -> Iterator[VirtualServerState]:
         return iter(self._items.values())
 

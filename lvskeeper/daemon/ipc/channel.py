@@ -10,6 +10,7 @@ import msgspec
 from lvskeeper.daemon.ipc.requests import AccessRules, Request, Response
 from lvskeeper.daemon.specs.common import LifetimeScripts, Namespaces
 from lvskeeper.errors import ExitStatus
+from lvskeeper.health.evidence import Evidence
 from lvskeeper.observe.events.event_ring import ForwardedEvent
 
 if TYPE_CHECKING:
@@ -63,6 +64,20 @@ class SyncRole(msgspec.Struct, frozen=True, tag=True):
 
     master: bool
     """Send connections instead of receiving them."""
+
+
+@final
+class ServiceStates(msgspec.Struct, frozen=True, tag=True):
+    """Director to supervisor to router: the virtual servers that VRRP tracks, by their names."""
+
+    states: dict[str, Evidence]
+
+
+@final
+class CheckServices(msgspec.Struct, frozen=True, tag=True):
+    """Router to supervisor to director: check these tracked virtual servers now."""
+
+    names: tuple[str, ...]
 
 
 @final
@@ -174,10 +189,19 @@ class Loaded(msgspec.Struct, frozen=True, tag=True):
     """Equal for equal files; empty without a cluster, whose nodes compare it."""
 
 
-ToDirector: TypeAlias = Apply | Stop | SyncRole | Report | Request
-ToRouter: TypeAlias = Apply | Stop | DirectorHeartbeat | Report | Request
+ToDirector: TypeAlias = Apply | Stop | SyncRole | CheckServices | Report | Request
+ToRouter: TypeAlias = Apply | Stop | DirectorHeartbeat | ServiceStates | Report | Request
 FromRole: TypeAlias = (
-    EventBatch | Heartbeat | Applied | Failed | Stopped | SyncRole | Mail | Response
+    EventBatch
+    | Heartbeat
+    | Applied
+    | Failed
+    | Stopped
+    | SyncRole
+    | ServiceStates
+    | CheckServices
+    | Mail
+    | Response
 )
 
 Message = TypeVar("Message")

@@ -50,6 +50,7 @@ _SETTINGS: Final[dict[str, Meaning]] = {
     "fifos": ("FIFOs of the director", Effect.NOTHING),
     "mail": ("mail of the director", Effect.NOTHING),
     "init_notifies": ("rs_init_notifies", Effect.NOTHING),
+    "tracked": ("the virtual servers that VRRP tracks", Effect.NOTHING),
     "script_security": ("enable_script_security", Effect.NOTHING),
 }
 _SHOWN_ELSEWHERE: Final = frozenset({"virtual_servers", "pools", "sysctls", "sync", "state_sync"})

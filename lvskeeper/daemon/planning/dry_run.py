@@ -31,6 +31,7 @@ from lvskeeper.daemon.ipc.channel import (
     Applied,
     Apply,
     Channel,
+    CheckServices,
     Failed,
     Heartbeat,
     Report,
@@ -185,7 +186,7 @@ class DryRun:
                     return
                 case Request():
                     await self._send(await self._answer(message))
-                case SyncRole() | Report():
+                case SyncRole() | CheckServices() | Report():
                     pass
                 case _:
                     assert_never(message)

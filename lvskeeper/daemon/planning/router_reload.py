@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from lvskeeper.daemon.planning.change import Change, Effect, Meaning, field_changes, other_changes
 from lvskeeper.daemon.specs.router import GroupConfig, InstanceConfig, RouterSpec
 from lvskeeper.units import Address, format_address
+from lvskeeper.vrrp.types import InstanceKey
 from lvskeeper.vrrp.validate import Rules
 from lvskeeper.vrrp.virtual_resources import HeldAddress
 
@@ -177,10 +178,13 @@ def _instances(old: RouterSpec, new: RouterSpec) -> Iterator[Change]:
     before = {one.spec.key: one for one in old.instances}
     after = {one.spec.key: one for one in new.instances}
     names = {one.spec.name: one.spec.key for one in new.instances}
+    moves = list(_moves(before, after))
+    yield from (change for _, change in moves)
+    moving = {address for address, _ in moves}
     for key, was in before.items():
         now = after.get(key)
         if now is not None and now.spec.version == was.spec.version:
-            yield from _instance(was, now)
+            yield from _instance(was, now, moving)
         elif now is not None:
             yield joins_again(was, f"version {was.spec.version} -> {now.spec.version}")
         elif (other := names.get(was.spec.name)) is not None and other not in before:
@@ -194,6 +198,27 @@ def _instances(old: RouterSpec, new: RouterSpec) -> Iterator[Change]:
         if key not in before and now.spec.name not in moved:
             text = f"vrrp_instance {now.spec.name} is added: {held_text(now)}"
             yield Change(text, Effect.IN_PLACE, _NEWS, waiting=True)
+
+
+def _moves(
+    before: Mapping[InstanceKey, InstanceConfig], after: Mapping[InstanceKey, InstanceConfig]
+) -> Iterator[tuple[Address, Change]]:
+    """Yield the addresses that an instance passes on to another one on its interface."""
+    owners = {
+        (key.interface, one.address): key for key, now in after.items() for one in now.addresses
+    }
+    for key, was in before.items():
+        if key not in after or after[key].spec.version != was.spec.version:
+            continue
+        for one in was.addresses:
+            owner = owners.get((key.interface, one.address), key)
+            if owner == key:
+                continue
+            text = f"address {one} moves from {was.spec.name} to {after[owner].spec.name}"
+            if owner in before:
+                text += "; its connections end if these have different masters"
+            effect = Effect.CONNECTIONS if owner in before else Effect.IN_PLACE
+            yield one.address, Change(text, effect, "addresses")
 
 
 def joins_again(config: InstanceConfig, why: str, *, master: bool = True) -> Change:
@@ -221,8 +246,8 @@ def held_text(config: InstanceConfig) -> str:
     return f"{text or 'no address'}, if it becomes master"
 
 
-def _instance(old: InstanceConfig, new: InstanceConfig) -> Iterator[Change]:
-    """Yield the changes of an instance that continues."""
+def _instance(old: InstanceConfig, new: InstanceConfig, moving: set[Address]) -> Iterator[Change]:
+    """Yield the changes of an instance that continues, except for the *moving* addresses."""
     prefix = f"vrrp_instance {new.spec.name}: "
     for change in field_changes(old.spec, new.spec, _SPEC, prefix, _NEWS):
         yield (
@@ -237,7 +262,8 @@ def _instance(old: InstanceConfig, new: InstanceConfig) -> Iterator[Change]:
     yield from _interval(old, new, prefix)
     yield from _source(old, new, prefix)
     links = links_below(old) | links_below(new)
-    yield from _addresses(f"address of {new.spec.name}", old.addresses, new.addresses, links)
+    was, now = ([one for one in it.addresses if one.address not in moving] for it in (old, new))
+    yield from _addresses(f"address of {new.spec.name}", was, now, links)
     if {*old.spec.addresses} != {*new.spec.addresses} and old.addresses == new.addresses:
         text = f"{prefix}its adverts list other addresses"
         yield Change(text, Effect.NOTHING, _NEWS)

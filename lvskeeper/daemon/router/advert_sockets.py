@@ -12,7 +12,8 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network.interfaces import InterfaceGoneError, find_interface
 from lvskeeper.kernel.network.vrrp_socket import Membership, Receiver, Sender, SignedSender
 from lvskeeper.units import Address
-from lvskeeper.vrrp.packet import AH, VRRP
+from lvskeeper.vrrp.packet import AH, VRRP, without_vrid
+from lvskeeper.vrrp.timers import LOWEST
 
 
 @final
@@ -42,8 +43,12 @@ class _SocketPair:
             for protocol in (number for number, needed in protocols if needed):
                 receiver = Receiver(interface, key.family, protocol=protocol, groups=need.groups)
                 self.receivers.append(enter(receiver))
+            self.reporter = self.sender
+            """Sends with the machine's own MAC: switches must not see a backup's virtual one."""
             if need.below:
-                enter(Membership(find_interface(need.below), key.family, need.groups))
+                below = find_interface(need.below)
+                enter(Membership(below, key.family, need.groups))
+                self.reporter = enter(Sender(below, key.family))
             self._stack: Final = undo.pop_all()
 
     def present(self) -> bool:
@@ -82,6 +87,8 @@ class AdvertSockets:
             if key.device != runtime.key.interface:
                 below[key] = runtime.key.interface
             kinds.setdefault(key, set()).add(runtime.signed)
+            if runtime.config.spec.services:
+                kinds[key].add(False)  # reports have no authentication header
         self._needs = {
             key: SocketNeed(
                 tuple(sorted(found)),
@@ -152,13 +159,40 @@ class AdvertSockets:
         master that is *leaving* may have a source address that was already removed. The link-local
         source of a virtual device may belong to the interface below.
         """
+        self._send(runtime, runtime.messages(priority, wall), leaving=leaving)
+
+    def send_report(self, runtime: InstanceRuntime, source: Address, message: bytes) -> None:
+        """Send a report on services to the peers that can be reached."""
+        wire = self._advert_sockets.get(runtime.wire)
+        if wire is None:
+            return
+        borrowed = wire.reporter is not wire.sender
+        for destination in runtime.destinations:
+            # The same cause stops adverts, and is reported there.
+            with contextlib.suppress(OperatorError):
+                wire.reporter.send(message, source, destination, runtime.ttl, transparent=borrowed)
+
+    def can_send(self, runtime: InstanceRuntime, wall: float) -> bool:
+        """Return whether adverts can leave; all routers ignore the trial."""
+        messages = (
+            (destination, without_vrid(message, signed=runtime.signed))
+            for destination, message in runtime.messages(LOWEST, wall)
+        )
+        with contextlib.suppress(OperatorError):
+            self._send(runtime, messages, leaving=True)
+        return not runtime.cut_off
+
+    def _send(
+        self, runtime: InstanceRuntime, messages: Iterable[tuple[Address, bytes]], *, leaving: bool
+    ) -> None:
         key = runtime.wire
         wire = self._advert_sockets.get(key)
+        runtime.cut_off = True
         if wire is None:
             raise InterfaceGoneError(key.device)
         failure: OperatorError | None = None
         borrowed = leaving or (key.family == 6 and key.device != runtime.key.interface)
-        for destination, message in runtime.messages(priority, wall):
+        for destination, message in messages:
             try:
                 if wire.signed is not None and runtime.signed:
                     wire.signed.send(message)
@@ -168,6 +202,8 @@ class AdvertSockets:
                     )
             except OperatorError as error:
                 failure = failure or error
+            else:
+                runtime.cut_off = False
         if failure is not None:
             raise failure
 

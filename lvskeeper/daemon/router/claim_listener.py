@@ -13,14 +13,17 @@ from lvskeeper.kernel.network.interfaces import InterfaceGoneError, find_interfa
 from lvskeeper.kernel.network.neighbour_claims import ClaimReceiver
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
-from lvskeeper.units import Address, format_address
+from lvskeeper.units import Address, format_address, format_duration
+from lvskeeper.vrrp import events as ev
 from lvskeeper.vrrp.announce import Announcement, Place
-from lvskeeper.vrrp.claims import Claims
-from lvskeeper.vrrp.states import State
+from lvskeeper.vrrp.claims import Claims, LastAdvert, Rival
+from lvskeeper.vrrp.states import Occasion, State
 
 PAUSE: Final = 0.05
 """Seconds from a transition to the update of the sockets. Several transitions often come together.
 """
+UNHEARD: Final = "it claims the addresses after each advert, but its own adverts do not arrive here"
+"""Why a rival is taken for a master."""
 
 
 @final
@@ -59,6 +62,7 @@ class ClaimListener:
             self._claims.forget(place)
             self._unreported.pop(place, None)
         self._held = held
+        self._note_rivals()
         wanted: dict[SocketKey, set[Address]] = {}
         for place in held:
             key = SocketKey(place.interface, 6 if len(place.address) == 16 else 4)
@@ -105,7 +109,9 @@ class ClaimListener:
             runtime = self._held.get(place)
             if runtime is None or self._driver.state(runtime.key) is not State.MASTER:
                 continue
-            verdict = self._claims.hear(place, claim.mac, now)
+            instance = self._driver.core.instances[runtime.key]
+            last = None if instance.contention else LastAdvert(runtime.sent, instance.spec.interval)
+            verdict = self._claims.hear(place, claim.mac, now, last)
             if verdict.announce:
                 again.append(place)
             if verdict.report:
@@ -126,12 +132,31 @@ class ClaimListener:
         for one in announcements:
             for event in self._unreported.pop(one.place, ()):
                 self._driver.emit(event)
+        self._note_rivals()
         if self._answering is not None:
             self._answering.cancel()
             self._answering = None
         due = self._claims.deadline()
         if due < inf:
             self._answering = self._loop.call_at(due, self._on_due)
+
+    def _note_rivals(self) -> None:
+        """Leave the neighbours to a rival while there is one, and report its begin and end."""
+        rivals = {self._held[place].key: rival for place, rival in self._claims.rivals().items()}
+        for key, runtime in self._driver.runtimes.items():
+            if key in rivals:
+                self._driver.planner.stop(key)
+                if runtime.rival is None:
+                    runtime.rival = rivals[key]
+                    began = events.VrrpContentionBegan(runtime.name, *_sides(rivals[key]), UNHEARD)
+                    self._driver.emit(began)
+            elif (rival := runtime.rival) is not None:
+                runtime.rival = None
+                now = self._driver.turn()
+                lasted = format_duration(now - rival.since)
+                self._driver.emit(events.VrrpContentionEnded(runtime.name, *_sides(rival), lasted))
+                self._driver.event(key, ev.AnnouncementDue(Occasion.RESTORED), now)
+                self._driver.end_turn(now)
 
     def _on_due(self) -> None:
         self._answering = None
@@ -145,3 +170,8 @@ class ClaimListener:
                 handle.cancel()
         for key in [*self._receivers]:
             self._drop(key)
+
+
+def _sides(rival: Rival) -> tuple[str, str]:
+    """Return the stronger and the weaker master: a weaker rival would yield to the adverts."""
+    return f"the machine with MAC {rival.mac.hex(':')}", "this director"

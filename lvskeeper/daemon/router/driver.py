@@ -27,6 +27,7 @@ from lvskeeper.units import NO_ADDRESS, Address
 from lvskeeper.vrrp import effects as fx
 from lvskeeper.vrrp import events as ev
 from lvskeeper.vrrp.announce import Announcement, Planner
+from lvskeeper.vrrp.packet import NO_VRID
 from lvskeeper.vrrp.recording import Tape
 from lvskeeper.vrrp.router import Effects, Faults, Router
 from lvskeeper.vrrp.spec import GroupSpec, InstanceSpec
@@ -43,6 +44,7 @@ REFUSALS: Final = frozenset({FaultKind.REFUSED, FaultKind.PARTLY_REFUSED})
 """Faults because of what the kernel refused; an instance has one of them at most."""
 AWAY: Final = 0.5
 """Seconds. Shorter suspensions of the machine are ignored."""
+_MUTE: Final = Fault(FaultKind.MUTE)
 
 
 class DriverCallbacks(Protocol):
@@ -62,6 +64,12 @@ class DriverCallbacks(Protocol):
 
     def on_effect(self, runtime: InstanceRuntime, effect: fx.Effect) -> None:
         """Handle any other effect that reports something."""
+
+    def on_other_addresses(self, runtime: InstanceRuntime) -> None:
+        """Handle an advert that lists other addresses than configured, or than the last one."""
+
+    def on_other_vrid(self, wire: SocketKey, packet: Received) -> None:
+        """Handle a packet that belongs to no instance."""
 
     def on_tick(self, now: float) -> None:
         """Do the periodic checks."""
@@ -309,6 +317,17 @@ class VrrpDriver:
             }
             self.garp_sender.announce(Announcement(runtime.key, place) for place in places.values())
 
+    def retry_sending(self) -> None:
+        """End the impairment of instances that can send adverts again."""
+        now = self.turn()
+        for key, runtime in self.runtimes.items():
+            if _MUTE not in self._core.instances[key].faults:
+                continue
+            if self.advert_sockets.can_send(runtime, time.time()):
+                runtime.mute = False
+                self.event(key, ev.Healed(_MUTE), now)
+        self.end_turn(now)
+
     def _on_unannounced(self, key: InstanceKey, device: str, reason: str) -> None:
         runtime = self.runtimes.get(key)
         if runtime is not None:
@@ -332,6 +351,7 @@ class VrrpDriver:
             runtime = runtimes.get(packet.message.vrid)
             if runtime is None:
                 self._note_foreign(wire, packet)
+                self._duties.on_other_vrid(wire, packet)
             elif (known := runtime.recall(packet)) is not None:
                 self._take(runtime, known, now)
             else:
@@ -360,7 +380,16 @@ class VrrpDriver:
         self._take(runtime, verdict, now)
 
     def _take(self, runtime: InstanceRuntime, accepted: Accepted, now: float) -> None:
+        before = runtime.last_advert
         runtime.note_peer(accepted, now)
+        if (
+            not before
+            or not before.addresses == accepted.advert.addresses == runtime.config.spec.addresses
+        ):
+            self._duties.on_other_addresses(runtime)
+        if runtime.cut_off and accepted.advert.priority and self.state(runtime.key) is State.MASTER:
+            # The other master will never yield, so this one must.
+            self.event(runtime.key, ev.Faulted(_MUTE), now)
         effects = self._core.on_advert(runtime.key, accepted.advert, accepted.source, now)
         if effects:
             self.apply(effects, now)
@@ -374,7 +403,7 @@ class VrrpDriver:
 
     def _note_foreign(self, wire: SocketKey, packet: Received) -> None:
         """Report a VRID that no instance here has, once, if this is configured."""
-        if not self.unknown_vrids or not wire.device:
+        if not self.unknown_vrids or not wire.device or packet.vrid == NO_VRID:
             return
         # The interface below a VMAC receives the VMAC's adverts too.
         configured = any(
@@ -490,7 +519,7 @@ class VrrpDriver:
                 runtime.mute = True
                 self.emit(vrrp_events.VrrpSendFailed(runtime.name, error.message, error.hint))
             return
-        runtime.mute = False
+        runtime.mute, runtime.sent = False, self._seen
         runtime.counters.sent += 1
         if not priority:
             runtime.counters.zero_sent += 1

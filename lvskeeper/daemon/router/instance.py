@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Iterator
 from math import inf
-from typing import Final, NamedTuple, final
+from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from msgspec import Struct, field
 
@@ -24,6 +24,10 @@ from lvskeeper.vrrp.packet import (
 from lvskeeper.vrrp.states import State
 from lvskeeper.vrrp.types import Advert, InstanceKey
 from lvskeeper.vrrp.validate import Accepted, NoteKind, Received, Reject, RejectKind, validate
+from lvskeeper.vrrp.virtual_resources import HeldAddress
+
+if TYPE_CHECKING:
+    from lvskeeper.vrrp.claims import Rival
 
 MAX_PEERS: Final = 16
 """Routers remembered per instance; the router that was silent for longest is removed first."""
@@ -83,7 +87,20 @@ class InstanceRuntime:
         self.aside = -inf
         """When addresses were last announced on interfaces without adverts."""
         self.mute = False
-        """Whether the last advert could not be sent."""
+        """Whether the last advert could not be sent to some destination."""
+        self.cut_off = False
+        """Whether it could be sent to none."""
+        self.sent = -inf
+        """When the last advert was sent."""
+        self.rival: Rival | None = None
+        """A second master whose adverts do not arrive here."""
+        self.last_advert: Advert | None = None
+        """The last accepted advert."""
+        self.last_advert_at = -inf
+        self.awaited: frozenset[Address] = frozenset()
+        """Configured addresses that another director still has, in another instance."""
+        self.kept: tuple[HeldAddress, ...] = ()
+        """Addresses that have moved to another instance, whose master does not have them yet."""
         self.change: StateChanged | None = None
         """The last transition."""
         self.sequence = 0
@@ -123,7 +140,15 @@ class InstanceRuntime:
         self.wire = SocketKey(self.device, self.key.family)
         self.signed = config.rules.auth.kind is AuthKind.AH
         """Whether adverts have an authentication header."""
-        self.places = tuple(Place(held.device, held.address) for held in config.addresses)
+        self.set_moving(self.awaited, self.kept)
+
+    def set_moving(self, awaited: frozenset[Address], kept: tuple[HeldAddress, ...]) -> None:
+        """Set how the addresses of a master differ from the configured ones."""
+        self.awaited, self.kept = awaited, kept
+        present = (one for one in self.config.addresses if one.address not in awaited)
+        self.addresses = (*present, *kept)
+        """What it holds as master."""
+        self.places = tuple(Place(held.device, held.address) for held in self.addresses)
 
     @property
     def name(self) -> str:
@@ -213,6 +238,7 @@ class InstanceRuntime:
     def note_peer(self, accepted: Accepted, now: float) -> None:
         """Count an accepted advert."""
         self.counters.received += 1
+        self.last_advert, self.last_advert_at = accepted.advert, now
         priority = accepted.advert.priority
         if not priority:
             self.counters.zero_received += 1

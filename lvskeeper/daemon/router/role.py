@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import gc
 import socket
+import time
 from collections.abc import Mapping
 from math import inf
 from pathlib import Path
@@ -23,18 +24,21 @@ from lvskeeper.daemon.ipc.channel import (
     Failed,
     Heartbeat,
     Report,
+    ServiceStates,
     Stop,
     Stopped,
     ToRouter,
 )
 from lvskeeper.daemon.ipc.event_forwarder import EventForwarder
 from lvskeeper.daemon.ipc.requests import GetRecording, Request, Response
+from lvskeeper.daemon.router.address_moves import AddressMoves
 from lvskeeper.daemon.router.bfd_sessions import BfdSessions
 from lvskeeper.daemon.router.claim_listener import ClaimListener
 from lvskeeper.daemon.router.driver import VrrpDriver
-from lvskeeper.daemon.router.instance import InstanceRuntime
+from lvskeeper.daemon.router.instance import InstanceRuntime, SocketKey
 from lvskeeper.daemon.router.interface_monitor import InterfaceMonitor
 from lvskeeper.daemon.router.notifications import VrrpNotifier
+from lvskeeper.daemon.router.service_tracking import ServiceTracking
 from lvskeeper.daemon.router.snapshot import view_router
 from lvskeeper.daemon.router.takeover_hold import TakeoverHold
 from lvskeeper.daemon.router.vip_firewall import VipFirewallManager
@@ -52,8 +56,11 @@ from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
 from lvskeeper.vrrp import effects as fx
 from lvskeeper.vrrp import events as ev
+from lvskeeper.vrrp.packet import NO_VRID
 from lvskeeper.vrrp.states import Fault, FaultKind, State
+from lvskeeper.vrrp.tracking import Status, TrackId
 from lvskeeper.vrrp.types import InstanceKey
+from lvskeeper.vrrp.validate import Received
 
 BEAT_INTERVAL: Final = 1.0
 """Seconds between two heartbeats to the supervisor."""
@@ -94,6 +101,8 @@ class RouterRole:
         self._guard = InterfaceMonitor(self._driver, run_dir)
         self._programs = ScriptRunner()
         self._claims = ClaimListener(self._driver, self._guard.is_local)
+        self._moves = AddressMoves(self._driver, self._on_moved)
+        self._service_tracking = ServiceTracking(self._driver, self._send_soon)
         self._notifier = VrrpNotifier(self._driver.emit, self._send_soon, self._programs)
         self._trackers = Tracking(self._driver.on_status, self._notifier.on_track)
         self._bfd = BfdSessions(self._driver, self._guard, bfd, self._driver.on_status)
@@ -157,11 +166,15 @@ class RouterRole:
             await asyncio.wait({before})
         await self._send(await self._answer(message))
 
-    def _is_stop(self, message: DirectorHeartbeat | Report | Stop | Request) -> bool:
+    def _is_stop(
+        self, message: DirectorHeartbeat | ServiceStates | Report | Stop | Request
+    ) -> bool:
         """Handle a message that needs no waiting; return whether it is a stop."""
         match message:
             case DirectorHeartbeat():
                 self._hear_director()
+            case ServiceStates(states):
+                self._service_tracking.on_states(states)
             case Report():
                 self._driver.report()
             case Request(number=number, question=GetRecording()):
@@ -171,7 +184,12 @@ class RouterRole:
                     *self._guard.refusals, *self._accept.failures, *self._refused.current
                 )  # fmt: skip
                 view = view_router(
-                    self._driver, self._loop.time(), refusals, self._bfd.unwatched, self._bfd.ended
+                    self._driver,
+                    self._loop.time(),
+                    refusals,
+                    unwatched=self._bfd.unwatched,
+                    ended=self._bfd.ended,
+                    decisions=self._service_tracking.decisions,
                 )
                 self._send_soon(Response(number, msgspec.Raw(msgspec.json.encode(view))))
             case Stop():
@@ -222,12 +240,11 @@ class RouterRole:
     def _begin(self, spec: RouterSpec) -> None:
         self._guard.prepare(spec)
         configs, faults = self._look(spec)
-        statuses = {
-            **self._trackers.statuses(), **dict(self._guard.statuses()), **self._bfd.statuses()
-        }  # fmt: skip
+        statuses = self._statuses(spec)
         self._notifier.configure(spec)
         groups = [group.spec for group in spec.groups]
         self._driver.begin(configs, groups, statuses, faults)
+        self._moves.on_reload({}, {})
         self._refuse_without_privilege()
         self._guard.survey(self._driver.turn())
         now = self._beaten = self._loop.time()
@@ -240,6 +257,15 @@ class RouterRole:
             self._starting = self._loop.call_at(due, self._start)
         else:
             self._start()
+
+    def _statuses(self, spec: RouterSpec) -> dict[TrackId, Status]:
+        """Return the status of everything that *spec* tracks."""
+        return {
+            **self._trackers.statuses(),
+            **dict(self._guard.statuses()),
+            **self._bfd.statuses(),
+            **self._service_tracking.track(spec.instances),
+        }
 
     def _refuse_without_privilege(self) -> None:
         """Raise the error if sockets are forbidden, because a retry cannot help."""
@@ -265,7 +291,12 @@ class RouterRole:
     def _reload(self, spec: RouterSpec) -> None:
         before = {key: runtime.config for key, runtime in self._driver.runtimes.items()}
         wanted = {config.spec.key: config.spec.version for config in spec.instances}
-        served = self._driver.served()
+        served, runtimes = self._driver.served(), dict(self._driver.runtimes)
+        held = {
+            key: runtime.addresses
+            for key, runtime in runtimes.items()
+            if self._driver.state(key) is State.MASTER
+        }
         leaving = {key for key, config in before.items() if wanted.get(key) != config.spec.version}
         if leaving:
             self._retiring = True
@@ -274,13 +305,12 @@ class RouterRole:
         self._guard.prepare(spec)
         configs, faults = self._look(spec)
         self._notifier.configure(spec)
-        for track, status in (
-            *self._trackers.statuses().items(), *self._guard.statuses(),
-            *self._bfd.statuses().items(),
-        ):  # fmt: skip
+        for track, status in self._statuses(spec).items():
             self._driver.on_status(track, status)
         self._driver.reload(configs, [group.spec for group in spec.groups], faults, served)
-        self._guard.vips.follow({key: old for key, old in before.items() if key not in leaving})
+        staying = {key: addresses for key, addresses in held.items() if key not in leaving}
+        self._moves.on_reload(runtimes, staying)
+        self._guard.vips.on_reload({key: before[key] for key in staying}, staying)
         now = self._driver.turn()
         self._guard.survey(now)
         self._guard.vips.remove_strays({})
@@ -320,6 +350,7 @@ class RouterRole:
         """Pass a transition to the claim listener and the notifier."""
         if State.MASTER in {change.old, change.new}:
             self._claims.follow_soon()
+        self._moves.look_soon()
         self._notifier.on_state(runtime, change, deleted=self._retiring)
 
     def on_group(self, change: fx.GroupChanged) -> None:
@@ -331,6 +362,21 @@ class RouterRole:
         if isinstance(effect, fx.WatchMaster):
             self._bfd.follow_soon()
         self._notifier.on_effect(runtime, self._driver.state(runtime.key), effect)
+
+    def on_other_addresses(self, runtime: InstanceRuntime) -> None:
+        """Pass on an advert with other addresses: they may be moving."""
+        self._moves.on_other_addresses(runtime)
+
+    def _on_moved(self, runtime: InstanceRuntime) -> None:
+        self._guard.vips.on_addresses_changed(runtime)
+        self._claims.follow_soon()
+
+    def on_other_vrid(self, wire: SocketKey, packet: Received) -> None:
+        """Pass on a peer's report of its services, or an advert for a removed instance."""
+        if packet.vrid == NO_VRID:
+            self._service_tracking.on_packet(wire, packet)
+        else:
+            self._moves.on_other_vrid(packet, wire.family, time.time())
 
     def on_tick(self, now: float) -> None:
         """Check whether the director is alive."""
@@ -366,9 +412,11 @@ class RouterRole:
         """Stop in order: send priority 0, remove the addresses, end the scripts."""
         if self._starting is not None:
             self._starting.cancel()
+        self._service_tracking.close()
         self._driver.stop()
         self._bfd.close()
         self._claims.close()
+        self._moves.close()
         left = self._spec is None and self._guard.left_behind
         if left:
             self._guard.sweep()
@@ -393,6 +441,9 @@ class RouterRole:
                 self._bfd.follow_soon()  # a source address may have changed
                 self._bfd.look(self._loop.time())
                 self._driver.announce_aside(self._loop.time())
+                self._driver.retry_sending()
+                self._moves.look_soon()
+                self._service_tracking.report()
             self._rounds += 1
 
     def _send_soon(self, message: msgspec.Struct) -> None:

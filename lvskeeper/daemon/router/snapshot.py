@@ -1,10 +1,13 @@
 """The router's view of its instances and sync groups, as values for ``status``."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from math import isfinite
+from types import MappingProxyType
 
 from msgspec.structs import replace
 
+from lvskeeper.daemon.router.address_moves import describe_moves
+from lvskeeper.daemon.router.claim_listener import UNHEARD
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.events import address_text
 from lvskeeper.daemon.router.instance import InstanceRuntime
@@ -21,7 +24,7 @@ from lvskeeper.observe.status.views import (
 from lvskeeper.units import NO_ADDRESS, format_address
 from lvskeeper.vrrp.instance import Instance
 from lvskeeper.vrrp.states import State
-from lvskeeper.vrrp.tracking import TrackKind
+from lvskeeper.vrrp.tracking import TrackId, TrackKind
 from lvskeeper.vrrp.types import InstanceKey
 
 
@@ -29,13 +32,16 @@ def view_router(
     driver: VrrpDriver,
     now: float,
     refusals: Iterable[object] = (),
+    *,
     unwatched: Collection[InstanceKey] = (),
     ended: Collection[str] = (),
+    decisions: Mapping[TrackId, str] = MappingProxyType({}),
 ) -> RouterView:
     """Return the state of *driver*'s instances and groups at the time *now*.
 
     *refusals* are the events of what the kernel refuses, *unwatched* the backups without their BFD
-    session, and *ended* the tracked sessions that a neighbour has ended.
+    session, *ended* the tracked sessions that a neighbour has ended, and *decisions* the reasons
+    for the statuses of tracked virtual servers.
     """
     core = driver.core
     group_of = {member.key: name for name, group in core.groups.items() for member in group.members}
@@ -45,6 +51,17 @@ def view_router(
             fast=None
             if instance.watched == NO_ADDRESS
             else key not in unwatched and instance.distrusts_bfd_until <= now,
+            tracks=tuple(
+                TrackView(
+                    str(track.id),
+                    status.well,
+                    track.weight,
+                    track.reverse,
+                    status.value,
+                    decisions.get(track.id, ""),
+                )
+                for track, status in core.tracks(key)
+            ),
             ended_sessions=tuple(
                 track.id.name
                 for track, _ in core.tracks(key)
@@ -66,7 +83,7 @@ def _view_instance(
 ) -> InstanceView:
     spec, state, change = instance.spec, instance.state, runtime.change
     master = instance.master if state is State.BACKUP else None
-    contention = instance.contention
+    contention, contention_for = _contention(runtime, instance, now)
     deadline = instance.deadline()
     announced = [
         last for place in runtime.places if (last := driver.planner.last(runtime.key, place))
@@ -95,19 +112,16 @@ def _view_instance(
         pending=tuple(sorted(map(str, instance.verdict.pending))),
         master=address_text(master.address if master else NO_ADDRESS),
         master_priority=master.priority if master else 0,
-        master_age=max(0.0, now - master.heard) if master else None,
-        contention=str(contention) if contention else "",
-        contention_for=now - contention.since if contention else None,
+        master_age=max(0.0, now - master.received) if master else None,
+        contention=contention,
+        contention_for=contention_for,
         group=group,
         waits=bool(group) and state is State.BACKUP and instance.wants,
         addresses=tuple(format_address(place.address) for place in runtime.places),
-        networks=tuple(held.text for held in runtime.config.addresses),
+        networks=tuple(held.text for held in runtime.addresses),
         held=state is State.MASTER,
         announced=max(0.0, now - max(announced)) if announced else None,
-        tracks=tuple(
-            TrackView(str(track.id), status.well, track.weight, track.reverse, status.value)
-            for track, status in driver.core.tracks(runtime.key)
-        ),
+        tracks=(),
         peers=tuple(
             PeerView(format_address(address), seen.priority, seen.adverts, now - seen.heard)
             for address, seen in runtime.peers.items()
@@ -115,7 +129,21 @@ def _view_instance(
         counters=_counters(runtime),
         accepts=runtime.config.accept or spec.owner,
         impairments=tuple(sorted(map(str, instance.impairments))),
+        moving=describe_moves(runtime),
     )
+
+
+def _contention(
+    runtime: InstanceRuntime, instance: Instance, now: float
+) -> tuple[str, float | None]:
+    """Return who the two masters are and why, and for how long; nothing if there is only one."""
+    if (found := instance.contention) is not None:
+        lasted = now - found.since
+        return f"{found}{', but does not receive the adverts' * found.is_one_way}", lasted
+    if (rival := runtime.rival) is not None:
+        text = f"the machine with MAC {rival.mac.hex(':')} is master too: {UNHEARD}"
+        return text, now - rival.since
+    return "", None
 
 
 def _counters(runtime: InstanceRuntime) -> CountersView:

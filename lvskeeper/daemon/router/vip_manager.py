@@ -7,8 +7,6 @@ from math import inf
 from pathlib import Path
 from typing import Final, TypeAlias, final
 
-from msgspec.structs import replace
-
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.daemon.router.link_table import LinkTable
@@ -101,7 +99,7 @@ class VipManager:
 
     def _possible(self, spec: RouterSpec) -> Holdings:
         """Return all that may be held."""
-        held = [self._wanted(config) for config in spec.instances]
+        held = [self._wanted(config, config.addresses) for config in spec.instances]
         return Holdings(
             (*spec.static_addresses, *(each for one in held for each in one.addresses)),
             (*spec.static_routes, *(each for one in held for each in one.routes)),
@@ -140,18 +138,32 @@ class VipManager:
             took = format_duration(result.seconds)
             self._driver.emit(vrrp_events.VipsReleased("earlier run", names, took))
 
-    def follow(self, before: Mapping[InstanceKey, InstanceConfig]) -> None:
-        """Update what masters hold after a reload; *before* has their old configurations."""
+    def on_reload(
+        self,
+        before: Mapping[InstanceKey, InstanceConfig],
+        held: Mapping[InstanceKey, tuple[HeldAddress, ...]],
+    ) -> None:
+        """Update what masters hold; they had the configurations *before*, and *held* these."""
         for key, runtime in self._driver.runtimes.items():
             old = before.get(key)
             if old is None or self._driver.state(key) is not State.MASTER:
                 continue
             config = runtime.config
+            if old.addresses != config.addresses or runtime.addresses != held.get(key):
+                self.on_addresses_changed(runtime)
+                continue
             if _holdings(old) != _holdings(config):
                 self._driver.on_refusal(key, self.hold(runtime), self._driver.turn())
-            if old.addresses != config.addresses or old.spec.announce != config.spec.announce:
-                due = ev.AnnouncementDue(Occasion.RESTORED)
-                self._driver.event(key, due, self._driver.turn())
+            if old.spec.announce != config.spec.announce:
+                self._announce(key)
+
+    def on_addresses_changed(self, runtime: InstanceRuntime) -> None:
+        """Install and announce the addresses that a master has now, and remove its others."""
+        self._driver.on_refusal(runtime.key, self.hold(runtime), self._driver.turn())
+        self._announce(runtime.key)
+
+    def _announce(self, key: InstanceKey) -> None:
+        self._driver.event(key, ev.AnnouncementDue(Occasion.RESTORED), self._driver.turn())
 
     def holds(self, runtime: InstanceRuntime) -> bool:
         """Return whether *runtime* already holds its addresses, routes and rules."""
@@ -159,7 +171,7 @@ class VipManager:
 
     def hold(self, runtime: InstanceRuntime) -> Fault | None:
         """Install what *runtime* holds as master; return the fault if the kernel refuses it."""
-        owner, wanted = str(runtime.key), self._wanted(runtime.config)
+        owner, wanted = str(runtime.key), self._wanted(runtime.config, runtime.addresses)
         if not wanted and owner not in self._holder.held:
             return None
         result = self._holder.hold(owner, wanted, own=runtime.config.spec.owner)
@@ -169,11 +181,11 @@ class VipManager:
             self._tell_held(owner, self._holder.accepted(wanted), result.seconds)
         return fault
 
-    def _wanted(self, config: InstanceConfig) -> Holdings:
-        """Return what an instance holds as master, with the link-local address of its VMAC."""
-        held, key = _holdings(config), config.spec.key
+    def _wanted(self, config: InstanceConfig, addresses: tuple[HeldAddress, ...]) -> Holdings:
+        """Return what a master with *addresses* holds, with the link-local address of its VMAC."""
+        key = config.spec.key
         own = master_address(config.vmac, key.family, key.interface, self._links)
-        return replace(held, addresses=(own, *held.addresses)) if own else held
+        return Holdings((own, *addresses) if own else addresses, config.routes, config.policies)
 
     def fault(self, config: InstanceConfig) -> Fault | None:
         """Return the fault of an instance whose addresses, routes or rules the kernel refused."""
@@ -423,7 +435,7 @@ class VipManager:
             if owner in self._holder.held:
                 changed |= self._judge(owner, self._holder.restore(owner).refusals) != before
                 continue
-            wanted = self._refusals.to_try(owner, self._wanted(runtime.config))
+            wanted = self._refusals.to_try(owner, self._wanted(runtime.config, runtime.addresses))
             changed |= self._judge(owner, self._holder.try_out(wanted)) != before
         return changed
 

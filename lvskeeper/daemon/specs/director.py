@@ -247,3 +247,5 @@ class DirectorSpec(Struct, frozen=True, omit_defaults=True):
     """``rs_init_notifies``: also notify about real servers that are up from the start."""
     script_security: bool = False
     """``enable_script_security``: root runs no script that another user could change."""
+    tracked: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    """Each entry of ``track_virtual_server``, with the names of its virtual servers."""

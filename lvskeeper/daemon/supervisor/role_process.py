@@ -13,11 +13,13 @@ from lvskeeper.daemon.ipc.channel import (
     Applied,
     Apply,
     Channel,
+    CheckServices,
     EventBatch,
     Failed,
     FromRole,
     Heartbeat,
     Mail,
+    ServiceStates,
     Stop,
     Stopped,
     SyncRole,
@@ -37,7 +39,7 @@ LOOK: Final = 1.0
 """Seconds between two checks of the time since the last heartbeat."""
 
 
-News: TypeAlias = Heartbeat | SyncRole | Mail | EventBatch
+News: TypeAlias = Heartbeat | SyncRole | ServiceStates | CheckServices | Mail | EventBatch
 """Messages that a role sends without a request."""
 Answer: TypeAlias = Applied | Failed | Stopped
 
@@ -165,7 +167,7 @@ class RoleProcess:
                         self._last_sign = time.monotonic()
                         self._patience = BEAT_LIMIT
                         self._on_news(message)
-                    case SyncRole() | Mail() | EventBatch():
+                    case SyncRole() | ServiceStates() | CheckServices() | Mail() | EventBatch():
                         self._on_news(message)
                     case Applied() | Failed() | Stopped():
                         self._take(message)

@@ -20,6 +20,7 @@ from msgspec import Struct
 from lvskeeper import __version__
 from lvskeeper.daemon.ipc.channel import (
     Applied,
+    CheckServices,
     DirectorHeartbeat,
     EventBatch,
     Failed,
@@ -27,6 +28,7 @@ from lvskeeper.daemon.ipc.channel import (
     Loaded,
     Mail,
     Report,
+    ServiceStates,
     SyncRole,
 )
 from lvskeeper.daemon.ipc.requests import NOTHING, RequestError, Withdraw
@@ -457,6 +459,10 @@ class Supervisor:
                     self._role_manager.send(self._role_manager.router, DirectorHeartbeat())
             case SyncRole():
                 self._config_applier.forward_sync(news)
+            case ServiceStates():
+                self._role_manager.send(self._role_manager.router, news)
+            case CheckServices():
+                self._role_manager.send(self._role_manager.director, news)
             case Mail():
                 self._post_mail(news)
             case EventBatch():

@@ -86,7 +86,7 @@ class VrrpContentionBegan(Event, frozen=True):
     instance: Annotated[str, "name of the instance"]
     stronger: Annotated[str, "the router that must stay master, with priority and interval"]
     weaker: Annotated[str, "the router that must become backup"]
-    why: Annotated[str, "the rule that decides between them"]
+    why: Annotated[str, "the rule that decides between them, or how the other master was noticed"]
 
 
 @final
@@ -387,6 +387,31 @@ class VipClaimed(Event, frozen=True):
     address: Annotated[str, "the virtual address"]
     interface: Annotated[str, "interface that received the claim"]
     mac: Annotated[str, "MAC address of the other machine"]
+
+
+@final
+class VipMoving(Event, frozen=True):
+    """An address belongs to different instances in the files of the directors.
+
+    It stays where it is until all directors were reloaded.
+    """
+
+    NAME: ClassVar = "vip_moving"
+    LEVEL: ClassVar = Level.NOTICE
+    instance: Annotated[str, "name of the instance"]
+    state: Annotated[str, "which addresses it waits for or keeps"]
+
+
+@final
+class VrrpServiceDecided(Event, frozen=True):
+    """A virtual server in `track_virtual_server` counts, or does not, for another reason now."""
+
+    NAME: ClassVar = "vrrp_service_decided"
+    LEVEL: ClassVar = Level.NOTICE
+    instance: Annotated[str, "name of the instance"]
+    virtual_server: Annotated[str, "the tracked virtual server"]
+    counts: Annotated[bool, "whether it changes the priority, or is a fault"]
+    why: Annotated[str, "which directors can serve it"]
 
 
 @final

@@ -33,10 +33,13 @@ CURES: Final = {
     FaultKind.FILE: "the number in the tracked file no longer means a fault",
     FaultKind.PROCESS: "as many processes run as the tracker requires",
     FaultKind.BFD: "the BFD session is up; `lvskeeper explain bfd NAME` shows why it is not",
+    FaultKind.SERVICE: "this director has the quorum again, or no peer can serve more",
     FaultKind.GROUP: "the other members of the sync group have no fault",
     FaultKind.GROUP_IMPAIRED: "the other members of the sync group have no impairment",
     FaultKind.DIRECTOR: "the director process responds; the supervisor restarts a stuck process",
     FaultKind.MAINTENANCE: "the maintenance ends",
+    FaultKind.MUTE: "the firewall lets IP protocol 112 out; the event vrrp_send_failed has the "
+    "cause, and lvskeeper retries every second",
 }
 """What ends each fault."""
 
@@ -68,6 +71,8 @@ def explain_instance(instance: InstanceView, router: RouterView, delay: float = 
     because = (
         *because,
         *_in_kernel(instance),
+        *([Reason(instance.moving)] if instance.moving else []),
+        *(Reason(f"{track.name}: {track.decision}") for track in instance.tracks if track.decision),
         *(
             Reason(
                 f"BFD session {name} is DOWN; that is no failure, because the neighbour ended it"
@@ -286,6 +291,8 @@ def _what_if_fails(instance: InstanceView) -> Iterable[str]:
         if track.well is None or track.well == track.reverse or track.name.startswith("file "):
             continue
         turns = f"{track.name} {'succeeds' if track.reverse else 'fails'}"
+        if track.decision:
+            turns = f"{track.name} has no quorum, and a peer can serve more"
         if not track.weight:
             yield f"{turns}: it goes to FAULT"
         else:

@@ -421,6 +421,8 @@ class TrackView(Struct, frozen=True):
     reverse: bool = False
     value: int = 0
     """Number in the file, for tracked files."""
+    decision: str = ""
+    """Which directors can serve it, for tracked virtual servers."""
 
 
 @final
@@ -509,6 +511,8 @@ class InstanceView(Struct, frozen=True):
     """Whether ``fast_failover`` works; ``None`` unless it is a backup with that keyword."""
     ended_sessions: tuple[str, ...] = ()
     """Tracked BFD sessions that are down because the neighbour has ended them."""
+    moving: str = ""
+    """Addresses that it waits for or keeps, because the directors have different files."""
 
 
 @final

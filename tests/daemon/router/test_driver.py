@@ -47,6 +47,10 @@ class Nothing:
 
     def on_effect(self, runtime: InstanceRuntime, effect: fx.Effect) -> None: ...
 
+    def on_other_addresses(self, runtime) -> None: ...
+
+    def on_other_vrid(self, wire, packet) -> None: ...
+
     def on_tick(self, now: float) -> None:
         del now
         self.ticks += 1

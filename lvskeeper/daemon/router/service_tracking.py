@@ -1,0 +1,184 @@
+"""``track_virtual_server``: exchange with the peers what each director can serve.
+
+The director role says what this one can serve, and :mod:`lvskeeper.health.comparison` decides.
+"""
+
+import asyncio
+import os
+import time
+from collections.abc import Callable, Iterable, Mapping
+from math import inf
+from typing import Final, final
+
+from msgspec import Struct, field
+
+from lvskeeper.daemon.ipc.channel import CheckServices
+from lvskeeper.daemon.router.driver import VrrpDriver
+from lvskeeper.daemon.router.instance import SocketKey
+from lvskeeper.daemon.specs.router import InstanceConfig
+from lvskeeper.health.comparison import Comparison, Decision
+from lvskeeper.health.evidence import Evidence
+from lvskeeper.observe.events.vrrp import VrrpServiceDecided
+from lvskeeper.vrrp import service_report as wire
+from lvskeeper.vrrp.states import FaultKind, State
+from lvskeeper.vrrp.tracking import FAILED, WELL, Status, TrackId
+from lvskeeper.vrrp.types import InstanceKey
+from lvskeeper.vrrp.validate import Received
+
+CHECK_PAUSE: Final = 1.0
+"""Seconds. Shortest time between two requests for early checks."""
+
+_OWN_FAULTS: Final = frozenset({FaultKind.SERVICE, FaultKind.GROUP})
+"""Faults that follow from the comparison; any other one keeps an instance from taking over."""
+
+
+@final
+class _Tracker(Struct):
+    """The tracked virtual servers of one instance."""
+
+    tracks: tuple[TrackId, ...] = ()
+    comparison: Comparison = field(default_factory=Comparison)
+    decisions: dict[str, Decision] = field(default_factory=dict)
+
+    def status(self, track: TrackId) -> Status:
+        return FAILED if self.decisions.get(track.name) is Decision.PEER_BETTER else WELL
+
+
+@final
+class ServiceTracking:
+    """Gives the tracked virtual servers their statuses; *ask* sends to the director role."""
+
+    def __init__(self, driver: VrrpDriver, ask: Callable[[CheckServices], None]) -> None:
+        self._driver: Final = driver
+        self._ask: Final = ask
+        self._loop: Final = asyncio.get_running_loop()
+        self._sender: Final = os.urandom(wire.SENDER_SIZE)
+        self._trackers: dict[InstanceKey, _Tracker] = {}
+        self._own: dict[str, Evidence] = {}
+        self._asked = -inf
+        self._awaited = False
+        """Whether a peer waits for the result of early checks."""
+
+    def track(self, configs: Iterable[InstanceConfig]) -> dict[TrackId, Status]:
+        """Track the virtual servers of *configs* from now on; return their statuses."""
+        before, self._trackers = self._trackers, {}
+        for config in configs:
+            if tracks := config.spec.services:
+                tracker = self._trackers[config.spec.key] = before.get(config.spec.key, _Tracker())
+                tracker.tracks = tracks
+        return {track: one.status(track) for one in self._trackers.values() for track in one.tracks}
+
+    @property
+    def decisions(self) -> dict[TrackId, str]:
+        """Why each tracked virtual server counts or does not."""
+        return {
+            track: one.decisions[track.name].value
+            for one in self._trackers.values()
+            for track in one.tracks
+            if track.name in one.decisions
+        }
+
+    def on_states(self, states: Mapping[str, Evidence]) -> None:
+        """Handle what the director role can serve; report at once what peers wait for."""
+        before = self._own
+        # A new director process, or new checks after a reload, have no results at first.
+        self._own = {
+            name: old
+            if new.checked is None and (old := before.get(name, new)).served is new.served
+            else new
+            for name, new in states.items()
+        }
+        if _outline(self._own) != _outline(before) or (self._awaited and self._own != before):
+            self.report()
+        else:
+            self._decide()
+
+    def on_packet(self, socket: SocketKey, packet: Received) -> None:
+        """Handle a packet that may be the report of a peer."""
+        vrid = wire.vrid_of(packet)
+        for key, tracker in self._trackers.items():
+            runtime = self._driver.runtimes.get(key)
+            if runtime is None or (runtime.wire, key.vrid) != (socket, vrid):
+                continue
+            report = wire.decode(packet, runtime.config.rules, time.time())
+            if report is not None and report.sender != self._sender:
+                now = self._loop.time()
+                tracker.comparison.on_report(report.sender, _evidence(report, tracker, now), now)
+                # The driver is in the middle of its packets.
+                self._loop.call_soon(self._decide)
+
+    def report(self) -> None:
+        """Decide, and send the reports; call this every second."""
+        self._decide()
+        now = self._loop.time()
+        for key, tracker in self._trackers.items():
+            own = self._own_of(tracker) if self._may_take_over(key) else {}
+            self._send(key, (_entry(name, one, now) for name, one in own.items()))
+
+    def close(self) -> None:
+        """Report that this director takes nothing over any more."""
+        for key in self._trackers:
+            self._send(key, ())
+        self._trackers = {}
+
+    def _send(self, key: InstanceKey, entries: Iterable[wire.Entry]) -> None:
+        runtime, instance = self._driver.runtimes.get(key), self._driver.core.instances.get(key)
+        if runtime is None or instance is None or not instance.source:
+            return
+        report = wire.Report(self._sender, tuple(entries))
+        message = wire.encode(report, runtime.config.rules, time.time())
+        self._driver.advert_sockets.send_report(runtime, instance.source, message)
+
+    def _own_of(self, tracker: _Tracker) -> dict[str, Evidence]:
+        return {one.name: self._own[one.name] for one in tracker.tracks if one.name in self._own}
+
+    def _may_take_over(self, key: InstanceKey) -> bool:
+        core = self._driver.core
+        groups = (one.members for one in core.groups.values() if key in one.spec.members)
+        members = next(groups, [core.instances[key]] if key in core.instances else [])
+        return all(
+            one.state is not State.INIT and all(fault.kind in _OWN_FAULTS for fault in one.faults)
+            for one in members
+        )
+
+    def _decide(self) -> None:
+        now = self._loop.time()
+        to_check: set[str] = set()
+        for key, tracker in self._trackers.items():
+            own, before = self._own_of(tracker), tracker.decisions
+            master = self._driver.state(key) is State.MASTER
+            tracker.decisions = tracker.comparison.decide(own, now, master=master)
+            to_check |= tracker.comparison.to_check(own)
+            for track in tracker.tracks:
+                new = tracker.decisions.get(track.name)
+                if new is not None and new is not before.get(track.name, Decision.SERVED):
+                    counts = new is Decision.PEER_BETTER
+                    self._driver.emit(
+                        VrrpServiceDecided(track.instance, track.name, counts, new.value)
+                    )
+                if new is not before.get(track.name):
+                    self._driver.on_status(track, tracker.status(track))
+        self._awaited = bool(to_check)
+        if to_check and now - self._asked >= CHECK_PAUSE:
+            self._asked = now
+            self._ask(CheckServices(tuple(sorted(to_check))))
+
+
+def _outline(states: Mapping[str, Evidence]) -> dict[str, tuple[bool, bool]]:
+    return {name: (one.served, one.checked is None) for name, one in states.items()}
+
+
+def _entry(name: str, one: Evidence, now: float) -> wire.Entry:
+    checked = None if one.checked is None else now - one.checked
+    return wire.Entry(wire.number_of(name), one.served, now - one.since, checked)
+
+
+def _evidence(report: wire.Report, tracker: _Tracker, now: float) -> dict[str, Evidence]:
+    names = {wire.number_of(track.name): track.name for track in tracker.tracks}
+    return {
+        names[one.number]: Evidence(
+            one.served, now - one.changed, None if one.checked is None else now - one.checked
+        )
+        for one in report.entries
+        if one.number in names
+    }
