@@ -66,7 +66,7 @@ install_packages() {
             keepalived) service=keepalived ;;
             nginx-light) service=nginx ;;
             bird2) service=bird ;;
-            ipvsadm | nftables | frr | conntrackd | prometheus) service=$package ;;
+            ipvsadm | nftables | frr | conntrackd | prometheus | haproxy) service=$package ;;
             *) continue ;;
         esac
         if command -v systemctl >/dev/null; then
@@ -93,7 +93,7 @@ debian_packages() {
 other_system() {
     local tool missing=() tools=("$python")
     [ "$purpose" = build ] || tools+=(ip nft conntrack conntrackd ipvsadm modprobe)
-    case $purpose in test | package) tools+=(keepalived nginx tshark vrrpd bird) ;; esac
+    case $purpose in test | package) tools+=(keepalived haproxy nginx tshark vrrpd bird) ;; esac
     [ "$purpose" = package ] && tools+=(buildah debootstrap dpkg-deb rpmbuild rpmlint)
     [ "$purpose" != build ] && needs_vm && tools+=("qemu-system-$(uname -m)" busybox file)
     PATH=$PATH:/usr/sbin:/sbin:/usr/lib/frr:/usr/libexec/frr
@@ -104,8 +104,10 @@ other_system() {
         "install them with your package manager; on Debian 12 or newer it happens by itself"
 }
 
-# Without these programs all but TOA works, and its tests are skipped with a reason.
-bpf_programs() { packaging/bpf.sh || say "going on without toa, check_vip, trace and XDP"; }
+# Without these programs everything else works, and their tests are skipped with a reason.
+bpf_programs() {
+    packaging/bpf.sh || say "going on without toa, proxy_protocol, check_vip, trace and XDP"
+}
 
 virtual_environment() {
     local extra=lab stamp constraints=packaging/constraints.txt

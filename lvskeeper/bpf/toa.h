@@ -4,15 +4,11 @@
 #define LVSKEEPER_TOA_H
 
 #include "address.h"
+#include "tcp.h"
 
 #define TOA_KIND 254     /* IPv4, and IPv6 from DPVS and lvskeeper */
 #define TOA_KIND_FORK 253 /* IPv6 from the FULLNAT kernels */
 #define TOA_LENGTH4 8
 #define TOA_LENGTH6 20
-
-#define TCP_HEADER 20
-#define TCP_OPTIONS 40 /* the most that fit into a TCP header */
-#define OPTION_END 0
-#define OPTION_NOP 1
 
 #endif

@@ -15,38 +15,17 @@
 #include <linux/pkt_cls.h>
 #include <bpf/bpf_endian.h>
 #include <bpf/bpf_helpers.h>
+#include "connections.h"
 #include "toa.h"
 
-#define ETHERNET 14
-#define ETHERTYPE_IP 0x0800
-#define ETHERTYPE_IPV6 0x86dd
-#define IP_HEADER 20
-#define IPV6_HEADER 40
-#define IP_FRAGMENT 0x3fff
-#define PROTOCOL_ICMP 1
-#define PROTOCOL_ICMPV6 58
-#define ICMP_HEADER 8
-#define UNREACHABLE 3
 #define TOO_BIG 4      /* the code of UNREACHABLE */
 #define TOO_BIG_IPV6 2 /* a type of its own */
 #define LEAST_MTU 552  /* Linux ignores smaller ones (min_pmtu) */
 #define LEAST_MTU_IPV6 1280
 #define PATH_LIFE 600000000000ull /* like Linux (mtu_expires) */
-#define PROTOCOL_TCP 6
-#define TCP_CHECKSUM 16
 #define TCP_OFFSET 12
 #define TCP_MSS 2
-#define SYN 0x02
-#define RST 0x04
-#define KIND_UNUSED 255
-#define INDEX_MASK 63
 #define LONGEST 16384 /* of what can be moved; a power of two */
-
-struct endpoint {
-	struct address address;
-	__be16 port;
-	__u16 unused;
-};
 
 /* The LIPs. All other packets pass after one look-up. */
 struct {
@@ -88,10 +67,6 @@ struct {
 	__type(key, struct exception);
 	__type(value, __u32);
 } exceptions SEC(".maps");
-
-struct flow {
-	struct endpoint local, server;
-};
 
 /* OPENING: the SYN went out with the option. ESTABLISHED: the server has answered the last packet of the
  * handshake. */
@@ -142,110 +117,12 @@ static __always_inline void count(enum counter which)
 		++*value;
 }
 
-/* What is needed of the kernel's types; libbpf finds the fields in the running kernel. */
-#pragma clang attribute push(__attribute__((preserve_access_index)), apply_to = record)
-union nf_inet_addr {
-	__be32 ip;
-	__be32 ip6[4];
-};
-union nf_conntrack_man_proto {
-	__be16 all;
-};
-struct nf_conntrack_man {
-	union nf_inet_addr u3;
-	union nf_conntrack_man_proto u;
-};
-struct nf_conntrack_tuple {
-	struct nf_conntrack_man src;
-	struct {
-		union nf_inet_addr u3;
-		union {
-			__be16 all;
-		} u;
-	} dst;
-};
-struct nf_conntrack_tuple_hash {
-	struct nf_conntrack_tuple tuple;
-};
-struct nf_conn {
-	struct nf_conntrack_tuple_hash tuplehash[2];
-};
-#pragma clang attribute pop
-
-struct bpf_ct_opts {
-	__s32 netns_id;
-	__s32 error;
-	__u8 l4proto;
-	__u8 dir;
-	__u8 reserved[2];
-};
-
-extern struct nf_conn *bpf_skb_ct_lookup(struct __sk_buff *, struct bpf_sock_tuple *, __u32,
-					 struct bpf_ct_opts *, __u32) __ksym;
-extern void bpf_ct_release(struct nf_conn *) __ksym;
-
-struct packet {
-	struct flow flow;
-	__u32 tcp;     /* offset of the TCP header */
-	__u32 options; /* length of its options */
-	__u8 flags;
-	bool ipv6;
-};
-
-/* Read the IP header at `at` of a TCP packet from or to a LIP; return false for all others. */
-static __always_inline bool parse_ip(struct __sk_buff *skb, __u32 at, bool to_server,
-				     struct packet *packet)
-{
-	struct endpoint *source = to_server ? &packet->flow.local : &packet->flow.server;
-	struct endpoint *target = to_server ? &packet->flow.server : &packet->flow.local;
-	union {
-		__u8 bytes[IPV6_HEADER];
-		__be16 halves[IPV6_HEADER / 2];
-		__be32 words[IPV6_HEADER / 4];
-	} header;
-
-	if (skb->protocol == bpf_htons(ETHERTYPE_IP)) {
-		if (bpf_skb_load_bytes(skb, at, &header, IP_HEADER))
-			return false;
-		if (header.bytes[9] != PROTOCOL_TCP || header.halves[3] & bpf_htons(IP_FRAGMENT))
-			return false;
-		source->address = mapped(header.words[3]);
-		target->address = mapped(header.words[4]);
-		packet->tcp = at + (header.bytes[0] & 15) * 4;
-	} else if (skb->protocol == bpf_htons(ETHERTYPE_IPV6)) {
-		if (bpf_skb_load_bytes(skb, at, &header, IPV6_HEADER))
-			return false;
-		if (header.bytes[6] != PROTOCOL_TCP)
-			return false;
-		__builtin_memcpy(&source->address, header.bytes + 8, 16);
-		__builtin_memcpy(&target->address, header.bytes + 24, 16);
-		packet->tcp = at + IPV6_HEADER;
-		packet->ipv6 = true;
-	} else {
-		return false;
-	}
-	return bpf_map_lookup_elem(&local, &packet->flow.local.address);
-}
-
 /* Read a TCP packet from or to a LIP; return false for all others. */
 static __always_inline bool parse(struct __sk_buff *skb, bool to_server, struct packet *packet)
 {
-	struct endpoint *source = to_server ? &packet->flow.local : &packet->flow.server;
-	struct endpoint *target = to_server ? &packet->flow.server : &packet->flow.local;
-	union {
-		__u8 bytes[TCP_HEADER];
-		__be16 halves[TCP_HEADER / 2];
-	} header;
-
-	if (!parse_ip(skb, ETHERNET, to_server, packet))
-		return false;
-	if (bpf_skb_load_bytes(skb, packet->tcp, &header, TCP_HEADER))
-		return false;
-	source->port = header.halves[0];
-	target->port = header.halves[1];
-	packet->flags = header.bytes[13];
-	packet->options = (header.bytes[TCP_OFFSET] >> 4) * 4 - TCP_HEADER;
-	return packet->options <= TCP_OPTIONS;
+	return parse_ip(skb, ETHERNET, to_server, packet) &&
+	       bpf_map_lookup_elem(&local, &packet->flow.local.address) &&
+	       parse_tcp(skb, to_server, packet);
 }
 
 /* Note the MTU that a router reports because a packet of one of our connections was too long. */
@@ -290,46 +167,6 @@ static __always_inline __u32 path_mtu(struct packet *packet)
 	return path && path->until > bpf_ktime_get_ns() ? path->mtu : 0;
 }
 
-/* Find the client and the virtual server of a connection in conntrack. */
-static __always_inline bool find(struct __sk_buff *skb, struct packet *packet,
-				 struct endpoint *client, struct service *service)
-{
-	struct bpf_ct_opts options = {.netns_id = BPF_F_CURRENT_NETNS, .l4proto = PROTOCOL_TCP};
-	struct flow *flow = &packet->flow;
-	struct bpf_sock_tuple tuple = {};
-	struct nf_conn *entry;
-
-	if (packet->ipv6) {
-		__builtin_memcpy(tuple.ipv6.saddr, &flow->server.address, 16);
-		__builtin_memcpy(tuple.ipv6.daddr, &flow->local.address, 16);
-		tuple.ipv6.sport = flow->server.port;
-		tuple.ipv6.dport = flow->local.port;
-		entry = bpf_skb_ct_lookup(skb, &tuple, sizeof(tuple.ipv6), &options, sizeof(options));
-	} else {
-		tuple.ipv4.saddr = flow->server.address.word[3];
-		tuple.ipv4.daddr = flow->local.address.word[3];
-		tuple.ipv4.sport = flow->server.port;
-		tuple.ipv4.dport = flow->local.port;
-		entry = bpf_skb_ct_lookup(skb, &tuple, sizeof(tuple.ipv4), &options, sizeof(options));
-	}
-	if (!entry)
-		return false;
-	struct nf_conntrack_tuple *original = &entry->tuplehash[0].tuple;
-	if (packet->ipv6) {
-		for (int word = 0; word < 4; word++) {
-			client->address.word[word] = original->src.u3.ip6[word];
-			service->address.word[word] = original->dst.u3.ip6[word];
-		}
-	} else {
-		client->address = mapped(original->src.u3.ip);
-		service->address = mapped(original->dst.u3.ip);
-	}
-	client->port = original->src.u.all;
-	service->port = original->dst.u.all;
-	bpf_ct_release(entry);
-	return true;
-}
-
 /* Return the kind of the option for this connection, or 0. */
 static __always_inline __u32 kind_of(struct __sk_buff *skb, struct packet *packet,
 				     struct service *service)
@@ -357,83 +194,6 @@ static __always_inline __u32 kind_of(struct __sk_buff *skb, struct packet *packe
 		other = bpf_map_lookup_elem(&exceptions, &key);
 	}
 	return other ? *other : *kind;
-}
-
-/*
- * Return the length of the options if there are any, else 0. Linux 6.1 learns the range of a value only
- * from comparisons of the value itself, and clang would compare `length - 4`.
- */
-#define CHECKED_LENGTH(packet)                          \
-	({                                              \
-		__u32 length = (packet)->options;       \
-		if (length < 4)                         \
-			return 0;                       \
-		asm volatile("" : "+r"(length));        \
-		if (length > TCP_OPTIONS)               \
-			return 0;                       \
-		length;                                 \
-	})
-
-/* Load the options; what follows them in `options` stays as it is. */
-static __always_inline bool load_options(struct __sk_buff *skb, struct packet *packet, void *options)
-{
-	__u32 length = CHECKED_LENGTH(packet);
-
-	return !bpf_skb_load_bytes(skb, packet->tcp + TCP_HEADER, options, length);
-}
-
-/* Write options of the same length; both arrays have TCP_OPTIONS bytes, the same behind the options. */
-static __always_inline int store_options(struct __sk_buff *skb, struct packet *packet, void *before,
-					  void *after)
-{
-	__s64 difference = bpf_csum_diff(before, TCP_OPTIONS, after, TCP_OPTIONS, 0);
-	__u32 length = CHECKED_LENGTH(packet);
-
-	bpf_skb_store_bytes(skb, packet->tcp + TCP_HEADER, after, length, 0);
-	return bpf_l4_csum_replace(skb, packet->tcp + TCP_CHECKSUM, 0, difference, 0);
-}
-
-struct scan {
-	__u8 before[INDEX_MASK + 5], after[INDEX_MASK + 5];
-	__u32 at, found;
-};
-
-/* Read one option; return 1 at the end. */
-static long disarm_one(__u32 step, struct scan *scan)
-{
-	__u32 at = scan->at & INDEX_MASK;
-	__u8 kind = scan->before[at], size = scan->before[at + 1];
-
-	if (kind == OPTION_NOP) {
-		scan->at = at + 1;
-		return 0;
-	}
-	if (kind == OPTION_END || size < 2)
-		return 1;
-	if (kind == TOA_KIND || kind == TOA_KIND_FORK) {
-		scan->after[at] = KIND_UNUSED;
-		scan->found = 1;
-	}
-	scan->at = at + size;
-	return 0;
-}
-
-/*
- * Give another kind to options that the client has sent in the name of a director. bpf_loop spares the
- * verifier of Linux 6.1 all sequences of options.
- */
-static __always_inline void disarm(struct __sk_buff *skb, struct packet *packet)
-{
-	struct scan scan = {};
-
-	if (!load_options(skb, packet, scan.before))
-		return;
-	__builtin_memcpy(scan.after, scan.before, sizeof(scan.after));
-	bpf_loop(TCP_OPTIONS, disarm_one, &scan, 0);
-	if (scan.found) {
-		store_options(skb, packet, scan.before, scan.after);
-		count(FORGED);
-	}
 }
 
 /* Move all that follows the first 20 bytes of the TCP header by `size` bytes. */
@@ -464,7 +224,7 @@ static __always_inline bool overwrite(struct __sk_buff *skb, struct packet *pack
 {
 	__u8 before[TCP_OPTIONS], after[TCP_OPTIONS];
 
-	if (packet->flags & SYN || packet->options < size)
+	if (packet->header.flags & SYN || packet->options < size)
 		return false;
 	__builtin_memset(before, OPTION_NOP, sizeof(before));
 	__builtin_memset(after, OPTION_NOP, sizeof(after));
@@ -532,24 +292,26 @@ SEC("tc")
 int to_server(struct __sk_buff *skb)
 {
 	struct packet packet = {};
-	struct endpoint client = {};
-	struct service service = {};
+	struct endpoint client = {}, asked = {};
 	__u8 opening = OPENING;
 
-	if (!parse(skb, true, &packet) || packet.flags & RST)
+	if (!parse(skb, true, &packet) || packet.header.flags & RST)
 		return TC_ACT_UNSPEC;
 	__u8 *state = bpf_map_lookup_elem(&connections, &packet.flow);
-	if (state && packet.flags & SYN)
+	if (state && packet.header.flags & SYN)
 		bpf_map_delete_elem(&connections, &packet.flow);
 	else if (state && *state == ESTABLISHED)
 		return TC_ACT_UNSPEC;
-	disarm(skb, &packet);
-	if (!find(skb, &packet, &client, &service)) {
+	/* The client may have sent the option in the name of a director. */
+	if (hide_options(skb, &packet, TOA_KIND, TOA_KIND_FORK))
+		count(FORGED);
+	if (!find(skb, &packet, &client, &asked)) {
 		count(NO_CONNTRACK);
 		return TC_ACT_UNSPEC;
 	}
+	struct service service = {.address = asked.address, .port = asked.port};
 	__u32 kind = kind_of(skb, &packet, &service);
-	if (kind && packet.flags & SYN)
+	if (kind && packet.header.flags & SYN)
 		bpf_map_update_elem(&connections, &packet.flow, &opening, BPF_ANY);
 	if (kind)
 		insert(skb, &packet, &client, kind);
@@ -585,10 +347,10 @@ int from_server(struct __sk_buff *skb)
 		learn_path(skb);
 		return TC_ACT_UNSPEC;
 	}
-	if (packet.flags & RST)
+	if (packet.header.flags & RST)
 		return TC_ACT_UNSPEC;
 	__u8 *state = bpf_map_lookup_elem(&connections, &packet.flow);
-	if (packet.flags & SYN) {
+	if (packet.header.flags & SYN) {
 		if (state && *state == OPENING)
 			reduce_mss(skb, &packet);
 	} else if (!state || *state != ESTABLISHED) {

@@ -65,6 +65,7 @@ OLDEST_KERNELS: Final = {
     "SYN cookies for SSH, SMTP and FTP without a delay of 1 s": "5.18",
     "SYN cookies in XDP": "6.0",
     "`toa`: real servers see the client's address behind FULLNAT": "6.1",
+    "`proxy_protocol`": "6.1",
 }
 """The first version of Linux with each feature; docs/operate.md has the same table."""
 

@@ -24,6 +24,7 @@ from lvskeeper.doctor import network as doctor_net
 from lvskeeper.doctor.clients_way import clients_way
 from lvskeeper.doctor.findings import Finding, Needs, Place, Router, ok, problem, warning
 from lvskeeper.doctor.firewalls import firewalls
+from lvskeeper.doctor.proxy_protocol import proxy_programs, proxy_servers
 from lvskeeper.doctor.scripts import scripts
 from lvskeeper.doctor.toa import toa
 from lvskeeper.errors import OperatorError
@@ -134,7 +135,7 @@ def _left_alone(
 
 def _translated(virtual: VirtualServerSpec) -> bool:
     defended = virtual.defence.tcp is not TcpDefence.NO and returns_through_director(virtual)
-    return bool(virtual.syn_proxy) or uses_fullnat(virtual) or defended
+    return bool(virtual.syn_proxy) or uses_fullnat(virtual) or defended or virtual.sends_headers
 
 
 def _forwards(virtual: VirtualServerSpec) -> bool:
@@ -153,7 +154,7 @@ def examine(needs: Needs, run_dir: Path, *, listen: float) -> list[Finding]:
         doctor_kernel.version, doctor_kernel.modules, doctor_kernel.dialect,
         doctor_kernel.nft_features,
         doctor_kernel.sysctls, doctor_kernel.capabilities, doctor_kernel.conntrack,
-        doctor_kernel.helpers, firewalls, toa,
+        doctor_kernel.helpers, firewalls, toa, proxy_programs,
     ):  # fmt: skip
         found += kernel(needs)
     try:
@@ -167,6 +168,7 @@ def examine(needs: Needs, run_dir: Path, *, listen: float) -> list[Finding]:
         found += virtual_addresses.holders(needs, network, listen)
         if listen > 0:
             found += clients_way(needs, network)
+            found += proxy_servers(needs)
         found += doctor_net.virtual_routers(needs, network, listen)
         found += doctor_bfd.neighbours(needs, listen)
         programs = doctor_net.programs_here()

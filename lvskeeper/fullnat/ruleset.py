@@ -118,6 +118,8 @@ class Ruleset(Struct, frozen=True):
     disarm: bool = False
     """Clients must not send the option that carries a client's address (``toa``)."""
     shared: SharedMachine = field(default_factory=SharedMachine)
+    tracking: bool = False
+    """``proxy_protocol`` needs connection tracking, which works only while some rule uses it."""
 
     def __post_init__(self) -> None:
         named = {pool.name: pool for pool in self.pools}
@@ -138,7 +140,9 @@ class Ruleset(Struct, frozen=True):
     def used(self) -> bool:
         """Whether a table is needed."""
         parts = (self.cookies, self.defences, self.hold, self.one_way, self.shared)
-        return bool(self.services) or self.disarm or any(part.used for part in parts)
+        return bool(self.services or self.disarm or self.tracking) or any(
+            part.used for part in parts
+        )
 
     @property
     def resets(self) -> bool:

@@ -281,6 +281,8 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
     file: FileNumber | None = None
     session: str = ""
     """BFD only: the name of the session."""
+    proxy_header: bool = False
+    """Whether TCP connections to *port* begin with a header of the PROXY protocol."""
 
     @property
     def target(self) -> "CheckSpec":
@@ -307,6 +309,7 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
             smtp=self.smtp,
             file=self.file,
             session=self.session,
+            proxy_header=self.proxy_header,
         )
 
     @property

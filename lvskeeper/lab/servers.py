@@ -195,8 +195,8 @@ http {{
   uwsgi_temp_path {folder}/uwsgi;
   scgi_temp_path {folder}/scgi;
   server {{
-    listen {port} reuseport;
-    listen [::]:{port} reuseport;
+    listen {port} reuseport {listen};
+    listen [::]:{port} reuseport {listen};
     location / {{
       return 200 '{page}\\n';
     }}
@@ -205,16 +205,18 @@ http {{
 """
 
 
-def nginx_server(namespace: Namespace, name: str, port: int, folder: Path) -> None:
+def nginx_server(
+    namespace: Namespace, name: str, port: int, folder: Path, listen: str = ""
+) -> None:
     """Start Debian's nginx in *namespace* with the same page as :class:`Server`.
 
     All of its files are in *folder*. Its ports are open when this returns, and it ends with the
-    namespace.
+    namespace. *listen* has more options for them.
     """
     folder.mkdir(parents=True, exist_ok=True)
     configuration = folder / "nginx.conf"
     page = NGINX_PAGE.replace("NAME", name)
-    configuration.write_text(NGINX.format(folder=folder, port=port, page=page))
+    configuration.write_text(NGINX.format(folder=folder, port=port, page=page, listen=listen))
     error_log = str(folder / "error.log")
     namespace.run(["nginx", "-p", str(folder), "-e", error_log, "-c", str(configuration)])
 

@@ -13,6 +13,7 @@ from lvskeeper.health.spec import (
     CheckKind,
     CheckSpec,
     ClientsWay,
+    Exchange,
     Phase,
     ProbeResult,
     Tunnel,
@@ -35,6 +36,8 @@ of dead servers last until their timeout, and the others must not wait for them.
 """
 GRACE: Final = 1.0
 """Seconds. A task that exceeds its own timeout by more than this is cancelled as stuck."""
+LOCAL_HEADER: Final = b"\r\n\r\n\0\r\nQUIT\n\x20\0\0\0"
+"""PROXY protocol, version 2: this connection is the sender's own."""
 
 Id = TypeVar("Id", bound=Hashable)
 
@@ -147,8 +150,10 @@ class ProbeRunner(Generic[Id]):
         if spec.way is not None:
             spec = self._marked.get(spec) or self._mark(spec, spec.way)
         match spec.kind:
-            case CheckKind.TCP if spec.exchange is not None:
-                flow = self._stream(probe_id, spec, exchange_steps(spec, spec.exchange))
+            case CheckKind.TCP if spec.exchange is not None or spec.proxy_header:
+                flow = self._stream(
+                    probe_id, spec, exchange_steps(spec, spec.exchange or Exchange())
+                )
             case CheckKind.TCP:
                 flow = TcpFlow(self._engine, probe_id, spec)
             case CheckKind.HTTP | CheckKind.SSL:
@@ -180,6 +185,9 @@ class ProbeRunner(Generic[Id]):
         return self._marked[spec]
 
     def _stream(self, probe_id: Id, spec: CheckSpec, steps: list[Step]) -> Flow:
+        for step in steps if spec.proxy_header else ():
+            if step.port == spec.port:
+                step.header = LOCAL_HEADER
         return StreamFlow(self._engine, probe_id, steps, self._tools, spec.check_timeout)
 
     def _on_end(self, flow: Flow) -> None:

@@ -49,6 +49,8 @@ class Step(msgspec.Struct, eq=False):
     """Prefix of the failure text."""
     own: bool = True
     """Whether it connects to the real server itself."""
+    header: bytes = b""
+    """Sent first, even before TLS."""
 
 
 @final
@@ -204,7 +206,7 @@ class StreamFlow(ConnectedFlow):
                 self._raise_error(sock)
             if self._engine.reads_offers and self._step.own:
                 self.offer = read_offer(sock)
-            self._send(sock, talk, talk.start())
+            self._send(sock, talk, self._step.header + talk.start())
         else:
             self._send(sock, talk, self._unsent)
 

@@ -12,7 +12,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from ipaddress import ip_network
 from pathlib import Path
 from typing import final
@@ -38,6 +38,7 @@ from lvskeeper.ipvs.types import (
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.network import vip_checks
 from lvskeeper.kernel.network.device_programs import attach, attached_devices, detach
+from lvskeeper.kernel.toa import proxy_protocol
 from lvskeeper.kernel.toa.director import HOOK, DirectorPrograms
 from lvskeeper.kernel.toa.server import disable, enable
 from lvskeeper.lab.netns import Namespace, inside, set_sysctls
@@ -64,6 +65,9 @@ SYNPROXY, TOA = "SYNPROXY", "TOA"
 VIP_CHECKS = "router, check_vip"
 VIP_CHECKS_AIM = 1.02
 RATED, RATED_AIM = "syn_proxy above, no flood", 1.02
+PROXIED, PROXIED_AIMS = "proxy_protocol", (1.15, 1.02)
+"""For new and for kept connections."""
+PROXY_PORT = 8180
 CLIENTS = "192.0.2.0/24"
 FIREWALL = """
 table inet bench {
@@ -93,6 +97,13 @@ class Mode:
     """The real servers see the client: eBPF programs on the director, and on them."""
     vip_checks: bool = False
     """The programs of ``check_vip`` are at the device to the real servers."""
+    headers: bool = False
+    """The real servers get PROXY headers."""
+
+    @property
+    def port(self) -> int:
+        """The port of the real servers."""
+        return PROXY_PORT if self.headers else SERVER_PORT
 
 
 @final
@@ -111,9 +122,9 @@ def service(number: int) -> ServiceKey:
     return ServiceKey(Family.INET, Protocol.TCP, parse_address(VIPS4[0]), PORT + number)
 
 
-def table(services: int) -> dict[ServiceKey, Entry]:
+def table(services: int, port: int = SERVER_PORT) -> dict[ServiceKey, Entry]:
     """Return the IPVS table: every service has the same real servers."""
-    keys = [DestKey(parse_address(real_server(n + 1)[0]), SERVER_PORT) for n in range(SERVERS)]
+    keys = [DestKey(parse_address(real_server(n + 1)[0]), port) for n in range(SERVERS)]
     held = {key: Destination(key, Forward.NAT, 1) for key in keys}
     return {key: Entry(Service(key, "rr"), held) for key in map(service, range(services))}
 
@@ -146,6 +157,7 @@ def modes() -> list[Mode]:
         ours(1, toa=True),
         ours(1, syn_proxy=True),
         Mode(RATED, nft=NAT_HOOK + fullnat(1, above=1_000_000)),
+        Mode(PROXIED, nft=NAT_HOOK + fullnat(1), headers=True),
         Mode("NAT, conntrack", nft=FIREWALL),
         Mode("NAT, conntrack, nat hook", nft=NAT_HOOK),
         ours(MANY),
@@ -183,10 +195,27 @@ def watch(director: Namespace, *, wanted: bool) -> None:
     inside(director.name, follow)
 
 
+def send_headers(director: Namespace, *, wanted: bool) -> None:
+    """Put the programs of ``proxy_protocol`` at the device to the servers, or take them away."""
+
+    def follow() -> None:
+        device = [socket.if_nametoindex(BACK)]
+        detach(proxy_protocol.HOOK, device)
+        if wanted:
+            programs = proxy_protocol.ProxyPrograms()
+            (entry,) = table(1, PROXY_PORT).values()
+            programs.fill(dict.fromkeys(entry.destinations, True))
+            attach(proxy_protocol.HOOK, programs.filters(), device)
+            programs.close()
+
+    inside(director.name, follow)
+
+
 def program(lab: Laboratory, mode: Mode, place: Place) -> None:
     """Bring the director and the real servers into a mode."""
     carry(lab.director, mode.services if mode.toa else 0)
     watch(lab.director, wanted=mode.vip_checks)
+    send_headers(lab.director, wanted=mode.headers)
     disable(place.pins)
     if mode.toa:
         enable(list(map(ip_network, local_addresses()[0])), place.cgroup, place.pins)
@@ -198,7 +227,7 @@ def program(lab: Laboratory, mode: Mode, place: Place) -> None:
     def follow() -> int:
         client = IpvsClient()
         client.open()
-        desired, actual = table(mode.services), client.table()
+        desired, actual = table(mode.services, mode.port), client.table()
         failures = client.apply(diff(desired, actual, owned=desired.keys() | actual.keys()))
         client.close()
         return len(failures)
@@ -242,6 +271,8 @@ def measure() -> Iterator[tuple[str, Cost]]:
         for number, space in enumerate(lab.servers, 1):
             with place.joined():
                 nginx_server(space, f"rs{number}", SERVER_PORT, Path(name, f"nginx{number}"))
+                folder = Path(name, f"proxied{number}")
+                nginx_server(space, f"rs{number}", PROXY_PORT, folder, listen="proxy_protocol")
             space.ip(f"route add {CLIENTS} via 10.1.{number}.1")
         lab.router.ip(f"route add {CLIENTS} via 10.0.0.1")
         lab.client.ip("route add 10.1.0.0/16 via 192.0.2.1")
@@ -263,6 +294,12 @@ def main() -> None:
             print_pair(name, cost, costs["router"], VIP_CHECKS_AIM, VIP_CHECKS_AIM)
         if name == RATED:
             print_pair(name, cost, costs["FULLNAT"], RATED_AIM, RATED_AIM)
+        if name == PROXIED:
+            base = costs["FULLNAT"]
+            for what, spent, anchor, aim in zip(
+                ("new", "kept"), astuple(cost), astuple(base), PROXIED_AIMS, strict=True
+            ):
+                print(Row("D1", f"{what}: {name}", spent, "FULLNAT", anchor, aim + 0.05, aim))
         if name.startswith("FULLNAT"):
             print_rows(name, cost, costs["NAT"])
     router = costs["router"]

@@ -13,12 +13,8 @@ from typing import Final
 
 import pytest
 from support.asking import TIMEOUT, Page, ask
-from support.fake_ipvs import FakeIpvs
-from support.paths import TESTS
-from support.table_server import TableServer
-from support.toa import NEEDS_PROGRAMS, place
+from support.toa import NEEDS_PROGRAMS, place, without_ipvs
 
-from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.kernel.toa.server import enable, status
 from lvskeeper.lab.daemon import START_DEADLINE, Daemon
 from lvskeeper.lab.netns import set_sysctls
@@ -119,15 +115,6 @@ class Site:
     def upgrade_servers(self) -> None:
         """Replace the programs of the real servers."""
         enable(list(map(ip_network, sorted(LIPS))), self.place.cgroup, self.place.pins)
-
-
-@contextlib.contextmanager
-def without_ipvs(daemon: Daemon, table: Path) -> Iterator[None]:
-    """Give *daemon* an IPVS table in memory."""
-    with TableServer(FakeIpvs(MAINLINE), table), pytest.MonkeyPatch.context() as environment:
-        environment.setenv("PYTHONPATH", f"{TESTS}:{TESTS.parent}")
-        daemon.wrapper += ["-m", "support.on_table", str(table)]
-        yield
 
 
 IPVS: Final = pytest.param("ipvs", marks=(pytest.mark.long, pytest.mark.ipvs))

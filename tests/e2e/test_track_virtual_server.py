@@ -22,8 +22,9 @@ from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.longlived import LongLived
 from lvskeeper.lab.netns import Namespace
+from lvskeeper.lab.pair import VIP4
 from lvskeeper.lab.servers import nginx_server
-from lvskeeper.lab.topology import VIPS4, Laboratory, Plan, real_server
+from lvskeeper.lab.topology import Laboratory, Plan, real_server
 from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(600)]
@@ -168,9 +169,9 @@ ends, test_story = side_by_side(STORIES)
 @pytest.mark.ipvs
 @pytest.mark.long
 def test_clients_are_served_by_the_director_that_reaches_the_servers(tmp_path: Path) -> None:
-    vip, loop = VIPS4[0], 6.0
+    vip, loop = VIP4, 6.0
     with (
-        Laboratory(Plan(directors=2, servers=1, lips=False)) as lab,
+        Laboratory(Plan(directors=2, servers=1, lips=False, vips=False)) as lab,
         contextlib.ExitStack() as stack,
     ):
         nginx_server(lab.servers[0], "rs1", 80, tmp_path / "nginx")

@@ -6,9 +6,14 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from support.fake_ipvs import FakeIpvs
+from support.paths import TESTS
+from support.table_server import TableServer
 
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.kernel.system.libbpf import Programs
+from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.toa import Place, toa_place
 
 
@@ -36,3 +41,12 @@ def place(folder: Path) -> Iterator[Place]:
         except OperatorError as error:
             pytest.skip(error.message)
         yield made
+
+
+@contextlib.contextmanager
+def without_ipvs(daemon: Daemon, table: Path) -> Iterator[None]:
+    """Give *daemon* an IPVS table in memory."""
+    with TableServer(FakeIpvs(MAINLINE), table), pytest.MonkeyPatch.context() as environment:
+        environment.setenv("PYTHONPATH", f"{TESTS}:{TESTS.parent}")
+        daemon.wrapper += ["-m", "support.on_table", str(table)]
+        yield

@@ -274,6 +274,7 @@ class Code(Enum):
         "Remove `ops`, or use DR or TUN. One-way traffic such as syslog works.",
     )
 
+    PROXY_PROTOCOL = "LK0364", "A real server would not get the PROXY headers that it expects."
     VIP_ABSENT = "LK0365", "Neither the machine nor the file has the address of a virtual server."
     VIP_UNCHECKED = (
         "LK0366",

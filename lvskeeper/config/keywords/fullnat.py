@@ -72,11 +72,22 @@ VIRTUAL: Final = (
         "kernels; FULLNAT kernels send the option anyway.",
         "L", v.toa, default="no",
     ),
+    Keyword(
+        "proxy_protocol", "v2|no",
+        "FNAT and NAT: begin each TCP connection to a real server with a header of the PROXY "
+        "protocol, which has the client's address. Checks of the server's port send one too. "
+        "The other values of DPVS are not supported.",
+        "D", v.proxy_protocol, least=2, default="no",
+    ),
 )  # fmt: skip
 
-REAL: Final = Keyword(
-    "toa", "[yes|no|253|254]", "`toa` of this real server, if different from the virtual server's.",
-    "L", v.toa, default="the virtual server's",
+REAL: Final = (
+    Keyword("toa", "[yes|no|253|254]",
+            "`toa` of this real server, if different from the virtual server's.",
+            "L", v.toa, default="the virtual server's"),
+    Keyword("proxy_protocol", "v2|no",
+            "`proxy_protocol` of this real server, if different from the virtual server's.",
+            "L", v.proxy_protocol, least=2, default="the virtual server's"),
 )  # fmt: skip
 
 GLOBALS: Final = (

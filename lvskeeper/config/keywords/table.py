@@ -302,7 +302,7 @@ _REAL: Final = (
     ),
     checks.VIRTUALHOST,
     k.flag("alpha", checks.ALPHA),
-    fullnat.REAL,
+    *fullnat.REAL,
     k.flag("smtp_alert", "Send a mail when it comes up or goes down.",
            default="smtp_alert_checker, else yes"),
     *checks.BLOCKS,

@@ -15,10 +15,7 @@ _TUNNELS: Final = "create the tunnel device with `ip link add`"
 _SNAT: Final = "remove it, because IPVS has no SNAT services like DPVS"
 _RATES: Final = "lvskeeper does not limit rates; use nftables rules"
 _CONHASH: Final = "it belongs to the scheduler conhash of DPVS; use mh"
-_PROXY: Final = (
-    "turn off PROXY headers on the real servers, because lvskeeper sends none; TOA can report the "
-    "client's address"
-)
+_PROXY: Final = "write `proxy_protocol v2` in each virtual_server whose servers expect the header"
 _QUIC: Final = (
     "lvskeeper ignores QUIC connection IDs, so a client with a new address may change its server"
 )
@@ -56,9 +53,6 @@ VIRTUAL: Final = (
     noted(k.bare("expire_quiescent_conn", "End connections of servers with weight 0.", "D"),
           _QUIESCENT),
     noted(k.bare("quic", "Follow connection ids of QUIC.", "D"), _QUIC),
-    refuse(_value("proxy_protocol", "v1|v2|v1-insecure|v2-insecure",
-                  "Send PROXY headers to real servers.",
-                  v.choice("v1", "v2", "v1-insecure", "v2-insecure")), _PROXY),
     noted(_value("bps", "N", "Traffic limit.", v.integer(0, 2**31 - 1)), _RATES),
     noted(_value("limit_proportion", "N", "Share of traffic to accept, in per cent.",
                  v.integer(0, 100)), _RATES),

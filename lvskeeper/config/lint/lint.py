@@ -12,6 +12,7 @@ from lvskeeper.config.lint.context import Site, family_of, known_names, label_of
 from lvskeeper.config.lint.fullnat import lint_fullnat
 from lvskeeper.config.lint.global_defs import lint_globals
 from lvskeeper.config.lint.model_rules import broken_rules
+from lvskeeper.config.lint.proxy_protocol import lint_proxy_protocol
 from lvskeeper.config.lint.scripts import Host, lint_scripts
 from lvskeeper.config.lint.state_sync import lint_state_sync
 from lvskeeper.config.lint.virtual_server import (
@@ -63,6 +64,7 @@ def lint(built: Built, host: Host | None = None) -> list[Diagnostic]:
     found += _same_label(sites)
     found += lint_fullnat(built, sites, pools)
     found += lint_clients_way(sites)
+    found += lint_proxy_protocol(sites)
     found += lint_state_sync(built)
     found += lint_cluster(built, host)
     found += lint_scripts(built, host)

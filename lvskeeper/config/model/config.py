@@ -125,6 +125,7 @@ class ServerSettings(Model, frozen=True):
     smtp_alert: bool | None = None
     toa: int | None = None
     """Kind of the TCP option for IPv6, 0 for none."""
+    proxy_protocol: bool | None = None
     checks: tuple[AnyCheck, ...] = ()
 
     def broken(self) -> tuple[Broken, ...]:
@@ -178,6 +179,7 @@ class VirtualServer(Protection, frozen=True):
     laddr_ports: tuple[int, int] | None = None
     toa: int = 0
     """Kind of the TCP option for IPv6, 0 for none."""
+    proxy_protocol: bool = False
     syn_proxy: bool | SynRate = False
     ops: bool = False
     sh_port: bool = False
@@ -221,6 +223,10 @@ class VirtualServer(Protection, frozen=True):
     vip_bind_dev: str | None = None
     announce: bool = False
     real_servers: tuple[RealServer, ...] = ()
+
+    def sends_header(self, settings: ServerSettings) -> bool:
+        """Return whether a real server with *settings* gets headers of the PROXY protocol."""
+        return self.proxy_protocol if settings.proxy_protocol is None else settings.proxy_protocol
 
     def reset_after(self, settings: ServerSettings) -> float | None:
         """Return when the clients of a failed server with *settings* are reset, if ever."""

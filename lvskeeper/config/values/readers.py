@@ -312,6 +312,15 @@ def toa(words: Sequence[str]) -> int:
     return 254 if flag(words) else 0
 
 
+@typed(Kind.CHOICE, choices=("v2", "no"))
+def proxy_protocol(words: Sequence[str]) -> bool:
+    """Read ``keyword v2|no``."""
+    if words[1] not in {"v2", "no"}:
+        hint = "Write v2 or no. lvskeeper sends only version 2, and never a client's own header."
+        raise BadValueError(1, f"'{words[1]}' is not supported", hint)
+    return words[1] == "v2"
+
+
 @typed(Kind.WORDS)
 def group_member(words: Sequence[str]) -> dict[str, object]:
     """Read an entry ``ADDRESS[-LAST] [PORT]``, ``NETWORK [PORT]`` or ``fwmark N [inet|inet6]``."""

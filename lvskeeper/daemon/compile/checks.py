@@ -126,6 +126,7 @@ def compile_check(
         damping=check.flap_damping or given.flap_damping or server.flap_damping,
         source=source,
         way=_way(server, one, members, check) if server.check_vip else None,
+        proxy_header=server.sends_header(given) and own_port in {0, port},
     )
     return _add_specifics(server, one, check, spec, common, port=own_port)
 

@@ -339,6 +339,7 @@ def _sorry_server(server: VirtualServer) -> RealServerSpec | None:
         tunnel=_tunnel(kind),
         inhibit_on_failure=server.sorry_server_inhibit,
         toa=server.toa if _carries_toa(server, kind) else 0,
+        proxy_protocol=server.proxy_protocol and kind.method not in KEEP_ADDRESS,
     )
 
 
@@ -415,6 +416,7 @@ def _real_server(
         notify_down=script(given.notify_down, user),
         mail=first(given.smtp_alert, common.mails, default=True),
         toa=first(given.toa, default=server.toa) if _carries_toa(server, kind) else 0,
+        proxy_protocol=server.sends_header(given),
         backup=one.backup,
         reset_after=server.reset_after(given),
     )

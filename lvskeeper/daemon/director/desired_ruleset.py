@@ -67,10 +67,11 @@ def ruleset_of(
     servers = [server for virtual in with_fullnat for server in virtual.servers]
     mixed = any(server.forward is Forward.DR for server in servers)
     toa = any(server.toa for server in servers)
-    one_way = _one_way(spec, every) if tracked or fullnat or proxied else OneWay()
+    headers = any(virtual.sends_headers for virtual in spec.virtual_servers)
+    one_way = _one_way(spec, every) if tracked or fullnat or proxied or headers else OneWay()
     return Ruleset(
         pools, services, cookies, defences, _hold(spec, pools), one_way, mixed, toa,
-        shared_machine(spec, own),
+        shared_machine(spec, own), headers,
     )  # fmt: skip
 
 
@@ -101,7 +102,7 @@ def union(old: Ruleset, new: Ruleset) -> Ruleset:
     one_way = OneWay(old.one_way.services & new.one_way.services)
     return Ruleset(
         tuple(pools.values()), services, cookies, defences, new.hold, one_way, mixed, toa,
-        new.shared,
+        new.shared, old.tracking or new.tracking,
     )  # fmt: skip
 
 

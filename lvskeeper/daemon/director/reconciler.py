@@ -29,6 +29,7 @@ from lvskeeper.daemon.director.local_addresses import LocalAddresses
 from lvskeeper.daemon.director.nft_ruleset import NftRuleset
 from lvskeeper.daemon.director.notifications import DirectorNotifier
 from lvskeeper.daemon.director.overrides import OVERRIDE_INTERVAL, Overrides
+from lvskeeper.daemon.director.proxy_headers import ProxyHeaders
 from lvskeeper.daemon.director.refusal_reports import RefusalReports
 from lvskeeper.daemon.director.reply_watch import ReplyWatch
 from lvskeeper.daemon.director.server_tcp_options import ServerTcpOptions
@@ -125,6 +126,9 @@ class Reconciler:
         self.health = HealthLoop(self._on_effects, self._offers.note, emit)
         self.refusal_reports = RefusalReports(self.health.on_refusal)
         self.vip_checks = VipChecks(emit, run_dir, self.health.use_marks)
+        self.proxy_headers = ProxyHeaders(emit, run_dir)
+        self._at_devices = (self.toa, self.vip_checks, self.proxy_headers)
+        """All that have eBPF programs at the devices to real servers."""
         self._vips = VipPlacement(
             emit, self._host, self._owned.vips, self.health.rest, self._note_addresses
         )
@@ -143,6 +147,7 @@ class Reconciler:
         """Yield the tasks that run all the time."""
         yield self._flush_forever()
         yield self.vip_checks.explain_forever()
+        yield self.proxy_headers.examine_forever()
         yield self._watch_table()
         yield self._watch_ruleset()
         yield self._watch_addresses()
@@ -167,8 +172,8 @@ class Reconciler:
         await self._announcer.close(SCRIPT_PATIENCE)
         self.cookies.close()
         self.fullnat.close()
-        self.toa.close()
-        self.vip_checks.close()
+        for programs in self._at_devices:
+            programs.close()
         self.refusal_reports.close()
         self.capacity.close()
         self.firewalls.close()
@@ -204,13 +209,7 @@ class Reconciler:
         self._wanted_entries = await asyncio.to_thread(wanted_entries, spec)
         await asyncio.to_thread(_get_ready, spec)
         traits = table.traits
-        if self._sysctls.apply(spec, traits, self._wanted_entries) and traits.established_timeout:
-            # The default timeout of services is one of the sysctls, and open() has read the old
-            # value.
-            table.client.open()
-        if spec.timeouts != Timeouts():
-            set_timeouts = partial(self._set_timeouts, table, spec.timeouts)
-            await self.upkeep.guarded("timeouts of connections", set_timeouts)
+        await self._set_kernel_options(spec, table)
         await self._addresses.add(spec.pools)
         await self._vips.prepare(spec)
         self._announcer.hold()
@@ -245,8 +244,10 @@ class Reconciler:
         await self.upkeep.guarded("virtual addresses", self._vips.withdraw)
         if not table.traits.native_fullnat:
             await self.upkeep.guarded("TOA", partial(self.toa.apply, spec))
+        await self.upkeep.guarded("PROXY protocol", partial(self.proxy_headers.add, spec))
         await time_slice.yield_if_used()
         outcome = await table.sync()
+        await self.upkeep.guarded("PROXY protocol", partial(self.proxy_headers.settle, spec))
         self._announcer.release()
         self._vips.hold(self.virtual_servers, table.unserved(keys))
         await self.upkeep.guarded("virtual addresses", self._vips.settle)
@@ -265,6 +266,16 @@ class Reconciler:
         await self.upkeep.guarded("firewalls", partial(self._examine_firewalls, at_once=True))
         return outcome
 
+    async def _set_kernel_options(self, spec: DirectorSpec, table: IpvsTable) -> None:
+        traits = table.traits
+        if self._sysctls.apply(spec, traits, self._wanted_entries) and traits.established_timeout:
+            # The default timeout of services is one of the sysctls, and open() has read the old
+            # value.
+            table.client.open()
+        if spec.timeouts != Timeouts():
+            set_timeouts = partial(self._set_timeouts, table, spec.timeouts)
+            await self.upkeep.guarded("timeouts of connections", set_timeouts)
+
     def _want_own(self, spec: DirectorSpec, table: IpvsTable) -> frozenset[ServiceKey]:
         """Have the services that this machine needs as its own real server; return their keys."""
         entries = own_entries(spec, self.fullnat.own)
@@ -279,7 +290,8 @@ class Reconciler:
         """What the kernel does not have as asked, besides the IPVS table."""
         events = (
             *self._sysctls.refusals, *self._addresses.refusals, *self._vips.refusals,
-            *self.toa.refusals, *self.vip_checks.refusals, *self.upkeep.failures,
+            *(one for programs in self._at_devices for one in programs.refusals),
+            *self.upkeep.failures,
         )  # fmt: skip
         if not events:
             return ()
@@ -368,6 +380,7 @@ class Reconciler:
         if self.virtual_servers.on_effects(name, effects):
             self._flush_wanted.set()
         self.vip_checks.on_effects(name, self.virtual_servers.pool(name), effects)
+        self.proxy_headers.on_effects(effects)
 
     async def flush(self) -> None:
         """Apply the changes by health to the kernel. Raises :class:`OperatorError`."""
@@ -435,8 +448,9 @@ class Reconciler:
         left: list[str] = []
         self.sync.configure(None)
         for work in (
-            self._vips.release, self.follow, self._remove_services, self.toa.remove,
-            self.vip_checks.remove, self.fullnat.remove, self._remove_addresses,
+            self._vips.release, self.follow, self._remove_services,
+            *(programs.remove for programs in self._at_devices), self.fullnat.remove,
+            self._remove_addresses,
         ):  # fmt: skip
             try:
                 await work()
@@ -505,8 +519,8 @@ class Reconciler:
     async def _check_addresses(self) -> None:
         self.cookies.update_xdp()
         if self.table is not None and self.virtual_servers and not self.changing.locked():
-            self.toa.expect_change()
-            self.vip_checks.expect_change()
+            for programs in self._at_devices:
+                programs.expect_change()
             await self._addresses.add(self._spec.pools)
             await self._vips.look()
             await self._note_changes(self.table)
@@ -521,8 +535,8 @@ class Reconciler:
             # refused, a save would lose the state that an earlier director left.
             return
         await self.fullnat.guard()
-        await self.toa.look()
-        await self.vip_checks.look()
+        for programs in self._at_devices:
+            await programs.look()
         self._sysctls.check(self._spec, self.table.traits, self._wanted_entries)
         await self._addresses.add(self._spec.pools)
         await self._vips.look()

@@ -222,6 +222,7 @@ class DirectorRole:
             cookies=self._reconciler.counters.snapshot,
             service_cookies=service_cookies,
             toa=self._reconciler.toa.counters(),
+            proxy_headers=self._reconciler.proxy_headers.counters(),
             tally=self._reconciler.health.tally,
             state_sync=self._reconciler.state_sync.view(now),
             overrides=self._reconciler.overrides,

@@ -209,6 +209,7 @@ def _translated(spec: DirectorSpec) -> Iterator[VirtualServerSpec]:
         for item in spec.virtual_servers
         if item.syn_proxy
         or uses_fullnat(item)
+        or item.sends_headers
         or (item.defence.tcp is not TcpDefence.NO and returns_through_director(item))
     )
 

@@ -88,6 +88,10 @@ _SERVER: Final[dict[str, Meaning]] = {
     "notify_down": ("notify_down", Effect.NOTHING),
     "reset_after": ("on_server_down", Effect.NOTHING),
     "toa": ("toa", Effect.IN_PLACE),
+    "proxy_protocol": (
+        "proxy_protocol; the server must change at the same time",
+        Effect.INTERRUPTS,
+    ),
     "backup": ("its pool (backup_real_server)", Effect.IN_PLACE),
 }
 _SERVER_IN_TABLE: Final = frozenset(

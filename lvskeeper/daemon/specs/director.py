@@ -66,6 +66,8 @@ class RealServerSpec(Struct, frozen=True, omit_defaults=True, gc=False):
     """``smtp_alert``."""
     toa: int = 0
     """Kind of the TCP option with the address of an IPv6 client, 0 for no option."""
+    proxy_protocol: bool = False
+    """Whether its connections begin with a header of the PROXY protocol."""
     backup: bool = False
     """``backup_real_server``."""
     reset_after: float | None = None
@@ -178,6 +180,11 @@ class VirtualServerSpec(Struct, frozen=True, omit_defaults=True):
         """The real servers, followed by the sorry server."""
         sorry = () if self.sorry_server is None else (self.sorry_server,)
         return self.real_servers + sorry
+
+    @property
+    def sends_headers(self) -> bool:
+        """Whether any of its servers has ``proxy_protocol``."""
+        return any(server.proxy_protocol for server in self.servers)
 
     @property
     def total_weight(self) -> int:

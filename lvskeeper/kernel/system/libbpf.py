@@ -8,7 +8,7 @@ import errno
 import functools
 import os
 import struct
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -29,6 +29,9 @@ _XDP_GENERIC, _XDP_DRIVER = 2, 4
 _LINK_OPTIONS: Final = struct.Struct("NI4x")
 """The begin of ``struct bpf_link_create_opts``: its size, and the flags."""
 
+_MAP_INFO: Final = struct.Struct("=4xI16x16s")
+"""The begin of ``struct bpf_map_info``: the map's number and name."""
+
 _ENUM: Final = 6
 """``BTF_KIND_ENUM``"""
 _ENUM_HEADER: Final = 12
@@ -48,6 +51,9 @@ _SIGNATURES: Final[dict[str, tuple[Any, list[Any]]]] = {
     "bpf_object__find_map_by_name": (_POINTER, [_POINTER, _TEXT]),
     "bpf_object__find_program_by_name": (_POINTER, [_POINTER, _TEXT]),
     "bpf_map__set_pin_path": (_INT, [_POINTER, _TEXT]),
+    "bpf_map__reuse_fd": (_INT, [_POINTER, _INT]),
+    "bpf_map_get_fd_by_id": (_INT, [ctypes.c_uint32]),
+    "bpf_obj_get_info_by_fd": (_INT, [_INT, _POINTER, ctypes.POINTER(ctypes.c_uint32)]),
     "bpf_map__fd": (_INT, [_POINTER]),
     "bpf_program__fd": (_INT, [_POINTER]),
     "bpf_program__attach_cgroup": (_POINTER, [_POINTER, _INT]),
@@ -89,6 +95,18 @@ class Table:
     def pinned(cls, path: Path, key_size: int, value_size: int) -> "Table":
         """Open the map at *path*. Raises :class:`OperatorError`."""
         return cls(_open_pin(path), key_size, value_size)
+
+    @property
+    def number(self) -> int:
+        """The kernel's number of the map; see *inherited* of :class:`Programs`."""
+        return _map_info(self._fd)[0]
+
+    def replace(self, wanted: Mapping[bytes, int]) -> None:
+        """Change a map of numbers to *wanted*; elements that stay are never missing."""
+        for key in set(self.keys()) - wanted.keys():
+            self.remove(key)
+        for key, value in wanted.items():
+            self.set(key, value.to_bytes(self._value_size, "little"))
 
     def set(self, key: bytes, value: bytes) -> None:
         """Add or replace an element. Raises :class:`OperatorError`, for example if it is full."""
@@ -140,10 +158,12 @@ class Programs:
         pins: Path | None = None,
         pinned: tuple[str, ...] = (),
         constants: bytes = b"",
+        inherited: tuple[str, int] | None = None,
     ) -> None:
         """Load *name*. The maps *pinned* are shared with an earlier load through folder *pins*.
 
-        *constants* are the values of its ``const volatile`` variables.
+        *constants* are the values of its ``const volatile`` variables. *inherited* has the name and
+        number of a map of earlier programs; it is used again if it still exists.
         """
         path = PROGRAMS / f"{name}.bpf.o"
         if not path.exists():
@@ -163,6 +183,8 @@ class Programs:
             for table in pinned:
                 assert pins is not None
                 library.bpf_map__set_pin_path(self._map(table), os.fsencode(pins / table))
+            if inherited is not None:
+                self._inherit(*inherited)
             if constants:
                 size = ctypes.byref(ctypes.c_size_t())
                 values = library.bpf_map__initial_value(self._map(".rodata"), size)
@@ -172,6 +194,13 @@ class Programs:
         except OperatorError:
             self.close()
             raise
+
+    def _inherit(self, name: str, number: int) -> None:
+        fd = _library().bpf_map_get_fd_by_id(number)
+        if fd >= 0:
+            if _map_info(fd)[1] == name:
+                _library().bpf_map__reuse_fd(self._map(name), fd)
+            os.close(fd)
 
     def _map(self, name: str) -> int:
         found: int | None = _library().bpf_object__find_map_by_name(self._object, name.encode())
@@ -322,6 +351,14 @@ def enum_names(name: str) -> dict[int, str]:
         }
     finally:
         library.btf__free(types)
+
+
+def _map_info(fd: int) -> tuple[int, str]:
+    """Return the number and the name of a map; 0 and nothing if the kernel refuses."""
+    info, size = ctypes.create_string_buffer(_MAP_INFO.size), ctypes.c_uint32(_MAP_INFO.size)
+    _library().bpf_obj_get_info_by_fd(fd, info, ctypes.byref(size))
+    number, name = _MAP_INFO.unpack(info.raw)
+    return number, name.rstrip(b"\0").decode()
 
 
 def _open_pin(path: Path) -> int:

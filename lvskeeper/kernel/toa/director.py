@@ -6,7 +6,7 @@ the process, and the next director replaces them in one step.
 
 import contextlib
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final, final
 
@@ -14,7 +14,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.toa import ServerPlace, ToaTables
 from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.network.device_programs import Filters, Hook
-from lvskeeper.kernel.system.libbpf import PinnedPrograms, Programs, Table
+from lvskeeper.kernel.system.libbpf import PinnedPrograms, Programs
 from lvskeeper.units import mapped_address
 
 COUNTERS: Final = ("inserted", "no_room", "above_mtu", "segmented", "no_conntrack", "forged")
@@ -36,7 +36,7 @@ class DirectorPrograms:
 
     def __init__(self, pins: Path | None = None) -> None:
         """Load the programs, or use those in the folder *pins* if it exists; see prepare.py."""
-        self._programs: Final = _load(pins)
+        self._programs: Final = pinned_or_loaded(pins, load_programs)
         self._local: Final = self._programs.table("local", _ADDRESS_SIZE, 4)
         self._services: Final = self._programs.table("services", _SERVICE_SIZE, 4)
         self._exceptions: Final = self._programs.table("exceptions", _EXCEPTION_SIZE, 4)
@@ -45,9 +45,9 @@ class DirectorPrograms:
     def fill(self, wanted: ToaTables) -> None:
         """Change the maps to *wanted*; elements that stay are never missing."""
         exceptions = {_exception(place): kind for place, kind in wanted.exceptions.items()}
-        _fill(self._exceptions, exceptions)
-        _fill(self._services, {_service(key): kind for key, kind in wanted.services.items()})
-        _fill(self._local, {mapped_address(address): 1 for address in wanted.local})
+        self._exceptions.replace(exceptions)
+        self._services.replace({_service(key): kind for key, kind in wanted.services.items()})
+        self._local.replace({mapped_address(address): 1 for address in wanted.local})
 
     def filters(self) -> Filters:
         """Return the programs for both sides of a device."""
@@ -66,6 +66,12 @@ class DirectorPrograms:
 
 def load_programs() -> Programs:
     """Load the programs. Raises :class:`OperatorError`."""
+    require_conntrack()
+    return Programs("toa_director")
+
+
+def require_conntrack() -> None:
+    """Load the module that knows the clients. Raises :class:`OperatorError`."""
     if not _CONNTRACK.exists():
         with contextlib.suppress(OSError):
             subprocess.run(["modprobe", "--quiet", "nf_conntrack"], check=False)
@@ -73,26 +79,19 @@ def load_programs() -> Programs:
         raise OperatorError(
             "conntrack is not loaded", status=ExitStatus.UNSUPPORTED, hint="modprobe nf_conntrack"
         )
-    return Programs("toa_director")
 
 
-def _load(pins: Path | None) -> Programs | PinnedPrograms:
+def pinned_or_loaded(pins: Path | None, load: Callable[[], Programs]) -> Programs | PinnedPrograms:
+    """Return the programs in the folder *pins* if it exists, else *load* them."""
     if pins and pins.exists():
         return PinnedPrograms(pins)
     try:
-        return load_programs()
+        return load()
     except OperatorError as error:
         if error.status is not ExitStatus.PERMISSION:
             raise
         hint = "Run `systemctl reload lvskeeper`, which loads them as root."
         raise OperatorError(error.message, status=error.status, hint=hint) from error
-
-
-def _fill(table: Table, wanted: Mapping[bytes, int]) -> None:
-    for key in set(table.keys()) - wanted.keys():
-        table.remove(key)
-    for key, value in wanted.items():
-        table.set(key, value.to_bytes(4, "little"))
 
 
 def _service(key: ServiceKey) -> bytes:

@@ -5,7 +5,7 @@ a daemon with a user of its own:
 
     python3 -m lvskeeper.kernel.toa.prepare RUN_DIR USER CONFIGURATION_DIR
 
-It does nothing if no file of the configuration has ``toa``, ``check_vip`` or ``syn_proxy``.
+It does nothing if no file of the configuration has a keyword that needs programs.
 """
 
 import contextlib
@@ -16,7 +16,6 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from typing import Final, final
 
@@ -24,7 +23,7 @@ from lvskeeper import __version__
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.network import vip_checks, xdp_cookies
 from lvskeeper.kernel.system.libbpf import Programs, is_bpf_file_system
-from lvskeeper.kernel.toa import director
+from lvskeeper.kernel.toa import director, proxy_protocol
 
 
 @final
@@ -33,19 +32,25 @@ class ProgramSet:
     """Programs that a keyword needs."""
 
     keyword: str
-    load: Callable[[], Programs]
+    load: Callable[[Path], Programs]
+    """Gets the runtime directory."""
     tables: tuple[str, ...]
     programs: tuple[str, ...]
 
 
-TOA: Final = ProgramSet("toa", director.load_programs, director.TABLES, director.PROGRAMS)
+TOA: Final = ProgramSet(
+    "toa", lambda _: director.load_programs(), director.TABLES, director.PROGRAMS
+)
 VIP_CHECK: Final = ProgramSet(
-    "check_vip", partial(Programs, "vip_check"), vip_checks.TABLES, vip_checks.PROGRAMS
+    "check_vip", lambda _: Programs("vip_check"), vip_checks.TABLES, vip_checks.PROGRAMS
 )
 SYN_COOKIES: Final = ProgramSet(
-    "syn_proxy", partial(Programs, "syn_cookies"), xdp_cookies.TABLES, xdp_cookies.PROGRAMS
+    "syn_proxy", lambda _: Programs("syn_cookies"), xdp_cookies.TABLES, xdp_cookies.PROGRAMS
 )
-SETS: Final = (TOA, VIP_CHECK, SYN_COOKIES)
+PROXY_PROTOCOL: Final = ProgramSet(
+    "proxy_protocol", proxy_protocol.load_programs, proxy_protocol.TABLES, proxy_protocol.PROGRAMS
+)
+SETS: Final = (TOA, VIP_CHECK, SYN_COOKIES, PROXY_PROTOCOL)
 
 
 def pins_of(run_dir: Path, programs: ProgramSet) -> Path:
@@ -67,14 +72,14 @@ def prepare(run_dir: Path, user: int, wanted: Iterable[ProgramSet]) -> list[str]
     failures = []
     for one in wanted:
         try:
-            _pin(one, pins_of(run_dir, one), user)
+            _pin(one, run_dir, user)
         except OperatorError as error:
             failures.append(f"{one.keyword}: {error}")
     return failures
 
 
-def _pin(wanted: ProgramSet, pins: Path, user: int) -> None:
-    programs = wanted.load()
+def _pin(wanted: ProgramSet, run_dir: Path, user: int) -> None:
+    programs, pins = wanted.load(run_dir), pins_of(run_dir, wanted)
     try:
         pins.mkdir(mode=0o700)
         programs.pin(wanted.tables, wanted.programs, pins)

@@ -76,6 +76,32 @@ class ToaUnavailable(Event, frozen=True):
 
 
 @final
+class ProxyProtocolUnavailable(Event, frozen=True):
+    """``proxy_protocol`` does not work, so its real servers refuse all clients.
+
+    lvskeeper tries it again every minute.
+    """
+
+    NAME: ClassVar = "proxy_protocol_unavailable"
+    LEVEL: ClassVar = Level.ERROR
+    CURE: ClassVar = "Run `lvskeeper doctor`, which names what is missing."
+    reason: Annotated[str, "why it does not work"]
+    hint: Annotated[str, "what to do, if known"]
+
+
+@final
+class ProxyProtocolMismatch(Event, frozen=True):
+    """A real server does not expect the PROXY header that it gets, or misses one."""
+
+    NAME: ClassVar = "proxy_protocol_mismatch"
+    LEVEL: ClassVar = Level.ERROR
+    CURE: ClassVar = "Follow the instruction in `hint`."
+    real_server: Annotated[str, "address and port"]
+    reason: Annotated[str, "how it reacts"]
+    hint: Annotated[str, "what to do"]
+
+
+@final
 class SynProxyMismatch(Event, frozen=True):
     """SYN cookies promise clients a TCP option value that some real servers do not support."""
 

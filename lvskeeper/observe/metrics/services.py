@@ -162,6 +162,12 @@ def _toa(facts: Facts) -> Iterable[Sample]:
         yield (name,), float(value)
 
 
+def _proxy_headers(facts: Facts) -> Iterable[Sample]:
+    director = facts.snapshot.director
+    for name, value in (director.proxy_headers or {}).items() if director else ():
+        yield (name,), float(value)
+
+
 def _repairs(facts: Facts) -> Iterable[Sample]:
     director = facts.snapshot.director
     return one(director.repairs if director else None)
@@ -369,6 +375,14 @@ SERVICE_METRICS: Final = (
         "(`inserted`), without it by reason, and with an address that a client forged.",
         ("result",),
         _toa,
+        Kind.COUNTER,
+    ),
+    Metric(
+        "lvskeeper_proxy_headers_total",
+        "Headers of `proxy_protocol`: `sent` for a connection, `repeated` after a loss, and "
+        "`missing` for a connection that connection tracking does not know.",
+        ("result",),
+        _proxy_headers,
         Kind.COUNTER,
     ),
     _sync("keeps", "1 if a fail-over now would keep connections.", lambda it: it.keeps),

@@ -1,12 +1,23 @@
 """Describe what the kernel does not have as asked, from the events that reported it."""
 
 from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
 
 from lvskeeper.observe.events.catalogue import SysctlWrong, UpkeepFailed
-from lvskeeper.observe.events.fullnat import LocalAddressFailed, ToaUnavailable
+from lvskeeper.observe.events.fullnat import (
+    LocalAddressFailed,
+    ProxyProtocolUnavailable,
+    ToaUnavailable,
+)
 from lvskeeper.observe.events.health import VipBindFailed, VipChecksUnavailable
 from lvskeeper.observe.events.vrrp import SchedulingFailed, VipRefused
 from lvskeeper.observe.status.views import RefusalView
+
+_KEYWORDS: Final = {
+    ToaUnavailable: "toa",
+    ProxyProtocolUnavailable: "proxy_protocol",
+    VipChecksUnavailable: "check_vip",
+}
 
 
 def view_refusals(
@@ -30,10 +41,9 @@ def view_refusals(
                 yield RefusalView(text, part=(groups or {}).get(address, ""))
             case VipBindFailed(change=change, reason=reason, hint=hint):
                 yield RefusalView(f"{change}: {reason}", hint, change.split()[2].partition("/")[0])
-            case ToaUnavailable(reason=reason, hint=hint):
-                yield RefusalView(f"`toa` does not work: {reason}", hint)
-            case VipChecksUnavailable(reason=reason, hint=hint):
-                yield RefusalView(f"`check_vip` does not work: {reason}", hint)
+            case ToaUnavailable() | ProxyProtocolUnavailable() | VipChecksUnavailable():
+                text = f"`{_KEYWORDS[type(event)]}` does not work: {event.reason}"
+                yield RefusalView(text, event.hint)
             case VipRefused(instance=instance, what=what, reason=reason, hint=hint):
                 yield RefusalView(f"{what}: {reason}", hint, instance)
             case SchedulingFailed(what=what, reason=reason):

@@ -49,8 +49,7 @@ def render_status(snapshot: Snapshot, now: float, *, wide: bool = False) -> str:
         parts.append(str(override_section(snapshot, now, wide=wide)))
     if director is not None and director.pools:
         parts.append(str(pool_section(snapshot, now, wide=wide)))
-    if director is not None and director.toa is not None:
-        parts.append(str(toa_section(snapshot, now)))
+    parts += map(str, client_address_sections(snapshot, now))
     if director is not None and director.state_sync is not None:
         parts.append(str(state_sync_section(snapshot, now, wide=wide)))
     return "\n".join(parts)
@@ -411,13 +410,19 @@ def pool_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Secti
     return Section("Local addresses", head, rows, _age(director, now), empty)
 
 
-def toa_section(snapshot: Snapshot, now: float) -> Section:
-    """Return how many packets carried the client's address to real servers."""
+def client_address_sections(snapshot: Snapshot, now: float) -> Iterator[Section]:
+    """Yield how often the real servers got their clients' addresses, for each way in use."""
     director = snapshot.director
-    counters = (director.toa if director else None) or {}
-    head = tuple(name.replace("_", " ").upper() for name in counters)
-    rows = [list(map(str, counters.values()))] if counters else []
-    return Section("Client addresses (TOA), packets", head, rows, _age(director, now), "not used")
+    if director is None:
+        return
+    ways = {
+        "Client addresses (TOA), packets": director.toa,
+        "PROXY headers": director.proxy_headers,
+    }
+    for title, counters in ways.items():
+        if counters is not None:
+            head = tuple(name.replace("_", " ").upper() for name in counters)
+            yield Section(title, head, [list(map(str, counters.values()))], _age(director, now))
 
 
 def state_sync_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Section:

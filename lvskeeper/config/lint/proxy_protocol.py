@@ -1,0 +1,55 @@
+"""Rules for ``proxy_protocol``: a server expects the header on every connection, or on none."""
+
+from collections.abc import Iterator, Sequence
+
+from lvskeeper.config.diagnostics.codes import Code
+from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error
+from lvskeeper.config.lint.context import Site, place
+from lvskeeper.config.model.config import KEEP_ADDRESS
+from lvskeeper.units import Address, format_endpoint
+
+
+def lint_proxy_protocol(sites: Sequence[Site]) -> Iterator[Diagnostic]:
+    """Find servers that cannot get the header, or would get it only from some virtual servers."""
+    sending = [one for one in sites if any(map(one.server.sends_header, one.server.settings))]
+    for site in sending:
+        yield from _impossible(site)
+    if sending:
+        yield from _mixed(sites)
+
+
+def _impossible(site: Site) -> Iterator[Diagnostic]:
+    server, at = site.server, site.span("proxy_protocol", word=0)
+    methods = {
+        (one.lvs_method or server.lb_kind).method
+        for one in server.settings
+        if server.sends_header(one)
+    }
+    if server.protocol != "TCP":
+        message = f"proxy_protocol does not work with {server.protocol}"
+        yield error(Code.PROXY_PROTOCOL, at, message, "Remove it: only TCP can carry the header.")
+    elif direct := sorted(methods & KEEP_ADDRESS):
+        message = f"proxy_protocol does not work with {direct[0]}"
+        hint = "Remove it, also on the real servers: they see the client's address anyway."
+        yield error(Code.PROXY_PROTOCOL, at, message, hint)
+
+
+def _mixed(sites: Sequence[Site]) -> Iterator[Diagnostic]:
+    seen: dict[tuple[Address, int], tuple[bool, Site]] = {}
+    for site in sites:
+        server = site.server
+        ports = {member.port for member in site.members}
+        for real, at in (
+            zip(server.real_servers, site.real, strict=True) if server.protocol == "TCP" else ()
+        ):
+            sends = server.sends_header(real.settings)
+            for port in [real.port] if real.port else sorted(ports):
+                first, other = seen.setdefault((real.address, port), (sends, site))
+                if first is not sends:
+                    name = format_endpoint(real.address, port)
+                    message = (
+                        f"{name} gets PROXY headers from one virtual server, but not from another"
+                    )
+                    hint = f"Use another port of the real server; the other one is at {other.name}."
+                    yield error(Code.PROXY_PROTOCOL, place(at, "proxy_protocol"), message, hint)
+                    return

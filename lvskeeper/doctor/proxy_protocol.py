@@ -1,0 +1,55 @@
+"""Whether this kernel can send PROXY headers, and whether the real servers agree about them."""
+
+import asyncio
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final
+
+from lvskeeper.daemon.director.proxy_headers import header_servers
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.doctor.findings import Finding, Needs, ok, problem
+from lvskeeper.errors import OperatorError
+from lvskeeper.ipvs.types import DestKey
+from lvskeeper.kernel.toa.proxy_protocol import ProxyPrograms
+from lvskeeper.probes.proxy_mismatch import Mismatch, misses_header, refuses_header
+
+MOST: Final = 200
+"""Real servers with the keyword that are examined, and checks of the others."""
+_PART: Final = "proxy_protocol"
+
+
+def proxy_programs(needs: Needs) -> Iterator[Finding]:
+    """Yield whether the kernel accepts the eBPF programs; nothing is attached."""
+    if needs.director is None or not header_servers(needs.director):
+        return
+    try:
+        ProxyPrograms().close()
+    except OperatorError as error:
+        text = f"real servers will get no header, and refuse all clients: {error.message}"
+        yield problem(_PART, text, f"({error.hint})" if error.hint else "")
+    else:
+        yield ok(_PART, "the kernel accepts the eBPF programs")
+
+
+def proxy_servers(needs: Needs) -> Iterator[Finding]:
+    """Yield the real servers that do not expect the header that they get, or miss one."""
+    if needs.director is not None:
+        for server, found in asyncio.run(_examine(needs.director)).items():
+            yield problem(_PART, f"{server}: {found.text}", f"({found.hint})")
+
+
+async def _examine(spec: DirectorSpec) -> dict[DestKey, Mismatch]:
+    sending = (key for key, expects in header_servers(spec).items() if expects and key.port)
+    checks = (
+        check
+        for virtual in spec.virtual_servers
+        for server in virtual.real_servers
+        if not server.proxy_protocol
+        for check in server.checks
+    )
+    questions = [
+        *((key, refuses_header(key)) for key in islice(sending, MOST)),
+        *((DestKey(one.address, one.port), misses_header(one)) for one in islice(checks, MOST)),
+    ]
+    answers = await asyncio.gather(*(question for _, question in questions))
+    return {key: one for (key, _), one in zip(questions, answers, strict=True) if one}

@@ -1,0 +1,50 @@
+"""Find out whether a real server and ``proxy_protocol`` disagree about the header."""
+
+from typing import Final, NamedTuple, final
+
+from msgspec.structs import replace
+
+from lvskeeper.health.spec import CheckKind, CheckSpec, Exchange, Phase
+from lvskeeper.ipvs.types import DestKey
+from lvskeeper.probes.ask import ask
+
+PATIENCE: Final = 1.0
+"""Seconds in which a server that does not know the header closes the connection."""
+_NO_ANSWER: Final = Exchange(expect=b"\0no server sends this\0")
+_TALKING: Final = frozenset({CheckKind.HTTP, CheckKind.SSL, CheckKind.SMTP})
+
+
+@final
+class Mismatch(NamedTuple):
+    """What is wrong with a real server, and what to do."""
+
+    text: str
+    hint: str
+
+
+UNEXPECTED: Final = Mismatch(
+    "it closes the connection after a PROXY header, so it does not seem to expect one",
+    "Switch the PROXY protocol on for this port of the real server, or remove proxy_protocol.",
+)
+MISSED: Final = Mismatch(
+    "its check passes only after a PROXY header, but its clients' connections have none",
+    "Add `proxy_protocol v2`, or switch the PROXY protocol off for this port of the real server.",
+)
+
+
+async def refuses_header(server: DestKey) -> Mismatch | None:
+    """Examine a server that gets headers. They contain QUIT, so that other servers close."""
+    check = CheckSpec(CheckKind.TCP, *server, PATIENCE, exchange=_NO_ANSWER, proxy_header=True)
+    (result,) = await ask([check], {})
+    return UNEXPECTED if result.phase in {Phase.STATUS, Phase.BODY} else None
+
+
+async def misses_header(check: CheckSpec) -> Mismatch | None:
+    """Examine a server that gets no header. It gets one only if it has failed *check* without."""
+    if check.way is not None or not (check.kind in _TALKING or check.exchange):
+        return None
+    (result,) = await ask([check], {})
+    if result.ok or result.phase in {Phase.CONNECT, Phase.INTERNAL}:
+        return None
+    (result,) = await ask([replace(check, proxy_header=True)], {})
+    return MISSED if result.ok else None
