@@ -5,11 +5,15 @@ members that must change. The first rule that returns events is applied, and the
 until no rule returns any. The rules are keepalived's. The group becomes master when all members
 want it. A fault of one member is a fault of all, and so is an impairment. A member that returns to
 backup takes the others along, without priority 0.
+
+Rules see only how many members are in each condition, so a large group costs them no more than a
+small one.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from math import inf
-from typing import Final, TypeAlias, final
+from typing import Final, NamedTuple, TypeAlias, final
 
 from lvskeeper.vrrp import effects as fx
 from lvskeeper.vrrp import events as ev
@@ -18,7 +22,29 @@ from lvskeeper.vrrp.spec import GroupSpec
 from lvskeeper.vrrp.states import Fault, FaultKind, Occasion, State
 from lvskeeper.vrrp.types import InstanceKey
 
-Moves: TypeAlias = list[tuple[Instance, ev.Event]]
+
+@final
+class Condition(NamedTuple):
+    """All that the rules know about a member; see :class:`Instance`."""
+
+    state: State
+    joining: bool
+    wants: bool
+    taking: bool
+    placed: bool
+    offer_ends: float
+    faulty: bool = False
+    """Whether it is in FAULT for a reason other than the group."""
+    impaired: bool = False
+    """Whether it is impaired for a reason other than the group."""
+    refused: bool = False
+    """Whether the kernel accepts none of its addresses."""
+    shared: frozenset[Fault] = frozenset()
+    """The faults that it has because of other members."""
+
+
+Moves: TypeAlias = list[tuple[Condition, ev.Event]]
+"""Events for all members in a condition."""
 Rule: TypeAlias = Callable[["SyncGroup"], Moves]
 
 
@@ -26,7 +52,10 @@ Rule: TypeAlias = Callable[["SyncGroup"], Moves]
 class SyncGroup:
     """State of one sync group. Its members are instances made with ``grouped=True``."""
 
-    __slots__ = ("_fault", "_impairment", "_members", "_spec", "_state")
+    __slots__ = (
+        "_condition_of", "_conditions", "_echoed", "_fault", "_impairment", "_members", "_settled",
+        "_spec", "_state", "_touched",
+    )  # fmt: skip
 
     def __init__(
         self, spec: GroupSpec, members: Iterable[Instance], state: State = State.INIT
@@ -37,6 +66,12 @@ class SyncGroup:
         self._fault = Fault(FaultKind.GROUP, spec.name)
         self._impairment = Fault(FaultKind.GROUP_IMPAIRED, spec.name)
         self._state = state
+        self._condition_of = {key: self._condition(one) for key, one in self._members.items()}
+        self._conditions = Counter(self._condition_of.values())
+        self._settled = False
+        """Whether the rules have seen the present conditions."""
+        self._touched: dict[InstanceKey, Instance] = {}
+        self._echoed = -inf
 
     @property
     def spec(self) -> GroupSpec:
@@ -47,6 +82,11 @@ class SyncGroup:
     def members(self) -> tuple[Instance, ...]:
         """The member instances."""
         return tuple(self._members.values())
+
+    @property
+    def conditions(self) -> Counter[Condition]:
+        """The number of members in each condition, to read only."""
+        return self._conditions
 
     @property
     def state(self) -> State:
@@ -72,96 +112,123 @@ class SyncGroup:
 
     def on(self, key: InstanceKey, event: ev.Event, now: float) -> list[fx.Effect]:
         """Apply *event* to member *key*, then update the other members."""
-        effects = self._members[key].on(event, now)
+        effects = self._apply(key, event, now)
         return effects + self._echo(key, effects, now) + self.settle(now)
 
     def on_all(self, event: ev.Event, now: float) -> list[fx.Effect]:
         """Apply *event* to all members before the rules compare them: start, stop, ..."""
-        effects = [effect for member in self.members for effect in member.on(event, now)]
+        effects = [effect for key in self._members for effect in self._apply(key, event, now)]
         return effects + self.settle(now)
+
+    def take_touched(self) -> Iterable[Instance]:
+        """Return the members that got an event since the last call."""
+        touched, self._touched = self._touched, {}
+        return touched.values()
 
     def settle(self, now: float) -> list[fx.Effect]:
         """Apply the rules until none returns an event."""
         effects: list[fx.Effect] = []
+        if self._settled:
+            return effects
         while moves := next(filter(None, (rule(self) for rule in RULES)), None):
-            for member, event in moves:
-                effects += member.on(event, now)
+            for key, condition in [*self._condition_of.items()]:
+                for meant, event in moves:
+                    if meant == condition:
+                        effects += self._apply(key, event, now)
+        self._settled = True
         old, self._state = self._state, self._common_state()
         if old is not self._state:
             effects.append(fx.GroupChanged(self._spec.name, old, self._state))
         return effects
 
+    def _apply(self, key: InstanceKey, event: ev.Event, now: float) -> list[fx.Effect]:
+        member = self._touched[key] = self._members[key]
+        effects = member.on(event, now)
+        old, new = self._condition_of[key], self._condition(member)
+        if new != old:
+            self._settled = False
+            self._condition_of[key] = new
+            self._conditions[new] += 1
+            self._conditions[old] -= 1
+            if not self._conditions[old]:
+                del self._conditions[old]
+        return effects
+
+    def _condition(self, one: Instance) -> Condition:
+        plain = Condition(one.state, one.joining, one.wants, one.taking, one.placed, one.offer_ends)
+        if not (faults := one.faults):
+            return plain
+        impairments = one.impairments
+        return plain._replace(
+            faulty=one.state is State.FAULT and bool(one.blocking - {self._fault}),
+            impaired=bool(impairments - {self._impairment}),
+            refused=any(fault.kind is FaultKind.REFUSED for fault in impairments),
+            shared=faults & {self._fault, self._impairment},
+        )
+
     def _echo(self, key: InstanceKey, effects: list[fx.Effect], now: float) -> list[fx.Effect]:
         """Announce the other members' addresses too if one member had to defend its own."""
-        if not any(isinstance(effect, fx.LowerHeard) for effect in effects):
+        if now == self._echoed or not any(isinstance(one, fx.LowerHeard) for one in effects):
             return []
+        self._echoed = now  # the adverts of a whole group arrive together
         due = ev.AnnouncementDue(Occasion.LOWER_PRIORITY)
-        others = (member for member in self.members if member.key != key)
-        return [effect for other in others for effect in other.on(due, now)]
+        others = (other for other in self._members if other != key)
+        return [effect for other in others for effect in self._apply(other, due, now)]
 
     def _common_state(self) -> State:
-        settled = [member for member in self.members if not member.joining]
-        states = {member.state for member in settled or self.members}
+        settled = [one for one in self._conditions if not one.joining]
+        states = {one.state for one in settled or self._conditions}
         order = (State.FAULT, State.INIT, State.BACKUP, State.MASTER)
         return next(state for state in order if state in states)
 
-    def has_own_fault(self, member: Instance) -> bool:
-        """Return whether *member* is in FAULT for a reason other than the group."""
-        return member.state is State.FAULT and bool(member.blocking - {self._fault})
 
-    def shared_faults(self) -> Iterator[tuple[Instance, Fault, bool]]:
-        """Yield whether each member must have each fault of the group.
+def _shared_faults(group: SyncGroup) -> Iterator[tuple[Condition, Fault, bool]]:
+    """Yield whether members must have each fault of the group, because another one has a fault.
 
-        A member serves without addresses of its own, unless no member has any.
-        """
-        faulty = {member.key for member in self.members if self.has_own_fault(member)}
-        impaired = {
-            member.key for member in self.members if member.impairments - {self._impairment}
-        }
-        idle = all(
-            any(fault.kind is FaultKind.REFUSED for fault in member.impairments)
-            for member in self.members
-        )
-        for member in self.members:
-            yield member, self._fault, idle or bool(faulty - {member.key})
-            yield member, self._impairment, bool(impaired - {member.key})
+    A member serves without addresses of its own, unless no member has any.
+    """
+    conditions = group.conditions
+    faulty = sum(count for one, count in conditions.items() if one.faulty)
+    impaired = sum(count for one, count in conditions.items() if one.impaired)
+    idle = all(one.refused for one in conditions)
+    for one in conditions:
+        yield one, group.fault, idle or faulty > one.faulty
+        yield one, group.impairment, impaired > one.impaired
 
 
 def _faults_spread(group: SyncGroup) -> Moves:
     return [
-        (member, ev.Faulted(fault))
-        for member, fault, due in group.shared_faults()
-        if due and fault not in member.faults
+        (one, ev.Faulted(fault))
+        for one, fault, due in _shared_faults(group)
+        if due and fault not in one.shared
     ]
 
 
 def _faults_heal(group: SyncGroup) -> Moves:
     return [
-        (member, ev.Healed(fault))
-        for member, fault, due in group.shared_faults()
-        if not due and fault in member.faults
+        (one, ev.Healed(fault))
+        for one, fault, due in _shared_faults(group)
+        if not due and fault in one.shared
     ]
 
 
 def _masters_offer_together(group: SyncGroup) -> Moves:
     """Let all members offer their role at once, because other groups take over as a whole."""
-    masters = [member for member in group.members if member.state is State.MASTER]
-    until = max((member.offer_ends for member in masters), default=-inf)
-    return [(member, ev.Offered(until)) for member in masters if member.offer_ends < until]
+    masters = [one for one in group.conditions if one.state is State.MASTER]
+    until = max((one.offer_ends for one in masters), default=-inf)
+    return [(one, ev.Offered(until)) for one in masters if one.offer_ends < until]
 
 
 def _masters_stand_back_together(group: SyncGroup) -> Moves:
-    masters = [member for member in group.members if member.state is State.MASTER]
-    if all(member.state is State.MASTER or member.joining for member in group.members):
+    if all(one.state is State.MASTER or one.joining for one in group.conditions):
         return []
-    return [(member, ev.StandBack()) for member in masters]
+    return [(one, ev.StandBack()) for one in group.conditions if one.state is State.MASTER]
 
 
 def _take_overs_end_together(group: SyncGroup) -> Moves:
-    takers = [member for member in group.members if member.taking]
-    if all(member.wants for member in group.members):
+    if all(one.wants for one in group.conditions):
         return []
-    return [(member, ev.StandBack()) for member in takers]
+    return [(one, ev.StandBack()) for one in group.conditions if one.taking]
 
 
 def _masters_take_over_together(group: SyncGroup) -> Moves:
@@ -169,15 +236,15 @@ def _masters_take_over_together(group: SyncGroup) -> Moves:
 
     The first round installs their addresses, the second makes them masters.
     """
-    takers = [member for member in group.members if member.state is State.BACKUP]
-    others = [member for member in group.members if member.state is State.MASTER]
-    if len(takers) + len(others) < len(group.members) or not all(one.wants for one in takers):
+    takers = [one for one in group.conditions if one.state is State.BACKUP]
+    others = [one for one in group.conditions if one.state is State.MASTER]
+    if len(takers) + len(others) < len(group.conditions) or not all(one.wants for one in takers):
         return []
     if others and not all(one.joining for one in takers):
         return []
-    if not all(member.placed for member in takers):
-        takers = [member for member in takers if not member.taking]
-    return [(member, ev.TakeOver()) for member in takers]
+    if not all(one.placed for one in takers):
+        takers = [one for one in takers if not one.taking]
+    return [(one, ev.TakeOver()) for one in takers]
 
 
 RULES: Final[tuple[Rule, ...]] = (

@@ -254,7 +254,7 @@ class Router:
             self._deadlines.set(key, instance.deadline())
             return effects
         effects = group.on(key, event, now)
-        self._arm(group.members)
+        self._arm(group.take_touched())
         return effects
 
     def on_all(self, event: ev.Event, now: float) -> Effects:
