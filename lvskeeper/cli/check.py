@@ -51,11 +51,15 @@ def add_reading(parser: argparse.ArgumentParser) -> None:
         help="read lines that begin with @ID, and skip other ids (default: the host name up to its "
         "first dot)",
     )  # fmt: skip
+    add_leniency(parser)
+
+
+def add_leniency(parser: argparse.ArgumentParser) -> None:
+    """Declare the options that say which findings do not count."""
     parser.add_argument(
         "--off", action="append", default=[], type=_code, metavar="CODE",
         help="do not report warnings with this code, such as LK0324; may be repeated",
     )  # fmt: skip
-
     parser.add_argument(
         "--compat", choices=("keepalived",),
         help="where keepalived only logs an error and skips that part, do the same with a warning",
@@ -134,7 +138,7 @@ def _print_json(loaded: "Loaded") -> None:
         "switched_off": loaded.switched_off,
         "relaxable": loaded.relaxable,
         "counts": _counts(loaded.config) if loaded.config else None,
-        "notes": _notes(loaded.config) if loaded.config else [],
+        "notes": _notes(loaded, loaded.config) if loaded.config else [],
         "diagnostics": [as_json(one) for one in loaded.diagnostics],
     }
     print(json.dumps(document, indent=2, ensure_ascii=False))
@@ -154,7 +158,7 @@ def _print_text(path: str, loaded: "Loaded", *, github: bool) -> None:
             out.append(f"{path}: note: {HINT}")
         out.append(f"{path}: refused: {format_count(len(loaded.errors), 'error')}, {warnings}")
     else:
-        out += [f"{path}: note: {note}" for note in _notes(loaded.config)]
+        out += [f"{path}: note: {note}" for note in _notes(loaded, loaded.config)]
         counts = _counts(loaded.config)
         if loaded.nodes:
             counts = {"nodes": len(loaded.nodes)} | counts
@@ -179,11 +183,15 @@ def _counts(config: "Config") -> dict[str, int]:
     }
 
 
-def _notes(config: "Config") -> list[str]:
+def _notes(loaded: "Loaded", config: "Config") -> list[str]:
     """Return the capacity of the pools in use, and advice that is no warning."""
     from lvskeeper.config.lint.shared_ports import shared_port
 
     notes = [note] if (note := shared_port(config)) else []
+    if config.vrrp and config.vrrp.instances and not (loaded.nodes or loaded.ids):
+        from lvskeeper.daemon.rehearsal.unknown_peer import peer_notes
+
+        notes += peer_notes(config)
     if any(server.syn_proxy for server in config.served):
         from lvskeeper.config.lint.syn_rate import syn_rate_advice
         from lvskeeper.kernel.system.sysctls import CONNTRACK_MINIMUM, read_number

@@ -75,15 +75,18 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _daemon(run_dir: Path) -> "Iterator[Finding]":
-    """Yield what a running daemon reports about its addresses and state sync."""
+    """Yield what a running daemon reports about its addresses, its master and state sync."""
     from lvskeeper.cli.client import Client
     from lvskeeper.doctor.findings import carried, problem
+    from lvskeeper.doctor.weights import weights
     from lvskeeper.observe.status.kernel_state import misplaced_vips
 
     with contextlib.suppress(OperatorError):
         snapshot = Client(run_dir).snapshot()
         for text in misplaced_vips(snapshot):
             yield problem("VIPs", text, "(lvskeeper explain instance NAME)")
+        if snapshot.router is not None:
+            yield from weights(snapshot.router.instances)
         if snapshot.director is not None and snapshot.director.state_sync is not None:
             yield carried(snapshot.director.state_sync)
 

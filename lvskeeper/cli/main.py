@@ -16,6 +16,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 COMMANDS: Final = {
     "run": "run the daemon in the foreground",
     "check": "check a configuration file",
+    "rehearse": "play each single failure of a pair, and say which ones clients would not survive",
     "convert": "convert a configuration: keepalived.conf to YAML, or back",
     "schema": "print the JSON schema of the YAML form",
     "status": "show the state of a running daemon",
@@ -47,7 +48,7 @@ _FULL: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
 _STATUSES: Final = """\
 exit status:
   0   done; plan: nothing would change
-  1   check --strict, doctor: warnings; plan: changes; demo, trace: a failure; status --is-...: no
+  1   --strict, doctor: warnings; plan: changes; demo, trace: a failure; status --is-...: no
   2   the configuration or the command line is refused
   3   a privilege is missing (root, or CAP_NET_ADMIN)
   4   the kernel lacks ip_vs or another feature; doctor: something will not work

@@ -38,6 +38,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="show what a reload from OLD to FILE would change, without this kernel",
     )  # fmt: skip
     parser.add_argument(
+        "--peer", metavar="FILE", action="append", default=[],
+        help="the file of another node, to play failures as `rehearse` does; may be repeated",
+    )  # fmt: skip
+    parser.add_argument(
         "--run-dir", type=Path, default=Path("/run/lvskeeper"), metavar="DIR",
         help="runtime directory of the daemon, with its state files (default: %(default)s)",
     )  # fmt: skip
@@ -58,8 +62,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "use it, established ones continue; affects connections: established ones may end, or "
         "move to the peer; interrupts: a service or an address goes away, for a moment or for "
         "good; needs a restart: it has no effect before the next start. Changes that wait for a "
-        "successful check or an election are listed as waiting. Exit status: 0 nothing would "
-        "change, 1 there are changes, 2 a file is refused."
+        "successful check or an election are listed as waiting. Notes name the failures that FILE "
+        "does not survive, and with --against the failures that become worse. Exit status: "
+        "0 nothing would change, 1 there are changes, 2 a file is refused."
     )
 
 
@@ -86,6 +91,7 @@ def run(args: argparse.Namespace) -> int:
                 f"a reload refuses this file: it has no virtual server, and {count} would go away; "
                 "`reload --allow-empty` insists"
             )
+    remarks += _failures(args) if specs[1] else ()
     if args.format == "json":
         document = {"notes": remarks, "changes": [asdict(change) for change in changes]}
         print(json.dumps(document, indent=2, ensure_ascii=False))
@@ -132,6 +138,31 @@ def _load(file: str, args: argparse.Namespace, refusals: list[str] | None = None
         router = msgspec.json.decode(loaded.router, type=RouterSpec)
     bfd = msgspec.json.decode(loaded.bfd, type=BfdSpec) if loaded.bfd != NOTHING else None
     return read_director(loaded.spec), router, loaded.namespaces, bfd
+
+
+def _failures(args: argparse.Namespace) -> list[str]:
+    """Return the mistakes that a rehearsal finds, or what becomes worse than with the old file."""
+    from lvskeeper.cli.rehearse import read_nodes
+    from lvskeeper.daemon.rehearsal.files import nodes_of
+    from lvskeeper.daemon.rehearsal.rehearsal import Rehearsal
+    from lvskeeper.daemon.rehearsal.report import worse
+    from lvskeeper.daemon.rehearsal.unknown_peer import peer_notes
+
+    paths = [args.file, *args.peer]
+    files = read_nodes(paths, (), compat=bool(args.compat), first=args.config_id)
+    if errors := [str(error) for one in files for error in one.loaded.errors]:
+        return [f"no failures were played: {errors[0]}"]
+    nodes = nodes_of(files)
+    if len(nodes) == 1:
+        return peer_notes(nodes[0].config)
+    new = Rehearsal(nodes, args.off)
+    if args.against is not None:
+        # A peer with the same file gets the change too.
+        paths = [args.against if path == args.file else path for path in paths]
+        old = nodes_of(read_nodes(paths, [one.name for one in nodes], compat=bool(args.compat)))
+        if len(old) == len(nodes):
+            return [*worse(Rehearsal(old, args.off), new)]
+    return [str(one.diagnostic) for one in new.findings]
 
 
 def _count_running(run_dir: Path) -> int:

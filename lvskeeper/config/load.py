@@ -70,6 +70,8 @@ class Loaded(Struct, frozen=True):
     """The names of the nodes of the cluster."""
     sources: Sequence[Source] = ()
     """The files."""
+    ids: tuple[str, ...] = ()
+    """The names in conditions such as ``@lb1``."""
 
     @property
     def errors(self) -> tuple[Diagnostic, ...]:
@@ -187,7 +189,7 @@ def judge(
         left = tuple(without_secrets(left))
     return Loaded(
         None if failed else config, left, switched_off, relaxable, built.origin, tree.nodes,
-        tree.sources,
+        tree.sources, tree.ids,
     )  # fmt: skip
 
 

@@ -3,6 +3,7 @@
 import os
 
 import pytest
+from msgspec.structs import replace
 from support.memfiles import MemoryFiles, MemoryHost
 from support.paths import GOLDEN
 
@@ -11,6 +12,8 @@ from lvskeeper.config.diagnostics.diagnostic import as_json, render_text
 from lvskeeper.config.diagnostics.source import Surroundings
 from lvskeeper.config.every_node import load_for_every_node
 from lvskeeper.config.load import Loaded, load
+from lvskeeper.daemon.rehearsal.files import load_nodes, nodes_of
+from lvskeeper.daemon.rehearsal.rehearsal import Rehearsal
 from lvskeeper.probes.pcre import compiled
 
 BAD = GOLDEN / "config" / "bad"
@@ -37,13 +40,18 @@ def load_bad(name: str) -> Loaded:
         around = Surroundings(config_id=node)
         return load(name, files, around, host=host if here else None, compile_regex=compiled)
 
+    if name == "pair.conf":
+        nodes = load_nodes([name], (), lambda _, node: read(node, False))
+        found = (one.diagnostic for one in Rehearsal(nodes_of(nodes)).findings)
+        ordered = sorted(found, key=lambda one: one.span.sort_key)
+        return replace(nodes[0].loaded, diagnostics=tuple(ordered))
     return load_for_every_node(read, "", elsewhere=True)
 
 
 @pytest.mark.parametrize("name", NAMES)
 def test_text(name: str) -> None:
     loaded = load_bad(name)
-    assert (loaded.config is None) == (name != "kernel.conf")
+    assert (loaded.config is None) == (name not in {"kernel.conf", "pair.conf"})
     text = "\n".join(render_text(one) for one in loaded.diagnostics) + "\n"
     golden = BAD / f"{name}.txt"
     if os.environ.get("LVSKEEPER_GOLDEN") == "write":

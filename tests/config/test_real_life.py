@@ -23,12 +23,11 @@ def test_it_loads_with_warnings() -> None:
         for one in loaded.diagnostics
         if one.code not in {Code.CLEAR_PASSWORD, Code.WEAK_FILE}  # modes of the tree
     }
-    assert set(others) == {"LK0219", "LK0366", "LK0423", "LK0432", "LK0434"}
+    assert set(others) == {"LK0219", "LK0366", "LK0423", "LK0432"}
     assert others["LK0423"].startswith(
         "in the group 'VG_1' the weight of a single member has no effect"
     )
     assert others["LK0432"].startswith("in the group 'VG_1' the members differ in state")
-    assert others["LK0434"].startswith("one failure of 'chk_haproxy' moves the addresses")
 
 
 def test_what_is_served_is_there() -> None:

@@ -94,6 +94,7 @@ CASES: list[tuple[State, ev.Event, State, list[Any]]] = [
     (B, heard(100, LOW), B, [fx.MasterLearned(KEY, LOW, 100, NO_ADDRESS)]),
     (B, heard(50, HIGH), B, [fx.LowerDiscarded(KEY, HIGH, 50)]),
     (B, ev.MasterLost(HIGH, 100.0), B, []),
+    (B, ev.AddressesElsewhere(200.0), B, []),
     (B, heard(0, HIGH), B, [fx.PeerResigned(KEY, HIGH, obeyed=True)]),
     (
         B,
@@ -206,6 +207,7 @@ def test_what_is_illegal() -> None:
         ("MASTER", "Started"), ("MASTER", "TakeOver"),
         ("FAULT", "Started"), ("FAULT", "TimerFired"), ("FAULT", "TakeOver"),
         ("FAULT", "StandBack"), ("FAULT", "Offered"),
+        *((state, "AddressesElsewhere") for state in ("INIT", "MASTER", "FAULT")),
     }  # fmt: skip
 
 
@@ -218,7 +220,7 @@ def test_an_illegal_event_raises_and_changes_nothing(state: State, kind: Any) ->
     vi = in_state(state)
     before = snapshot(vi)
     with pytest.raises(IllegalTransitionError, match=f"{kind.__name__} in state {state.value}"):
-        vi.on(kind(0.0) if kind is ev.Offered else kind(), 1000.0)
+        vi.on(kind(0.0) if kind in {ev.Offered, ev.AddressesElsewhere} else kind(), 1000.0)
     assert snapshot(vi) == before
 
 

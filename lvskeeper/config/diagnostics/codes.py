@@ -330,7 +330,7 @@ class Code(Enum):
     CLEAR_PASSWORD = "LK0431", "A password is in a file that other users can read."
     GROUP_DIFFERS = "LK0432", "The instances of a sync group differ in state or pre-emption."
     MANY_ADVERTS = "LK0433", "A router or a link has to carry too many adverts."
-    PING_PONG = "LK0434", "A single result of a script moves the addresses."
+    PING_PONG = "LK0434", "A single result of a script may move the addresses."
     SLOW_ANNOUNCE = "LK0435", "Announcing the addresses after a takeover takes too long."
     BFD = "LK0436", "A BFD session is defined twice, or fast_failover has no effect."
     BFD_LOAD = "LK0437", "BFD packets may be late, so that sessions go down without a failure."
@@ -339,6 +339,12 @@ class Code(Enum):
         "The kernel of this machine refuses an address, a route or a rule of an instance.",
         "Correct or remove the line: directors without it serve only while no other one does.",
     )
+    NO_AGREEMENT = (
+        "LK0440",
+        "rehearse: the nodes do not agree on one master, although nothing fails.",
+    )
+    NO_FAILOVER = "LK0441", "rehearse: a failure does not move the addresses to a healthy node."
+    NO_SERVICE = "LK0442", "rehearse: after a fail-over, clients get no answer."
     VIP_NETWORK = (
         "LK0430",
         "A VIP is the address or broadcast address of its network, or has a wrong prefix length.",

@@ -9,7 +9,7 @@ from lvskeeper.config.diagnostics.diagnostic import Diagnostic, warning
 from lvskeeper.config.lint.vrrp_instance import VrrpSite
 from lvskeeper.config.model.vrrp import VrrpInstance
 from lvskeeper.config.model.vrrp_config import VrrpConfig
-from lvskeeper.config.model.vrrp_resolve import announcing_of, spacing_of, weight_of
+from lvskeeper.config.model.vrrp_resolve import announcing_of, priority_of, spacing_of, weight_of
 from lvskeeper.vrrp.timers import OWNER
 
 MAX_ADVERTS: Final = 2_550.0
@@ -74,19 +74,25 @@ def _state(one: VrrpInstance) -> str:
 
 
 def _flapping(vrrp: VrrpConfig, origin: VrrpOrigin) -> Iterator[Diagnostic]:
-    """Find scripts whose single result moves the addresses, without any delay."""
-    eager = {
-        entry.name
-        for one in vrrp.instances
-        if not one.nopreempt and not one.preempt_delay
-        for entry in one.track_script
+    """Find scripts whose single result may move the addresses, without any delay."""
+    defaults = {script.name: script.weight for script in vrrp.scripts}
+    unweighted = {
+        name for one in vrrp.groups if not one.sync_group_tracking_weight for name in one.group
     }
+    eager: dict[str, bool] = {}
+    for one in vrrp.instances:
+        for entry in () if one.nopreempt or one.preempt_delay else one.track_script:
+            is_fault = not weight_of(entry, defaults.get(entry.name)).weight
+            if is_fault or not (one.name in unweighted or priority_of(one) == OWNER):
+                eager[entry.name] = is_fault or eager.get(entry.name, False)
     for script, at in zip(vrrp.scripts, origin.of("scripts"), strict=True):
         if script.name in eager and script.fall == 1 and script.rise == 1:
+            # What a weight does depends on the peer's priority.
+            moves = "moves" if eager[script.name] else "may move"
             message = (
-                f"one failure of '{script.name}' moves the addresses to the peer, and one success "
+                f"one failure of '{script.name}' {moves} the addresses to the peer, and one "
+                f"success {moves} them back"
             )
-            message += "moves them back"
             hint = (
                 "Add `fall 2` and `rise 2` to the script, or preempt_delay or nopreempt to the "
                 "instances."

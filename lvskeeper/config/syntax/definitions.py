@@ -74,6 +74,8 @@ class Expander:
         self.nodes = nodes
         self.found = found
         self.known: dict[str, Definition] = {}
+        self.ids: dict[str, None] = {}
+        """The names in the conditions so far, in their order."""
         self.made = 0
         self.size = 0
 
@@ -184,6 +186,7 @@ class Expander:
             span = self.span(at, line, 0, len(line.text))
             self.found.append(warning(Code.LANGUAGE, span, message, hint))
             return None
+        self.ids[condition["name"]] = None
         holds = (condition["name"] == own) is not bool(condition["other"])
         return line.cut(condition.end()) if holds else None
 

@@ -86,6 +86,8 @@ class Tree(Struct):
     """The files, in the order of reading."""
     nodes: tuple[str, ...] = ()
     """The names of the nodes in the ``cluster`` blocks."""
+    ids: tuple[str, ...] = ()
+    """The names in conditions such as ``@lb1``."""
 
     @property
     def has_wrong_braces(self) -> bool:

@@ -137,7 +137,7 @@ class Parser:
     def finish(self) -> None:
         """Store the nodes in the tree, and report if this machine is none of them."""
         nodes, own = self.nodes(), self.surroundings.config_id
-        self.tree.nodes = tuple(nodes)
+        self.tree.nodes, self.tree.ids = tuple(nodes), tuple(self.expander.ids)
         if nodes and own and own not in nodes:
             message = f"this machine is '{own}', and no node has this name"
             hint = (

@@ -91,6 +91,21 @@ def compile_router(config: Config) -> r.RouterSpec | None:
     )
 
 
+def written_tracks(config: Config) -> dict[str, tuple[Track, ...]]:
+    """Return what the file lets each instance and its group track, also where it has no effect."""
+    vrrp = config.vrrp or VrrpConfig()
+    compiler = _Compiler(vrrp, config.global_defs.script_user)
+    of_group = {name: (*compiler.tracks(one),) for one in vrrp.groups for name in one.group}
+    return {
+        one.name: (
+            *compiler.tracks(one, own=one.interface),
+            *compiler.service_tracks(one),
+            *of_group.get(one.name, ()),
+        )
+        for one in vrrp.instances
+    }
+
+
 def _followed(config: Config, vrrp: VrrpConfig) -> str:
     """Return the name of the instance that ``state_sync`` follows, or an empty text."""
     if config.state_sync is None:
@@ -107,6 +122,7 @@ class _Compiler:
         self.settings = vrrp.globals
         self.user = user
         self.priorities = Priorities()
+        self.services = vrrp.services
         self.weights = {
             TrackKind.SCRIPT: {one.name: one.weight for one in vrrp.scripts},
             TrackKind.FILE: {one.name: one.weight for one in vrrp.files},
@@ -299,6 +315,8 @@ class _Compiler:
 
         Otherwise one member could be better here and another one at the peer.
         """
+        if not self.services:
+            return
         trackers: list[m.VrrpInstance | m.SyncGroup] = [one]
         for group in self.vrrp.groups:
             if one.name in group.group:

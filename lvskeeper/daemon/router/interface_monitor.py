@@ -427,11 +427,8 @@ class InterfaceMonitor:
 
     def _faults_beside(self, config: InstanceConfig) -> Iterator[Fault]:
         """Yield the faults of other interfaces that have addresses or routes of an instance."""
-        own = {config.spec.key.interface, config.vmac.name if config.vmac else ""}
-        below = {vmac.name: lower for lower, vmac in config.address_vmacs}
-        for device in _devices_held(config) - own:
-            # lvskeeper sets virtual devices up; their carrier comes from the interface below
-            view = self._links.view(below.get(device, device))
+        for device, link in config.other_links.items():
+            view = self._links.view(link)
             if not view.present or not self._has(device):
                 yield Fault(FaultKind.INTERFACE_MISSING, device)
             elif not view.well:
@@ -528,12 +525,6 @@ def _stands_on(runtime: InstanceRuntime, names: set[str]) -> bool:
     return runtime.key.interface in names or any(
         place.interface in names for place in runtime.places
     )
-
-
-def _devices_held(config: InstanceConfig) -> set[str]:
-    """Return the interfaces that a master needs for its addresses and routes."""
-    addresses = {held.device for held in config.addresses if held.watched}
-    return (addresses | {route.device for route in config.routes if route.watched}) - {""}
 
 
 def _interfaces(spec: RouterSpec) -> set[str]:

@@ -99,6 +99,18 @@ class InstanceConfig(Struct, frozen=True):
     addresses but send no adverts, so that switches keep its MAC there; 0 for never."""
     notifies: Notifies = field(default_factory=Notifies)
 
+    @property
+    def other_links(self) -> dict[str, str]:
+        """Other devices than its own that it needs for addresses and routes, each with its link.
+
+        The carrier of a virtual device comes from the interface below it.
+        """
+        own = {"", self.spec.key.interface, self.vmac.name if self.vmac else ""}
+        below = {vmac.name: lower for lower, vmac in self.address_vmacs}
+        needed = {held.device for held in self.addresses if held.watched}
+        needed |= {route.device for route in self.routes if route.watched}
+        return {device: below.get(device, device) for device in needed - own}
+
 
 @final
 class GroupConfig(Struct, frozen=True):

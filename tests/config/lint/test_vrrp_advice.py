@@ -121,6 +121,16 @@ def test_a_finding_and_its_cure(code: Code, bad: str, good: str) -> None:
     assert read(bad).config is not None
 
 
+@pytest.mark.parametrize(
+    ("weight", "line", "verb"),
+    [("0", "priority 255", "moves"), ("-5", "priority 9", "may move"), ("-5", "priority 255", "")],
+)
+def test_one_result_moves_the_addresses_only_if_it_can(weight: str, line: str, verb: str) -> None:
+    found = read(TRACKED % (f"weight {weight}", "", line)).diagnostics
+    said = [one.message.partition(" the addr")[0] for one in found if one.code is Code.PING_PONG]
+    assert said == [f"one failure of 'S' {verb}"] * bool(verb)
+
+
 def test_a_secret_is_told_where_others_can_read_it() -> None:
     assert Code.CLEAR_PASSWORD in codes(PASS, exposed="a.conf")
     assert codes(PASS) == []

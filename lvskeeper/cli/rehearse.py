@@ -1,0 +1,164 @@
+"""``lvskeeper rehearse``: play each single failure of a pair before it happens."""
+
+import argparse
+import gc
+import os
+import sys
+import time
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Final
+
+from lvskeeper.cli.check import add_leniency
+from lvskeeper.cli.defaults import DEFAULT_FILE
+from lvskeeper.cli.output import print_json
+from lvskeeper.errors import ExitStatus
+from lvskeeper.units import format_count
+
+if TYPE_CHECKING:
+    from lvskeeper.config.diagnostics.diagnostic import Diagnostic
+    from lvskeeper.config.load import Loaded
+    from lvskeeper.daemon.rehearsal.files import NodeFile
+    from lvskeeper.daemon.rehearsal.rehearsal import Rehearsal
+
+PROGRESS: Final = 2.0
+"""Seconds between two lines about the progress."""
+UNKNOWN_PEER: Final = (
+    "the file describes one node only. Name the peer's file too; name the same file twice if both "
+    "nodes use it"
+)
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of the command."""
+    parser.add_argument(
+        "files", metavar="FILE", nargs="*", default=[str(DEFAULT_FILE)],
+        help="the file of each node, or one file with lines such as @lb1 or with a cluster "
+        f"(default: {DEFAULT_FILE})",
+    )  # fmt: skip
+    parser.add_argument(
+        "--table", action="store_true", help="print all failures as Markdown, for a change request"
+    )
+    parser.add_argument(
+        "--strict", action="store_true", help="exit with status 1 if there are warnings"
+    )
+    parser.add_argument(
+        "-i", "--config-id", metavar="ID", action="append", default=[],
+        help="the name of a node, once for each (default: the names of the files, or those in the "
+        "one file)",
+    )  # fmt: skip
+    add_leniency(parser)
+    parser.add_argument(
+        "-o", "--output", "--format", dest="format", choices=("text", "json", "github"),
+        default="text",
+        help="form of the output; github: workflow commands, which show findings at their lines",
+    )  # fmt: skip
+    parser.epilog = (
+        "It needs only the files, and runs nothing that they name. Each tracked script, process, "
+        "file, BFD session and virtual server, each link, node and daemon fails alone, at the "
+        "worst moment, and comes back. Exit status: 0 played, 1 warnings with --strict, 2 a file "
+        "is refused, or the peer is unknown."
+    )
+
+
+def run(args: argparse.Namespace) -> int:
+    """Print the results; return the exit status."""
+    paths, ids = args.files, args.config_id
+    if len({*ids}) < len(ids) or (ids and len(paths) not in {1, len(ids)}):
+        args.refuse("give a different --config-id for each file")
+    if args.table and args.format != "text":
+        args.refuse("--table has only one form; -o json includes its rows")
+    # The results live until the end, so collections would only take time.
+    gc.disable()
+    try:
+        return _rehearse(read_nodes(paths, ids, compat=bool(args.compat)), args)
+    finally:
+        gc.enable()
+
+
+def read_nodes(
+    paths: Sequence[str], ids: Sequence[str], *, compat: bool, first: str | None = None
+) -> "list[NodeFile]":
+    """Return what the nodes read from *paths* on any machine; see ``load_nodes``."""
+    os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
+    from lvskeeper.config.load import load
+    from lvskeeper.daemon.rehearsal.files import load_nodes
+    from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
+
+    def read(path: str, node: str) -> "Loaded":
+        return load(
+            path, LocalFiles(copies=True), local_surroundings(node), compat=compat, allow_empty=True
+        )
+
+    return load_nodes(paths, ids, read, first)
+
+
+def _rehearse(files: "list[NodeFile]", args: argparse.Namespace) -> int:
+    from lvskeeper.config.build.compat import HINT
+    from lvskeeper.daemon.rehearsal.files import nodes_of
+    from lvskeeper.daemon.rehearsal.rehearsal import Rehearsal
+    from lvskeeper.daemon.rehearsal.unknown_peer import peer_notes
+
+    errors = {str(error): error for one in files for error in one.loaded.errors}
+    if errors:
+        notes = [HINT] if any(one.loaded.relaxable for one in files) else []
+        end = f"refused: {format_count(len(errors), 'error')}"
+        return _unplayed(args, ExitStatus.CONFIG, end, notes, [*errors.values()])
+    nodes = nodes_of(files)
+    if not any(node.spec.instances for node in nodes):
+        return _unplayed(args, ExitStatus.OK, "nothing to play: there is no vrrp_instance")
+    if len(nodes) == 1:
+        end = f"nothing played: {UNKNOWN_PEER}"
+        return _unplayed(args, ExitStatus.CONFIG, end, peer_notes(nodes[0].config))
+    rehearsal = Rehearsal(nodes, args.off, _progress())
+    _print(rehearsal, args)
+    return ExitStatus.ATTENTION if args.strict and rehearsal.findings else ExitStatus.OK
+
+
+def _unplayed(
+    args: argparse.Namespace,
+    status: ExitStatus,
+    reason: str,
+    notes: Sequence[str] = (),
+    errors: "Sequence[Diagnostic]" = (),
+) -> int:
+    from lvskeeper.config.diagnostics.diagnostic import as_json, render_github, render_text
+
+    if args.format == "json":
+        found = {"notes": [*notes, reason], "diagnostics": [as_json(one) for one in errors]}
+        print_json({"ok": not status, "errors": len(errors), "warnings": 0, "outcomes": []} | found)
+    else:
+        render = render_github if args.format == "github" else render_text
+        lines = [*map(render, errors), *(f"note: {note}" for note in notes), reason]
+        print("\n".join(lines), file=sys.stderr if args.table else sys.stdout)
+    return status
+
+
+def _print(rehearsal: "Rehearsal", args: argparse.Namespace) -> None:
+    from lvskeeper.config.diagnostics.diagnostic import render_github
+    from lvskeeper.daemon.rehearsal import report
+
+    if args.format == "json":
+        print_json({"ok": True, "errors": 0} | report.document(rehearsal))
+        return
+    if args.format == "github":
+        lines = [render_github(one.diagnostic) for one in rehearsal.findings]
+    else:
+        lines = [report.render_finding(one) for one in rehearsal.findings]
+    lines += [*(f"note: {note}" for note in rehearsal.notes), report.summary(rehearsal)]
+    if args.table:
+        lines = [*report.table(rehearsal), "```", *lines, "```"]
+    print("\n".join(lines))
+
+
+def _progress() -> Callable[[], None]:
+    """Return a function that counts failures, and reports the count now and then."""
+    count, due = 0, time.monotonic() + PROGRESS
+
+    def played() -> None:
+        nonlocal count, due
+        count += 1
+        if time.monotonic() >= due and sys.stderr.isatty():
+            due += PROGRESS
+            print(f"{count} failures played so far", file=sys.stderr)
+
+    return played

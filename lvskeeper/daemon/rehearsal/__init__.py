@@ -1,0 +1,1 @@
+"""Play the failures of a group of directors in simulated time, with the real VRRP logic."""

@@ -1,0 +1,128 @@
+"""Changes of the files that may correct a mistake. A hint names one only after it was played."""
+
+from collections.abc import Callable, Collection, Iterator
+from typing import Final, NamedTuple, TypeAlias, TypeVar, final
+
+from msgspec.structs import replace
+
+from lvskeeper.config.model.vrrp import Peer, SyncGroup, VrrpInstance
+from lvskeeper.config.model.vrrp_config import VrrpConfig
+from lvskeeper.daemon.rehearsal.layout import Part
+from lvskeeper.daemon.rehearsal.node import Member, Node
+from lvskeeper.units import format_address
+from lvskeeper.vrrp.tracking import Track
+
+Change: TypeAlias = Callable[[Node, VrrpConfig], VrrpConfig]
+Tracker = TypeVar("Tracker", VrrpInstance, SyncGroup)
+GROUP: Final = "together"
+
+
+@final
+class Edit(NamedTuple):
+    """An instruction, and the same as a function of each node's settings."""
+
+    text: str
+    change: Change
+    price: str = ""
+    """A sentence about its disadvantage."""
+
+
+def edited(part: Part, edit: Edit) -> Iterator[Node]:
+    """Yield the nodes of *part* with only its instances, after *edit*."""
+    for node in part.nodes:
+        names = {one.name for one in part.members if one.node is node}
+        vrrp = node.config.vrrp or VrrpConfig()
+        vrrp = replace(
+            vrrp,
+            instances=tuple(one for one in vrrp.instances if one.name in names),
+            groups=tuple(one for one in vrrp.groups if not names.isdisjoint(one.group)),
+        )
+        config = replace(node.config, vrrp=edit.change(node, vrrp))
+        changed = Node(node.name, config)
+        changed.director = node.director
+        yield changed
+
+
+def model_of(member: Member) -> VrrpInstance:
+    """Return the block of *member* as the file has it."""
+    return (member.node.config.vrrp or VrrpConfig()).instances[member.position]
+
+
+def setting(member: Member, text: str, **values: object) -> Edit:
+    """Return the edit that gives one instance other *values*."""
+
+    def change(node: Node, vrrp: VrrpConfig) -> VrrpConfig:
+        if node is not member.node:
+            return vrrp
+        instances = (
+            one.model_copy(update=values) if one.name == member.name else one
+            for one in vrrp.instances
+        )
+        return replace(vrrp, instances=tuple(instances))
+
+    return Edit(text, change)
+
+
+def keyword(member: Member, name: str, value: float) -> Edit:
+    """Return the edit that sets the keyword *name* of one instance."""
+    return setting(member, f"Write `{name} {value:g}` for {member.node}", **{name: value})
+
+
+def copied(source: Member, target: Member, block: str) -> Edit:
+    """Return the edit that gives *target* the *block* of *source*."""
+    text = f"Give {target.node} the {block} of {source.node}"
+    return setting(target, text, **{block: getattr(model_of(source), block)})
+
+
+def added_peer(member: Member, peer: Member) -> Iterator[Edit]:
+    """Yield the edit that adds a unicast peer, if its file names its address."""
+    if address := peer.config.spec.source:
+        text = f"Add {format_address(address)} to the unicast_peer of {member.node}"
+        peers = (*(model_of(member).unicast_peer or ()), Peer(address=address))
+        yield setting(member, text, unicast_peer=peers)
+
+
+def swapped_source(member: Member) -> Iterator[Edit]:
+    """Yield the edit that exchanges the source address and the peer, if there is one peer."""
+    peers, source = member.config.rules.peers, member.config.spec.source
+    if len(peers) == 1 and peers[0].address != source:
+        own = peers[0].address
+        text = (
+            f"Write `unicast_src_ip {format_address(own)}` and the unicast_peer "
+            f"{format_address(source)} for {member.node}"
+        )
+        yield setting(member, text, unicast_src_ip=own, unicast_peer=(Peer(address=source),))
+
+
+def weight(track: Track, value: int) -> Edit:
+    """Return the edit that gives *track* another weight on all nodes."""
+    block = f"track_{track.id.kind.value}"
+
+    def changed(one: Tracker) -> Tracker:
+        entries = tuple(
+            entry.model_copy(update={"weight": value}) if entry.name == track.id.name else entry
+            for entry in getattr(one, block)
+        )
+        return one.model_copy(update={block: entries})
+
+    def change(_: Node, vrrp: VrrpConfig) -> VrrpConfig:
+        instances, groups = (changed(it) for it in vrrp.instances), map(changed, vrrp.groups)
+        return replace(vrrp, instances=tuple(instances), groups=tuple(groups))
+
+    words = f"weight {value}{' reverse' * track.reverse}"
+    return Edit(f"Write `{words}` for all nodes", change)
+
+
+def grouped(members: Collection[Member]) -> Edit:
+    """Return the edit that puts *members*, and the members of their groups, into one sync group."""
+
+    def change(node: Node, vrrp: VrrpConfig) -> VrrpConfig:
+        names = dict.fromkeys(one.name for one in members if one.node is node)
+        joined = [one for one in vrrp.groups if not names.keys().isdisjoint(one.group)]
+        names |= dict.fromkeys(name for one in joined for name in one.group)
+        first = joined[0] if joined else SyncGroup(name=GROUP)
+        others = (one for one in vrrp.groups if one not in joined)
+        return replace(vrrp, groups=(*others, first.model_copy(update={"group": tuple(names)})))
+
+    listed = " and ".join(dict.fromkeys(one.name for one in members))
+    return Edit(f"Put {listed} into one vrrp_sync_group on all nodes", change)

@@ -1,0 +1,163 @@
+"""The things that can fail, and what their failure and their repair do to a simulation."""
+
+from collections import Counter
+from collections.abc import Iterator
+from enum import Enum
+from math import inf
+from typing import Final, NamedTuple, assert_never, final
+
+from lvskeeper.daemon.rehearsal.layout import Part
+from lvskeeper.daemon.rehearsal.node import Member, Node, status_of
+from lvskeeper.daemon.rehearsal.simulation import Simulation
+from lvskeeper.vrrp.tracking import Track, TrackKind
+
+RESTART: Final = 0.1
+"""Seconds from the death of the VRRP process until the next one resigns for it."""
+
+
+@final
+class Kind(Enum):
+    """A kind of failure; the value describes it."""
+
+    TRACK = "{track} {name} fails on {node}"
+    SERVICE = "{node} cannot reach the real servers of {name}"
+    SERVERS = "{node} cannot reach the real servers"
+    """Of virtual servers that no instance tracks."""
+    LINK = "{name} of {node} loses its link"
+    POWER = "{node} loses power"
+    STOP = "lvskeeper is stopped on {node}"
+    CRASH = "the VRRP process of {node} dies"
+
+
+@final
+class Failure(NamedTuple):
+    """One thing that fails: on one node, or the same tracked object on several."""
+
+    kind: Kind
+    nodes: tuple[Node, ...]
+    name: str = ""
+    track: TrackKind | None = None
+
+    def __str__(self) -> str:
+        node = self.nodes[0].name if self.single else "both" if len(self.nodes) == 2 else "all"
+        track = self.track.value if self.track else ""
+        return self.kind.value.format(node=node, name=self.name, track=track)
+
+    @property
+    def single(self) -> bool:
+        """Whether one node fails."""
+        return len(self.nodes) == 1
+
+    def track_of(self, member: Member) -> Track | None:
+        """Return the entry with which *member* tracks the thing, if it does."""
+        what = self.track, self.name
+        return next((one for one in member.tracks if (one.id.kind, one.id.name) == what), None)
+
+    def disables(self, member: Member) -> bool:
+        """Return whether clients of *member* get no answer until the repair."""
+        if member.node not in self.nodes or self.kind is Kind.CRASH:
+            return False
+        if self.track is None:
+            return True
+        return bool(self.track_of(member)) or (self.kind is Kind.LINK and self.name in member.links)
+
+
+def failures_of(part: Part) -> Iterator[Failure]:
+    """Yield each single failure that concerns *part*, then the checks that fail on all nodes."""
+    single = [one for node in part.nodes for one in _failures_of_node(part, node)]
+    yield from single
+    checks = Counter((one.name, one.track) for one in single if one.kind is Kind.TRACK)
+    for (name, kind), count in checks.items():
+        if count == len(part.nodes) > 1:
+            yield Failure(Kind.TRACK, part.nodes, name, kind)
+
+
+def _failures_of_node(part: Part, node: Node) -> Iterator[Failure]:
+    members = [one for one in part.members if one.node is node]
+    tracked = {(it.id.name, it.id.kind): None for one in members for it in one.tracks}
+    links = {name for name, kind in tracked if kind is TrackKind.INTERFACE}
+    for one in members:
+        links |= one.links | {one.config.spec.key.interface}
+    for name, kind in tracked:
+        if kind is not TrackKind.INTERFACE:
+            yield Failure(
+                Kind.SERVICE if kind is TrackKind.SERVICE else Kind.TRACK, (node,), name, kind
+            )
+    serves = any(one.services(node) for one in part.sets)
+    if serves and not any(one.config.spec.services for one in members):
+        yield Failure(Kind.SERVERS, (node,))
+    for name in sorted(links - {""}):
+        yield Failure(Kind.LINK, (node,), name, TrackKind.INTERFACE)
+    for whole in (Kind.POWER, Kind.STOP, Kind.CRASH):
+        yield Failure(whole, (node,))
+
+
+def fail(failure: Failure, part: Part, simulation: Simulation) -> None:
+    """Let *failure* happen, and wait until the routers have been informed."""
+    node = failure.nodes[0]
+    match failure.kind:
+        case Kind.TRACK | Kind.SERVICE:
+            for after, one, track in _notices(failure, part):
+                simulation.wait(after - simulation.elapsed)
+                simulation.set_status(one, track.id, status_of(track, failed=True))
+        case Kind.SERVERS:
+            pass
+        case Kind.LINK:
+            watchers = [*simulation.watchers(node, failure.name)]
+            simulation.set_link(node, failure.name, up=False)
+            _time_out(watchers, simulation)
+        case Kind.POWER:
+            watchers = [*simulation.watchers(node, None)]
+            simulation.kill(node)
+            simulation.remove_addresses(node, resign=False)
+            _time_out(watchers, simulation)
+        case Kind.STOP:
+            simulation.stop(node)
+        case Kind.CRASH:
+            simulation.kill(node)
+            simulation.wait(RESTART)
+            simulation.remove_addresses(node, resign=True)
+            simulation.wait(node.spec.startup_delay)
+            simulation.start(node)
+        case _:
+            assert_never(failure.kind)
+
+
+def repair(failure: Failure, part: Part, simulation: Simulation) -> None:
+    """End *failure*."""
+    node = failure.nodes[0]
+    match failure.kind:
+        case Kind.TRACK | Kind.SERVICE:
+            for _, one, track in _notices(failure, part):
+                simulation.set_status(one, track.id, status_of(track, failed=False))
+        case Kind.LINK:
+            simulation.set_link(node, failure.name, up=True)
+        case Kind.POWER | Kind.STOP:
+            simulation.start(node)
+        case Kind.SERVERS | Kind.CRASH:
+            pass
+        case _:
+            assert_never(failure.kind)
+
+
+def has_reporting_peer(failure: Failure, part: Part) -> bool:
+    """Return whether another node reports the virtual server that fails; only then it counts."""
+    return any(one.node not in failure.nodes and failure.track_of(one) for one in part.members)
+
+
+def _notices(failure: Failure, part: Part) -> list[tuple[float, Node, Track]]:
+    """Return after how many seconds which node notices the failure of a tracked object."""
+    if failure.kind is Kind.SERVICE and not has_reporting_peer(failure, part):
+        return []
+    found = {
+        (one.node, track.id): (one.node.notice_time(track.id), one.node, track)
+        for one in part.members
+        if one.node in failure.nodes and (track := failure.track_of(one))
+    }
+    return sorted((one for one in found.values() if one[0] < inf), key=lambda one: one[0])
+
+
+def _time_out(watchers: list[tuple[float, Member, Member]], simulation: Simulation) -> None:
+    for after, backup, master in sorted(watchers, key=lambda one: one[0]):
+        simulation.wait(after - simulation.elapsed)
+        simulation.lose_master(backup, master)

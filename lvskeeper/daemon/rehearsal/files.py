@@ -1,0 +1,64 @@
+"""Decide which nodes the files of a rehearsal describe, and load them."""
+
+from collections.abc import Callable, Sequence
+from pathlib import PurePath
+from typing import Final, NamedTuple, final
+
+from lvskeeper.config.load import Loaded
+from lvskeeper.daemon.rehearsal.node import Node
+
+OTHER: Final = "other"
+"""The name of the second node if a file has conditions for one node only."""
+
+
+@final
+class NodeFile(NamedTuple):
+    """What one node reads."""
+
+    name: str
+    loaded: Loaded
+
+
+def load_nodes(
+    paths: Sequence[str],
+    ids: Sequence[str],
+    read: Callable[[str, str], Loaded],
+    first: str | None = None,
+) -> list[NodeFile]:
+    """Return what each node reads; *read* loads a path for the node of a name.
+
+    Each of several *paths* is one node. A single one has the nodes of its cluster, or of its
+    conditions, or only one. *ids* replace these names, and *first* the name of the first file.
+    """
+    if len(paths) > 1:
+        names = [*(ids or _names(paths))]
+        if first and first not in names:
+            names[0] = first
+        pairs = zip(names, paths, strict=True)
+        return [NodeFile(name, read(path, name)) for name, path in pairs]
+    path = paths[0]
+    if not ids:
+        alone = read(path, first or "")
+        ids = _named_in(alone)
+        if not ids:
+            return [NodeFile(PurePath(path).stem, alone)]
+    return [NodeFile(name, read(path, name)) for name in ids]
+
+
+def _named_in(loaded: Loaded) -> tuple[str, ...]:
+    """Return the nodes that a file names; none if it is for a single node, or the same for all."""
+    ids = loaded.ids
+    return loaded.nodes or ((*ids, OTHER) if len(ids) == 1 and ids != (OTHER,) else ids)
+
+
+def nodes_of(files: Sequence[NodeFile]) -> list[Node]:
+    """Return the nodes whose files are valid."""
+    return [Node(name, it.config, it.origin) for name, it in files if it.config is not None]
+
+
+def _names(paths: Sequence[str]) -> list[str]:
+    """Name nodes after their files, or else after the first folder in which the paths differ."""
+    stems = [PurePath(path).stem for path in paths]
+    folders = zip(*(reversed(PurePath(path).parent.parts) for path in paths), strict=False)
+    numbered = [f"node{number}" for number in range(1, len(paths) + 1)]
+    return next([*one] for one in (stems, *folders, numbered) if len({*one}) == len(paths))

@@ -1,0 +1,197 @@
+"""Find out from the files which instances belong together.
+
+No file says which interfaces of two nodes are in one network. A common virtual address shows it;
+without one, a common VRID does, and without that, a common name.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from ipaddress import ip_address, ip_network
+from itertools import combinations
+from typing import Generic, NamedTuple, TypeVar, final
+
+from lvskeeper.daemon.rehearsal.node import Member, Node, members_of
+from lvskeeper.daemon.specs.director import VirtualServerSpec
+from lvskeeper.ipvs.types import Forward, ServiceKey
+from lvskeeper.units import Address, format_address
+
+Item = TypeVar("Item", bound=Hashable)
+
+
+@final
+@dataclass(frozen=True, eq=False)
+class AddressSet:
+    """Virtual addresses that the same instances have; none for instances without addresses."""
+
+    addresses: tuple[Address, ...]
+    members: tuple[Member, ...]
+
+    def __str__(self) -> str:
+        if not self.addresses:
+            return f"instance {self.members[0].name}"
+        more = f" (+{len(self.addresses) - 1})" if len(self.addresses) > 1 else ""
+        return format_address(self.addresses[0]) + more
+
+    def on(self, node: Node) -> Member:
+        """Return the instance of *node* that has the addresses."""
+        return next(one for one in self.members if one.node is node)
+
+    def services(self, node: Node) -> dict[ServiceKey, VirtualServerSpec]:
+        """Return the virtual services of *node* at the addresses."""
+        return {
+            key: server
+            for address in self.addresses
+            for key, server in node.services.get(address, {}).items()
+        }
+
+
+@final
+class WayBack(NamedTuple):
+    """The replies for the services at *front* arrive at one of *back*, so a node needs both."""
+
+    front: AddressSet
+    back: tuple[AddressSet, ...]
+
+
+@final
+class Part(NamedTuple):
+    """Instances that have no effect on any others."""
+
+    members: tuple[Member, ...]
+    sets: tuple[AddressSet, ...]
+    routers: dict[Member, list[Member]]
+    """The instances of each one's virtual router: with its VRID, in its network."""
+    ways_back: tuple[WayBack, ...]
+
+    @property
+    def nodes(self) -> tuple[Node, ...]:
+        """The nodes that have one of its instances."""
+        return tuple(dict.fromkeys(one.node for one in self.members))
+
+
+@final
+class _Classes(Generic[Item]):
+    """Items in classes that can be merged."""
+
+    def __init__(self, items: Iterable[Item]) -> None:
+        self.of = {item: [item] for item in items}
+
+    def merge(self, first: Item, *others: Item) -> None:
+        for other in others:
+            small, large = sorted((self.of[other], self.of[first]), key=len)
+            if small is not large:
+                large += small
+                self.of.update(dict.fromkeys(small, large))
+
+
+def parts_of(nodes: Sequence[Node]) -> list[Part]:
+    """Return the instances of *nodes* in independent parts."""
+    members = [one for node in nodes for one in members_of(node)]
+    holders: defaultdict[Address, dict[Member, None]] = defaultdict(dict)
+    for one in members:
+        for held in one.config.addresses:
+            holders[held.address][one] = None
+    routers = _routers(members, holders.values())
+    sets = [*_sets(holders, routers)]
+    ways = [*_ways_back(sets)]
+    classes = _Classes(members)
+    for one in members:
+        classes.merge(*routers[one])
+    for addresses in sets:
+        classes.merge(*addresses.members)
+    for way in ways:
+        classes.merge(*(one.members[0] for one in (way.front, *way.back)))
+    for group in _by(members, lambda one: (one.node, _group_name(one))):
+        if _group_name(group[0]):
+            classes.merge(*group)
+    return [*_split(classes, members, sets, routers, ways)]
+
+
+def _group_name(member: Member) -> str:
+    group = member.node.groups.get(member.name)
+    return group.spec.name if group else ""
+
+
+def _split(
+    classes: _Classes[Member],
+    members: list[Member],
+    sets: list[AddressSet],
+    routers: dict[Member, list[Member]],
+    ways: list[WayBack],
+) -> Iterator[Part]:
+    sets_of, ways_of = defaultdict(list), defaultdict(list)
+    for addresses in sets:
+        sets_of[classes.of[addresses.members[0]][0]].append(addresses)
+    for way in ways:
+        ways_of[classes.of[way.front.members[0]][0]].append(way)
+    for part in _by(members, lambda one: classes.of[one][0]):
+        first = classes.of[part[0]][0]
+        own = {one: routers[one] for one in part}
+        yield Part(tuple(part), tuple(sets_of[first]), own, tuple(ways_of[first]))
+
+
+def _by(members: Iterable[Member], key: Callable[[Member], Hashable]) -> list[list[Member]]:
+    found = defaultdict(list)
+    for one in members:
+        found[key(one)].append(one)
+    return [*found.values()]
+
+
+def _routers(
+    members: list[Member], sharing: Iterable[Iterable[Member]]
+) -> dict[Member, list[Member]]:
+    """Return the virtual router of each instance; those in *sharing* have a common address."""
+    place = {one: (one.node, one.config.spec.key.interface) for one in members}
+    networks = _Classes(place.values())
+    same_vrid = _by(members, lambda one: one.config.spec.key[1:])
+    same_both = _by(members, lambda one: one.config.spec.key)
+    same_name = _by(members, lambda one: place[one][1])
+    for alike in (*sharing, *same_both, *same_vrid, *same_name):
+        for first, second in combinations(dict.fromkeys(place[one] for one in alike), 2):
+            # Two interfaces of one node are in different networks.
+            nodes = {node for node, _ in networks.of[first]}
+            if nodes.isdisjoint(node for node, _ in networks.of[second]):
+                networks.merge(first, second)
+    routers = _by(members, lambda one: (networks.of[place[one]][0], one.config.spec.key[1:]))
+    return {one: router for router in routers for one in router}
+
+
+def _sets(
+    holders: dict[Address, dict[Member, None]], routers: dict[Member, list[Member]]
+) -> Iterator[AddressSet]:
+    found = defaultdict(list)
+    for address, members in holders.items():
+        found[tuple(members)].append(address)
+    for member, router in routers.items():
+        if not member.config.addresses:
+            found.setdefault(tuple(router), [])
+    for same, addresses in found.items():
+        yield AddressSet(tuple(addresses), same)
+
+
+def _ways_back(sets: list[AddressSet]) -> Iterator[WayBack]:
+    """Yield which addresses receive the replies of real servers, if other instances have them.
+
+    These are the local addresses of FULLNAT. With NAT, a virtual address without services in the
+    network of the real servers is their gateway.
+    """
+    set_of = {address: one for one in sets for address in one.addresses}
+    gateways = {
+        (ip_network((bytes(held.address), held.prefix), strict=False), set_of[held.address]): None
+        for one in sets
+        for held in one.members[0].config.addresses
+        if held.address not in one.members[0].node.services and held.prefix < 8 * len(held.address)
+    }
+    for front in sets:
+        node = front.members[0].node
+        pools = {pool.name: pool.addresses for pool in node.director.pools}
+        found: dict[tuple[AddressSet, ...], None] = {}
+        for server in front.services(node).values():
+            back = [set_of.get(one.address) for one in pools.get(server.pool, ())]
+            for real in server.real_servers[:1]:
+                if real.forward is Forward.NAT:
+                    address = ip_address(bytes(real.address))
+                    back += (one for network, one in gateways if address in network)
+            found[tuple(dict.fromkeys(filter(None, back)))] = None
+        yield from (WayBack(front, back) for back in found if back and front not in back)

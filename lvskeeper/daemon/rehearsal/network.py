@@ -1,0 +1,87 @@
+"""Which instances receive the adverts of which others, by the real encoder and validation."""
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final, final
+
+from msgspec.structs import replace
+
+from lvskeeper.daemon.rehearsal.layout import Part
+from lvskeeper.daemon.rehearsal.node import Member
+from lvskeeper.daemon.router.instance import InstanceRuntime
+from lvskeeper.units import NO_ADDRESS, Address
+from lvskeeper.vrrp.packet import read_message
+from lvskeeper.vrrp.timers import PRIORITY
+from lvskeeper.vrrp.types import Advert
+from lvskeeper.vrrp.validate import Accepted, Received, Reject, received_ipv4
+
+if TYPE_CHECKING:
+    from lvskeeper.daemon.specs.router import InstanceConfig
+
+WALL: Final = 1.7e9
+"""The time of day on all nodes."""
+
+
+@final
+class Network:
+    """The ways of the adverts in one part."""
+
+    def __init__(self, part: Part) -> None:
+        self.configs: Final[dict[Member, InstanceConfig]] = {}
+        """The settings of each instance, with a source address."""
+        self.receivers: Final[dict[Member, list[Member]]] = {one: [] for one in part.members}
+        self.refusals: Final[dict[tuple[Member, Member], Reject]] = {}
+        """Why the adverts of the first instance are refused by the second one."""
+        self._adverts: dict[Member, Advert] = {}
+        self._sent: dict[tuple[Member, int], Advert] = {}
+        partners = {one: {*part.routers[one]} for one in part.members}
+        for addresses in part.sets:
+            for one in addresses.members:
+                partners[one].update(addresses.members)
+        for one in part.members:
+            self._give_source(one, sorted(partners[one] - {one}, key=lambda it: it.node.name))
+        for sender in part.members:
+            for receiver in part.routers[sender]:
+                if receiver is not sender:
+                    self._connect(sender, receiver)
+
+    def advert(self, sender: Member, priority: int) -> Advert:
+        """Return what the receivers of *sender* get; the same object each time, as sockets do."""
+        found = self._sent.get((sender, priority))
+        if found is None:
+            found = self._sent[sender, priority] = replace(self._adverts[sender], priority=priority)
+        return found
+
+    def _give_source(self, member: Member, partners: list[Member]) -> None:
+        """Take the address that the file names, or that the peers send to, or any."""
+        config = member.config
+        source = config.spec.source or next(self._listed(member, partners), NO_ADDRESS)
+        if not source:
+            unused = (len(self.configs) + 1).to_bytes(3)
+            ipv4 = config.spec.key.family == 4
+            source = Address((b"\xf0" if ipv4 else b"\xfe\x80" + bytes(11)) + unused)
+        self.configs[member] = replace(config, spec=replace(config.spec, source=source))
+
+    def _listed(self, member: Member, partners: list[Member]) -> Iterator[Address]:
+        """Yield the unicast peers of *partners* that *member* may be, the most likely first."""
+        taken = {self.configs.get(one, one.config).spec.source for one in partners}
+        own = {peer.address for peer in member.config.rules.peers}
+        listed = (peer.address for one in partners for peer in one.config.rules.peers)
+        # Some files have one list for all nodes, which includes the node itself.
+        yield from sorted((one for one in listed if one not in taken), key=own.__contains__)
+
+    def _connect(self, sender: Member, receiver: Member) -> None:
+        here, there = (InstanceRuntime(self.configs[one]) for one in (sender, receiver))
+        for destination, data in here.messages(PRIORITY, WALL):
+            if destination not in {there.source, *there.groups}:
+                continue
+            packet = (
+                received_ipv4(data)
+                if here.signed
+                else Received(here.source, destination, here.ttl, read_message(data), len(data))
+            )
+            result = packet if isinstance(packet, Reject) else there.judge(packet, NO_ADDRESS, WALL)
+            if isinstance(result, Accepted):
+                self._adverts[sender] = result.advert
+                self.receivers[sender].append(receiver)
+            else:
+                self.refusals[sender, receiver] = result

@@ -1,0 +1,152 @@
+"""One director as a rehearsal knows it from its file."""
+
+from collections.abc import Iterator
+from functools import cached_property
+from math import inf
+from typing import Final, NamedTuple, final
+
+from lvskeeper.config.build.origin import Origin
+from lvskeeper.config.model.config import Config
+from lvskeeper.daemon.compile.router import compile_router, written_tracks
+from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
+from lvskeeper.daemon.specs.router import GroupConfig, InstanceConfig, RouterSpec
+from lvskeeper.ipvs.types import ServiceKey
+from lvskeeper.units import Address
+from lvskeeper.vrrp.tracking import Status, Track, TrackId, TrackKind
+
+SCRIPT_RUN: Final = 0.02
+"""Seconds that a script takes, unless it hangs until its timeout."""
+CONFIRMATION: Final = 1.0
+"""Seconds until a peer has checked and reported that it can still serve a virtual server."""
+ANY_NUMBER: Final = 253
+"""The largest change of the priority that a tracked file can make without a fault."""
+
+
+@final
+class Node:
+    """The configuration of the node *name*; *origin* has its places in the files."""
+
+    def __init__(self, name: str, config: Config, origin: Origin | None = None) -> None:
+        self.name: Final = name
+        self.config: Final = config
+        self.origin: Final = origin or Origin()
+        self.spec: Final = compile_router(config) or RouterSpec()
+        self.written: Final = written_tracks(config)
+        """What each instance tracks according to the file, by its name."""
+        self.groups: Final[dict[str, GroupConfig]] = {
+            one.spec.name: group
+            for group in self.spec.groups
+            for one in self.spec.instances
+            if one.spec.key in group.spec.members
+        }
+        """The sync group of each member, by the member's name."""
+
+    def __repr__(self) -> str:
+        return self.name
+
+    @cached_property
+    def director(self) -> DirectorSpec:
+        """Its virtual servers."""
+        if not self.config.served:
+            return DirectorSpec()
+        from lvskeeper.daemon.compile.director import compile_director
+
+        return compile_director(self.config)
+
+    @cached_property
+    def services(self) -> dict[Address, dict[ServiceKey, VirtualServerSpec]]:
+        """Its virtual services at each address."""
+        found: dict[Address, dict[ServiceKey, VirtualServerSpec]] = {}
+        for server in self.director.virtual_servers:
+            for key in server.keys:
+                found.setdefault(key.address, {})[key] = server
+        return found
+
+    def notice_time(self, track: TrackId) -> float:
+        """Return the most seconds from a failure of *track* until the instances know of it."""
+        return self._notice_times.get((track.kind, track.name), 0.0)
+
+    @cached_property
+    def _notice_times(self) -> dict[tuple[TrackKind, str], float]:
+        found = {
+            (TrackKind.SCRIPT, one.name): one.spec.fall * one.spec.interval + SCRIPT_RUN
+            for one in self.spec.scripts
+        }
+        found |= {(TrackKind.PROCESS, one.name): one.spec.down_delay for one in self.spec.processes}
+        for one in self.config.vrrp.bfd_instances if self.config.vrrp else ():
+            found[TrackKind.BFD, one.name] = one.multiplier * max(one.min_rx, one.min_tx)
+        servers = {one.name: one for one in self.director.virtual_servers}
+        for entry, names in self.director.tracked:
+            first = min(max(_down_times(servers[name]), default=inf) for name in names)
+            found[TrackKind.SERVICE, entry] = first + CONFIRMATION
+        return found
+
+
+@final
+class Member(NamedTuple):
+    """One instance of one node."""
+
+    node: Node
+    name: str
+    position: int
+    """Its place among the instances of the node."""
+
+    @property
+    def config(self) -> InstanceConfig:
+        """Its settings."""
+        return self.node.spec.instances[self.position]
+
+    @property
+    def tracks(self) -> tuple[Track, ...]:
+        """What it and its group track according to the file, also where that has no effect."""
+        return self.node.written[self.name]
+
+    @property
+    def links(self) -> set[str]:
+        """The interfaces through which clients reach its addresses."""
+        config = self.config
+        own = {config.spec.key.interface, config.vmac.name if config.vmac else ""}
+        beside = set(config.other_links.values())
+        on_own = not beside or any(held.device in own for held in config.addresses)
+        return (beside | {config.spec.key.interface} if on_own else beside) - {""}
+
+
+def members_of(node: Node) -> Iterator[Member]:
+    """Yield the instances of *node*."""
+    for index, one in enumerate(node.spec.instances):
+        yield Member(node, one.spec.name, index)
+
+
+def status_of(track: Track, *, failed: bool) -> Status:
+    """Return the status of *track* while all is well, or after its failure.
+
+    The failure is the result that lowers the priority. A file has the number 0 or 1; with a weight
+    of 1 or -1 it is meant for any number, so it gets the strongest one.
+    """
+    if track.id.kind is not TrackKind.FILE:
+        return Status(well=failed == track.reverse)
+    if not track.weight:
+        return Status(well=True, value=int(failed != track.reverse))
+    weight = -track.weight if track.reverse else track.weight
+    if takes_any_number(track):
+        return Status(well=True, value=-weight * ANY_NUMBER * failed)
+    return Status(well=True, value=int(failed == (weight < 0)))
+
+
+def takes_any_number(track: Track) -> bool:
+    """Return whether *track* is a file whose number is added to the priority, or subtracted."""
+    return track.id.kind is TrackKind.FILE and abs(track.weight) == 1
+
+
+def _down_times(virtual: VirtualServerSpec) -> Iterator[float]:
+    """Yield the most seconds until each real server counts as down if its packets get lost."""
+    for server in virtual.real_servers:
+        yield min(
+            (
+                one.delay_loop
+                + one.connect_timeout
+                + one.retry * (one.delay_before_retry + one.connect_timeout)
+                for one in server.checks
+            ),
+            default=inf,
+        )

@@ -1,0 +1,160 @@
+"""Play the failures of one part, and measure what each does to the clients."""
+
+from collections.abc import Callable, Collection, Iterable, Iterator
+from math import inf
+from typing import Final, NamedTuple, final
+
+from lvskeeper.daemon.rehearsal.failures import Failure, Kind, fail, failures_of, repair
+from lvskeeper.daemon.rehearsal.layout import AddressSet, Part
+from lvskeeper.daemon.rehearsal.network import Network
+from lvskeeper.daemon.rehearsal.node import Member, Node
+from lvskeeper.daemon.rehearsal.simulation import Entry, Saved, Simulation
+from lvskeeper.ipvs.types import ServiceKey
+from lvskeeper.vrrp import effects as fx
+
+
+@final
+class Outcome(NamedTuple):
+    """What one failure did to one set of addresses."""
+
+    failure: Failure
+    addresses: AddressSet
+    before: tuple[Member, ...]
+    during: tuple[Member, ...]
+    """Who had them in the end, where clients can reach them."""
+    after: tuple[Member, ...]
+    """The same after the repair."""
+    outage: float
+    """Seconds in which clients got no answer; infinite if that lasted until the repair."""
+    outage_after: float
+    """The same after the repair."""
+    priorities: dict[Member, int]
+    """The priorities of the running instances before the repair."""
+    story: list[tuple[Member, Entry]]
+    """What the instances did until the repair."""
+    lacks: tuple[ServiceKey, ...] = ()
+    """Virtual services that the new master does not have."""
+    apart: AddressSet | None = None
+    """Addresses that the new master needs for replies, and does not have."""
+
+
+@final
+class Played:
+    """The outcomes of all failures of *part*, from each state that is normal for it."""
+
+    def __init__(self, part: Part, progress: Callable[[], None] = lambda: None) -> None:
+        self.part: Final = part
+        self.network: Final = Network(part)
+        self._simulation = Simulation(part, self.network)
+        self.stable = True
+        """Whether the routers keep their states while nothing fails."""
+        saved = {one.holds: one for one in map(self._started, _start_orders(part))}
+        self.normal: Final = [*saved]
+        """The instances that have their addresses while nothing fails, in each possible state."""
+        self.failures: Final = [*failures_of(part)]
+        self.outcomes: Final[list[Outcome]] = []
+        for state in saved.values():
+            for failure in self.failures:
+                self.outcomes.extend(self._play(failure, state))
+                progress()
+
+    def _started(self, order: Iterable[Node]) -> Saved:
+        simulation = Simulation(self.part, self.network)
+        for node in order:
+            simulation.start(node)
+            self.stable &= simulation.settle()
+        return simulation.save()
+
+    def _play(self, failure: Failure, state: Saved) -> Iterator[Outcome]:
+        simulation, sets = self._simulation, self.part.sets
+        simulation.restore(state)
+        fail(failure, self.part, simulation)
+        simulation.settle()
+        middle, held = simulation.elapsed, frozenset(simulation.holds)
+        log, simulation.log = simulation.log, {}
+        during = {one: self._reachable(one) for one in sets}
+        priorities = {
+            one: simulation.routers[one.node].instances[one.config.spec.key].priority
+            for one in self.part.members
+            if one.node in simulation.routers
+        }
+        repair(failure, self.part, simulation)
+        simulation.settle()
+        for one in sets:
+            if failure.kind is Kind.SERVERS and not one.services(failure.nodes[0]):
+                continue
+            before = tuple(it for it in one.members if it in state.holds)
+            able = [it for it in one.members if not failure.disables(it)]
+            story = _story(one, log)
+            lacks, apart = _lacks(one, before, during[one]), self._apart(one, state.holds, during)
+            outage = inf if lacks or apart else _outage(story, able, state.holds, 0.0)
+            outage_after = _outage(_story(one, simulation.log), one.members, held, middle)
+            yield Outcome(
+                failure, one, before, during[one], self._reachable(one), outage, outage_after,
+                {it: priorities[it] for it in one.members if it in priorities}, story, lacks, apart,
+            )  # fmt: skip
+
+    def _reachable(self, addresses: AddressSet) -> tuple[Member, ...]:
+        holds, down = self._simulation.holds, self._simulation.down
+        return tuple(
+            one
+            for one in addresses.members
+            if one in holds and not (down and any((one.node, it) in down for it in one.links))
+        )
+
+    def _apart(
+        self,
+        addresses: AddressSet,
+        normal: Collection[Member],
+        during: dict[AddressSet, tuple[Member, ...]],
+    ) -> AddressSet | None:
+        """Return the addresses for replies that were on the same node, and no longer are."""
+        for front, back in self.part.ways_back:
+            if front is addresses and during[front]:
+                was = {one.node for one in front.members if one in normal}
+                now = {one.node for one in during[front]}
+                beside = any(it.node in was for one in back for it in one.members if it in normal)
+                if beside and not any(it.node in now for one in back for it in during[one]):
+                    return back[0]
+        return None
+
+
+def _start_orders(part: Part) -> Iterator[tuple[Node, ...]]:
+    """Yield the nodes with each one as the first, because a master may stay master.
+
+    The node with the highest priority begins.
+    """
+    members = sorted(part.members, key=lambda one: -one.config.spec.priority)
+    nodes = [*dict.fromkeys(one.node for one in members)]
+    for first in nodes:
+        yield first, *(node for node in nodes if node is not first)
+
+
+def _story(addresses: AddressSet, log: dict[Member, list[Entry]]) -> list[tuple[Member, Entry]]:
+    found = [(one, entry) for one in addresses.members for entry in log.get(one, ())]
+    return sorted(found, key=lambda one: one[1].at)
+
+
+def _outage(
+    story: list[tuple[Member, Entry]], able: Collection[Member], held: Collection[Member], at: float
+) -> float:
+    """Return the seconds from *at* in which none of *able* had the addresses; *held* had them."""
+    serving, total = {one for one in able if one in held}, 0.0
+    for member, entry in story:
+        if not serving:
+            total += entry.at - at
+        at = entry.at
+        if isinstance(entry.what, fx.HoldAddresses) and member in able:
+            serving.add(member)
+        elif isinstance(entry.what, fx.ReleaseAddresses):
+            serving.discard(member)
+    return total if serving else inf
+
+
+def _lacks(
+    addresses: AddressSet, before: tuple[Member, ...], during: tuple[Member, ...]
+) -> tuple[ServiceKey, ...]:
+    if not before or not during or before == during:
+        return ()
+    there = addresses.services(during[0].node)
+    return tuple(key for key in addresses.services(before[0].node) if key not in there)

@@ -1,0 +1,150 @@
+"""Rehearse a group of nodes: the outcomes of all failures, and one warning for each mistake."""
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from itertools import chain
+from math import inf
+from typing import Final, NamedTuple, final
+
+from lvskeeper.config.diagnostics.diagnostic import Diagnostic, warning
+from lvskeeper.daemon.rehearsal.edits import Edit, edited
+from lvskeeper.daemon.rehearsal.failures import Failure, Kind
+from lvskeeper.daemon.rehearsal.layout import AddressSet, parts_of
+from lvskeeper.daemon.rehearsal.mistakes import Mistake, mistakes_of
+from lvskeeper.daemon.rehearsal.node import Node
+from lvskeeper.daemon.rehearsal.places import span_of
+from lvskeeper.daemon.rehearsal.play import Outcome, Played
+from lvskeeper.units import format_count
+
+MAX_NAMED: Final = 3
+"""Sets of addresses that one line names."""
+
+
+@final
+class Finding(NamedTuple):
+    """A warning, and the failure that shows it."""
+
+    diagnostic: Diagnostic
+    outcome: Outcome | None
+
+
+@final
+class Rehearsal:
+    """The results for *nodes*, without warnings whose codes are in *off* or off in their file.
+
+    *progress* is called after each failure.
+    """
+
+    def __init__(
+        self,
+        nodes: Sequence[Node],
+        off: Collection[str] = (),
+        progress: Callable[[], None] = lambda: None,
+    ) -> None:
+        self.nodes: Final = nodes
+        self._played: Final = [Played(part, progress) for part in parts_of(nodes)]
+        self.outcomes: Final = [one for played in self._played for one in played.outcomes]
+        causes = self._causes()
+        wanted = [same for same in causes if not _is_off(same[0][1], off)]
+        self.findings: Final = [_finding(same) for same in wanted]
+        self.switched_off: Final = len(causes) - len(wanted)
+
+    @property
+    def failures(self) -> set[Failure]:
+        """The single failures that were played."""
+        return {one for played in self._played for one in played.failures if one.single}
+
+    @property
+    def longest_outage(self) -> float:
+        """Seconds until service is back after the worst failure that it survives."""
+        return _longest(self.outcomes)
+
+    @property
+    def notes(self) -> list[str]:
+        """What stops the service without being a mistake."""
+        lost: dict[Failure, dict[AddressSet, None]] = {}
+        unreached: dict[AddressSet, None] = {}
+        for one in self.outcomes:
+            if not one.failure.single and not one.during:
+                lost.setdefault(one.failure, {})[one.addresses] = None
+            elif one.failure.kind is Kind.SERVERS and len(one.addresses.members) > 1:
+                unreached[one.addresses] = None
+        notes = [f"if {failure}, no node has {listed(sets)}" for failure, sets in lost.items()]
+        if unreached:
+            notes.append(
+                f"if only the master cannot reach the real servers, it keeps {listed(unreached)}; "
+                "track_virtual_server lets another node take over"
+            )
+        return notes
+
+    def _causes(self) -> list[list[tuple[Played, Mistake]]]:
+        """Return the mistakes; those with one code at one place together."""
+        found: dict[object, list[tuple[Played, Mistake]]] = {}
+        for played in self._played:
+            for one in mistakes_of(played):
+                found.setdefault((one.code, str(span_of(one.place))), []).append((played, one))
+        return [*found.values()]
+
+
+def listed(items: Collection[object]) -> str:
+    """Return the first of *items* as text, and the number of the others."""
+    named = [str(one) for one in items][:MAX_NAMED]
+    more = f" and {len(items) - len(named)} more" if len(items) > len(named) else ""
+    return ", ".join(named) + more
+
+
+def _is_off(mistake: Mistake, off: Collection[str]) -> bool:
+    in_file = mistake.place.member.node.config.global_defs.warnings_off
+    return mistake.code.number in chain(off, *in_file)
+
+
+def _longest(outcomes: Iterable[Outcome]) -> float:
+    ending = (one.outage for one in outcomes if one.outage < inf and one.failure.single)
+    return max(ending, default=0.0)
+
+
+def _finding(same: list[tuple[Played, Mistake]]) -> Finding:
+    """Return one warning for mistakes at one place. The widest gap needs the strongest weight."""
+    played, mistake = max(same, key=lambda one: one[1].gap)
+    others = len({one.addresses for _, one in same}) - 1
+    more = f"; the same for {format_count(others, 'other set')} of addresses" if others else ""
+    hint = _hint(played, mistake)
+    return Finding(
+        warning(mistake.code, span_of(mistake.place), mistake.message + more, hint), mistake.outcome
+    )
+
+
+def _hint(played: Played, mistake: Mistake) -> str:
+    """Return the first edit that corrects *mistake*, with its result."""
+    known = {one.message for one in mistakes_of(played)}
+    partial = ""
+    for edit in mistake.edits:
+        again = [*map(Played, parts_of([*edited(played.part, edit)]))]
+        left = [it for one in again for it in mistakes_of(one) if _concerns(it, mistake)]
+        if not left:
+            return _success(edit, again, mistake)
+        if mistake.outcome is None and left[0].message not in known:
+            partial = partial or f"{edit.text}. Then the next mistake shows: {left[0].message}."
+    return partial or mistake.advice
+
+
+def _concerns(other: Mistake, mistake: Mistake) -> bool:
+    """Return whether *other*, which remains after an edit, shows that the edit was not enough."""
+    if {*other.addresses.addresses}.isdisjoint(mistake.addresses.addresses) and (
+        str(other.addresses) != str(mistake.addresses)
+    ):
+        return False
+    if other.outcome is None or mistake.outcome is None:
+        return other.outcome is None
+    return str(other.outcome.failure) == str(mistake.outcome.failure)
+
+
+def _success(edit: Edit, again: list[Played], mistake: Mistake) -> str:
+    if mistake.outcome is None:
+        return f"{edit.text}: then the nodes agree on one master."
+    seconds = _longest(_same_failure(again, mistake.outcome))
+    return f"{edit.text}: then service is back within {seconds:.1f} s. {edit.price}".rstrip()
+
+
+def _same_failure(again: list[Played], outcome: Outcome) -> Iterator[Outcome]:
+    failure = str(outcome.failure)
+    return (one for played in again for one in played.outcomes if str(one.failure) == failure)

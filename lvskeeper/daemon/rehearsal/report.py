@@ -1,0 +1,144 @@
+"""The results of a rehearsal as text, as a Markdown table, and for programs."""
+
+from collections.abc import Iterator
+from math import inf
+from typing import TYPE_CHECKING, Final, NamedTuple, final
+
+from msgspec.structs import replace
+
+from lvskeeper.config.diagnostics.diagnostic import as_json, printable, render_text
+from lvskeeper.daemon.rehearsal.mistakes import names
+from lvskeeper.daemon.rehearsal.play import Outcome
+from lvskeeper.daemon.rehearsal.rehearsal import Finding, Rehearsal, listed
+from lvskeeper.units import format_address, format_count
+from lvskeeper.vrrp import effects as fx
+from lvskeeper.vrrp.states import State
+
+if TYPE_CHECKING:
+    from lvskeeper.daemon.rehearsal.layout import AddressSet
+
+HARMLESS: Final = "any other single failure"
+
+
+@final
+class _Row(NamedTuple):
+    failure: str
+    during: str
+    outage: str
+    after: str
+
+
+def seconds(outage: float) -> str:
+    """Return the length of an outage as text."""
+    return "until repaired" if outage == inf else f"{outage:.1f} s"
+
+
+def render_finding(finding: Finding) -> str:
+    """Return a warning as ``check`` shows it, with what happens second by second."""
+    lines = [render_text(replace(finding.diagnostic, hint=""))]
+    lines += (printable(f"  {time:>8}  {text}") for time, text in _story(finding.outcome))
+    return "\n".join([*lines, printable(f"  hint: {finding.diagnostic.hint}")])
+
+
+def summary(rehearsal: Rehearsal) -> str:
+    """Return the last line of the report."""
+    back = f"service is back within {seconds(rehearsal.longest_outage)}"
+    off = f", {rehearsal.switched_off} switched off" if rehearsal.switched_off else ""
+    played = format_count(len(rehearsal.failures), "single failure")
+    if rehearsal.findings or off:
+        return f"{format_count(len(rehearsal.findings), 'warning')}{off} in {played}"
+    if any(one.outage == inf and one.failure.single for one in rehearsal.outcomes):
+        return f"ok: {played} played; except as noted, {back}"
+    return f"ok: after each of {played}, {back}"
+
+
+def table(rehearsal: Rehearsal) -> Iterator[str]:
+    """Yield the lines of one table for each normal state, and for sets that differ in it."""
+    rows: dict[tuple[AddressSet, str], list[_Row]] = {}
+    for one in rehearsal.outcomes:
+        after = names(one.after)
+        if one.outage_after:
+            after += f", {seconds(one.outage_after)} without service"
+        outage = seconds(one.outage) if one.outage else "no"
+        row = _Row(str(one.failure), names(one.during), outage, after)
+        if one.before == one.during == one.after and not one.outage + one.outage_after:
+            row = row._replace(failure=HARMLESS)
+        rows.setdefault((one.addresses, names(one.before)), []).append(row)
+    alike: dict[tuple[str, tuple[_Row, ...]], list[AddressSet]] = {}
+    for (addresses, normal), found in rows.items():
+        ordered = sorted(dict.fromkeys(found), key=lambda row: row.failure == HARMLESS)
+        alike.setdefault((normal, tuple(ordered)), []).append(addresses)
+    for (normal, same), sets in alike.items():
+        yield f"{listed(sets)}, while on {normal}:\n"
+        yield "| failure | then on | without service | after the repair |\n|---|---|---|---|"
+        yield from (f"| {' | '.join(cell.replace('|', '/') for cell in row)} |" for row in same)
+        yield ""
+
+
+def document(rehearsal: Rehearsal) -> dict[str, object]:
+    """Return all results for JSON; an outage that lasts until the repair is null."""
+    return {
+        "nodes": [node.name for node in rehearsal.nodes],
+        "warnings": len(rehearsal.findings),
+        "switched_off": rehearsal.switched_off,
+        "longest_outage": _number(rehearsal.longest_outage),
+        "notes": rehearsal.notes,
+        "diagnostics": [
+            as_json(one.diagnostic) | {"story": [" ".join(it) for it in _story(one.outcome)]}
+            for one in rehearsal.findings
+        ],
+        "outcomes": [
+            {
+                "failure": str(one.failure),
+                "addresses": [format_address(address) for address in one.addresses.addresses],
+                "instance": one.addresses.members[0].name,
+                "before": [member.node.name for member in one.before],
+                "during": [member.node.name for member in one.during],
+                "after": [member.node.name for member in one.after],
+                "outage": _number(one.outage),
+                "outage_after": _number(one.outage_after),
+            }
+            for one in rehearsal.outcomes
+        ],
+    }
+
+
+def worse(old: Rehearsal, new: Rehearsal) -> Iterator[str]:
+    """Yield the failures after which clients wait longer in *new*, and the new mistakes."""
+    before, after = _outages(old), _outages(new)
+    found: dict[tuple[str, str, str], list[str]] = {}
+    for (failure, address), outage in after.items():
+        if outage > (earlier := before.get((failure, address), inf)):
+            found.setdefault((failure, seconds(outage), seconds(earlier)), []).append(address)
+    for (failure, now, then), addresses in found.items():
+        yield f"if {failure}, {listed(addresses)} has no service: {now} instead of {then}"
+    known = {one.diagnostic.message for one in old.findings}
+    yield from (str(one.diagnostic) for one in new.findings if one.diagnostic.message not in known)
+
+
+def _outages(rehearsal: Rehearsal) -> dict[tuple[str, str], float]:
+    """Return the longest outage of each address after each failure, from any normal state."""
+    found: dict[tuple[str, str], float] = {}
+    for one in rehearsal.outcomes:
+        # The same check on all nodes stops the service in any case.
+        for address in one.addresses.addresses if one.failure.single else ():
+            key = str(one.failure), format_address(address)
+            found[key] = max(found.get(key, 0.0), round(one.outage, 1))
+    return found
+
+
+def _number(outage: float) -> float | None:
+    return None if outage == inf else round(outage, 3)
+
+
+def _story(outcome: Outcome | None) -> Iterator[tuple[str, str]]:
+    if outcome is None:
+        return
+    yield seconds(0), str(outcome.failure)
+    for member, (at, what) in outcome.story:
+        if isinstance(what, fx.PriorityChanged):
+            yield seconds(at), f"{member.node} has priority {what.new.total} instead of {what.old}"
+        elif isinstance(what, fx.StateChanged) and what.new is not State.INIT:
+            yield seconds(at), f"{member.node} is {what.new.value}"
+    if outcome.outage == inf:
+        yield "then", "clients get no answer until the repair"

@@ -1,0 +1,231 @@
+"""The routers of one part with a simulated clock, links and kernel. Packets take no time.
+
+While all routers only repeat their adverts, the clock skips ahead. So every failure meets them just
+after an advert, which is the worst moment.
+"""
+
+from collections import deque
+from collections.abc import Iterable, Iterator
+from math import inf
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, final
+
+from lvskeeper.daemon.rehearsal.layout import Part
+from lvskeeper.daemon.rehearsal.network import Network
+from lvskeeper.daemon.rehearsal.node import Member, Node, status_of
+from lvskeeper.vrrp import effects as fx
+from lvskeeper.vrrp import events as ev
+from lvskeeper.vrrp.recording import Start
+from lvskeeper.vrrp.router import Router
+from lvskeeper.vrrp.states import Fault, FaultKind, State
+from lvskeeper.vrrp.timers import LOWEST, master_down_time
+from lvskeeper.vrrp.tracking import FAILED, WELL, Status, TrackId, TrackKind
+
+if TYPE_CHECKING:
+    from lvskeeper.vrrp.types import InstanceKey
+
+ROUNDS: Final = 6
+"""Master-down times after which routers that still change their states are unstable."""
+_ROUNDING: Final = 1e-6
+
+Happening: TypeAlias = fx.HoldAddresses | fx.ReleaseAddresses | fx.StateChanged | fx.PriorityChanged
+
+
+@final
+class Entry(NamedTuple):
+    """Something that an instance did, in seconds since the simulation was restored."""
+
+    at: float
+    what: Happening
+
+
+@final
+class Saved(NamedTuple):
+    """The state of a simulation in which all nodes and links work."""
+
+    now: float
+    routers: dict[Node, Start]
+    holds: frozenset[Member]
+
+
+@final
+class Simulation:
+    """All nodes of *part*, at first without power."""
+
+    def __init__(self, part: Part, network: Network) -> None:
+        self._network: Final = network
+        self._members: Final[dict[Node, dict[InstanceKey, Member]]] = {}
+        for one in part.members:
+            self._members.setdefault(one.node, {})[one.config.spec.key] = one
+        specs = [one.config.spec for one in part.members]
+        longest = max(spec.interval for spec in specs)
+        wait = max(master_down_time(3, LOWEST, longest, one.down_timer_adverts) for one in specs)
+        self._patience: Final = ROUNDS * (wait + 1) + max(spec.patience for spec in specs)
+        self._now = self._changed = self._began = 0.0
+        self._packets: Final[deque[tuple[Member, int]]] = deque()
+        self.routers: dict[Node, Router] = {}
+        """The routers that run."""
+        self.holds: set[Member] = set()
+        """The instances whose addresses are installed."""
+        self.down: Final[set[tuple[Node, str]]] = set()
+        """Interfaces without a link."""
+        self.log: dict[Member, list[Entry]] = {}
+
+    @property
+    def elapsed(self) -> float:
+        """Seconds since the simulation was restored."""
+        return self._now - self._began
+
+    def save(self) -> Saved:
+        """Return the present state."""
+        routers = {node: one.checkpoint(self._now) for node, one in self.routers.items()}
+        return Saved(self._now, routers, frozenset(self.holds))
+
+    def restore(self, saved: Saved) -> None:
+        """Return to a saved state, with an empty log."""
+        self.routers = {node: Router.resume(start) for node, start in saved.routers.items()}
+        self._now = self._began = saved.now
+        self._changed = -inf
+        self.holds, self.log = set(saved.holds), {}
+        self.down.clear()
+
+    # -- what happens to nodes
+
+    def start(self, node: Node) -> None:
+        """Start the router of *node*, with all that it tracks in order."""
+        members = self._members[node].values()
+        specs = [self._network.configs[one].spec for one in members]
+        groups = {one.spec.name: one.spec for it in members if (one := node.groups.get(it.name))}
+        statuses = {one.id: status_of(one, failed=False) for it in members for one in it.tracks}
+        faults = {
+            one.config.spec.key: [Fault(FaultKind.NO_PEER)]
+            for one in members
+            if one.config.no_peer_fault
+        }
+        router = self.routers[node] = Router(specs, groups.values(), statuses, faults)
+        self._input(node, router.start(self._now))
+
+    def stop(self, node: Node) -> None:
+        """Stop the router of *node* in order."""
+        self._input(node, self.routers.pop(node).stop(self._now))
+
+    def kill(self, node: Node) -> None:
+        """End the router of *node*; its addresses stay."""
+        del self.routers[node]
+        self._changed = self._now
+
+    def remove_addresses(self, node: Node, *, resign: bool) -> None:
+        """Remove the addresses of a dead router, after an advert of priority 0 if *resign*."""
+        effects: list[fx.Effect] = []
+        for key, member in self._members[node].items():
+            if member in self.holds:
+                effects += [fx.SendAdvert(key, 0)] * resign + [fx.ReleaseAddresses(key)]
+        self._input(node, effects)
+
+    def set_link(self, node: Node, name: str, *, up: bool) -> None:
+        """Let the interface *name* lose its link, or get it back."""
+        (self.down.discard if up else self.down.add)((node, name))
+        router, fault = self.routers[node], Fault(FaultKind.INTERFACE_DOWN, name)
+        for key, member in self._members[node].items():
+            own = name == key.interface and member.config.track_primary
+            if own or name in member.config.other_links.values():
+                event = ev.Healed(fault) if up else ev.Faulted(fault)
+                self._input(node, router.on(key, event, self._now))
+        self.set_status(node, TrackId(TrackKind.INTERFACE, name), WELL if up else FAILED)
+
+    def set_status(self, node: Node, track: TrackId, status: Status) -> None:
+        """Give a tracked object of *node* a new status."""
+        self._input(node, self.routers[node].on_status(track, status, self._now))
+
+    def watchers(self, node: Node, link: str | None) -> Iterator[tuple[float, Member, Member]]:
+        """Yield the backups whose BFD sessions time out if *node* is silent on *link*, or on all.
+
+        Each comes with the seconds until then, and with its master.
+        """
+        for key, master in self._members[node].items():
+            theirs = master.config.spec.fast_failover
+            if theirs and master in self.holds and link in {None, key.interface}:
+                for backup in self._network.receivers[master]:
+                    if own := backup.config.spec.fast_failover:
+                        yield theirs.multiplier * max(own.interval, theirs.interval), backup, master
+
+    def lose_master(self, backup: Member, master: Member) -> None:
+        """Let the BFD session from *backup* to *master* time out."""
+        lost = ev.MasterLost(self._network.configs[master].spec.source, self._now)
+        router = self.routers[backup.node]
+        self._input(backup.node, router.on(backup.config.spec.key, lost, self._now))
+
+    # -- the clock
+
+    def wait(self, seconds: float) -> None:
+        """Let *seconds* pass."""
+        end = self._now + max(seconds, 0.0)
+        if self._run(end):
+            self._began -= end - self._now
+        else:
+            self._now = end
+
+    def settle(self) -> bool:
+        """Run until the routers only repeat their adverts; return False if they never do."""
+        return self._run(self._now + self._patience)
+
+    def _run(self, end: float) -> bool:
+        while not self._is_stable():
+            due = min(router.deadline() for router in self.routers.values())
+            if due > end:
+                return False
+            self._now = max(self._now, due)
+            for node, router in self.routers.items():
+                if router.deadline() <= self._now:
+                    self._apply(node, router.on_timer(self._now))
+                    self._deliver()
+        return True
+
+    def _is_stable(self) -> bool:
+        """Return whether an advert has restarted every timer since the last change."""
+        for router in self.routers.values():
+            for one in router.instances.values():
+                wait = one.spec.interval if one.state is State.MASTER else one.master_down
+                renewed = one.deadline() - wait > self._changed + _ROUNDING
+                if not renewed or (one.state is State.BACKUP and one.preempt_at > -inf):
+                    return False
+        return True
+
+    # -- effects
+
+    def _input(self, node: Node, effects: Iterable[fx.Effect]) -> None:
+        self._changed = self._now
+        self._apply(node, effects)
+        self._deliver()
+
+    def _apply(self, node: Node, effects: Iterable[fx.Effect]) -> None:
+        members, again = self._members[node], False
+        for effect in effects:
+            if isinstance(effect, fx.SendAdvert):
+                self._packets.append((members[effect.key], effect.priority))
+            elif isinstance(effect, fx.LookAgain):
+                again = True
+            elif isinstance(effect, Happening):
+                member = members[effect.key]
+                self._changed = self._now
+                self.log.setdefault(member, []).append(Entry(self.elapsed, effect))
+                if isinstance(effect, fx.HoldAddresses):
+                    self.holds.add(member)
+                    again = True
+                elif isinstance(effect, fx.ReleaseAddresses):
+                    self.holds.discard(member)
+        if again:
+            self._apply(node, self.routers[node].on_timer(self._now))
+
+    def _deliver(self) -> None:
+        network = self._network
+        while self._packets:
+            sender, priority = self._packets.popleft()
+            spec = network.configs[sender].spec
+            if (sender.node, spec.key.interface) in self.down:
+                continue
+            for receiver in network.receivers[sender]:
+                key, router = network.configs[receiver].spec.key, self.routers.get(receiver.node)
+                if router is not None and (receiver.node, key.interface) not in self.down:
+                    advert = network.advert(sender, priority)
+                    if effects := router.on_advert(key, advert, spec.source, self._now):
+                        self._apply(receiver.node, effects)

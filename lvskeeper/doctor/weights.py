@@ -1,0 +1,44 @@
+"""Whether the weights of a backup would move the addresses, given its master's priority."""
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from lvskeeper.doctor.findings import Finding, ok, warning
+from lvskeeper.observe.status.views import InstanceView, TrackView
+from lvskeeper.vrrp.timers import LOWEST, OWNER
+
+TOPIC: Final = "fail-over"
+
+
+def weights(instances: Iterable[InstanceView]) -> Iterator[Finding]:
+    """Yield what a failure on the master would do, if the master tracks what this backup does."""
+    judged = [
+        (one, track)
+        for one in instances
+        if one.state == "BACKUP" and one.master and not one.impairments
+        for track in one.tracks
+        if _counts(track)
+    ]
+    stuck = [(one, track, why) for one, track in judged if (why := _why_not(one, track))]
+    for one, track, why in stuck:
+        text = f"if {track.name} fails on the master of {one.name}, the addresses stay there: {why}"
+        yield warning(TOPIC, text, "lvskeeper rehearse FILE FILE-OF-THE-PEER")
+    if judged and not stuck:
+        yield ok(TOPIC, "each weight would move the addresses from the master to this backup")
+
+
+def _counts(track: TrackView) -> bool:
+    """Return whether *track* has a fixed weight, and is in order here; files have any number."""
+    fixed = bool(track.weight) and not track.name.startswith("file ")
+    return fixed and track.well is not None and track.well != track.reverse
+
+
+def _why_not(backup: InstanceView, track: TrackView) -> str:
+    if backup.master_priority == OWNER:
+        return f"weights do not change its priority {OWNER}"
+    if not backup.preempt:
+        return "this backup has nopreempt"
+    lowered = max(LOWEST, backup.master_priority - abs(track.weight))
+    if lowered < backup.priority:
+        return ""
+    return f"with the same weight it has priority {lowered} then, this backup {backup.priority}"

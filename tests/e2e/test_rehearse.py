@@ -1,0 +1,162 @@
+"""Real daemons do what the rehearsal of their files has said."""
+
+import json
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from subprocess import run
+
+import pytest
+from support.commands import output
+from support.stories import side_by_side
+from support.vrrp_lan import OURS, THEIRS
+from support.vrrp_net import DEVICE
+from support.vrrp_site import Site, instance, site
+
+pytestmark = [pytest.mark.root, pytest.mark.timeout(300)]
+
+INTERVAL = 0.5
+"""Seconds between two adverts, and between two runs of the script."""
+BUSY = 1.0
+"""Seconds that a busy machine may add to the worst case."""
+HOSTS = {"here": OURS, "there": THEIRS}
+
+
+@dataclass
+class Pair:
+    folder: Path
+    site: Site
+    outcomes: list[dict]
+
+    def compare(self, failure, fail, repair) -> dict:
+        """Let *failure* happen on the master "here", and hold the result against the rehearsal."""
+        said = next(
+            one for one in self.outcomes if one["failure"] == failure and "here" in one["before"]
+        )
+        self.expect(said["before"])
+        time.sleep(4 * INTERVAL)  # the peer's sessions and first results
+        since = time.monotonic()
+        fail()
+        if said["outage"] is None:
+            time.sleep(8 * INTERVAL)
+            assert not self.site.peer.events("vrrp_state_changed", since=since, new="MASTER")
+        else:
+            took = self.site.wait("MASTER", who=THEIRS, since=since).seen - since
+            # The rehearsal is the worst case: the script and the advert may have come later.
+            assert said["outage"] - 2 * INTERVAL - 0.1 < took < said["outage"] + BUSY, failure
+        self.expect(said["during"])
+        repair()
+        time.sleep(8 * INTERVAL)
+        self.expect(said["after"])
+        return said
+
+    def expect(self, nodes) -> None:
+        self.site.wait_for_holders(*(HOSTS[name] for name in nodes))
+
+    def script(self, *nodes) -> dict:
+        flags = [self.folder / f"{name}.failed" for name in nodes]
+        return self.compare(
+            f"script up fails on {'both' if len(nodes) > 1 else nodes[0]}",
+            lambda: [flag.touch() for flag in flags],
+            lambda: [flag.unlink() for flag in flags],
+        )
+
+    def link(self) -> dict:
+        bridge = self.site.lan.third
+        return self.compare(
+            f"{DEVICE} of here loses its link",
+            lambda: bridge.ip(f"link set {OURS} down"),
+            lambda: bridge.ip(f"link set {OURS} up"),
+        )
+
+    def stop(self) -> dict:
+        daemon = self.site.daemon
+        return self.compare("lvskeeper is stopped on here", daemon.stop, daemon.start)
+
+    def power(self) -> dict:
+        daemon, host = self.site.daemon, self.site.lan.ours
+
+        def fail() -> None:
+            daemon.kill()
+            host.ip(f"address flush dev {DEVICE} to 192.0.2.100")
+
+        return self.compare("here loses power", fail, daemon.start)
+
+
+@contextmanager
+def pair(folder: Path, weight: int, *more: str, priority=150, vrid=5) -> Iterator[Pair]:
+    texts = [
+        "global_defs {\nscript_user root\n}\n"
+        f'vrrp_script up {{\nscript "/usr/bin/test ! -e {folder}/{name}.failed"\n'
+        f"interval {INTERVAL}\ntimeout 5\nfall 2\nweight {weight}\n}}\n"
+        + instance("one", "track_script {\nup\n}", *more, interval=INTERVAL, **own)
+        for name, own in (("here", {"priority": priority}), ("there", {"vrid": vrid}))
+    ]
+    with site(folder, *texts) as it:
+        words = [sys.executable, "-m", "lvskeeper", "rehearse", "-o", "json"]
+        said = run([*words, it.daemon.file, it.peer.file], capture_output=True, check=True).stdout
+        it.daemon.start()
+        it.wait("MASTER")
+        it.peer.start()
+        it.wait("BACKUP", who=THEIRS)
+        yield Pair(folder, it, json.loads(said)["outcomes"])
+
+
+def doctor_on_the_backup(it: Pair) -> str:
+    peer = it.site.peer
+    return output("doctor", "--listen", "0", "--run-dir", peer.run_dir, "-f", peer.file)
+
+
+def a_good_pair(folder: Path) -> None:
+    with pair(folder, -60) as it:
+        for played in (it.script("here"), it.link(), it.stop(), it.power()):
+            assert (played["during"], played["after"]) == (["there"], ["here"])
+        assert "each weight would move the addresses" in doctor_on_the_backup(it)
+
+
+def a_weight_that_is_too_small(folder: Path) -> None:
+    with pair(folder, -50) as it:
+        assert it.script("here")["during"] == ["here"]
+        assert "it has priority 100 then, this backup 100" in doctor_on_the_backup(it)
+
+
+def nopreempt(folder: Path) -> None:
+    with pair(folder, -60, "nopreempt") as it:
+        assert it.script("here")["during"] == ["here"]
+        assert "this backup has nopreempt" in doctor_on_the_backup(it)
+        assert it.stop()["after"] == ["there"]
+
+
+def the_priority_255(folder: Path) -> None:
+    with pair(folder, -200, priority=255) as it:
+        assert it.script("here")["during"] == ["here"]
+        assert "weights do not change its priority 255" in doctor_on_the_backup(it)
+
+
+def a_fault_on_one_and_on_both(folder: Path) -> None:
+    with pair(folder, 0) as it:
+        assert it.script("here")["during"] == ["there"]
+        assert it.script("here", "there")["during"] == []
+
+
+def fast_failover_and_a_crash(folder: Path) -> None:
+    with pair(folder, 0, "fast_failover 100") as it:
+        assert it.link()["outage"] < 2 * INTERVAL
+        daemon = it.site.daemon
+        crash = "the VRRP process of here dies"
+        it.compare(crash, lambda: daemon.end(daemon.role("router")), lambda: None)
+
+
+def different_vrids(folder: Path) -> None:
+    with pair(folder, 0, vrid=6) as it:
+        assert it.outcomes[0]["before"] == ["here", "there"]
+        it.expect(it.outcomes[0]["before"])
+
+
+ends, test_story = side_by_side([
+    a_good_pair, a_weight_that_is_too_small, nopreempt, the_priority_255,
+    a_fault_on_one_and_on_both, fast_failover_and_a_crash, different_vrids,
+])  # fmt: skip
