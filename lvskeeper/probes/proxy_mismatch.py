@@ -4,13 +4,17 @@ from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
 
-from lvskeeper.health.spec import CheckKind, CheckSpec, Exchange, Phase
+from lvskeeper.health.spec import CheckKind, CheckSpec, Exchange, Phase, Regex
 from lvskeeper.ipvs.types import DestKey
 from lvskeeper.probes.ask import ask
+from lvskeeper.probes.runner import LOCAL_HEADER
 
 PATIENCE: Final = 1.0
 """Seconds in which a server that does not know the header closes the connection."""
 _NO_ANSWER: Final = Exchange(expect=b"\0no server sends this\0")
+_ANY_ANSWER: Final = Exchange(regex=Regex("."))
+_BROKEN: Final = LOCAL_HEADER.replace(b"\x20", b"\x70")
+"""A header of version 7."""
 _TALKING: Final = frozenset({CheckKind.HTTP, CheckKind.SSL, CheckKind.SMTP})
 
 
@@ -36,7 +40,13 @@ async def refuses_header(server: DestKey) -> Mismatch | None:
     """Examine a server that gets headers. They contain QUIT, so that other servers close."""
     check = CheckSpec(CheckKind.TCP, *server, PATIENCE, exchange=_NO_ANSWER, proxy_header=True)
     (result,) = await ask([check], {})
-    return UNEXPECTED if result.phase in {Phase.STATUS, Phase.BODY} else None
+    if result.phase not in {Phase.STATUS, Phase.BODY}:
+        return None
+    # Some servers greet and close. If they read headers, they do not greet after a broken one.
+    right = replace(check, exchange=_ANY_ANSWER)
+    broken = replace(check, exchange=replace(_ANY_ANSWER, send=_BROKEN), proxy_header=False)
+    after_right, after_broken = await ask([right, broken], {})
+    return None if after_right.ok and not after_broken.ok else UNEXPECTED
 
 
 async def misses_header(check: CheckSpec) -> Mismatch | None:

@@ -30,6 +30,7 @@ from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.doctor.needs import needs_of
 from lvskeeper.doctor.proxy_protocol import proxy_servers as doctor
 from lvskeeper.health.spec import CheckKind, CheckSpec, Tls
+from lvskeeper.ipvs.types import DestKey
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.longlived import connect_in
 from lvskeeper.lab.netns import Namespace, inside, set_sysctls
@@ -37,6 +38,7 @@ from lvskeeper.lab.pair import VIP4
 from lvskeeper.lab.synced import SyncedPair
 from lvskeeper.lab.topology import VIPS4, VIPS6, Laboratory, Plan, real_server
 from lvskeeper.probes.ask import ask
+from lvskeeper.probes.proxy_mismatch import UNEXPECTED, Mismatch, refuses_header
 from lvskeeper.units import parse_address
 
 pytestmark = [
@@ -204,6 +206,14 @@ def test_the_header_of_a_check_comes_before_tls(site: Site) -> None:
     ]
     results = inside(site.lab.director.name, lambda: asyncio.run(ask(checks, {})))
     assert [one.ok for one in results] == [True, False]
+
+
+def test_a_server_that_greets_and_closes_may_expect_the_header(site: Site) -> None:
+    def examine(port: int) -> Mismatch | None:
+        server = DestKey(parse_address(real_server(1)[0]), port)
+        return inside(site.lab.director.name, lambda: asyncio.run(refuses_header(server)))
+
+    assert [examine(rs.GREETER), examine(rs.NGINX), examine(rs.PLAIN)] == [None, None, UNEXPECTED]
 
 
 def test_nothing_is_wrong_with_losses_a_reload_and_a_restart(

@@ -101,9 +101,10 @@ class ProxyHeaders:
         for effect in effects if self._servers else ():
             if isinstance(effect, ServerDown | ServerUp) and effect.check is not None:
                 key = DestKey(effect.check.address, effect.check.port)
-                if self._servers.get(key):
+                # During a reload, the check knows better than the list of servers.
+                if effect.check.proxy_header:
                     self._ask(key, partial(refuses_header, key))
-                elif isinstance(effect, ServerDown) and not effect.check.proxy_header:
+                elif isinstance(effect, ServerDown):
                     self._ask(key, partial(misses_header, effect.check))
 
     def _ask(self, server: DestKey, question: Question) -> None:
