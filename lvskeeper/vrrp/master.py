@@ -34,6 +34,9 @@ def on_advert(r: Record, event: ev.AdvertHeard, now: float) -> None:
         else:
             r.offer_ends = min(r.offer_ends, now)
             _answer(r, now)
+            if r.impaired:
+                # The other one may yield to this router's offer, which it does without an advert.
+                r.out.append(fx.Announce(r.key, Occasion.LOWER_PRIORITY))
         return
     advertised = r.advertised
     r.acquit(source, now)

@@ -498,8 +498,9 @@ class World:
             return LONGEST_PAUSE  # who insists is answered more rarely
         if all(spec.higher_prio_send_advert for spec in specs):
             # A stranger's claim just after an advert may be a rival's, until the next advert.
-            longest = max(spec.interval for spec in specs)
-            return max(CACHE_LATE, longest + ECHO + LOOP_LAG) if claims else CACHE_LATE
+            # So the time counts from its last claim.
+            waits = max(spec.interval for spec in specs) + ECHO + LOOP_LAG
+            return max([CACHE_LATE, *(max(0.0, at - self._stale[key]) + waits for at in claims)])
         # A winner that never heard the other one announces again only when it is time
         return max(spec.announce.delay + spec.announce.refresh for spec in specs) + LOOP_LAG
 

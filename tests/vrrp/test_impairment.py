@@ -56,7 +56,10 @@ def test_it_leaves_them_to_any_router_that_takes_its_offer(priority: int, source
 
 def test_of_two_that_offer_the_one_with_the_higher_address_stays() -> None:
     stays, yields = offering(), offering()
-    assert sent(stays.on_advert(advert(0), LOW, stays.since + 0.1)) == [1]
+    effects = stays.on_advert(advert(0), LOW, stays.since + 0.1)
+    assert sent(effects) == [1]
+    # The other one may have announced the addresses last, and yields without an advert.
+    assert isinstance(effects[-1], fx.Announce)
     assert sent(yields.on_advert(advert(0), HIGH, yields.since + 0.1)) == []
     assert (stays.state, yields.state) == (State.MASTER, State.BACKUP)
 
