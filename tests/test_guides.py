@@ -17,7 +17,9 @@ from lvskeeper.observe.events.catalogue import RealServerDown, catalogue
 from lvskeeper.observe.logs.keepalived_log import lines_of
 
 DOCS = ROOT / "docs"
-GUIDES = ("operate.md", "commands.md", "take-over.md", "first-hour.md")
+GUIDES = (
+    "operate.md", "commands.md", "take-over.md", "first-hour.md", "monitoring.md", "sizing.md",
+)  # fmt: skip
 TEXTS = {name: (DOCS / name).read_text() for name in GUIDES}
 ALL = "\n".join(TEXTS.values())
 BLOCKS = re.findall(r"^```\n(.*?)^```", TEXTS["operate.md"], re.DOTALL | re.MULTILINE)

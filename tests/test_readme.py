@@ -25,6 +25,7 @@ def test_the_first_configuration_is_right(tmp_path: Path) -> None:
     loaded = load(str(file), LocalFiles())
     assert loaded.config is not None
     assert loaded.diagnostics == ()
+    assert (ROOT / "conf/first.conf").read_text().endswith(f"\n\n{block}")
 
 
 def test_the_commands_exist() -> None:

@@ -17,6 +17,7 @@ class Takes(Enum):
     FOLDER = "a folder"
     WORD = "one of some words"
     CODE = "a code of a diagnostic"
+    TOPIC = "a kind of thing to explain, or a code"
     VIRTUAL_SERVER = "a virtual server of the running daemon"
     REAL_SERVER = "a real server of the running daemon"
     INSTANCE = "a VRRP instance of the running daemon"
@@ -114,6 +115,8 @@ def _argument(action: argparse.Action, parser: argparse.ArgumentParser) -> Argum
         takes = Takes.NOTHING
     elif words:
         takes = Takes.WORD
+    elif metavar.endswith("| CODE"):
+        takes = Takes.TOPIC
     else:
         by_type = Takes.FILE if action.type is Path else Takes.OTHER
         takes = _BY_METAVAR.get(metavar.partition(" ")[0], by_type)

@@ -185,9 +185,10 @@ def _counts(config: "Config") -> dict[str, int]:
 
 def _notes(loaded: "Loaded", config: "Config") -> list[str]:
     """Return the capacity of the pools in use, and advice that is no warning."""
+    from lvskeeper.config.lint.checks import interval_advice
     from lvskeeper.config.lint.shared_ports import shared_port
 
-    notes = [note] if (note := shared_port(config)) else []
+    notes = [*filter(None, (shared_port(config), interval_advice(config.served)))]
     if config.vrrp and config.vrrp.instances and not (loaded.nodes or loaded.ids):
         from lvskeeper.daemon.rehearsal.unknown_peer import peer_notes
 

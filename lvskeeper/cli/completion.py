@@ -25,6 +25,7 @@ _lvskeeper_names() {
 }"""
 _ZSH_NAMES: Final = '${(f)"$(lvskeeper status --names $1 2>/dev/null)"}'
 _KINDS: Final = (*RUNNING.values(), "bfd")
+_TOPICS: Final = " ".join(_KINDS)
 
 
 def _codes() -> str:
@@ -90,19 +91,16 @@ def bash(root: Command) -> str:
 
 
 def _bash_value(one: Argument) -> str:
-    match one.takes:
-        case Takes.FILE:
-            return "_lvskeeper_files -f"
-        case Takes.FOLDER:
-            return "_lvskeeper_files -d"
-        case Takes.WORD:
-            return f"COMPREPLY=($(compgen -W '{' '.join(one.words)}' -- \"$cur\"))"
-        case Takes.CODE:
-            return 'COMPREPLY=($(compgen -W "$codes" -- "$cur"))'
-        case Takes.VIRTUAL_SERVER | Takes.REAL_SERVER | Takes.INSTANCE:
-            return f"_lvskeeper_names {RUNNING[one.takes]}"
-        case Takes.NOTHING | Takes.OTHER:
-            return ":"
+    if one.takes in RUNNING:
+        return f"_lvskeeper_names {RUNNING[one.takes]}"
+    return {
+        Takes.FILE: "_lvskeeper_files -f",
+        Takes.FOLDER: "_lvskeeper_files -d",
+        Takes.WORD: f"COMPREPLY=($(compgen -W '{' '.join(one.words)}' -- \"$cur\"))",
+        Takes.CODE: 'COMPREPLY=($(compgen -W "$codes" -- "$cur"))',
+        # Hundreds of codes would hide the kinds, so they come after their first letter.
+        Takes.TOPIC: f'COMPREPLY=($(compgen -W "{_TOPICS} ${{cur:+$codes}}" -- "$cur"))',
+    }.get(one.takes, ":")
 
 
 def zsh(root: Command) -> str:
@@ -166,19 +164,15 @@ def _zsh_option(one: Argument) -> str:
 
 
 def _zsh_value(one: Argument) -> str:
-    match one.takes:
-        case Takes.FILE:
-            return "_files"
-        case Takes.FOLDER:
-            return "_files -/"
-        case Takes.WORD:
-            return f"({' '.join(one.words)})"
-        case Takes.CODE:
-            return "_lvskeeper_codes"
-        case Takes.VIRTUAL_SERVER | Takes.REAL_SERVER | Takes.INSTANCE:
-            return f"{{_lvskeeper_names {RUNNING[one.takes]}}}"
-        case Takes.NOTHING | Takes.OTHER:
-            return " "
+    if one.takes in RUNNING:
+        return f"{{_lvskeeper_names {RUNNING[one.takes]}}}"
+    return {
+        Takes.FILE: "_files",
+        Takes.FOLDER: "_files -/",
+        Takes.WORD: f"({' '.join(one.words)})",
+        Takes.CODE: "_lvskeeper_codes",
+        Takes.TOPIC: f"{{compadd {_TOPICS}; [[ -z $PREFIX ]] || _lvskeeper_codes}}",
+    }.get(one.takes, " ")
 
 
 def _zsh_text(text: str) -> str:
@@ -228,4 +222,5 @@ def _fish_value(one: Argument) -> str:
         Takes.FOLDER: " -x -a '(__fish_complete_directories)'",
         Takes.WORD: f" -x -a {shlex.quote(' '.join(one.words))}",
         Takes.CODE: " -x -a '$__lvskeeper_codes'",
+        Takes.TOPIC: f" -x -k -a '{_TOPICS} $__lvskeeper_codes'",
     }.get(one.takes, " -x")

@@ -1,7 +1,24 @@
 """Places of the packaged service, the defaults of the command line."""
 
+import argparse
 from pathlib import Path
 from typing import Final
 
 DEFAULT_FILE: Final = Path("/etc/lvskeeper/lvskeeper.conf")
 DEFAULT_RUN_DIR: Final = Path("/run/lvskeeper")
+DEFAULT_STATE_DIR: Final = Path("/var/lib/lvskeeper")
+
+
+def add_state_dir(parser: argparse.ArgumentParser) -> None:
+    """Declare the directory of what survives a reboot."""
+    parser.add_argument(
+        "--state-dir", type=Path, metavar="DIR",
+        help="directory that keeps events and recordings over a reboot (default: "
+        f"{DEFAULT_STATE_DIR} if it exists; none with another --run-dir)",
+    )  # fmt: skip
+
+
+def state_dir_of(args: argparse.Namespace) -> Path | None:
+    """Return the state directory; a second daemon must not write into the one of the first."""
+    given: Path | None = args.state_dir
+    return given or (DEFAULT_STATE_DIR if args.run_dir == DEFAULT_RUN_DIR else None)

@@ -2,12 +2,16 @@
 
 import argparse
 import json
+import re
 import sys
 import time
+from math import inf
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlencode
 
 from lvskeeper.cli.client import Client, add_run_dir
+from lvskeeper.cli.defaults import add_state_dir, state_dir_of
+from lvskeeper.cli.moments import FORMS, moment
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.observe.logs.values import format_value
 
@@ -17,6 +21,7 @@ if TYPE_CHECKING:
     from lvskeeper.observe.events.event_ring import Entry, EventsView
 
 LEVELS: Final = ("error", "warning", "notice", "info", "debug")
+LAST: Final = 20
 WAIT: Final = 10.0
 """Seconds that one request waits for the next event."""
 PAUSE: Final = 1.0
@@ -27,8 +32,16 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declare the options of ``events``."""
     parser.add_argument("-f", "--follow", action="store_true", help="show new events until Ctrl-C")
     parser.add_argument(
-        "-n", "--last", type=int, default=20, metavar="COUNT",
-        help="number of earlier events to show first (default: %(default)s)",
+        "-n", "--last", type=int, metavar="COUNT",
+        help=f"number of earlier events to show first (default: {LAST}; all with --since)",
+    )  # fmt: skip
+    parser.add_argument(
+        "--since", metavar="TIME", help=f"from this time, also before a reboot: {FORMS}"
+    )
+    parser.add_argument("--until", metavar="TIME", help="up to this time")
+    parser.add_argument(
+        "--about", metavar="NAME",
+        help="only events that name this real server, virtual server, instance or address",
     )  # fmt: skip
     parser.add_argument(
         "-l", "--level", choices=LEVELS, default="info",
@@ -40,8 +53,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )  # fmt: skip
     parser.add_argument("-o", "--output", choices=("text", "json"), default="text")
     add_run_dir(parser)
+    add_state_dir(parser)
     parser.epilog = (
-        "docs/events.md describes every event. The daemon keeps some thousand events in memory. "
+        "docs/events.md describes every event. The daemon keeps some thousand events in memory, "
+        "and 32 MB in its state directory; --since and --until read these without a daemon, too. "
         "With -f, the command counts events that it could not read in time, and waits if the "
         "daemon ends."
     )
@@ -50,24 +65,87 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Print events; return the exit status."""
     client = Client(args.run_dir)
-    view, found = _read_last(client, args)
+    if args.since is not None or args.until is not None:
+        view, found = _read_period(client, args)
+    else:
+        view, found = _read_last(client, args, LAST if args.last is None else args.last)
     _print(found, args)
     if args.follow:
         _follow(client, view, args)
     return ExitStatus.OK
 
 
-def _read_last(client: Client, args: argparse.Namespace) -> "tuple[EventsView, list[Entry]]":
-    """Return the last matching events, and the answer with the newest one."""
-    view = _read(client, last=args.last)
+def _read_last(
+    client: Client, args: argparse.Namespace, count: int
+) -> "tuple[EventsView, list[Entry]]":
+    """Return the last *count* matching events, and the answer with the newest one."""
+    view = _read(client, last=count)
     found = _wanted(view.entries, args)
-    if len(found) < args.last and view.entries and view.entries[0].number > 1:
+    if len(found) < count and view.entries and view.entries[0].number > 1:
         # Others took their places: look through all that is kept.
-        view, found = _read(client, after=0), []
-        while view.entries:
-            found += _wanted(view.entries, args)
-            view = _read(client, after=view.last)
-    return view, found[max(0, len(found) - args.last) :]
+        view, kept = _read_all(client)
+        found = _wanted(kept, args)
+    return view, found[max(0, len(found) - count) :]
+
+
+def _read_all(client: Client) -> "tuple[EventsView, list[Entry]]":
+    view = _read(client, after=0)
+    found: list[Entry] = []
+    while view.entries:
+        found += view.entries
+        view = _read(client, after=view.last)
+    return view, found
+
+
+def _read_period(client: Client, args: argparse.Namespace) -> "tuple[EventsView, list[Entry]]":
+    """Return the matching events on the disk and in the daemon, and the daemon's last answer."""
+    from lvskeeper.observe.events.event_ring import EventsView
+
+    since, until = _period(args)
+    kept = {(one.time, one.number): one for one in _stored(args)}
+    try:
+        view, recent = _read_all(client)
+    except OperatorError:
+        if not kept:
+            raise
+        view, recent = EventsView(0, 0, 0, ()), []
+    kept |= {(one.time, one.number): one for one in recent}
+    if kept and args.since is not None and since < (oldest := min(kept)[0]):
+        _note(f"the oldest event that is kept is of {_stamp(oldest)}")
+    found = _wanted((kept[key] for key in sorted(kept) if since <= key[0] <= until), args)
+    count = args.last if args.last is not None else len(found) if args.since else LAST
+    return view, found[max(0, len(found) - count) :]
+
+
+def _period(args: argparse.Namespace) -> tuple[float, float]:
+    now, since, until, text = time.time(), -inf, inf, ""
+    if args.follow and args.until is not None:
+        args.refuse("--follow has no end, so it takes no --until")
+    try:
+        if (text := args.since) is not None:
+            since = moment(text, now)
+        if (text := args.until) is not None:
+            until = moment(text, now, since if since > -inf else None)
+    except (ValueError, OverflowError):
+        args.refuse(f"'{text}' is not a time; write {FORMS}")
+    if until < since:
+        args.refuse("--until is before --since")
+    return since, until
+
+
+def _stored(args: argparse.Namespace) -> "list[Entry]":
+    from lvskeeper.observe.logs.event_store import stored_events
+
+    folder = state_dir_of(args)
+    try:
+        return [*stored_events(folder)] if folder else []
+    except OSError as error:
+        _note(f"{error.filename}: {error.strerror}; only the daemon's latest events are shown")
+        return []
+
+
+def _note(text: str) -> None:
+    print(f"lvskeeper events: {text}", file=sys.stderr)
 
 
 def _follow(client: Client, view: "EventsView", args: argparse.Namespace) -> None:
@@ -77,18 +155,18 @@ def _follow(client: Client, view: "EventsView", args: argparse.Namespace) -> Non
         try:
             view = _read(client, after=last, wait=WAIT)
             if view.pid != pid:
-                print("lvskeeper events: another daemon runs now", file=sys.stderr)
+                _note("another daemon runs now")
                 pid, last, gone = view.pid, 0, False
                 continue
         except OperatorError as error:
             if not gone:
-                print(f"lvskeeper events: {error.message}; waiting for it", file=sys.stderr)
+                _note(f"{error.message}; waiting for it")
             gone = True
             time.sleep(PAUSE)
             continue
         gone = False
         if view.missed:
-            print(f"lvskeeper events: {view.missed} events were not read in time", file=sys.stderr)
+            _note(f"{view.missed} events were not read in time")
         _print(_wanted(view.entries, args), args)
         last = view.last
         if not view.entries and time.monotonic() - asked < PAUSE:
@@ -106,7 +184,17 @@ def _wanted(entries: "Iterable[Entry]", args: argparse.Namespace) -> "list[Entry
     return [
         entry for entry in entries
         if entry.level in levels and (not args.event or entry.event in args.event)
+        and (not args.about or _is_about(entry, args.about))
     ]  # fmt: skip
+
+
+def _is_about(entry: "Entry", name: str) -> bool:
+    """Return whether a field has *name* as a whole: 192.0.2.1 is not in 192.0.2.10."""
+    # A port may follow an IPv4 address, but after a colon and a digit an IPv6 address goes on.
+    more = r"[\w-]|[.:]\w" if ":" in name else r"[\w-]|\.\w"
+    pattern = rf"(?<![\w.:-]){re.escape(name)}(?!{more})"
+    values = json.loads(bytes(entry.fields)).values()
+    return any(isinstance(one, str) and re.search(pattern, one) for one in values)
 
 
 def _print(entries: "list[Entry]", args: argparse.Namespace) -> None:
@@ -117,11 +205,14 @@ def _print(entries: "list[Entry]", args: argparse.Namespace) -> None:
 
 def line_of(entry: "Entry") -> str:
     """Return *entry* as a line of text."""
-    whole, part = divmod(entry.time, 1)
-    stamp = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(whole))
+    stamp, part = _stamp(entry.time), entry.time % 1
     fields = json.loads(bytes(entry.fields))
     text = " ".join(f"{name}={format_value(value)}" for name, value in fields.items())
     return f"{stamp}.{int(part * 1000):03} {entry.level} {entry.role} {entry.event} {text}".rstrip()
+
+
+def _stamp(when: float) -> str:
+    return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(when))
 
 
 def _json(entry: "Entry") -> str:

@@ -32,8 +32,8 @@ _ROLES: Final = {"instance": "router", "bfd": "bfd"}
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of the command."""
     parser.add_argument(
-        "codes", nargs="+", metavar="CODE | vs NAME | rs NAME | instance NAME | bfd NAME",
-        help="codes such as LK0207, or a part of the running daemon",
+        "codes", nargs="+", metavar="NAME | vs NAME | rs NAME | instance NAME | bfd NAME | CODE",
+        help="a part of the running daemon, with or without its kind, or codes such as LK0207",
     )  # fmt: skip
     add_output(parser)
     add_run_dir(parser)
@@ -51,12 +51,23 @@ def run(args: argparse.Namespace) -> int:
             raise OperatorError(f"{args.codes[0]}: a name is missing", status=ExitStatus.CONFIG)
         name = " ".join(args.codes[1:])
         return _explain_state(Client(args.run_dir), args.codes[0], name, args.output)
+    from lvskeeper.config.diagnostics.codes import find_code
+
+    if not any(find_code(one) or one.upper().startswith("LK") for one in args.codes):
+        name = " ".join(args.codes)
+        try:
+            return _explain_state(Client(args.run_dir), "", name, args.output)
+        except OperatorError:
+            if "." in name or ":" in name:  # an address; any other word may be a mistyped code
+                raise
     return _explain_codes(args.codes, args.output)
 
 
 def _explain_state(client: Client, kind: str, name: str, output: str) -> int:
-    snapshot = client.snapshot()
-    found = list(explanations(snapshot, kind, name, time.monotonic()))
+    """Explain the things of *kind* and *name*; without a kind, all of this name."""
+    snapshot, now = client.snapshot(), time.monotonic()
+    kinds = [kind] if kind else KINDS
+    found = [one for each in kinds for one in explanations(snapshot, each, name, now)]
     if found and output == "json":
         print_json({"host": snapshot.daemon.host, "explanations": found})
         return ExitStatus.OK
@@ -67,9 +78,9 @@ def _explain_state(client: Client, kind: str, name: str, output: str) -> int:
     if problem := snapshot.problem_of(_ROLES.get(kind, "director")):
         raise OperatorError(problem.message, status=ExitStatus.TIMED_OUT, hint=problem.hint)
     raise OperatorError(
-        f"there is no {KINDS[kind]} '{name}'",
+        f"there is no {KINDS.get(kind, 'server, instance or session')} '{name}'",
         status=ExitStatus.NOT_FOUND,
-        hint=f"lvskeeper status {'vrrp' if kind == 'instance' else kind} lists them.",
+        hint=f"lvskeeper status {'vrrp' if kind == 'instance' else kind or 'rs'} lists them.",
     )
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, TextIO, cast
 
 from lvskeeper.cli.check import add_reading
-from lvskeeper.cli.defaults import DEFAULT_FILE, DEFAULT_RUN_DIR
+from lvskeeper.cli.defaults import DEFAULT_FILE, DEFAULT_RUN_DIR, add_state_dir, state_dir_of
 from lvskeeper.cli.keepalived_options import SIGNALS, add_keepalived
 from lvskeeper.errors import ExitStatus, OperatorError
 
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from lvskeeper.daemon.specs.role_name import RoleName
+    from lvskeeper.observe.logs.log_file import Writable
     from lvskeeper.observe.logs.setup import Log, LogSettings
 
 LOG_PATIENCE: Final = 1.0
@@ -35,6 +36,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--run-dir", type=Path, default=DEFAULT_RUN_DIR, metavar="DIR",
         help="directory for the pid file and the state files (default: %(default)s)",
     )  # fmt: skip
+    add_state_dir(parser)
     parser.add_argument(
         "--allow-empty", action="store_true",
         help="accept a configuration that serves nothing, also at a reload; this removes all "
@@ -101,18 +103,38 @@ def run(args: argparse.Namespace) -> int:
     # A reload or a dump that is asked for during the imports would end the process.
     for number in (SIGNALS["RELOAD"], SIGNALS["STATS"], SIGNALS["STATS_CLEAR"], SIGNALS["JSON"]):
         signal.signal(number, signal.SIG_IGN)
-    from lvskeeper.observe.logs.log_file import await_writer, start_writer
+    from lvskeeper.observe.logs.log_file import LogFile, await_writer, start_writer
 
-    writer, pid = start_writer(args.log_file) if args.log_file else (-1, -1)
-    try:
-        return _serve(args, writer)
-    finally:
-        if writer >= 0:
-            os.close(writer)
-            await_writer(pid)
+    with contextlib.ExitStack() as stack:
+
+        def pipe_to(file: "Writable") -> int:
+            writer, pid = start_writer(file)
+            stack.callback(await_writer, pid)
+            stack.callback(os.close, writer)
+            return writer
+
+        log = pipe_to(LogFile(args.log_file)) if args.log_file else -1
+        store = None if args.dry_run else _event_store(args)
+        return _serve(args, log, pipe_to(store) if store else -1)
 
 
-def _serve(args: argparse.Namespace, writer: int) -> int:
+def _event_store(args: argparse.Namespace) -> "Writable | None":
+    """Return where events are kept; the default directory is used only if it can be."""
+    folder = state_dir_of(args)
+    if folder is not None and folder.is_dir() and os.access(folder, os.W_OK | os.X_OK):
+        from lvskeeper.observe.logs.event_store import EventStore
+
+        return EventStore(folder)
+    if args.state_dir is not None:
+        raise OperatorError(
+            f"cannot write to the state directory {folder}",
+            status=ExitStatus.PERMISSION,
+            hint="Create it, and let the daemon's user write to it.",
+        )
+    return None
+
+
+def _serve(args: argparse.Namespace, writer: int, event_pipe: int) -> int:
     from lvskeeper.daemon.runtime.gc_pause import GC
 
     with GC.paused():  # modules stay
@@ -170,6 +192,7 @@ def _serve(args: argparse.Namespace, writer: int) -> int:
             pid_file=None if args.dry_run else args.pid,
             web=args.web,
             dump_dir=args.dump_dir,
+            event_pipe=event_pipe,
         ),
         {
             RoleName.DIRECTOR: dry_run if args.dry_run else director,

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from lvskeeper.observe.status.nodes import ClusterView
     from lvskeeper.observe.status.snapshot import Snapshot
 
-PARTS: Final = ("vs", "rs", "vrrp", "bfd", "checks", "drains", "lips", "sync")
+PARTS: Final = ("vs", "rs", "vrrp", "bfd", "checks", "overrides", "drains", "lips", "sync")
 CLEAR: Final = "\x1b[H\x1b[2J"
 """Clears a terminal."""
 PERIOD: Final = 2.0
@@ -25,8 +25,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declare the options of ``status``."""
     parser.add_argument(
         "part", nargs="?", choices=PARTS,
-        help="show only virtual servers, real servers, VRRP, BFD, checks, drains and other "
-        "overrides, local addresses, or state sync",
+        help="show only virtual servers, real servers, VRRP, BFD, checks, overrides (drains is "
+        "another name for them), local addresses, or state sync",
     )  # fmt: skip
     parser.add_argument(
         "-o", "--output", choices=("table", "wide", "json"), default="table",
@@ -150,7 +150,9 @@ def _text(snapshot: "Snapshot", args: argparse.Namespace) -> str:
         return msgspec.json.format(shown, indent=2).decode() + "\n"
     if args.part is None:
         return render_status(snapshot, now, wide=wide)
-    return str(SECTIONS[args.part](snapshot, now, wide=wide))
+    return str(
+        SECTIONS["overrides" if args.part == "drains" else args.part](snapshot, now, wide=wide)
+    )
 
 
 def _part(snapshot: "Snapshot", part: str | None) -> object:

@@ -19,7 +19,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )  # fmt: skip
     add_run_dir(parser)
     parser.epilog = (
-        "Keys: 1 to 7 choose a table, e explains the line under the cursor, q ends. It needs the "
+        "Keys: 1 to 8 choose a table, e explains a line, ? lists all keys, q ends. It needs the "
         "library textual, which the Debian and rpm packages contain; for pip it is the extra "
         "lvskeeper[top]. While the daemon does not answer, the tables are empty."
     )
@@ -54,4 +54,6 @@ def install_command(prefix: Path = Path(sys.prefix)) -> str:
     """Return the command that adds textual to the Python environment at *prefix*."""
     if "pipx" in prefix.parts:
         return "pipx inject lvskeeper textual"
+    if (prefix / "uv-receipt.toml").exists():  # the environments of `uv tool` have no pip
+        return f"uv pip install --python {prefix}/bin/python3 textual"
     return f"{prefix}/bin/python3 -m pip install textual"

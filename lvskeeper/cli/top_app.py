@@ -20,7 +20,7 @@ from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.text import SECTIONS, render_daemon, summary
 
 TITLES: Final = {
-    "vrrp": "VRRP", "vs": "Virtual", "rs": "Real", "checks": "Checks", "drains": "Overrides",
+    "vrrp": "VRRP", "vs": "Virtual", "rs": "Real", "checks": "Checks", "overrides": "Overrides",
     "lips": "LIPs", "sync": "Sync", "bfd": "BFD",
 }  # fmt: skip
 """Titles of the tables; all of them fit into 80 columns."""
@@ -32,6 +32,15 @@ MAX_ROWS: Final = 500
 """Lines of a table; problems come first."""
 EVENTS: Final = 200
 """Events that are kept on the screen."""
+NARROW: Final = 120
+"""On screens with fewer columns, the reason stands next to the state."""
+HELP: Final = """\
+1 to 8       choose a table
+up, down     choose a line; what fails comes first
+left, right  show more columns
+e            explain the line
+?            show this help
+q            close it, or quit"""
 
 _STYLES: Final = {
     "MASTER": "green", "up": "green", "UP": "green", "roomy": "green", "BACKUP": "cyan",
@@ -94,6 +103,7 @@ class TopApp(App[None]):
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("q", "quit", "Quit"),
         Binding("e", "explain", "Explain"),
+        Binding("question_mark", "help", "Help"),
         *(
             Binding(str(number), f"choose('{part}')", title, show=False)
             for number, (part, title) in enumerate(TITLES.items(), 1)
@@ -107,6 +117,8 @@ class TopApp(App[None]):
         self._period = period
         self._snapshot: Snapshot | None = None
         self._answered: float | None = None
+        self._rows: dict[str, list[Sequence[str]]] = {}
+        """The lines of each table, with the columns of ``status``."""
         self._last = (0, 0)
         """Process and number of the last event that is shown."""
 
@@ -176,13 +188,17 @@ class TopApp(App[None]):
         """Show another table."""
         self.query_one(TabbedContent).active = part
 
+    async def action_help(self) -> None:
+        """List the keys."""
+        await self.push_screen(ExplainScreen(HELP))
+
     async def action_explain(self) -> None:
         """Explain the line under the cursor."""
         part = self.query_one(TabbedContent).active
         table, kind = self._table(part), KINDS.get(part)
         if self._snapshot is None or kind is None or not table.row_count:
             return
-        row = [cell.plain for cell in table.get_row_at(table.cursor_row)]
+        row = self._rows[part][table.cursor_row]
         found = [*map(str, explanations(self._snapshot, kind, row[0], time.monotonic()))]
         if kind == "rs":
             found = [text for text in found if text.startswith(f"{row[0]} of {row[1]} ")] or found
@@ -199,22 +215,28 @@ class TopApp(App[None]):
         part = self.query_one(TabbedContent).active
         section = SECTIONS[part](self._snapshot, time.monotonic())
         table = self._table(part)
-        if not table.columns:
-            table.add_columns(*section.head)
+        order = _column_order(section.head, narrow=self.size.width < NARROW)
         cursor = table.cursor_row
-        before = _key(table.get_row_at(cursor)) if table.row_count else ""
+        before = self._rows[part][cursor][:2] if table.row_count else ()
+        head = [section.head[column] for column in order]
+        if head != [one.label.plain for one in table.columns.values()]:
+            table.clear(columns=True).add_columns(*head)
         table.clear()
-        rows = sorted(section.rows, key=_is_well)[:MAX_ROWS]
+        rows = self._rows[part] = sorted(section.rows, key=_is_well)[:MAX_ROWS]
         for number, row in enumerate(rows):
-            cells = [Text(cell or "-", style=_STYLES.get(cell, "")) for cell in row]
-            table.add_row(*cells)
-            if _key(cells) == before:
+            # The name of a check repeats the server, for which there is no room.
+            cells = (row[column].replace(f" {row[0]}:", ":") for column in order)
+            table.add_row(*(Text(cell or "-", style=_STYLES.get(cell, "")) for cell in cells))
+            if row[:2] == before:
                 cursor = number
         table.move_cursor(row=min(cursor, max(0, len(rows) - 1)))
 
 
-def _key(row: Sequence[Text]) -> str:
-    return " ".join(cell.plain for cell in row[:2])
+def _column_order(head: Sequence[str], *, narrow: bool) -> list[int]:
+    """Return the columns in the order in which they are shown."""
+    first = [0, *(head.index(name) for name in ("STATE", "WHY") if name in head)]
+    columns = range(len(head))
+    return [*dict.fromkeys([*first, *columns] if narrow and "WHY" in head else columns)]
 
 
 def _is_well(row: Sequence[str]) -> bool:

@@ -35,6 +35,7 @@ _lvskeeper() {
         ':--signum') :; return ;;
         'run:-f' | 'run:--file' | 'run:--use-file') _lvskeeper_files -f; return ;;
         'run:--run-dir') _lvskeeper_files -d; return ;;
+        'run:--state-dir') _lvskeeper_files -d; return ;;
         'run:--web') :; return ;;
         'run:-i' | 'run:--config-id') :; return ;;
         'run:--off') COMPREPLY=($(compgen -W "$codes" -- "$cur")); return ;;
@@ -73,10 +74,14 @@ _lvskeeper() {
         'status:--names') COMPREPLY=($(compgen -W 'vs rs instance bfd' -- "$cur")); return ;;
         'status:--run-dir') _lvskeeper_files -d; return ;;
         'events:-n' | 'events:--last') :; return ;;
+        'events:--since') :; return ;;
+        'events:--until') :; return ;;
+        'events:--about') :; return ;;
         'events:-l' | 'events:--level') COMPREPLY=($(compgen -W 'error warning notice info debug' -- "$cur")); return ;;
         'events:-e' | 'events:--event') :; return ;;
         'events:-o' | 'events:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'events:--run-dir') _lvskeeper_files -d; return ;;
+        'events:--state-dir') _lvskeeper_files -d; return ;;
         'top:-d' | 'top:--delay') :; return ;;
         'top:--run-dir') _lvskeeper_files -d; return ;;
         'metrics:--textfile') _lvskeeper_files -f; return ;;
@@ -85,6 +90,7 @@ _lvskeeper() {
         'metrics:--run-dir') _lvskeeper_files -d; return ;;
         'dump:-o' | 'dump:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'dump:--run-dir') _lvskeeper_files -d; return ;;
+        'dump:--state-dir') _lvskeeper_files -d; return ;;
         'replay:-o' | 'replay:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'reload:--confirm') :; return ;;
         'reload:-o' | 'reload:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
@@ -185,7 +191,7 @@ _lvskeeper() {
             ;;
         'run')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help -f --file --use-file --run-dir --allow-empty --web --dry-run -i --config-id --off --compat --log-format --log-level -g --log-file --log-file-format -S --log-facility --log-compat -t --config-test -l --log-console -D --log-detail -P --vrrp -C --check -B --no_bfd -I --dont-release-ipvs -V --dont-release-vrrp -p --pid -r --vrrp_pid -c --checkers_pid -b --bfd_pid --dump-dir --signum' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help -f --file --use-file --run-dir --state-dir --allow-empty --web --dry-run -i --config-id --off --compat --log-format --log-level -g --log-file --log-file-format -S --log-facility --log-compat -t --config-test -l --log-console -D --log-detail -P --vrrp -C --check -B --no_bfd -I --dont-release-ipvs -V --dont-release-vrrp -p --pid -r --vrrp_pid -c --checkers_pid -b --bfd_pid --dump-dir --signum' -- "$cur"))
             else
                 :
             fi
@@ -222,12 +228,12 @@ _lvskeeper() {
             if [[ $cur == -* ]]; then
                 COMPREPLY=($(compgen -W '-h --help -o --output --watch --cluster --is-master --is-serving --names --run-dir' -- "$cur"))
             else
-                COMPREPLY=($(compgen -W 'vs rs vrrp bfd checks drains lips sync' -- "$cur"))
+                COMPREPLY=($(compgen -W 'vs rs vrrp bfd checks overrides drains lips sync' -- "$cur"))
             fi
             ;;
         'events')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help -f --follow -n --last -l --level -e --event -o --output --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help -f --follow -n --last --since --until --about -l --level -e --event -o --output --run-dir --state-dir' -- "$cur"))
             else
                 :
             fi
@@ -248,7 +254,7 @@ _lvskeeper() {
             ;;
         'dump')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help -o --output --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --list -o --output --run-dir --state-dir' -- "$cur"))
             else
                 :
             fi
@@ -320,7 +326,7 @@ _lvskeeper() {
             if [[ $cur == -* ]]; then
                 COMPREPLY=($(compgen -W '-h --help -o --output --run-dir' -- "$cur"))
             else
-                COMPREPLY=($(compgen -W "$codes" -- "$cur"))
+                COMPREPLY=($(compgen -W "vs rs instance bfd ${cur:+$codes}" -- "$cur"))
             fi
             ;;
         'plan')

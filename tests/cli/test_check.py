@@ -21,6 +21,7 @@ virtual_server 127.0.0.1 80 {
     real_server 198.51.100.1 80 {
         TCP_CHECK { }
     }
+    delay_loop 5
 }
 """
 
@@ -319,3 +320,14 @@ def test_a_file_without_vrrp_loads_no_models_of_vrrp_and_no_plugins(
         [sys.executable, "-c", code], env=env, capture_output=True, text=True, check=True
     )
     assert done.stdout.split()[-2:] == ["False", used]
+
+
+def test_the_default_interval_gets_a_note(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    file = tmp_path / "a.conf"
+    for line, noted in (("", True), ("delay_loop 60", False)):
+        server = "real_server 198.51.100.1 80 {\nTCP_CHECK {\n}\n}"
+        file.write_text(f"virtual_server 192.0.2.1 80 {{\nprotocol TCP\n{line}\n{server}\n}}\n")
+        assert main(["check", str(file)]) == 0
+        assert ("add `delay_loop 5`" in capsys.readouterr().out) is noted

@@ -98,6 +98,8 @@ def test_bash_offers_commands_options_values_codes_and_files() -> None:
     assert in_bash("check", "conf/first") == ["conf/first.conf"]
     assert in_bash("run", "-f", "conf/pa") == ["conf/pair"]
     assert in_bash("schema", "") == [""]
+    assert in_bash("explain", "") == ["vs", "rs", "instance", "bfd"]
+    assert in_bash("explain", "LK0101") == ["LK0101"]
 
 
 def test_bash_offers_files_whose_names_have_blanks(tmp_path: Path) -> None:
@@ -189,7 +191,8 @@ def test_zsh_offers_the_same(typed: str, offered: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "command", [["schema"], ["convert", "conf/first.conf"], ["check", "conf/first.conf"]]
+    "command",
+    [["schema"], ["convert", "conf/first.conf"], ["check", "--elsewhere", "conf/first.conf"]],
 )
 def test_a_full_disk_is_no_bug(command: list[str]) -> None:
     with Path("/dev/full").open("w") as full:

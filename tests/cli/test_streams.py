@@ -19,7 +19,13 @@ def test_a_closed_stream_changes_no_verdict(closed: str, tmp_path: Path) -> None
     bad.write_text("virtual_server {\n")
     for file, expected in ((EXAMPLE, ExitStatus.OK), (bad, ExitStatus.CONFIG)):
         done = subprocess.run(
-            ["sh", "-c", f'exec "$0" -m lvskeeper check "$1" {closed}', sys.executable, str(file)],
+            [
+                "sh",
+                "-c",
+                f'exec "$0" -m lvskeeper check --elsewhere "$1" {closed}',
+                sys.executable,
+                str(file),
+            ],
             check=False,
             capture_output=True,
         )

@@ -152,6 +152,24 @@ async def test_a_small_terminal_shows_all_tables_and_their_lines() -> None:
         assert app.query_one("#table-vrrp", DataTable).size.height >= 14
 
 
+async def test_a_small_terminal_shows_why_a_server_is_down_and_a_key_for_help() -> None:
+    app = TopApp(await incident(), 3600)
+    async with app.run_test(size=(80, 24)) as pilot:
+        await settle(app, pilot)
+        await pilot.press("3")
+        await settle(app, pilot)
+        screen = [strip.text for strip in app.screen._compositor.render_strips()]
+        assert any("DOWN" in line and "connection refused" in line for line in screen), screen
+        assert "? Help" in screen[-1]
+        await pilot.press("question_mark")
+        assert "explain the line" in str(app.screen.query_one("#explanation", Static).content)
+
+
+async def test_an_environment_of_uv_has_no_pip(tmp_path: Path) -> None:
+    (tmp_path / "uv-receipt.toml").touch()
+    assert install_command(tmp_path) == f"uv pip install --python {tmp_path}/bin/python3 textual"
+
+
 @pytest.mark.parametrize(
     ("prefix", "command"),
     [

@@ -7,11 +7,13 @@ import time
 
 import pytest
 from support.paths import ROOT
+from support.scraping import get
 
 from lvskeeper.lab import netns
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import Namespace, run_ip, set_sysctls
 from lvskeeper.lab.servers import Server, start_servers
+from lvskeeper.observe.page.history import HOUR
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
 
@@ -82,3 +84,23 @@ def test_a_client_is_served_by_one_director_and_then_by_the_other(network, tmp_p
             if daemon is one:
                 one.stop()
                 two.wait_for("vrrp_state_changed", new="MASTER", timeout=60)
+
+
+@pytest.mark.long
+def test_the_status_page_has_graphs_of_the_kernels_counters(network, tmp_path):
+    file, web = tmp_path / "lvskeeper.conf", tmp_path / "web"
+    file.write_text(CONFIGURATION[1])
+    start_servers([Server(network[name], name, http=[80]) for name in ("web1", "web2")])
+    with Daemon(network["one"], file, tmp_path / "one") as one:
+        one.options += ["--web", f"unix:{web}"]
+        one.start()
+        one.wait_for("vrrp_state_changed", new="MASTER", timeout=60)
+        # The page is not asked meanwhile: the samples must not wait for a reader.
+        end = time.monotonic() + 2 * HOUR.step
+        while time.monotonic() < end:
+            assert answers(network["client"])
+        page = get(web, "/")[2].decode()
+    assert "1 service up; 2 of 2 real servers up" in page
+    peaks = dict(re.findall(r'aria-label="(\w+), peak ([\d.]+)', page))
+    assert float(peaks["new"]) > 0
+    assert float(peaks["traffic"]) > 0

@@ -175,7 +175,12 @@ def _wrong_ttl(_: Director, samples: Samples) -> bool:
 def _numbers(it: Director, samples: Samples) -> bool:
     """keepalived's numbers of states, one for each address."""
     told = {(at["iname"], value) for at, value in samples}
-    return told == {(name, 2.0 if it.master else 1.0) for name in INSTANCES} and len(samples) > 2
+    return told == {(name, 2.0 if it.master else 1.0) for name in INSTANCES} and len(samples) > 1
+
+
+def _excluded(it: Director, samples: Samples) -> bool:
+    """The local addresses, which are on the other interface."""
+    return _numbers(it, samples) and {at["intf"] for at, _ in samples} == {"back"}
 
 
 def _virtual_states(it: Director, samples: Samples) -> bool:
@@ -349,6 +354,7 @@ SANE: Mapping[str, Judge] = {
     "lvskeeper_cluster_differences": each(0, 0),
     "keepalived_up": each(1, 1),
     "keepalived_vrrp_state": _numbers,
+    "keepalived_vrrp_excluded_state": _excluded,
     "keepalived_script_status": each(1, 1),
     "keepalived_become_master_total": _BECAME_MASTER,
     "keepalived_release_master_total": _RELEASED_MASTER,

@@ -22,6 +22,7 @@ from lvskeeper.config.model.checks import (
 from lvskeeper.config.model.config import Config, RealServer, ServerSettings, VirtualServer
 from lvskeeper.config.model.rules import FAMILIES
 from lvskeeper.config.syntax.directive import Directive
+from lvskeeper.units import format_count
 
 DELAY_LOOP: Final = 60.0
 CONNECT_TIMEOUT: Final = 5.0
@@ -45,13 +46,13 @@ def check_rules(site: Site, servers: Iterable[Placed]) -> Iterator[Diagnostic]:
             slow = _slow(server, one.settings, check)
             if slow is not None and _own_times(one.settings, check):
                 name = "misc_timeout" if isinstance(check, MiscCheck) else "connect_timeout"
-                yield _slow_check(*slow, _check_place(at, check.kind, name))
+                yield _slow_check(*slow, name, _check_place(at, check.kind, name))
             elif slow is not None:
                 shared = max(shared, slow)
     if shared[0]:
         # The times of the virtual server are the cause, so report it once, not for each real
         # server.
-        yield _slow_check(*shared, site.span("delay_loop", "connect_timeout"))
+        yield _slow_check(*shared, "connect_timeout", site.span("delay_loop", "connect_timeout"))
 
 
 def _no_port(at: Directive, kind: str) -> Diagnostic:
@@ -109,9 +110,10 @@ def _own_times(one: ServerSettings, check: AnyCheck) -> bool:
     return any(value is not None for value in given)
 
 
-def _slow_check(longest: float, loop: float, at: Span) -> Diagnostic:
-    message = f"a probe may take {longest:g} s, longer than the interval of {loop:g} s"
-    hint = "Set the timeout, multiplied by the number of URLs, to delay_loop at most."
+def _slow_check(longest: float, loop: float, keyword: str, at: Span) -> Diagnostic:
+    message = f"a probe may take {longest:g} s, longer than the delay_loop of {loop:g} s"
+    urls = ", multiplied by the number of URLs," * (keyword == "connect_timeout")
+    hint = f"Set {keyword}{urls} to delay_loop at most."
     return warning(Code.SLOW_CHECK, at, message, hint)
 
 
@@ -185,3 +187,23 @@ def mail_rules(sites: Iterable[Site]) -> Iterator[Diagnostic]:
         for one, at in zip(site.server.real_servers, site.real, strict=True):
             if one.settings.smtp_alert:
                 yield warning(Code.NO_EFFECT, place(at, "smtp_alert", word=0), message)
+
+
+def interval_advice(servers: Iterable[VirtualServer]) -> str:
+    """Return a note if checks run at the default interval; otherwise nothing."""
+    slow = sum(
+        any(
+            not (one.settings.delay_loop or isinstance(check, FileCheck | BfdCheck))
+            and not check.delay_loop
+            for one in server.real_servers
+            for check in one.settings.checks
+        )
+        for server in servers
+        if not server.delay_loop
+    )
+    if not slow:
+        return ""
+    return (
+        f"in {format_count(slow, 'virtual server')} without delay_loop, a dead real server keeps "
+        f"its clients for up to {DELAY_LOOP:g} s; add `delay_loop 5`"
+    )

@@ -86,7 +86,7 @@ async def serve(
         return _answer(200, msgspec.json.encode(await view_cluster()))
 
     app = web.Application(client_max_size=MAX_BODY, middlewares=[_in_json])
-    Pages(ask).add_to(app, page=False)
+    Pages(ask).add_to(app)
     for route in ROUTES:
         app.router.add_route(route.method, f"/v{API_VERSION}{route.path}", _handler(route, ask))
     app.router.add_get(f"/v{API_VERSION}/cluster", cluster)

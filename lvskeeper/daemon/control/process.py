@@ -1,9 +1,9 @@
 """The control socket: HTTP and JSON for operators and their programs, in a separate process.
 
-The process stores nothing. It forwards each request to the supervisor and returns the response;
-only to a snapshot it adds the kernel's data. So a slow or hostile client delays no other process,
-and no response is older than its request. aiohttp is imported at the first connection, so that an
-unused API costs nothing.
+The process stores only the samples for the graphs of the status page. It forwards each request to
+the supervisor and returns the response; only to a snapshot it adds the kernel's data. So a slow or
+hostile client delays no other process, and no response is older than its request. aiohttp is
+imported at the first connection, so that an unused API costs nothing.
 """
 
 import asyncio
@@ -193,10 +193,16 @@ class ControlServer:
         await serve(listener, self.ask, self.view_cluster)
 
     async def _serve_web(self, listener: socket.socket) -> None:
-        await _first_connection(listener)
-        from lvskeeper.daemon.control.status_page import serve_web
+        from lvskeeper.daemon.control.sampler import sample_forever
+        from lvskeeper.observe.page.history import History
 
-        await serve_web(listener, self.ask)
+        history = History()
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(sample_forever(history))
+            await _first_connection(listener)
+            from lvskeeper.daemon.control.status_page import serve_web
+
+            await serve_web(listener, self.ask, history)
 
 
 def listen(path: Path) -> socket.socket:

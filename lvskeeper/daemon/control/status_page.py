@@ -8,8 +8,9 @@ import ipaddress
 import socket
 import time
 from collections.abc import Awaitable, Callable
+from functools import partial
 from importlib import resources
-from typing import Final, TypeAlias, final
+from typing import TYPE_CHECKING, Final, TypeAlias, final
 
 import msgspec
 from aiohttp import web
@@ -21,19 +22,21 @@ from lvskeeper.observe.metrics.metric import Facts, Suite
 from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.views import STALE_AFTER
 
+if TYPE_CHECKING:
+    from lvskeeper.observe.page.history import History
+
 LIMIT: Final = 8.0
 """Seconds. Time limit for a response."""
 MAX_READERS: Final = 32
 """Connections to the status page at the same time."""
 FILES: Final = {
-    "/": ("index.html", "text/html"),
     "/status.js": ("status.js", "text/javascript"),
     "/status.css": ("status.css", "text/css"),
 }
 HEADERS: Final = {
     "Cache-Control": "no-store",
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; "
-    "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
+    "connect-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'",
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
 }
@@ -51,12 +54,13 @@ class Pages:
         self._ask = ask
         self._asking: asyncio.Task[bytes] | None = None
 
-    def add_to(self, app: web.Application, *, page: bool) -> None:
-        """Add the routes to *app*; the status page itself only if *page* is set."""
+    def add_to(self, app: web.Application, history: "History | None" = None) -> None:
+        """Add the routes to *app*; the status page only with the *history* of its graphs."""
         app.router.add_get("/metrics", self._metrics)
         app.router.add_get("/healthz", self._health)
         app.router.add_get("/readyz", self._ready)
-        if page:
+        if history is not None:
+            app.router.add_get("/", partial(self._page, history))
             app.router.add_get("/status.json", self._status)
             for path, (name, kind) in FILES.items():
                 app.router.add_get(path, _file(name, kind))
@@ -76,6 +80,19 @@ class Pages:
 
     async def _snapshot(self) -> Snapshot:
         return msgspec.json.decode(await self._body(), type=Snapshot)
+
+    async def _page(self, history: "History", request: web.Request) -> web.Response:
+        from lvskeeper.observe.page.history import DAY, HOUR
+        from lvskeeper.observe.page.page import render_page, render_silence
+        from lvskeeper.observe.page.services import Choice
+
+        query = request.query
+        choice = Choice(query.get("q", ""), DAY if query.get("span") == DAY.name else HOUR)
+        try:
+            snapshot = await self._snapshot()
+        except RequestError as error:
+            return _answer(503, render_silence(error.problem.message), "text/html")
+        return _answer(200, render_page(snapshot, history, choice), "text/html")
 
     async def _status(self, _request: web.Request) -> web.Response:
         try:
@@ -127,10 +144,10 @@ class Pages:
         return _answer(503 if why else 200, "".join(why or ["ok\n"]).encode())
 
 
-async def serve_web(listener: socket.socket, ask: Asker) -> None:
+async def serve_web(listener: socket.socket, ask: Asker, history: "History") -> None:
     """Serve the pages on *listener* forever."""
     app = web.Application(client_max_size=0, middlewares=[_guard])
-    Pages(ask).add_to(app, page=True)
+    Pages(ask).add_to(app, history)
     await BoundedHttpServer(MAX_READERS).serve(listener, app)
 
 
@@ -164,7 +181,7 @@ def _is_local(host: str) -> bool:
 
 
 def _file(name: str, kind: str) -> Handler:
-    body = resources.files("lvskeeper.observe").joinpath("web", name).read_bytes()
+    body = resources.files("lvskeeper.observe.page").joinpath(name).read_bytes()
 
     async def handle(_request: web.Request) -> web.Response:
         return _answer(200, body, kind)

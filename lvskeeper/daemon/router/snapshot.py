@@ -84,7 +84,7 @@ def _view_instance(
     spec, state, change = instance.spec, instance.state, runtime.change
     master = instance.master if state is State.BACKUP else None
     contention, contention_for = _contention(runtime, instance, now)
-    deadline = instance.deadline()
+    deadline, advertised = instance.deadline(), frozenset(spec.addresses)
     announced = [
         last for place in runtime.places if (last := driver.planner.last(runtime.key, place))
     ]
@@ -119,6 +119,8 @@ def _view_instance(
         waits=bool(group) and state is State.BACKUP and instance.wants,
         addresses=tuple(format_address(place.address) for place in runtime.places),
         networks=tuple(held.text for held in runtime.addresses),
+        interfaces=tuple(held.device for held in runtime.addresses),
+        excluded=tuple(held.text for held in runtime.addresses if held.address not in advertised),
         held=state is State.MASTER,
         announced=max(0.0, now - max(announced)) if announced else None,
         tracks=(),

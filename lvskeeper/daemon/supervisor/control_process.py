@@ -79,8 +79,9 @@ class ControlProcess:
     async def apply_access_rules(self, serve: AccessRules, tasks: asyncio.TaskGroup) -> None:
         """Apply the access rules *serve*; open the control socket at the first call."""
         changed, self._serve = serve != self._serve, serve
-        if serve != AccessRules():
-            self._needed.set()  # only the process can look up groups and talk to other nodes
+        if serve != AccessRules() or self._web is not None:
+            # Only the process can look up groups, talk to other nodes, and take samples.
+            self._needed.set()
         if self._running is None:
             with contextlib.suppress(OSError):  # the process tries it again, and reports it
                 self._listener = listen(self._run_dir / SOCKET_NAME)
@@ -98,17 +99,14 @@ class ControlProcess:
         if self._listener is not None:
             self._listener.close()
 
-    async def _wait_for_client(self) -> None:
+    async def _wait_for_client(self, listener: "socket.socket") -> None:
         """Wait until a client connects, or until the process is needed for something else."""
         loop = asyncio.get_running_loop()
-        listeners = [one for one in (self._listener, self._web) if one is not None]
-        for one in listeners:
-            loop.add_reader(one, self._needed.set)
+        loop.add_reader(listener, self._needed.set)
         try:
             await self._needed.wait()
         finally:
-            for one in listeners:
-                loop.remove_reader(one)
+            loop.remove_reader(listener)
 
     def _fork(self) -> ForkedChild:
         """Start a process; the first one gets the control socket, later ones open a new one."""
@@ -127,7 +125,7 @@ class ControlProcess:
 
     async def _run(self, tasks: asyncio.TaskGroup) -> None:
         if self._listener is not None:
-            await self._wait_for_client()
+            await self._wait_for_client(self._listener)
         backoff = Backoff(first=0.5, most=30.0, stable_after=60.0)
         while True:
             born = time.monotonic()

@@ -113,6 +113,8 @@ class Settings(Struct, frozen=True):
     """Seconds. How long the start is retried if the kernel lacks something, such as a module."""
     dump_dir: Path | None = None
     """Folder of the dumps in keepalived's format; the runtime directory if ``None``."""
+    event_pipe: int = -1
+    """The pipe to the process that stores the events; -1 if none does."""
 
 
 @final
@@ -128,7 +130,7 @@ class Supervisor:
     ) -> None:
         """Make it; *mains* has each role's main function, which gets an end of a channel."""
         self._settings = settings
-        self._event_history = EventHistory()
+        self._event_history = EventHistory(settings.event_pipe)
         emit = self._event_history.tee("supervisor", emit)
         self._emit = emit
         self._report = report
@@ -196,6 +198,7 @@ class Supervisor:
             await self._loader.close()
             remove_pid_file(self._settings.pid_file)
             self._systemd_status.close()
+            self._event_history.close()
             lock.close()
 
     def _catch_signals(self) -> None:

@@ -10,7 +10,7 @@ import select
 import signal
 import time
 from pathlib import Path
-from typing import Final, final
+from typing import Final, Protocol, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.older_kernels import open_exit_descriptor
@@ -23,6 +23,16 @@ MAX_KEPT: Final = 1 << 20
 """Bytes kept while the file cannot be written, for example on a full disk. Older ones are lost."""
 
 MODE: Final = 0o640
+
+
+class Writable(Protocol):
+    """What a writer process writes to."""
+
+    def write(self, data: bytes) -> None:
+        """Append *data*."""
+
+    def close(self) -> None:
+        """Close what is open."""
 
 
 @final
@@ -79,12 +89,11 @@ class LogFile:
             self._open()
 
 
-def start_writer(path: Path) -> tuple[int, int]:
-    """Start the process that writes *path*; return the write end of its pipe and its process ID.
+def start_writer(file: Writable) -> tuple[int, int]:
+    """Start the process that writes *file*; return the write end of its pipe and its process ID.
 
-    The process exits when every copy of the write end is closed. Raises :class:`OperatorError`.
+    The process exits when every copy of the write end is closed.
     """
-    file = LogFile(path)
     reader, writer = os.pipe2(os.O_CLOEXEC)
     pid = os.fork()
     if pid == 0:
@@ -109,7 +118,7 @@ def await_writer(pid: int, patience: float = 2.0) -> None:
         os.close(descriptor)
 
 
-def _write_all(reader: int, file: LogFile) -> None:
+def _write_all(reader: int, file: Writable) -> None:
     # The supervisor handles these signals and stops its roles, which still log while they stop
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)

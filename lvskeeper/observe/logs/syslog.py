@@ -39,7 +39,7 @@ def facility(name: str) -> int:
 
 @final
 class SyslogStream:
-    """Sends each line as a datagram.
+    """Sends each line as a datagram, or on a stream if syslog listens on one.
 
     A line is ``<level>text``, or ``<level>identity``, a NUL and the text, to log the line under
     another identity.
@@ -89,29 +89,34 @@ class SyslogStream:
         moment = time.strftime("%b %e %H:%M:%S")
         priority = self._number * 8 + int(level)
         message = f"<{priority}>{moment} {identity}[{os.getpid()}]: {words}"
-        connected = self._connected()
-        if connected is None:
-            self._lost += 1
-            return
-        try:
-            connected.send(message.encode(errors="backslashreplace")[:MAX_LINE])
-        except BlockingIOError:
-            self._lost += 1
-        except OSError:
-            # Syslog was restarted and listens on a new socket
-            self._lost += 1
-            self.close()
+        data = message.encode(errors="backslashreplace")[:MAX_LINE]
+        # After a restart, syslog listens on a new socket: the second attempt reaches it.
+        for _ in range(2):
+            if (connected := self._connected()) is None:
+                break
+            # On a stream a NUL ends each line, as with glibc.
+            whole = data + b"\0" * (connected.type is socket.SOCK_STREAM)
+            try:
+                if connected.send(whole, socket.MSG_NOSIGNAL) == len(whole):
+                    return
+                self.close()  # the next line must not continue this one
+                break
+            except BlockingIOError:
+                break
+            except OSError:
+                self.close()
+        self._lost += 1
 
     def _connected(self) -> socket.socket | None:
         if self._socket is None and time.monotonic() >= self._again:
-            made = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)
-            made.setblocking(False)
-            try:
-                made.connect(self._path)
-                self._socket = made
-            except OSError:
+            for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM):
+                made = socket.socket(socket.AF_UNIX, kind | socket.SOCK_CLOEXEC)
+                made.setblocking(False)
+                if not made.connect_ex(self._path):
+                    self._socket = made
+                    return made
                 made.close()
-                self._again = time.monotonic() + PAUSE
+            self._again = time.monotonic() + PAUSE
         return self._socket
 
 

@@ -2,10 +2,12 @@
 
 Not included: ``keepalived_script_state``, ``keepalived_check_script_status`` and
 ``keepalived_gratuitous_arp_delay_total``. They describe keepalived's internals or a script that the
-exporter runs. Virtual addresses that are not part of the adverts are included.
+exporter runs.
 """
 
 from collections.abc import Callable, Iterable
+from functools import partial
+from itertools import zip_longest
 from typing import Final
 
 from lvskeeper.kernel.ipvs.proc import Backend, Totals
@@ -37,11 +39,15 @@ def _up(facts: Facts) -> Iterable[Sample]:
     return one(1.0 if facts.snapshot.problem_of("router") is None else 0.0)
 
 
-def _state(facts: Facts) -> Iterable[Sample]:
+def _states(facts: Facts, *, excluded: bool) -> Iterable[Sample]:
     for it in _instances(facts):
         # The exporter takes them from keepalived's dump, which has the prefix length
-        for address in it.networks or ("",):
-            yield (it.name, it.interface, str(it.vrid), address), float(_NUMBERS[it.state])
+        left_out = frozenset(it.excluded)
+        # A daemon that has not been restarted since an upgrade may name no interfaces.
+        places = zip_longest(it.networks, it.interfaces, fillvalue=it.interface)
+        found = [place for place in places if (place[0] in left_out) is excluded]
+        for address, device in found if found or excluded else [("", it.interface)]:
+            yield (it.name, device, str(it.vrid), address), float(_NUMBERS[it.state])
 
 
 def _scripts(facts: Facts) -> Iterable[Sample]:
@@ -100,7 +106,14 @@ COMPAT_METRICS: Final = (
         "keepalived_vrrp_state",
         "State of the instance, for each of its addresses: 0 INIT, 1 BACKUP, 2 MASTER, 3 FAULT.",
         (*_LABELS, "ip_address"),
-        _state,
+        partial(_states, excluded=False),
+        suite=Suite.KEEPALIVED,
+    ),
+    Metric(
+        "keepalived_vrrp_excluded_state",
+        "The same for each address in `virtual_ipaddress_excluded`.",
+        (*_LABELS, "ip_address"),
+        partial(_states, excluded=True),
         suite=Suite.KEEPALIVED,
     ),
     Metric(

@@ -221,8 +221,18 @@ PANELS: Final = (
     ),
     (
         "Connections",
-        'sum by (service) (lvskeeper_real_server_connections{state="active"})',
-        "{{service}}",
+        'sum by (virtual_server) (lvskeeper_real_server_connections{state="active"})',
+        "{{virtual_server}}",
+    ),
+    (
+        "New connections per second",
+        "sum by (virtual_server) (rate(lvskeeper_real_server_new_connections_total[1m]))",
+        "{{virtual_server}}",
+    ),
+    (
+        "Traffic (bytes per second)",
+        "sum by (virtual_server, direction) (rate(lvskeeper_real_server_bytes_total[1m]))",
+        "{{virtual_server}} {{direction}}",
     ),
     (
         "Probes: 99th percentile (s)",

@@ -125,11 +125,14 @@ def _refused(facts: Facts) -> Iterable[Sample]:
 
 
 def _connections(facts: Facts) -> Iterable[Sample]:
+    names = {service: one.name for one in _virtuals(facts) for service in one.services}
     for it in facts.traffic.backends if facts.traffic else ():
         service = f"fwmark {int(it.mark, 16)}" if it.mark else _endpoint(it.address, it.port)
         labels = (it.protocol.lower(), service, _endpoint(it.server, it.server_port))
-        yield (*labels, "active"), float(it.active)
-        yield (*labels, "inactive"), float(it.inactive)
+        of_mark = service + " inet6" * (":" in it.server)
+        name = names.get(of_mark if it.mark else f"{labels[0]} {service}", "")
+        yield (*labels, "active", name), float(it.active)
+        yield (*labels, "inactive", name), float(it.inactive)
 
 
 def _endpoint(address: str, port: int) -> str:
@@ -267,9 +270,9 @@ SERVICE_METRICS: Final = (
     ),
     Metric(
         "lvskeeper_real_server_connections",
-        "Open connections of each real server, from the kernel's table. Incomplete if several "
-        "network namespaces have services.",
-        ("protocol", "service", "real_server", "state"),
+        "Open connections of each real server, from the kernel's table; a virtual server with a "
+        "group has several services there. Incomplete if several network namespaces have services.",
+        ("protocol", "service", "real_server", "state", "virtual_server"),
         _connections,
     ),
     _traffic(

@@ -191,7 +191,7 @@ def _virtual_row(virtual: VirtualView, delay: float, *, wide: bool) -> list[str]
     up = sum(server.up for server in virtual.servers)
     row = [
         virtual.name,
-        _state_of(virtual),
+        virtual_state_text(virtual),
         format_age(virtual.for_seconds + delay),
         f"{up}/{len(virtual.servers)}",
         str(virtual.live),
@@ -211,7 +211,8 @@ def _cookies_of(virtual: VirtualView, delay: float) -> str:
     return f"{'yes' if it.on else 'no'} for {since}, {it.answered} SYNs"
 
 
-def _state_of(virtual: VirtualView) -> str:
+def virtual_state_text(virtual: VirtualView) -> str:
+    """Return the state of *virtual* for a table."""
     state = virtual.state.upper() if virtual.state != "up" else "up"
     if virtual.silent and virtual.state != "down":
         state = "SILENT"
@@ -304,16 +305,20 @@ def _override_row(
     return [*row, override.reason]
 
 
-def _server_row(server: ServerView, virtual: VirtualView, delay: float, *, wide: bool) -> list[str]:
-    state = "DOWN" if not server.up else "up" if server.serving else "idle"
-    if server.silent:
-        state = "SILENT"
+def server_state(server: ServerView) -> str:
+    """Return the state of *server* for a table."""
     if server.override is not None:
-        state = f"{'DOWN, ' if not server.up else ''}{state_of(server.override)}"
+        return f"{'DOWN, ' if not server.up else ''}{state_of(server.override)}"
+    if server.silent:
+        return "SILENT"
+    return "DOWN" if not server.up else "up" if server.serving else "idle"
+
+
+def _server_row(server: ServerView, virtual: VirtualView, delay: float, *, wide: bool) -> list[str]:
     row = [
         server.name,
         virtual.name,
-        state,
+        server_state(server),
         format_age(server.for_seconds + delay),
         str(server.weight),
         server.forward,
@@ -321,10 +326,10 @@ def _server_row(server: ServerView, virtual: VirtualView, delay: float, *, wide:
     if wide:
         well = sum(check.up for check in server.checks)
         row += [str(server.configured), f"{well}/{len(server.checks)}"]
-    return [*row, *_traffic_cells(server.traffic, wide=wide), _why(server, virtual, delay)]
+    return [*row, *_traffic_cells(server.traffic, wide=wide), server_notes(server, virtual, delay)]
 
 
-def _why(server: ServerView, virtual: VirtualView, delay: float) -> str:
+def server_notes(server: ServerView, virtual: VirtualView, delay: float) -> str:
     """Return why *server* is down, or gets fewer or more clients than usual."""
     notes = [why_down(server)]
     if server.starting < 100:
@@ -479,7 +484,7 @@ SECTIONS: Final[dict[str, Callable[..., Section]]] = {
     "vrrp": vrrp_section,
     "bfd": bfd_section,
     "checks": check_section,
-    "drains": override_section,
+    "overrides": override_section,
     "lips": pool_section,
     "sync": state_sync_section,
 }

@@ -515,6 +515,10 @@ class InstanceView(Struct, frozen=True):
     """Tracked BFD sessions that are down because the neighbour has ended them."""
     moving: str = ""
     """Addresses that it waits for or keeps, because the directors have different files."""
+    interfaces: tuple[str, ...] = ()
+    """The configured interface of each of ``addresses``."""
+    excluded: tuple[str, ...] = ()
+    """The ``networks`` that are in no advert."""
 
 
 @final

@@ -14,6 +14,7 @@ from lvskeeper.daemon.control.listen import open_web
 from lvskeeper.daemon.control.status_page import serve_web
 from lvskeeper.daemon.ipc.requests import Question, Response
 from lvskeeper.health.spec import Phase
+from lvskeeper.observe.page.history import History
 
 
 @pytest.mark.asyncio
@@ -25,14 +26,16 @@ async def test_the_status_page_has_no_arguments_of_a_check(tmp_path: Path) -> No
     (virtual,) = seen.director.virtual_servers
     server, *others = virtual.servers
     check = replace(server.checks[0], name="MISC_CHECK /bin/x", command="/bin/x -p s3cret")
+    server = replace(server, up=False)
+    check = replace(check, up=False)
     virtual = replace(virtual, servers=(replace(server, checks=(check,)), *others))
     seen = replace(seen, director=replace(seen.director, virtual_servers=(virtual,)))
 
     async def ask(_question: Question, _limit: float, _by: str) -> Response:
         return Response(1, msgspec.Raw(msgspec.json.encode(seen)))
 
-    serving = asyncio.create_task(serve_web(open_web(f"unix:{tmp_path}/web"), ask))
-    for page in ("/status.json", "/metrics"):
+    serving = asyncio.create_task(serve_web(open_web(f"unix:{tmp_path}/web"), ask, History()))
+    for page in ("/", "/status.json", "/metrics"):
         status, _, body = await asyncio.to_thread(get, tmp_path / "web", page)
         assert status == 200
         assert b"MISC_CHECK /bin/x" in body

@@ -1,70 +1,37 @@
-"""The status page in a real browser, where there is one: what it shows, and that it forgets."""
+"""The status page in a real browser. LVSKEEPER_PICTURES=FOLDER keeps pictures of it."""
 
 import asyncio
-import shutil
-from collections.abc import AsyncIterator
+import json
+import os
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-import msgspec
 import pytest
-from msgspec.structs import replace
-from support.incidents import Incident
+from support.browser import PROGRAM, browser
+from support.busy_site import DOWN, BusySite
 
 from lvskeeper.daemon.control.listen import open_web
 from lvskeeper.daemon.control.status_page import serve_web
-from lvskeeper.daemon.ipc.requests import Question, RequestError, Response
-from lvskeeper.health.spec import Phase
-from lvskeeper.observe.status.views import OverrideView
-
-BROWSER = shutil.which("chromium") or shutil.which("google-chrome")
 
 pytestmark = [
     pytest.mark.asyncio,
     pytest.mark.long,
-    pytest.mark.skipif(BROWSER is None, reason="no browser (chromium) on this machine"),
+    pytest.mark.timeout(600),
+    pytest.mark.skipif(PROGRAM is None, reason="no browser (chromium) on this machine"),
 ]
 
-
-class Daemon:
-    """Answers with an incident, until it is *dead*."""
-
-    def __init__(self) -> None:
-        self.dead = False
-        self.order: OverrideView | None = None
-        self.it = Incident()
-        self.it.script("chk", well=True)
-        self.it.wait(5)
-        for _ in range(3):
-            self.it.probe("198.51.100.1:8080", Phase.CONNECT, "connection refused")
-            self.it.wait(1)
-
-    def drain(self) -> None:
-        """Have the server that is up drained by an operator, for what the page shows."""
-        self.order = OverrideView(
-            "drain", "draining", 0, 12.0, None, None, 7, None, "", "root", "new kernel"
-        )
-
-    async def ask(self, _question: Question, _limit: float, _by: str) -> Response:
-        if self.dead:
-            raise RequestError("unavailable", "the daemon is about to stop")
-        seen = await self.it.snapshot()
-        if self.order is not None:
-            assert seen.director is not None
-            (virtual,) = seen.director.virtual_servers
-            first, second = virtual.servers
-            second = replace(second, override=self.order, serving=False, weight=0)
-            virtual = replace(virtual, servers=(first, second))
-            director = replace(seen.director, virtual_servers=(virtual,))
-            seen = replace(seen, director=director)
-        return Response(1, msgspec.Raw(msgspec.json.encode(seen)))
+BROKEN_ADDRESSES = """[...document.querySelectorAll("tbody th")].filter((cell) => {
+    const range = new Range();
+    range.selectNodeContents(cell);
+    return range.getClientRects().length > 1;
+}).length"""
 
 
 @asynccontextmanager
-async def served(daemon: Daemon) -> AsyncIterator[str]:
+async def served(site):
     listener = open_web("127.0.0.1:0")
     port = listener.getsockname()[1]
-    serving = asyncio.create_task(serve_web(listener, daemon.ask))
+    serving = asyncio.create_task(serve_web(listener, site.ask, site.history))
     try:
         yield f"http://127.0.0.1:{port}/"
     finally:
@@ -72,47 +39,79 @@ async def served(daemon: Daemon) -> AsyncIterator[str]:
         await asyncio.wait({serving})
 
 
-async def browse(url: str, folder: Path, *options: str) -> str:
-    """Return the document as it is a while after it was loaded."""
-    assert BROWSER is not None
-    process = await asyncio.create_subprocess_exec(
-        BROWSER, "--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage",
-        f"--user-data-dir={folder}", "--virtual-time-budget=1500", *options, url,
-        stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.DEVNULL,
-    )  # fmt: skip
-    try:
-        out, _ = await asyncio.wait_for(process.communicate(), 60)
-    except TimeoutError:
-        process.kill()
-        raise
-    return out.decode()
+def shows(text):
+    return f"document.body.innerText.includes({json.dumps(text)})"
 
 
-async def test_it_shows_the_states_and_why(tmp_path: Path) -> None:
-    async with served(Daemon()) as url:
-        shown = await browse(url, tmp_path, "--dump-dom")
-    assert '<td class="good" data-head="State">MASTER</td>' in shown
-    assert '<td class="bad" data-head="State">DOWN</td>' in shown
-    assert "TCP_CHECK 198.51.100.1:8080: connect: connection refused" in shown
-    assert '<td data-head="Device">eth0</td>' in shown
-    assert "as of " in shown
-    assert "NO ANSWER" not in shown
+@pytest.mark.parametrize("services", [1, 20, 1000])
+async def test_the_first_screen_has_the_answers_at_every_width(services, tmp_path):
+    name = "a-long-name-of-an-instance-in-the-second-data-center" if services > 20 else "web"
+    site = BusySite(services, name)
+    site.fail()
+    site.incident.wait(95)
+    async with served(site) as url, browser(tmp_path) as it:
+        for width in (1280, 1600, 390):
+            await it.open(url, width, dark=width == 1600)
+            if folder := os.environ.get("LVSKEEPER_PICTURES"):
+                file = Path(folder, f"{services}-{width}.png")
+                await asyncio.to_thread(file.write_bytes, await it.picture())
+            text = await it.text()
+            assert f"MASTER of {name} for 1 h 1 min: serves 192.0.2.100" in text
+            assert f"{DOWN} is down in tcp 192.0.2.100:80" in text
+            assert "connect: connection refused for 1 min 35 s" in text
+            bottom = "document.querySelector('.drop').getBoundingClientRect().bottom"
+            assert await it.value(bottom) < 900
+            await it.value("document.querySelectorAll('details').forEach(one => one.open = true)")
+            assert await it.value("document.documentElement.scrollWidth") <= width
+            assert width < 600 or await it.value(BROKEN_ADDRESSES) == 0
 
 
-async def test_it_shows_what_an_operator_ordered(tmp_path: Path) -> None:
-    daemon = Daemon()
-    daemon.drain()
-    async with served(daemon) as url:
-        shown = await browse(url, tmp_path, "--dump-dom")
-    assert "draining, ordered by root 12 s ago (new kernel)" in shown
-    assert '<td class="bad" data-head="State">down</td>' in shown  # no server is left
+async def test_it_follows_the_daemon_and_keeps_what_the_reader_chose(tmp_path):
+    site = BusySite(20)
+    async with served(site) as url, browser(tmp_path) as it:
+        await it.open(url)
+        assert "20 services up; 60 of 60 real servers up; no problem" in await it.text()
+        await it.value("(chosen = document.querySelectorAll('summary')[5]).click(); chosen.focus()")
+        site.fail()
+        await it.wait(shows("59 of 60 real servers up; 1 problem"))
+        assert await it.value("chosen.parentNode.open && document.activeElement == chosen")
+        assert await it.value("document.querySelectorAll('[open]').length") == 2
+        site.dead = True
+        await it.wait(shows("No answer: the daemon is about to stop"))
+        assert "MASTER" not in await it.text()
+        site.dead = False
+        await it.wait(shows("MASTER"))
 
 
-async def test_a_dead_daemon_has_no_state(tmp_path: Path) -> None:
-    daemon = Daemon()
-    daemon.dead = True
-    async with served(daemon) as url:
-        shown = await browse(url, tmp_path, "--dump-dom")
-    assert "NO ANSWER: the daemon is about to stop. Nothing is known of this director." in shown
-    assert "MASTER" not in shown
-    assert "state unknown" in shown
+async def test_a_daemon_that_is_gone_leaves_no_old_values(tmp_path):
+    async with browser(tmp_path) as it:
+        async with served(BusySite(1)) as url:
+            await it.open(url)
+        await it.wait(shows("No answer."))
+        assert "MASTER" not in await it.text()
+
+
+@pytest.mark.parametrize("scripts", [True, False])
+async def test_the_filter_finds_one_of_a_thousand(scripts, tmp_path):
+    async with served(BusySite(1000)) as url, browser(tmp_path) as it:
+        await it.call("Emulation.setScriptExecutionDisabled", value=not scripts)
+        await it.open(url)
+        assert "50 of 1000 services" in await it.text()
+        await it.value("document.querySelector('input').focus()")
+        await it.call("Input.insertText", text="198.51.199.93:")
+        if not scripts:
+            await it.call("Input.dispatchKeyEvent", type="keyDown", key="Enter", text="\r")
+        await it.wait("document.querySelectorAll('details').length == 1")
+        assert "tcp 192.0.2.100:1079" in await it.text()
+        assert "198.51.199.93:8080" in await it.text()
+
+
+async def test_a_screen_reader_gets_names_for_all(tmp_path):
+    async with served(BusySite(1)) as url, browser(tmp_path) as it:
+        await it.open(url)
+        nodes = (await it.call("Accessibility.getFullAXTree"))["nodes"]
+    named = [(one["role"]["value"], one["name"]["value"]) for one in nodes if "name" in one]
+    wanted = {"image", "table", "searchbox", "combobox", "rowheader", "columnheader", "heading"}
+    assert wanted <= {role for role, _ in named}
+    assert all(name for role, name in named if role in wanted)
+    assert "status" in {role for role, _ in named}

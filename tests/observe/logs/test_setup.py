@@ -17,7 +17,7 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.observe.events.catalogue import QuorumLost, SysctlSet
 from lvskeeper.observe.events.event import Level
 from lvskeeper.observe.logs.keepalived_log import Compat
-from lvskeeper.observe.logs.log_file import await_writer, start_writer
+from lvskeeper.observe.logs.log_file import LogFile, await_writer, start_writer
 from lvskeeper.observe.logs.render import LogFormat, make_emit
 from lvskeeper.observe.logs.setup import Log, LogSettings
 from lvskeeper.observe.logs.syslog import SyslogStream, facility
@@ -100,6 +100,27 @@ def test_a_syslog_that_was_started_again_is_found(
     stream.close()
 
 
+def test_the_first_line_after_a_restart_of_syslog_arrives(tmp_path: Path) -> None:
+    stream = SyslogStream(3, "lvskeeper", tmp_path / "log")
+    for word in ("before", "after"):
+        with syslog(tmp_path / "log") as reader:
+            stream.write(f"<6>{word}\n")
+            assert reader.recv(100).endswith(word.encode())
+    stream.close()
+
+
+def test_a_syslog_may_listen_on_a_stream(tmp_path: Path) -> None:
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(str(tmp_path / "log"))
+        listener.listen()
+        stream = SyslogStream(3, "lvskeeper", tmp_path / "log")
+        stream.write("<6>first\n<6>second\n")
+        stream.close()
+        with listener.accept()[0] as reader:
+            lines = reader.recv(1000).split(b"\0")
+    assert [line.rpartition(b" ")[2] for line in lines] == [b"first", b"second", b""]
+
+
 def test_facilities_are_named_as_keepalived_does() -> None:
     assert [facility(name) for name in ("daemon", "local0", "0", "7", "USER")] == [3, 16, 16, 23, 1]
     with pytest.raises(OperatorError, match="unknown syslog facility 'local9'"):
@@ -108,7 +129,7 @@ def test_facilities_are_named_as_keepalived_does() -> None:
 
 @contextmanager
 def logging_to(file: Path, level: Level = Level.INFO) -> Iterator[Log]:
-    writer, pid = start_writer(file)
+    writer, pid = start_writer(LogFile(file))
     log = Log("director", LogSettings(console=False, file=writer, level=level))
     try:
         yield log
@@ -165,7 +186,7 @@ def test_a_file_that_nobody_can_write_stops_nothing() -> None:
 
 def test_a_place_that_does_not_exist_is_told_at_once(tmp_path: Path) -> None:
     with pytest.raises(OperatorError, match="No such file or directory"):
-        start_writer(tmp_path / "none" / "x.log")
+        LogFile(tmp_path / "none" / "x.log")
 
 
 def test_what_waits_is_written_at_the_end(tmp_path: Path) -> None:

@@ -1,6 +1,7 @@
 """Alert rules in Prometheus itself, by its own test tool."""
 
 import json
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -8,7 +9,7 @@ from pathlib import Path
 import pytest
 from support.paths import ROOT
 
-from lvskeeper.observe.metrics.dashboards import ALERTS, RULES
+from lvskeeper.observe.metrics.dashboards import ALERTS, RULES, Alert
 
 pytestmark = pytest.mark.skipif(
     shutil.which("promtool") is None, reason="no promtool here: apt-get install prometheus"
@@ -126,46 +127,82 @@ def test_silence_is_an_alert_if_it_lasts(tmp_path: Path) -> None:
     check_rules(tmp_path, series, *checked)
 
 
-@pytest.mark.parametrize(
-    ("name", "metric", "labels"),
-    [
-        (
-            "LvskeeperRealServerSilent", "lvskeeper_real_server_silent",
-            {"virtual_server": "web", "real_server": "10.0.0.1:80"},
-        ),
-        ("LvskeeperKernelRefuses", "lvskeeper_virtual_server_refused", {"virtual_server": "web"}),
-        ("LvskeeperSettingRefused", "lvskeeper_kernel_refusals", {"job": "lvs"}),
-    ],
-)  # fmt: skip
-def test_refusals_and_silent_servers_are_alerts(
-    tmp_path: Path, name: str, metric: str, labels: dict[str, str]
-) -> None:
-    selector = ", ".join(f'{label}="{value}"' for label, value in labels.items())
-    (alert,) = (one for one in ALERTS if one.name == name)
-    summary = alert.summary
-    for label, value in labels.items():
-        summary = summary.replace(f"{{{{ $labels.{label} }}}}", value)
-    assert "{{" not in summary
-    expected = {
-        "exp_labels": {"severity": "warning", **labels},
-        "exp_annotations": {"summary": summary, "description": alert.do},
+INSTANCE = 'vrrp_instance="web"'
+VIRTUAL = 'virtual_server="tcp 192.0.2.10:80"'
+REAL = f'{VIRTUAL}, real_server="10.0.0.1:80"'
+SESSION = 'session="gw", neighbour="192.0.2.1"'
+OFF, ON, STILL, RISING = "0x80", "1x80", "7x80", "0+1x80"
+CAUSES = {
+    "Gone": ("", {"lvskeeper_info": (ON, "1x4"), "up": (ON, "1x4 0x76")}),
+    "RoleSilent": ('role="router"', {"role_answers": (ON, OFF)}),
+    "ReloadFailed": ('result="refused"', {"last_reload_successful": (ON, OFF)}),
+    "NoMaster": (INSTANCE, {
+        'vrrp_info{vrid="51", family="ipv4"': (ON, ON), 'vrrp_state{state="MASTER"': (ON, OFF),
+    }),
+    "TwoMasters": (INSTANCE, {"vrrp_contention_seconds": ("1x80", "0+15x80")}),
+    "InstanceFault": (INSTANCE, {'vrrp_state{state="FAULT"': (OFF, ON)}),
+    "InstanceImpaired": (INSTANCE, {"vrrp_impairments": (OFF, ON)}),
+    "Flapping": (INSTANCE, {"vrrp_became_master_total": ("0x60 1x20", RISING)}),
+    "Late": (INSTANCE, {"vrrp_late_total": ("0x60 1x20", RISING)}),
+    "NoPeer": (INSTANCE, {
+        'vrrp_peer_age_seconds{peer="192.0.2.2"': (ON, "0+15x80"),
+        'vrrp_state{state="BACKUP"': (ON, ON),
+    }),
+    "AddressesRemoved": (INSTANCE, {"vrrp_holdings_lost_total": (STILL, RISING)}),
+    "BfdDown": (SESSION, {"bfd_session_up": (ON, OFF)}),
+    "BfdFlapping": (SESSION, {"bfd_flaps_total": (STILL, RISING)}),
+    "VirtualServerDown": (VIRTUAL, {'virtual_server_state{state="down"': (OFF, ON)}),
+    "VirtualServerSilent": (VIRTUAL, {"virtual_server_silent": (OFF, ON)}),
+    "RealServerSilent": (REAL, {"real_server_silent": (OFF, ON)}),
+    "QuorumLost": (VIRTUAL, {"virtual_server_quorum": (ON, OFF)}),
+    "RealServerDown": (REAL, {"real_server_up": ("1x77 0x3", OFF)}),
+    "ProbesBroken": ('kind="TCP_CHECK"', {'probes_total{result="broken"': (STILL, RISING)}),
+    "KernelRefuses": (VIRTUAL, {"virtual_server_refused": (OFF, ON)}),
+    "SettingRefused": ("", {"kernel_refusals": (OFF, ON)}),
+    "KernelMismatch": ("", {"kernel_mismatches": (OFF, ON)}),
+    "TableContested": ("", {"repairs_total": ("0x60 1x20", RISING)}),
+    "PortsRunOut": ('group="lips"', {"local_addresses_used_ratio": ("0.7x80", "0.9x80")}),
+    "ConntrackFull": ("", {
+        "conntrack_entries": (STILL, "9x80"), "conntrack_limit": ("10x80", "10x80"),
+    }),
+    "NodesDiffer": ('kind="servers"', {"cluster_differences": (OFF, ON)}),
+    "StateNotCarried": ("", {"state_sync_keeps": (ON, OFF)}),
+}  # fmt: skip
+"""For each alert: labels, and the values of its series on a healthy and on a sick director."""
+
+
+@pytest.mark.parametrize("alert", ALERTS, ids=lambda alert: alert.name)
+def test_each_alert_fires_for_the_sick_director_only(alert: Alert, tmp_path: Path) -> None:
+    labels, causes = CAUSES[alert.name.removeprefix("Lvskeeper")]
+    series = []
+    for start, values in causes.items():
+        name, _, own = start.partition("{")
+        name = name if name in {"up", "lvskeeper_info"} else f"lvskeeper_{name}"
+        for cluster, course in zip(("healthy", "sick"), values, strict=True):
+            where = f'job="lb", cluster="{cluster}", instance="{cluster}:9650"'
+            selector = ", ".join(filter(None, (where, labels, own)))
+            series.append({"series": f"{name}{{{selector}}}", "values": course})
+    # The labels that its text names must be there.
+    named = "".join(f', {one}!=""' for one in re.findall(r"\$labels\.(\w+)", alert.summary))
+    firing = f'ALERTS{{alertname="{alert.name}", alertstate="firing"{named}}}'
+    query = {
+        "expr": f"count by (cluster) ({firing})",
+        "eval_time": "20m",
+        "exp_samples": [{"labels": '{cluster="sick"}', "value": 1}],
     }
-    series = [{"series": f"{metric}{{{selector}}}", "values": "0 0 1x20"}]
-    checked = [
-        {"eval_time": when, "alertname": name, "exp_alerts": alerts}
-        for when, alerts in (("1m", []), ("4m", [expected]))
-    ]
-    check_rules(tmp_path, series, *checked)
+    check_rules(tmp_path, series, query, kind="promql_expr_test")
 
 
-def check_rules(folder: Path, series: list[dict[str, str]], *checked: dict[str, object]) -> None:
+def check_rules(
+    folder: Path, series: list[dict[str, str]], *checked: dict, kind: str = "alert_rule_test"
+) -> None:
     """Let promtool compare the alerts that *series* cause with those in *checked*."""
     file = folder / "test.yml"
     file.write_text(
         json.dumps({
             "rule_files": [str(ROOT / "packaging/monitoring" / RULES)],
             "evaluation_interval": "15s",
-            "tests": [{"interval": "15s", "input_series": series, "alert_rule_test": checked}],
+            "tests": [{"interval": "15s", "input_series": series, kind: checked}],
         })
     )  # fmt: skip
     done = subprocess.run(

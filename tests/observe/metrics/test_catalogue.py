@@ -4,7 +4,7 @@ import json
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
-from support.incidents import Incident
+from support.incidents import SITE, Incident
 from support.paths import ROOT
 
 from lvskeeper.health.spec import Phase
@@ -68,10 +68,12 @@ async def test_values_of_an_incident() -> None:
     assert value(seen, "lvskeeper_probe_duration_seconds_sum", "TCP_CHECK") == pytest.approx(0.006)
     assert value(seen, "lvskeeper_view_age_seconds", "router") == pytest.approx(0.25)
     assert value(
-        seen, "lvskeeper_real_server_connections", "tcp", "192.0.2.100:80", SERVER, "active"
+        seen, "lvskeeper_real_server_connections", "tcp", "192.0.2.100:80", SERVER, "active",
+        "tcp 192.0.2.100:80",
     ) == 17  # fmt: skip
     assert value(
-        seen, "lvskeeper_real_server_connections", "fwm", "fwmark 10", "198.51.100.3:0", "active"
+        seen, "lvskeeper_real_server_connections", "fwm", "fwmark 10", "198.51.100.3:0", "active",
+        "",
     ) == 3  # fmt: skip
 
 
@@ -135,3 +137,18 @@ def test_alerts_name_only_labels_that_their_metrics_have() -> None:
     for alert in monitoring.ALERTS:
         used = {part.split(" }}")[0] for part in alert.summary.split("{{ $labels.")[1:]}
         assert used <= labels, alert.name
+
+
+@pytest.mark.asyncio
+async def test_the_exporter_names_each_address_with_its_own_interface() -> None:
+    excluded = "virtual_ipaddress_excluded {\n198.51.100.7/24 dev eth1\n}\n  track_script"
+    snapshot = await Incident(SITE.replace("track_script", excluded)).snapshot()
+    lines = expose(Facts(snapshot, 0.0, None), (Suite.KEEPALIVED,)).decode().splitlines()
+    assert [one for one in lines if one.startswith("keepalived_vrrp_")] == [
+        f'keepalived_vrrp_{name}{{iname="one",intf="{device}",ip_address="{at}",vrid="51"}} 1.0'
+        for name, device, at in (
+            ("state", "eth0", "192.0.2.100"),
+            ("state", "eth0", "192.0.2.101"),
+            ("excluded_state", "eth1", "198.51.100.7/24"),
+        )
+    ]

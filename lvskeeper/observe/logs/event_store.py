@@ -1,0 +1,105 @@
+"""The events and recordings in the state directory, where they survive a reboot.
+
+``events.jsonl`` has a line with its format, then one event per line. Older events are in
+``events.jsonl.1`` and so on. A process of its own writes them, so a slow disk delays nothing.
+"""
+
+import contextlib
+import os
+import shutil
+from collections.abc import Iterator
+from itertools import pairwise
+from pathlib import Path
+from typing import Final, final
+
+import msgspec
+
+from lvskeeper.observe.events.catalogue import FlightRecorded
+from lvskeeper.observe.events.event_ring import Entry
+
+NAME: Final = "events.jsonl"
+HEAD: Final = b'{"form":1}\n'
+FILE_SIZE: Final = 8 << 20
+"""Bytes after which the next file begins."""
+FILES: Final = 4
+RECORDINGS: Final = "flight"
+"""Name of the folder with the recordings, here and in the runtime directory."""
+RECORDINGS_SIZE: Final = 64 << 20
+"""Bytes of all recordings; the oldest are deleted first."""
+MODE: Final = 0o640
+
+_DECODER: Final = msgspec.json.Decoder(Entry)
+
+
+@final
+class EventStore:
+    """Writes into *folder*. What the disk refuses is lost; the log still has it."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._rest = b""
+        """The beginning of a line."""
+
+    def write(self, data: bytes) -> None:
+        """Append the events in *data*, and copy the recordings that they announce."""
+        lines, end, self._rest = (self._rest + data).rpartition(b"\n")
+        if not end:
+            return
+        with contextlib.suppress(OSError):
+            self._append(lines + end)
+        for line in lines.splitlines() if FlightRecorded.NAME.encode() in lines else ():
+            with contextlib.suppress(OSError, msgspec.DecodeError):
+                if (entry := _DECODER.decode(line)).event == FlightRecorded.NAME:
+                    self._keep(Path(msgspec.json.decode(entry.fields)["file"]))
+
+    def close(self) -> None:
+        """Do nothing: no file stays open."""
+
+    def _append(self, lines: bytes) -> None:
+        paths = _files(self._folder)
+        if paths[0].exists() and paths[0].stat().st_size >= FILE_SIZE:
+            for newer, older in reversed([*pairwise(paths)]):
+                with contextlib.suppress(FileNotFoundError):
+                    newer.replace(older)
+        with open(paths[0], "a+b", opener=lambda path, flags: os.open(path, flags, MODE)) as file:
+            if not (size := file.seek(0, os.SEEK_END)):
+                file.write(HEAD)
+            elif os.pread(file.fileno(), 1, size - 1) != b"\n":
+                file.write(b"\n")  # a power failure or a full disk has cut the last line
+            file.write(lines)
+            file.flush()
+            os.fdatasync(file.fileno())
+
+    def _keep(self, recording: Path) -> None:
+        folder = self._folder / RECORDINGS
+        folder.mkdir(mode=0o750, exist_ok=True)
+        new = Path(shutil.copy(recording, folder))
+        total = new.stat().st_size
+        for old in sorted({*recordings(self._folder)} - {new}, reverse=True):
+            total += old.stat().st_size
+            if total > RECORDINGS_SIZE:
+                old.unlink()
+
+
+def stored_events(folder: Path) -> Iterator[Entry]:
+    """Yield the events in *folder*, the oldest first; raise ``OSError``.
+
+    Damaged lines are skipped, and so are files of an unknown format.
+    """
+    for path in reversed(_files(folder)):
+        with contextlib.suppress(FileNotFoundError), path.open("rb") as file:
+            for line in file if file.readline() == HEAD else ():
+                with contextlib.suppress(msgspec.DecodeError, UnicodeError):
+                    yield _DECODER.decode(line)
+
+
+def recordings(folder: Path) -> list[Path]:
+    """Return the recordings of a state or runtime directory; raise ``OSError``."""
+    try:
+        return [one for one in (folder / RECORDINGS).iterdir() if one.name.endswith(".json.gz")]
+    except FileNotFoundError:
+        return []
+
+
+def _files(folder: Path) -> list[Path]:
+    return [folder / (f"{NAME}.{number}" if number else NAME) for number in range(FILES)]

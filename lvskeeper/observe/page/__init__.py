@@ -1,0 +1,1 @@
+"""The status page: HTML from a snapshot, with its style sheet and its script."""

@@ -1,0 +1,147 @@
+"""The top of the status page: is everything served, who is master, and what fails since when."""
+
+from collections import Counter
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final, NamedTuple, final
+from xml.etree.ElementTree import Element
+
+from lvskeeper.observe.page.markup import state, tag
+from lvskeeper.observe.status.causes import causes
+from lvskeeper.observe.status.snapshot import Snapshot
+from lvskeeper.observe.status.text import why_down, why_instance
+from lvskeeper.observe.status.text_nodes import cluster_lines
+from lvskeeper.observe.status.text_table import count, format_age, in_words
+from lvskeeper.observe.status.views import DirectorView, InstanceView, VirtualView
+
+MAX_PROBLEMS: Final = 12
+
+_NOT_UP: Final = {
+    "down": "is down",
+    "sorry": "has only its sorry server",
+    "weak": "has lost its quorum",
+}
+
+
+@final
+class Trouble(NamedTuple):
+    """One line in the list of problems."""
+
+    subject: str
+    text: str
+    lasted: float | None = None
+
+
+def is_served(virtual: VirtualView) -> bool:
+    """Return whether real servers answer the clients of *virtual*."""
+    return virtual.state in {"up", "weak"} and not virtual.silent
+
+
+def verdict(snapshot: Snapshot) -> tuple[str, str]:
+    """Return the state of all services in one line, and its color."""
+    if snapshot.problems:
+        return "A part of the daemon does not answer", "bad"
+    virtuals = snapshot.director.virtual_servers if snapshot.director else ()
+    servers = [server.up for one in virtuals for server in one.servers]
+    lost = sum(not is_served(one) for one in virtuals)
+    of_servers = f"{sum(servers)} of {count(len(servers), 'real server')} up"
+    if lost:
+        return f"{lost} of {count(len(virtuals), 'service')} not served; {of_servers}", "bad"
+    found = sum(1 for _ in troubles(snapshot))
+    parts = [f"{count(len(virtuals), 'service')} up; {of_servers}"] * bool(virtuals)
+    parts.append(count(found, "problem") if found else "no problem")
+    text = "; ".join(parts)
+    urgent = snapshot.mismatches
+    return text[:1].upper() + text[1:], "bad" if urgent else "warn" if found else "good"
+
+
+def directors(snapshot: Snapshot) -> Element:
+    """Return this director and the others that it knows, with their roles."""
+    instances = snapshot.router.instances if snapshot.router else ()
+    roles: dict[str, list[InstanceView]] = {}
+    masters: dict[str, list[InstanceView]] = {}
+    for one in instances:
+        roles.setdefault(one.state, []).append(one)
+        if one.master:
+            masters.setdefault(one.master, []).append(one)
+    own = [_role(name, group, since=True) for name, group in roles.items()]
+    alone = "role unknown" if snapshot.problem_of("router") else "no VRRP"
+    cards = [_card(f"{snapshot.daemon.host} (this director)", own or [tag("p", alone)])]
+    cards += (_card(name, [_role("MASTER", group)]) for name, group in masters.items())
+    for name, answers in snapshot.cluster.answers.items() if snapshot.cluster else ():
+        cards.append(
+            _card(name, [tag("p", state("up" if answers else "SILENT"), " in the cluster")])
+        )
+    return tag("ul", *cards, kind="directors", aria_label="Directors")
+
+
+def _card(name: str, lines: list[Element]) -> Element:
+    return tag("li", tag("b", name), *lines)
+
+
+def _role(role: str, instances: list[InstanceView], *, since: bool = False) -> Element:
+    text = f" of {in_words([one.name for one in instances])}"
+    if since and (ages := [one.for_seconds for one in instances if one.for_seconds is not None]):
+        text += f" for {format_age(min(ages))}"
+    addresses = [address for one in instances for address in one.addresses]
+    if role == "MASTER" and addresses:
+        text += f": serves {in_words(addresses, shown=2)}"
+    return tag("p", state(role), text)
+
+
+def problems(snapshot: Snapshot) -> Element:
+    """Return the list of problems, the worst first."""
+    found = troubles(snapshot)
+    items = [
+        tag(
+            "li", tag("b", one.subject), f" {one.text}",
+            None if one.lasted is None else tag("small", f" for {format_age(one.lasted)}"),
+        )
+        for one in islice(found, MAX_PROBLEMS)
+    ]  # fmt: skip
+    if more := sum(1 for _ in found):
+        items.append(tag("li", f"and {more} more: see the services below"))
+    listed = [tag("h2", "Problems"), tag("ul", *items)] if items else []
+    return tag("section", *listed, id="problems")
+
+
+def troubles(snapshot: Snapshot) -> Iterator[Trouble]:
+    """Yield all that is wrong."""
+    yield from (Trouble("daemon:", one.message) for one in snapshot.problems)
+    yield from (Trouble("kernel:", text) for text in snapshot.mismatches)
+    for one in snapshot.router.instances if snapshot.router else ():
+        if one.faults or one.impairments or one.contention:
+            lasted = one.contention_for if one.contention else one.for_seconds
+            yield Trouble(one.name, f"is {one.state}: {why_instance(one)}", lasted)
+    if snapshot.director:
+        yield from _of_director(snapshot.director)
+    for session in snapshot.bfd.sessions if snapshot.bfd else ():
+        if session.purpose == "configured" and session.state != "UP":
+            text = f"is down: {session.reason}"
+            yield Trouble(f"BFD session {session.name}", text, session.for_seconds)
+    yield from (Trouble("the kernel refuses:", str(one)) for one in snapshot.refusals)
+    for line in cluster_lines(snapshot.cluster):
+        yield Trouble("cluster:", line.removeprefix("PROBLEM: "))
+    daemon = snapshot.daemon
+    if daemon.reload_result not in {"", "applied"}:
+        yield Trouble("last reload:", daemon.last_reload, daemon.reload_age)
+
+
+def _of_director(director: DirectorView) -> Iterator[Trouble]:
+    virtuals = director.virtual_servers
+    for virtual in virtuals:
+        if virtual.state != "up":
+            yield Trouble(virtual.name, _NOT_UP[virtual.state], virtual.for_seconds)
+        yield from (Trouble(f"{virtual.name}:", cause) for cause in causes(virtual))
+    down = [(virtual, one) for virtual in virtuals for one in virtual.servers if not one.up]
+    # A server that fails in many services for one reason is one problem.
+    services = Counter((one.name, why_down(one)) for _, one in down)
+    for virtual, one in sorted(down, key=lambda pair: pair[1].for_seconds):
+        if number := services.pop((one.name, why_down(one)), 0):
+            where = virtual.name + (f" and {number - 1} more" if number > 1 else "")
+            yield Trouble(one.name, f"is down in {where}: {why_down(one)}", one.for_seconds)
+    for pool in director.pools:
+        if pool.state != "roomy":
+            yield Trouble(f"local addresses {pool.name}", f"are {pool.state} toward {pool.place}")
+    if director.state_sync is not None and director.state_sync.keeps is False:
+        yield Trouble("a fail-over would cut connections:", "; ".join(director.state_sync.doubts))

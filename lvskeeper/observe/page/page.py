@@ -1,0 +1,78 @@
+"""The whole status page. It works without its script, which only keeps it up to date."""
+
+import time
+from collections.abc import Iterator
+from typing import Final
+from xml.etree.ElementTree import Element
+
+from lvskeeper.observe.page.history import History
+from lvskeeper.observe.page.markup import document, table, tag
+from lvskeeper.observe.page.overview import directors, problems, verdict
+from lvskeeper.observe.page.services import Choice, services
+from lvskeeper.observe.status import text
+from lvskeeper.observe.status.snapshot import Snapshot
+from lvskeeper.observe.status.text_bfd import bfd_section
+from lvskeeper.observe.status.text_table import Section, format_age
+
+REFRESH: Final = 15
+"""Seconds after which a browser without scripts loads the page again."""
+
+
+def render_page(snapshot: Snapshot, history: History, choice: Choice) -> bytes:
+    """Return the page of *snapshot*."""
+    daemon = snapshot.daemon
+    virtuals = snapshot.director.virtual_servers if snapshot.director else ()
+    facts = f"lvskeeper {daemon.version}, up {format_age(daemon.age)}, {daemon.file}"
+    if daemon.dry_run:
+        facts += "; a dry run that changes nothing"
+    if daemon.unconfirmed is not None:
+        facts += f"; the reload is rolled back in {format_age(daemon.unconfirmed)} unless confirmed"
+    taken = time.strftime("%Y-%m-%d %H:%M:%S %Z", time.localtime(daemon.time))
+    return _page(
+        daemon.host,
+        *verdict(snapshot),
+        tag("p", f"As of {taken}. {facts}", kind="note"),
+        directors(snapshot),
+        problems(snapshot),
+        services(virtuals, daemon, history, choice) if virtuals else None,
+        *(_section(one) for one in _tables(snapshot) if one.rows),
+    )
+
+
+def render_silence(why: str) -> bytes:
+    """Return the page of a daemon that does not answer."""
+    return _page("lvskeeper", f"No answer: {why}. The state of this director is unknown.", "bad")
+
+
+def _page(name: str, line: str, color: str, *parts: Element | None) -> bytes:
+    head = tag(
+        "head",
+        tag("meta", charset="utf-8"),
+        tag("meta", name="viewport", content="width=device-width, initial-scale=1"),
+        tag("title", f"{name}: {line}"),
+        tag("link", rel="stylesheet", href="status.css"),
+        tag("script", src="status.js", defer=""),
+        tag("noscript", tag("meta", http_equiv="refresh", content=str(REFRESH))),
+    )
+    main = tag(
+        "main", tag("h1", name), tag("p", line, id="verdict", role="status", kind=color), *parts
+    )
+    links = (tag("a", one, href=one) for one in ("status.json", "metrics", "healthz", "readyz"))
+    footer = tag("footer", "This page is read only. For programs:", *links)
+    return document(tag("html", head, tag("body", main, footer), lang="en"))
+
+
+def _tables(snapshot: Snapshot) -> Iterator[Section]:
+    now = snapshot.daemon.taken
+    vrrp = text.vrrp_section(snapshot, now)
+    instances = snapshot.router.instances if snapshot.router else ()
+    rows = [[*row, text.why_instance(one)] for row, one in zip(vrrp.rows, instances, strict=True)]
+    yield Section(vrrp.title, (*vrrp.head, "WHY"), rows, vrrp.age)
+    for make in (bfd_section, text.override_section, text.pool_section, text.state_sync_section):
+        yield make(snapshot, now)
+    yield from text.client_address_sections(snapshot, now)
+
+
+def _section(section: Section) -> Element:
+    shown = table(section.title, section.head, section.rows)
+    return tag("section", tag("h2", section.title), shown, data_key=section.title)

@@ -1,0 +1,121 @@
+"""The content of the status page, and the history behind its graphs."""
+
+import re
+import time
+from math import isnan, nan
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+from support.busy_site import DROPPED, BusySite
+from support.incidents import Incident
+
+from lvskeeper.observe.page import history as module
+from lvskeeper.observe.page.graphs import last_drop, number
+from lvskeeper.observe.page.history import DAY, HOUR, History, Reading
+from lvskeeper.observe.page.page import render_page
+from lvskeeper.observe.page.services import Choice
+from lvskeeper.observe.status.snapshot import Problem, Snapshot
+from lvskeeper.observe.status.views import OverrideView
+
+
+def words(snapshot, history=None):
+    page = render_page(snapshot, history or History(), Choice()).decode()
+    return re.sub("<[^>]*>", "", page)
+
+
+async def snapshot_of(site):
+    return msgspec.json.decode((await site.ask()).body, type=Snapshot)
+
+
+@pytest.mark.asyncio
+async def test_it_says_when_the_traffic_dropped():
+    site = BusySite(2)
+    seen = await snapshot_of(site)
+    clock = time.strftime("%H:%M", time.localtime(seen.daemon.time - DROPPED * HOUR.step))
+    assert re.findall(r"traffic dropped at (\S+) from \S+ MB/s", words(seen, site.history)) == [
+        clock
+    ]
+
+
+@pytest.mark.asyncio
+async def test_a_backup_names_the_master():
+    incident = Incident()
+    incident.hear(200)
+    assert "192.0.2.3MASTER of one: serves 192.0.2.100" in words(await incident.snapshot())
+
+
+@pytest.mark.asyncio
+async def test_a_silent_role_is_not_called_well():
+    seen = replace(await Incident().snapshot(), director=None, router=None)
+    text = words(replace(seen, problems=(Problem("timed_out", "it is stuck", role="router"),)))
+    assert "A part of the daemon does not answer" in text
+    assert "role unknown" in text
+
+
+@pytest.mark.asyncio
+async def test_it_shows_what_an_operator_ordered():
+    seen = await snapshot_of(BusySite(1))
+    (virtual,) = seen.director.virtual_servers
+    order = OverrideView(
+        "drain", "draining", 0, 12.0, None, None, 7, None, "", "root", "new kernel"
+    )
+    servers = tuple(replace(one, override=order, serving=False) for one in virtual.servers)
+    director = replace(seen.director, virtual_servers=(replace(virtual, servers=servers),))
+    text = words(replace(seen, director=director))
+    assert "draining, 7 connections left; by root 12.0 s ago: new kernel" in text
+    assert "1 of 1 service not served" in text
+
+
+@pytest.mark.asyncio
+async def test_no_name_becomes_markup():
+    seen = await snapshot_of(BusySite(1, "<img src=x>"))
+    page = render_page(seen, History(), Choice('"><img src=y>')).decode()
+    assert "&lt;img src=x&gt;" in page
+    assert 'value="&quot;&gt;' in page
+    assert "<img src=x" not in page
+
+
+@pytest.mark.parametrize(
+    ("value", "unit", "text"),
+    [
+        (0, "", "0"),
+        (999.6, "B/s", "1 kB/s"),
+        (84_626_433, "B/s", "84.6 MB/s"),
+        (0.033, "/s", "0.03/s"),
+    ],
+)
+def test_numbers_have_units(value, unit, text):
+    assert number(value, unit) == text
+
+
+def test_a_drop_is_sudden_and_of_real_traffic():
+    assert last_drop([9e3] * 5 + [4e3, 1e3, nan, 1e3]) == (5, 9e3, 4e3, True)
+    assert last_drop([9e3] * 5 + [0] + [9e3] * 2).lasts is False
+    assert last_drop([9e3 * 0.9**slot for slot in range(20)]) is None
+    assert last_drop([900] * 5 + [0]) is None
+
+
+def test_the_history_averages_forgets_and_leaves_gaps():
+    history = History()
+    for step in range(3000):  # more than a day
+        history.add({"a": Reading(step % 2, 60 * step, 3000 * step)}, 30.0 * step)
+    now = 30.0 * 2999
+    assert history.series(["a"], HOUR, now).new == [2.0] * HOUR.slots
+    day = history.series(["a", "unknown"], DAY, now)
+    assert day.size == [100.0] * DAY.slots
+    assert day.connections == pytest.approx([0.5] * DAY.slots)
+    history.add({"a": Reading(0, 0, 0)}, now + 30)  # the counters were zeroed
+    history.add({"a": Reading(0, 90, 0)}, now + 60)
+    *_, before, gap, after = history.series(["a"], HOUR, now + 60).new
+    assert (before, isnan(gap), after) == (2.0, True, 3.0)
+    history.add({}, now + 90)
+    assert all(map(isnan, history.series(["a"], HOUR, now + 90).new))
+
+
+def test_the_number_of_services_is_limited(monkeypatch):
+    monkeypatch.setattr(module, "MAX_SERVICES", 2)
+    history = History()
+    for now in (0.0, 30.0):
+        history.add(dict.fromkeys("abc", Reading(1, 0, 0)), now)
+    assert history.series("abc", HOUR, 30.0).connections[-1] == 2
