@@ -12,7 +12,6 @@ from sys import byteorder
 from typing import Final, final
 
 from lvskeeper.ipvs.family import LOCAL_ADDRESS_COMMANDS, family_request, parse_family
-from lvskeeper.ipvs.wire import PAYLOAD, walk
 from lvskeeper.ipvsadm import encode
 from lvskeeper.ipvsadm.request import CommandLineError, Request
 from lvskeeper.ipvsadm.table import (
@@ -30,6 +29,7 @@ from lvskeeper.kernel.network.netlink import (
     SocketFactory,
 )
 from lvskeeper.kernel.nft.nfnetlink import NETLINK_NETFILTER, table_request
+from lvskeeper.netlink import PAYLOAD, walk
 
 BATCH: Final = 1_000
 """Changes per send; the kernel handles them all before the send returns."""

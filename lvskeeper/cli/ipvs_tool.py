@@ -12,7 +12,6 @@ from lvskeeper.cli.ipvs_kernel import BATCH, Kernel
 from lvskeeper.cli.ipvs_names import Resolver, numeric, plain_address
 from lvskeeper.cli.ipvs_table import ShownTable
 from lvskeeper.errors import OperatorError
-from lvskeeper.ipvs.wire import CodecError
 from lvskeeper.ipvsadm import connections, listing, rules
 from lvskeeper.ipvsadm.command_line import parse
 from lvskeeper.ipvsadm.description import Label
@@ -25,6 +24,7 @@ from lvskeeper.ipvsadm.request import CommandLineError, OptionError, Request
 from lvskeeper.ipvsadm.restore import RestoreReader
 from lvskeeper.ipvsadm.table import ServerReader
 from lvskeeper.kernel.network.netlink import NetlinkError, NetlinkLostError
+from lvskeeper.netlink import CodecError
 
 FAILED: Final = 255
 """Exit status of a change that the kernel refuses."""

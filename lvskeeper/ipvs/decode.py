@@ -2,7 +2,7 @@
 
 Lengths control the decoding: unknown attributes are skipped, and the size of a counter shows
 whether it has 32 or 64 bits. Functions take a datagram and the range of one message in it, and
-raise :class:`~lvskeeper.ipvs.wire.CodecError` for invalid data.
+raise :class:`~lvskeeper.netlink.CodecError` for invalid data.
 """
 
 from struct import Struct
@@ -23,7 +23,7 @@ from lvskeeper.ipvs.types import (
     ServiceKey,
     TunnelType,
 )
-from lvskeeper.ipvs.wire import (
+from lvskeeper.netlink import (
     HEADER_SIZE,
     PAYLOAD,
     CodecError,

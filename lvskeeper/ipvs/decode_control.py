@@ -2,7 +2,7 @@
 
 Counters have 32 or 64 bits, depending on dialect and attribute; their length shows which. Functions
 take a datagram and the range of one message in it, and raise
-:class:`~lvskeeper.ipvs.wire.CodecError` for invalid data.
+:class:`~lvskeeper.netlink.CodecError` for invalid data.
 """
 
 from lvskeeper.ipvs.decode import address_in, expect, nest, read_destination, text, unsigned
@@ -16,7 +16,7 @@ from lvskeeper.ipvs.kernel_info import (
     Timeouts,
 )
 from lvskeeper.ipvs.types import Family
-from lvskeeper.ipvs.wire import PAYLOAD, CodecError, walk
+from lvskeeper.netlink import PAYLOAD, CodecError, walk
 from lvskeeper.units import NO_ADDRESS
 
 

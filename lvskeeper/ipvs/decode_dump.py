@@ -14,7 +14,7 @@ from lvskeeper.ipvs.decode import FORWARDS, MEMO_LIMIT, read_destination, unsign
 from lvskeeper.ipvs.dialect import Traits
 from lvskeeper.ipvs.encode import ATTR_DEST, Command
 from lvskeeper.ipvs.types import Destination, DestKey, Family, Forward, TunnelType
-from lvskeeper.ipvs.wire import (
+from lvskeeper.netlink import (
     ATTRIBUTE,
     HEADER,
     HEADER_SIZE,
@@ -74,7 +74,7 @@ class DestinationReader:
     ) -> dict[DestKey, Destination]:
         """Return the destinations in the reply to request *sequence*.
 
-        *family* is the service's. Raises :class:`~lvskeeper.ipvs.wire.CodecError`.
+        *family* is the service's. Raises :class:`~lvskeeper.netlink.CodecError`.
         """
         found: dict[DestKey, Destination] = {}
         for data in datagrams:

@@ -9,7 +9,7 @@ from typing import Final, final
 from lvskeeper.ipvs.decode import MEMO_LIMIT, address_in, nest, unsigned
 from lvskeeper.ipvs.encode import ATTR_DEST
 from lvskeeper.ipvs.types import DestKey, Family
-from lvskeeper.ipvs.wire import ATTRIBUTE, PAYLOAD, CodecError, walk
+from lvskeeper.netlink import ATTRIBUTE, PAYLOAD, CodecError, walk
 from lvskeeper.units import Address
 
 _START: Final = PAYLOAD + 4
@@ -36,7 +36,7 @@ class LoadReader:
         """Return the destination in the message at *start* and its connections.
 
         *family* is the service's; with FULLNAT it is also the destinations'. Raises
-        :class:`~lvskeeper.ipvs.wire.CodecError`.
+        :class:`~lvskeeper.netlink.CodecError`.
         """
         form = self._forms.get(end - start)
         if form is not None:

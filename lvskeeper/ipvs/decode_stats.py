@@ -12,7 +12,7 @@ from lvskeeper.ipvs.decode_control import read_destination_stats
 from lvskeeper.ipvs.encode import ATTR_DEST
 from lvskeeper.ipvs.kernel_info import Counters, DestinationStats
 from lvskeeper.ipvs.types import DestKey, Family
-from lvskeeper.ipvs.wire import walk
+from lvskeeper.netlink import walk
 from lvskeeper.units import Address
 
 _FAMILY: Final = 11
@@ -35,7 +35,7 @@ class DestinationStatsReader:
     def read(self, data: bytes, start: int, end: int, family: Family) -> DestinationStats:
         """Return the destination in the message at *start*; *family* is the service's.
 
-        Raises :class:`~lvskeeper.ipvs.wire.CodecError`.
+        Raises :class:`~lvskeeper.netlink.CodecError`.
         """
         if form := self._forms.get(end - start):
             layout, headers, known = form

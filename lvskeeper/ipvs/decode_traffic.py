@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, TypeAlias, final
 from lvskeeper.ipvs.decode import FORWARDS, MEMO_LIMIT, nest
 from lvskeeper.ipvs.encode import ATTR_DEST
 from lvskeeper.ipvs.types import DestKey, Family, Forward
-from lvskeeper.ipvs.wire import HEADER, HEADER_SIZE, NLMSG_MIN_TYPE, CodecError, walk
+from lvskeeper.netlink import HEADER, HEADER_SIZE, NLMSG_MIN_TYPE, CodecError, walk
 from lvskeeper.units import Address
 
 _NAME: Final = Struct("=16s4x2s6xI")

@@ -32,7 +32,7 @@ from lvskeeper.ipvs.types import (
     ServiceKey,
     TunnelType,
 )
-from lvskeeper.ipvs.wire import (
+from lvskeeper.netlink import (
     GENERIC,
     NLM_F_ACK,
     NLM_F_DUMP,

@@ -3,7 +3,7 @@
 from struct import Struct
 from typing import Final, NamedTuple, final
 
-from lvskeeper.ipvs.wire import (
+from lvskeeper.netlink import (
     GENERIC,
     NLM_F_REQUEST,
     PAYLOAD,

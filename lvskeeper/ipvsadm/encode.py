@@ -4,7 +4,8 @@ from struct import Struct
 from typing import Final
 
 from lvskeeper.ipvs.family import FAMILY_VERSION
-from lvskeeper.ipvs.wire import (
+from lvskeeper.ipvsadm.request import SYNPROXY, Key, Request
+from lvskeeper.netlink import (
     GENERIC,
     NLM_F_ACK,
     NLM_F_DUMP,
@@ -12,7 +13,6 @@ from lvskeeper.ipvs.wire import (
     attribute,
     message,
 )
-from lvskeeper.ipvsadm.request import SYNPROXY, Key, Request
 
 GET_SERVICE: Final = 4
 GET_DEST: Final = 8

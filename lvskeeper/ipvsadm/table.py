@@ -10,7 +10,8 @@ from struct import Struct
 from sys import byteorder
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from lvskeeper.ipvs.wire import (
+from lvskeeper.ipvsadm.request import INET, SYNPROXY, Key
+from lvskeeper.netlink import (
     HEADER,
     NLMSG_MIN_TYPE,
     PAYLOAD,
@@ -18,7 +19,6 @@ from lvskeeper.ipvs.wire import (
     messages,
     walk,
 )
-from lvskeeper.ipvsadm.request import INET, SYNPROXY, Key
 
 PORT: Final = 2
 FORWARD: Final = 3

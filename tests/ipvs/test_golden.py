@@ -9,7 +9,8 @@ from msgspec.structs import astuple
 from support.ipvs_captures import CAPTURES, Recorded, everything, recorded
 from support.netlink_tree import format_message, parse_message
 
-from lvskeeper.ipvs import decode_dump, wire
+from lvskeeper import netlink
+from lvskeeper.ipvs import decode_dump
 from lvskeeper.ipvs.decode import (
     has_attribute,
     nest,
@@ -45,7 +46,7 @@ from lvskeeper.ipvs.operation import (
     SetService,
 )
 from lvskeeper.ipvs.types import HASHED, Family, ServiceFlag, ServiceKey
-from lvskeeper.ipvs.wire import (
+from lvskeeper.netlink import (
     NLMSG_DONE,
     NLMSG_ERROR,
     CodecError,
@@ -258,7 +259,7 @@ def test_counters_are_read_in_one_step_as_they_are_one_by_one() -> None:
                     filled[first:last] = numbers.randbytes(last - first)
         stats = reader.read(bytes(filled), start, end, Family.INET)
         assert stats == read_destination_stats(bytes(filled), start, end, Family.INET)
-        done = wire.message(NLMSG_DONE, 2, 1, bytes(4))
+        done = netlink.message(NLMSG_DONE, 2, 1, bytes(4))
         ((name, active, counters),) = traffic.read([bytes(filled) + done])
         assert (read_name(name, Family.of(stats.key.address))[0], active) == (
             stats.key,

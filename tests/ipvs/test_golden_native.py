@@ -19,7 +19,7 @@ from lvskeeper.ipvs.encode import ALL_FLAGS, Command, Encoder
 from lvskeeper.ipvs.kernel_info import Timeouts
 from lvskeeper.ipvs.operation import AddLocal, DelLocal, SetService
 from lvskeeper.ipvs.types import HASHED, Family, Protocol, Service, ServiceFlag, ServiceKey
-from lvskeeper.ipvs.wire import NLMSG_ERROR, error_of
+from lvskeeper.netlink import NLMSG_ERROR, error_of
 from lvskeeper.units import format_address, parse_address
 
 FORKS = ("fork-v2-ipvsadm", "fork-v3-ipvsadm")

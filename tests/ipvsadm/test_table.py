@@ -4,9 +4,9 @@ from struct import pack
 
 import pytest
 
-from lvskeeper.ipvs.wire import attribute, message
 from lvskeeper.ipvsadm.request import INET, TCP
 from lvskeeper.ipvsadm.table import _are_alike, read_service
+from lvskeeper.netlink import attribute, message
 
 
 def service(*parts):

@@ -39,7 +39,7 @@ from lvskeeper.ipvs.types import (
     ServiceKey,
     TunnelType,
 )
-from lvskeeper.ipvs.wire import (
+from lvskeeper.netlink import (
     GENERIC,
     HEADER,
     NLM_F_ACK,

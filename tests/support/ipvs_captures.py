@@ -11,7 +11,7 @@ from support.paths import GOLDEN
 from lvskeeper.ipvs.dialect import FORK_V2, FORK_V3, MAINLINE, Traits
 from lvskeeper.ipvs.encode import NESTED, Command
 from lvskeeper.ipvs.family import GENL_ID_CTRL
-from lvskeeper.ipvs.wire import NLMSG_ERROR, messages
+from lvskeeper.netlink import NLMSG_ERROR, messages
 
 FOLDER = GOLDEN / "ipvs"
 CAPTURES = {

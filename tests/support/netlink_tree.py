@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TypeAlias, final
 
-from lvskeeper.ipvs.wire import (
+from lvskeeper.netlink import (
     ATTRIBUTE,
     GENERIC,
     HEADER,

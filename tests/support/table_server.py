@@ -11,7 +11,7 @@ from typing import Final, Self
 
 from support.fake_ipvs import FakeIpvs
 
-from lvskeeper.ipvs.wire import messages
+from lvskeeper.netlink import messages
 
 LARGEST: Final = 1 << 20
 PATIENCE: Final = 10.0

@@ -68,7 +68,7 @@ class NftRuleset:
         """The real servers that are this machine itself."""
         self._nft: Nft | None = None
         self._lock = asyncio.Lock()
-        self._guard = RulesetGuard()
+        self._ruleset_guard = RulesetGuard()
         self._unguarded = False
         self._current = EMPTY
         self._known_generation = -1
@@ -159,7 +159,7 @@ class NftRuleset:
                 wanted = await asyncio.to_thread(self._wanted, spec)
                 await self._become(self._nft, wanted)
             if not (self._current.services or self._current.cookies.used):
-                self._guard.release()
+                self._ruleset_guard.release()
 
     async def follow_firewalls(self, spec: DirectorSpec, *, tracked: bool) -> None:
         """Adjust the table to whether firewalls may judge packets of IPVS by connection tracking.
@@ -288,7 +288,7 @@ class NftRuleset:
 
     def close(self) -> None:
         """Close all connections to the kernel; that removes the guard, and keeps the ruleset."""
-        self._guard.release()
+        self._ruleset_guard.release()
         self._watch.stop()
         if self._nft is not None:
             self._nft.close()
@@ -424,7 +424,7 @@ class NftRuleset:
         if not (self._current.services or cookies):
             return
         try:
-            self._guard.hold(cookies=cookies)
+            self._ruleset_guard.hold(cookies=cookies)
         except OperatorError as error:
             if not self._unguarded:
                 self._emit(events.GuardMissing(error.message))

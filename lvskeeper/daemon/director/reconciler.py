@@ -106,24 +106,24 @@ class Reconciler:
         self._spec = DirectorSpec()
         self.table: IpvsTable | None = None
         """None while nothing in the kernel is needed."""
-        self.fullnat = NftRuleset(emit)
+        self.nft_ruleset = NftRuleset(emit)
         self.toa = ToaPrograms(emit, run_dir)
         self._host = HostAddresses()
         self._addresses = LocalAddresses(
             emit, self._host, self._owned.addresses, self._note_addresses
         )
-        self._announcer = DirectorNotifier(emit, post)
+        self._notifier = DirectorNotifier(emit, post)
         self.sync = IpvsSync(emit)
-        self.state_sync = ConntrackSync(emit, run_dir, held=self.fullnat.held, ipvs=self.sync)
+        self.state_sync = ConntrackSync(emit, run_dir, held=self.nft_ruleset.held, ipvs=self.sync)
         self._sysctls = ManagedSysctls(emit)
         self.firewalls = Firewalls(emit, self._track_connections)
         self.counters = SynproxyCounters(emit)
-        self.cookies = ServiceCookies(emit, run_dir, self.fullnat)
-        self.capacity = LipUsageMonitor(emit)
+        self.cookies = ServiceCookies(emit, run_dir, self.nft_ruleset)
+        self.lip_usage = LipUsageMonitor(emit)
         self.replies = ReplyWatch(emit)
         self._wanted_entries = 0
-        self._offers = ServerTcpOptions(emit)
-        self.health = HealthLoop(self._on_effects, self._offers.note, emit)
+        self._server_tcp_options = ServerTcpOptions(emit)
+        self.health = HealthLoop(self._on_effects, self._server_tcp_options.note, emit)
         self.refusal_reports = RefusalReports(self.health.on_refusal)
         self.vip_checks = VipChecks(emit, run_dir, self.health.use_marks)
         self.proxy_headers = ProxyHeaders(emit, run_dir)
@@ -133,13 +133,13 @@ class Reconciler:
             emit, self._host, self._owned.vips, self.health.rest, self._note_addresses
         )
         self.overrides = Overrides(emit, run_dir)
-        self.virtual_servers = VirtualServers(emit, self._announcer, self.overrides.book)
+        self.virtual_servers = VirtualServers(emit, self._notifier, self.overrides.book)
         self.client_resets = ClientResets(emit, self.virtual_servers)
         self.announced = AnnouncedAddresses(emit, run_dir, self._vips, self.virtual_servers)
         self._flush_wanted = asyncio.Event()
         self.changing = asyncio.Lock()
         """Held while a new configuration or an order is applied."""
-        self.upkeep = Retrying(emit)
+        self.retrying = Retrying(emit)
         self.rounds = 0
         """Number of completed table checks, for the watchdog."""
 
@@ -162,20 +162,20 @@ class Reconciler:
             (FIREWALL_INTERVAL, self._look_at_firewalls),
             (STATE_SYNC_INTERVAL, self.state_sync.look),
         ):
-            yield self.upkeep.repeat(interval, look)
+            yield self.retrying.repeat(interval, look)
 
     async def close(self) -> None:
         """Close all connections, and leave the kernel as it is."""
         await self.client_resets.close()
         await self.health.close()
         self._host.close()
-        await self._announcer.close(SCRIPT_PATIENCE)
+        await self._notifier.close(SCRIPT_PATIENCE)
         self.cookies.close()
-        self.fullnat.close()
+        self.nft_ruleset.close()
         for programs in self._at_devices:
             programs.close()
         self.refusal_reports.close()
-        self.capacity.close()
+        self.lip_usage.close()
         self.firewalls.close()
         self.overrides.close()
 
@@ -191,8 +191,8 @@ class Reconciler:
         }
         if direct:
             await self._host.refresh()
-        self.fullnat.own = frozenset(filter(self._host.has, direct))
-        await self.fullnat.prepare(spec)
+        self.nft_ruleset.own = frozenset(filter(self._host.has, direct))
+        await self.nft_ruleset.prepare(spec)
 
     async def apply(self, spec: DirectorSpec, table: IpvsTable) -> Outcome:
         """Apply *spec* to the kernel: sysctls and LIPs, then the table, then the removals."""
@@ -203,7 +203,7 @@ class Reconciler:
         try:
             return await self._apply(spec, table)
         finally:
-            self._announcer.release()
+            self._notifier.release()
 
     async def _apply(self, spec: DirectorSpec, table: IpvsTable) -> Outcome:
         self._wanted_entries = await asyncio.to_thread(wanted_entries, spec)
@@ -212,15 +212,15 @@ class Reconciler:
         await self._set_kernel_options(spec, table)
         await self._addresses.add(spec.pools)
         await self._vips.prepare(spec)
-        self._announcer.hold()
+        self._notifier.hold()
         time_slice = TimeSlice()
         async with self.health.hold():
             leaving, changed = await self.virtual_servers.adopt(spec, table, self._owned.past)
             self._spec = spec
             self.overrides.follow(spec, asyncio.get_running_loop().time())
-            await self.upkeep.guarded("overrides", self.overrides.save)
-            self._offers.follow(spec)
-            self.health.read_offers(wanted=self._offers.wanted)
+            await self.retrying.guarded("overrides", self.overrides.save)
+            self._server_tcp_options.follow(spec)
+            self.health.read_offers(wanted=self._server_tcp_options.wanted)
             await time_slice.yield_if_used()
             # If the reload ends a pause of checks, it must end for the new pools, not for the old
             # ones.
@@ -237,33 +237,33 @@ class Reconciler:
         await time_slice.yield_if_used()
         await self._note(table)
         for item in leaving:
-            self._announcer.leaving(item.spec, item.pool)
+            self._notifier.leaving(item.spec, item.pool)
         await time_slice.yield_if_used()
         ready = await served(self.virtual_servers)
-        await self._withdraw_cookies(self.fullnat.serving - ready)
-        await self.upkeep.guarded("virtual addresses", self._vips.withdraw)
+        await self._withdraw_cookies(self.nft_ruleset.serving - ready)
+        await self.retrying.guarded("virtual addresses", self._vips.withdraw)
         if not table.traits.native_fullnat:
-            await self.upkeep.guarded("TOA", partial(self.toa.apply, spec))
-        await self.upkeep.guarded("PROXY protocol", partial(self.proxy_headers.add, spec))
+            await self.retrying.guarded("TOA", partial(self.toa.apply, spec))
+        await self.retrying.guarded("PROXY protocol", partial(self.proxy_headers.add, spec))
         await time_slice.yield_if_used()
         outcome = await table.sync()
-        await self.upkeep.guarded("PROXY protocol", partial(self.proxy_headers.settle, spec))
-        self._announcer.release()
+        await self.retrying.guarded("PROXY protocol", partial(self.proxy_headers.settle, spec))
+        self._notifier.release()
         self._vips.hold(self.virtual_servers, table.unserved(keys))
-        await self.upkeep.guarded("virtual addresses", self._vips.settle)
+        await self.retrying.guarded("virtual addresses", self._vips.settle)
         for warning in config_warnings(spec, table.traits.dialect, online_cpus()):
             self._emit(warning)
         if not table.traits.native_fullnat:
-            self.fullnat.measured = self._offers.measured(spec)
+            self.nft_ruleset.measured = self._server_tcp_options.measured(spec)
             # Servers that came up meanwhile follow with the next results, after the table.
             ready = (ready & await served(self.virtual_servers)) - table.unserved(keys)
-            await self.fullnat.settle(spec, ready)
+            await self.nft_ruleset.settle(spec, ready)
         await self._addresses.release_others(spec.pools, countable=not table.traits.native_fullnat)
         self.sync.configure(spec.sync)
         # If the kernel refuses the sync daemon, the services still work.
-        await self.upkeep.guarded("sync daemon", self.follow)
+        await self.retrying.guarded("sync daemon", self.follow)
         await self._note_changes(table)
-        await self.upkeep.guarded("firewalls", partial(self._examine_firewalls, at_once=True))
+        await self.retrying.guarded("firewalls", partial(self._examine_firewalls, at_once=True))
         return outcome
 
     async def _set_kernel_options(self, spec: DirectorSpec, table: IpvsTable) -> None:
@@ -274,11 +274,11 @@ class Reconciler:
             table.client.open()
         if spec.timeouts != Timeouts():
             set_timeouts = partial(self._set_timeouts, table, spec.timeouts)
-            await self.upkeep.guarded("timeouts of connections", set_timeouts)
+            await self.retrying.guarded("timeouts of connections", set_timeouts)
 
     def _want_own(self, spec: DirectorSpec, table: IpvsTable) -> frozenset[ServiceKey]:
         """Have the services that this machine needs as its own real server; return their keys."""
-        entries = own_entries(spec, self.fullnat.own)
+        entries = own_entries(spec, self.nft_ruleset.own)
         table.want(entries)
         return frozenset(entries)
 
@@ -291,7 +291,7 @@ class Reconciler:
         events = (
             *self._sysctls.refusals, *self._addresses.refusals, *self._vips.refusals,
             *(one for programs in self._at_devices for one in programs.refusals),
-            *self.upkeep.failures,
+            *self.retrying.failures,
         )  # fmt: skip
         if not events:
             return ()
@@ -315,7 +315,7 @@ class Reconciler:
         """Return whether *spec* leaves this director nothing to do, as on a pure VRRP router."""
         orders = self.overrides.book.entries or self.announced.handed_over
         # A stop would end the scripts of removed services after a few seconds.
-        scripts = self._announcer.busy
+        scripts = self._notifier.busy
         return not (self._has_entries(spec) or spec.state_sync or orders or scripts)
 
     async def open_table(self) -> IpvsTable:
@@ -336,7 +336,7 @@ class Reconciler:
 
     async def _note(self, table: IpvsTable) -> None:
         """Save the owned state. If that fails, the director serves anyway, and soon tries again."""
-        await self.upkeep.guarded("state", partial(self._save, table))
+        await self.retrying.guarded("state", partial(self._save, table))
 
     async def _save(self, table: IpvsTable) -> None:
         self._owned = OwnedState(
@@ -399,18 +399,18 @@ class Reconciler:
     async def _flush(
         self, changed: list[VirtualServerState], since: float, table: IpvsTable
     ) -> None:
-        await self.upkeep.guarded("resets of clients", self.client_resets.spare)
+        await self.retrying.guarded("resets of clients", self.client_resets.spare)
         await self.virtual_servers.want(changed, table)
         keys = {key for item in changed for key in item.spec.keys}
         self._vips.hold(changed, table.unserved(keys))
-        await self.upkeep.guarded("virtual addresses", self._vips.withdraw)
+        await self.retrying.guarded("virtual addresses", self._vips.withdraw)
         ready = await served(changed)
         await self._withdraw_cookies(keys - ready)
         outcome = await table.sync(keys)
         self._vips.hold(changed, table.unserved(keys))
-        await self.upkeep.guarded("virtual addresses", self._vips.settle)
+        await self.retrying.guarded("virtual addresses", self._vips.settle)
         ready = (ready & await served(changed)) - table.unserved(keys)
-        await self.upkeep.guarded("SYN cookies", partial(self.fullnat.admit, ready))
+        await self.retrying.guarded("SYN cookies", partial(self.nft_ruleset.admit, ready))
         if outcome.operations:
             took = format_duration(time.monotonic() - since)
             names = ", ".join(item.spec.name for item in changed)
@@ -425,7 +425,7 @@ class Reconciler:
             and item.pool.has_quorum is not noted[item.spec.name].had_quorum
         }
         if turned or self._vips.owned != self._owned.vips:
-            await self.upkeep.guarded("state", partial(self._save_turned, turned))
+            await self.retrying.guarded("state", partial(self._save_turned, turned))
 
     async def follow(self) -> None:
         """Adjust the kernel's sync daemons to the configuration. Raises :class:`OperatorError`."""
@@ -435,13 +435,13 @@ class Reconciler:
     async def withdraw_announced(self) -> int:
         """Remove the virtual addresses before a stop; return how many were announced."""
         announced = len(self.announced.here)
-        await self.upkeep.guarded("virtual addresses", self.announced.withdraw)
+        await self.retrying.guarded("virtual addresses", self.announced.withdraw)
         return announced
 
     async def remove_all(self) -> tuple[str, ...]:
         """Remove everything owned from the kernel; return what could not be removed."""
         for item in self.virtual_servers.clear():
-            self._announcer.leaving(item.spec, item.pool, stopping=True)
+            self._notifier.leaving(item.spec, item.pool, stopping=True)
         await self.health.replace({})
         self._spec = DirectorSpec()
         self.cookies.close()
@@ -449,7 +449,7 @@ class Reconciler:
         self.sync.configure(None)
         for work in (
             self._vips.release, self.follow, self._remove_services,
-            *(programs.remove for programs in self._at_devices), self.fullnat.remove,
+            *(programs.remove for programs in self._at_devices), self.nft_ruleset.remove,
             self._remove_addresses,
         ):  # fmt: skip
             try:
@@ -476,13 +476,13 @@ class Reconciler:
         while True:
             await self._flush_wanted.wait()
             self._flush_wanted.clear()
-            await self.upkeep.guarded("health", self.flush)
+            await self.retrying.guarded("health", self.flush)
 
     async def _watch_table(self) -> None:
         """Check the table for drift; the more that costs, the less often."""
         while True:
             started = time.monotonic()
-            await self.upkeep.guarded("table", self._check_table)
+            await self.retrying.guarded("table", self._check_table)
             self.rounds += 1
             cost = time.monotonic() - started
             # A table that is read at once is small. If that took long, the event loop was slow.
@@ -506,15 +506,15 @@ class Reconciler:
     async def _watch_ruleset(self) -> None:
         """Check the ruleset after each reported change, and regularly without a report."""
         while True:
-            await self.upkeep.guarded("ruleset", self.fullnat.check_drift)
+            await self.retrying.guarded("ruleset", self.nft_ruleset.check_drift)
             await asyncio.sleep(LOOK_PAUSE)
-            await self.fullnat.changed(DRIFT_INTERVAL)
+            await self.nft_ruleset.changed(DRIFT_INTERVAL)
 
     async def _watch_addresses(self) -> None:
         """Check the addresses of this host after each reported change."""
         while True:
             await self._host.changed()
-            await self.upkeep.guarded("addresses", self._check_addresses)
+            await self.retrying.guarded("addresses", self._check_addresses)
 
     async def _check_addresses(self) -> None:
         self.cookies.update_xdp()
@@ -529,21 +529,21 @@ class Reconciler:
         if self.table is None or self.changing.locked():
             return
         if self.sync.pending:
-            await self.upkeep.guarded("sync daemon", self.follow)
+            await self.retrying.guarded("sync daemon", self.follow)
         if not self.virtual_servers:
             # Without virtual servers nothing was adopted yet. If the first configuration was
             # refused, a save would lose the state that an earlier director left.
             return
-        await self.fullnat.guard()
+        await self.nft_ruleset.guard()
         for programs in self._at_devices:
             await programs.look()
         self._sysctls.check(self._spec, self.table.traits, self._wanted_entries)
         await self._addresses.add(self._spec.pools)
         await self._vips.look()
-        if self._offers.changed and not self.table.traits.native_fullnat:
+        if self._server_tcp_options.changed and not self.table.traits.native_fullnat:
             async with self.changing:
-                self.fullnat.measured = self._offers.measured(self._spec)
-                await self.fullnat.settle(self._spec, frozenset())
+                self.nft_ruleset.measured = self._server_tcp_options.measured(self._spec)
+                await self.nft_ruleset.settle(self._spec, frozenset())
         await self._note_changes(self.table)
 
     async def _reset_clients(self) -> None:
@@ -561,29 +561,29 @@ class Reconciler:
 
     async def _withdraw_cookies(self, keys: AbstractSet[ServiceKey]) -> None:
         async def withdraw() -> None:
-            await self.fullnat.withdraw(keys)
+            await self.nft_ruleset.withdraw(keys)
             self.cookies.update_xdp()
 
-        await self.upkeep.guarded("SYN cookies", withdraw)
+        await self.retrying.guarded("SYN cookies", withdraw)
 
     async def _look_at_capacity(self) -> None:
         if self.table is not None:
-            await self.capacity.look(self._spec, self.table.client)
+            await self.lip_usage.look(self._spec, self.table.client)
 
     async def _look_at_firewalls(self) -> None:
         if self.changing.locked():
             return
         await self._examine_firewalls()
-        if self.fullnat.tracked is not self.firewalls.tracked:
+        if self.nft_ruleset.tracked is not self.firewalls.tracked:
             async with self.changing:
                 await self._exempt()
 
     async def _exempt(self) -> None:
         """Let connection tracking skip DR and TUN services while firewalls may judge by it."""
         tracked, table = self.firewalls.tracked, self.table
-        if self.fullnat.tracked is tracked or table is None or table.traits.native_fullnat:
+        if self.nft_ruleset.tracked is tracked or table is None or table.traits.native_fullnat:
             return
-        await self.fullnat.follow_firewalls(self._spec, tracked=tracked)
+        await self.nft_ruleset.follow_firewalls(self._spec, tracked=tracked)
 
     async def _examine_firewalls(self, *, at_once: bool = False) -> None:
         """Find the rules that stop clients."""
@@ -616,7 +616,7 @@ class Reconciler:
             now = asyncio.get_running_loop().time()
             changed = await self.overrides.look(self.virtual_servers, self.table.client, now)
             await self.virtual_servers.reorder(changed)
-            await self.upkeep.guarded("overrides", self.overrides.save)
+            await self.retrying.guarded("overrides", self.overrides.save)
         await self.flush()
         await self.overrides.finish_drains()
 

@@ -153,7 +153,7 @@ class DirectorRole:
                 case SyncRole(master=master):
                     self._reconciler.sync.follow(master=master)
                     self._reconciler.state_sync.follow(active=master)
-                    await self._reconciler.upkeep.guarded("sync daemon", self._reconciler.follow)
+                    await self._reconciler.retrying.guarded("sync daemon", self._reconciler.follow)
                 case CheckServices(names):
                     self._reconciler.health.check_now(
                         self._tracked_services.checked_addresses(names)
@@ -218,7 +218,7 @@ class DirectorRole:
             self._reconciler.virtual_servers,
             now,
             table=self._reconciler.table,
-            capacity=self._reconciler.capacity.snapshot,
+            capacity=self._reconciler.lip_usage.snapshot,
             cookies=self._reconciler.counters.snapshot,
             service_cookies=service_cookies,
             toa=self._reconciler.toa.counters(),

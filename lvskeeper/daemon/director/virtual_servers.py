@@ -65,10 +65,10 @@ class Adoption(NamedTuple):
 class VirtualServers:
     """The virtual servers of the active configuration; reports what happens to them."""
 
-    def __init__(self, emit: Emit, announcer: DirectorNotifier, book: Book | None = None) -> None:
+    def __init__(self, emit: Emit, notifier: DirectorNotifier, book: Book | None = None) -> None:
         """*book* contains the operators' orders, and may change at any time."""
         self._emit = emit
-        self._announcer = announcer
+        self._notifier = notifier
         self._book = book or Book()
         self._items: dict[str, VirtualServerState] = {}
         self._groups: LocalPools = {}
@@ -140,14 +140,14 @@ class VirtualServers:
                     VirtualServerState(item, make_pool(item, now, prior, self._orders(item)))
                 )
             await time_slice.yield_if_used()
-        self._announcer.configure(spec)
+        self._notifier.configure(spec)
         for virtual in made:
             before = self._items.get(virtual.spec.name)
             if virtual is before:
                 continue
             effects = virtual.pool.carry(before.pool) if before else virtual.pool.start()
             self._report_changed(virtual, before, priors.get(virtual.spec.name))
-            self._announcer.report(virtual.spec, effects)
+            self._notifier.report(virtual.spec, effects)
             await time_slice.yield_if_used()
         items = {virtual.spec.name: virtual for virtual in made}
         leaving = [item for name, item in self._items.items() if name not in items]
@@ -183,14 +183,14 @@ class VirtualServers:
             known = {key: server.up for key, server in before.pool.servers.items()}
         if known.keys() == servers.keys():
             return
-        for server in virtual.spec.real_servers if self._announcer.reports_present else ():
+        for server in virtual.spec.real_servers if self._notifier.reports_present else ():
             key = server_key(server)
             if key not in known and servers[key].up:
-                self._announcer.present(virtual.spec, server)
+                self._notifier.present(virtual.spec, server)
         for server in before.spec.real_servers if before else ():
             key = server_key(server)
             if known[key] and key not in servers:
-                self._announcer.gone(virtual.spec, server)
+                self._notifier.gone(virtual.spec, server)
 
     def count_up(self, table: IpvsTable | None = None) -> tuple[int, int]:
         """Return the number of real servers that are up, and of all real servers.
@@ -225,7 +225,7 @@ class VirtualServers:
             if not self._changed:
                 self._changed_since = time.monotonic()
             self._changed.add(name)
-        self._announcer.report(self._items[name].spec, effects)
+        self._notifier.report(self._items[name].spec, effects)
         return changes
 
     def take_steps(self, now: float) -> bool:
@@ -270,7 +270,7 @@ class VirtualServers:
             if not self._changed:
                 self._changed_since = time.monotonic()
             self._changed.add(name)
-            self._announcer.report(virtual.spec, effects)
+            self._notifier.report(virtual.spec, effects)
 
     def take_changed(self) -> tuple[list[VirtualServerState], float]:
         """Return the virtual servers that changed since the last call, and when the first did."""

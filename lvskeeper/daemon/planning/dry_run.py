@@ -148,10 +148,10 @@ class DryRun:
         self._health = HealthLoop(self._on_effects, lambda *_: None, emit)
         self._host = HostAddresses()
         self._vips = VipPlacement(emit, self._host, (), self._health.rest, lambda: None)
-        self._announcer = DirectorNotifier(emit, lambda _mail: None)
-        self._virtual_servers = VirtualServers(emit, self._announcer, OverrideFile(beside).load())
+        self._notifier = DirectorNotifier(emit, lambda _mail: None)
+        self._virtual_servers = VirtualServers(emit, self._notifier, OverrideFile(beside).load())
         self._sysctls = ManagedSysctls(emit)
-        self._upkeep = Retrying(emit)
+        self._retrying = Retrying(emit)
         self._changed = asyncio.Event()
         self._comparing = asyncio.Lock()
         self._differences = ReportedProblems()
@@ -172,7 +172,7 @@ class DryRun:
                 task.cancel()
         await self._health.close()
         self._host.close()
-        await self._announcer.close(0.0)
+        await self._notifier.close(0.0)
         self._channel.close()
 
     async def _follow_supervisor(self) -> None:
@@ -237,8 +237,8 @@ class DryRun:
                 async with asyncio.timeout(LOOK_INTERVAL):
                     await self._changed.wait()
             started = time.monotonic()
-            await self._upkeep.guarded("virtual addresses", self._vips.look)
-            await self._upkeep.guarded("table", self._compare_again)
+            await self._retrying.guarded("virtual addresses", self._vips.look)
+            await self._retrying.guarded("table", self._compare_again)
             self._rounds += 1
             await asyncio.sleep((time.monotonic() - started) / LOOK_SHARE)
 

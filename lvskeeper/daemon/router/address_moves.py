@@ -75,7 +75,7 @@ class AddressMoves:
                 if self._owners.get((key.interface, one.address), key) != key
             )
             runtime.set_moving(new, tuple(moved))
-        self._decide(self._driver.turn())
+        self._decide(self._driver.begin_turn())
 
     def on_other_addresses(self, runtime: InstanceRuntime) -> None:
         """Handle an advert for *runtime* with other addresses than configured, or than before."""
@@ -106,10 +106,9 @@ class AddressMoves:
 
     def _look(self) -> None:
         self._looking = None
-        now = self._driver.turn()
-        for runtime in self._decide(now):
-            self._on_change(runtime)
-        self._driver.end_turn(now)
+        with self._driver.turn() as now:
+            for runtime in self._decide(now):
+                self._on_change(runtime)
 
     def _decide(self, now: float) -> list[InstanceRuntime]:
         """Set the addresses of all instances; return the masters whose addresses have changed."""

@@ -121,11 +121,10 @@ class BfdSessions:
     def _lose(self, interface: str, master: Address, at: float) -> None:
         """Inform the instances that follow *master* that it sends no BFD packets."""
         lost = ev.MasterLost(master, at)
-        now = self._driver.turn()
-        for key, instance in self._driver.core.instances.items():
-            if instance.watched == master and key.interface == interface:
-                self._driver.event(key, lost, now)
-        self._driver.end_turn(now)
+        with self._driver.turn() as now:
+            for key, instance in self._driver.core.instances.items():
+                if instance.watched == master and key.interface == interface:
+                    self._driver.event(key, lost, now)
 
 
 def needed_sessions(

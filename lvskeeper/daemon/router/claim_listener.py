@@ -152,11 +152,12 @@ class ClaimListener:
                     self._driver.emit(began)
             elif (rival := runtime.rival) is not None:
                 runtime.rival = None
-                now = self._driver.turn()
-                lasted = format_duration(now - rival.since)
-                self._driver.emit(events.VrrpContentionEnded(runtime.name, *_sides(rival), lasted))
-                self._driver.event(key, ev.AnnouncementDue(Occasion.RESTORED), now)
-                self._driver.end_turn(now)
+                with self._driver.turn() as now:
+                    lasted = format_duration(now - rival.since)
+                    self._driver.emit(
+                        events.VrrpContentionEnded(runtime.name, *_sides(rival), lasted)
+                    )
+                    self._driver.event(key, ev.AnnouncementDue(Occasion.RESTORED), now)
 
     def _on_due(self) -> None:
         self._answering = None

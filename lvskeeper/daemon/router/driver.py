@@ -7,7 +7,8 @@ events come last, so that no log line delays an advert.
 
 import asyncio
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from math import inf
 from typing import Final, Protocol, final
 
@@ -85,11 +86,11 @@ class VrrpDriver:
     """Runs one router; *away* returns the time that the monotonic clock did not count."""
 
     def __init__(
-        self, emit: Emit, duties: DriverCallbacks, away: Callable[[], float] = suspended
+        self, emit: Emit, callbacks: DriverCallbacks, away: Callable[[], float] = suspended
     ) -> None:
         self._loop = asyncio.get_running_loop()
         self._log: Final = EventQueue(self._loop, emit)
-        self._duties = duties
+        self._callbacks = callbacks
         self._away = away
         self._gone = away()
         self.runtimes: dict[InstanceKey, InstanceRuntime] = {}
@@ -140,10 +141,9 @@ class VrrpDriver:
 
     def start(self) -> None:
         """Start all instances."""
-        now = self.turn()
-        self._running = True
-        self.apply(self._core.start(now), now)
-        self.end_turn(now)
+        with self.turn() as now:
+            self._running = True
+            self.apply(self._core.start(now), now)
 
     def served(self) -> set[Address]:
         """Return the addresses of all masters."""
@@ -156,15 +156,14 @@ class VrrpDriver:
 
     def retire(self, keys: set[InstanceKey]) -> None:
         """Stop the instances *keys* in order, and remove them."""
-        now = self.turn()
-        staying = [
-            instance.spec for key, instance in self._core.instances.items() if key not in keys
-        ]
-        groups = [group.spec for group in self._core.groups.values()]
-        self.apply(self._core.reload(staying, groups, now), now)
-        for key in keys:
-            del self.runtimes[key]
-        self.end_turn(now)
+        with self.turn() as now:
+            staying = [
+                instance.spec for key, instance in self._core.instances.items() if key not in keys
+            ]
+            groups = [group.spec for group in self._core.groups.values()]
+            self.apply(self._core.reload(staying, groups, now), now)
+            for key in keys:
+                del self.runtimes[key]
 
     def reload(
         self,
@@ -177,22 +176,23 @@ class VrrpDriver:
 
         *served* are the addresses that masters had until then.
         """
-        now = self.turn()
-        specs: list[InstanceSpec] = []
-        successors = set()
-        for config in configs:
-            runtime = self.runtimes.get(config.spec.key)
-            if runtime is None:
-                if config.addresses and served.issuperset(one.address for one in config.addresses):
-                    successors.add(config.spec.key)
-                runtime = self.runtimes[config.spec.key] = InstanceRuntime(config)
-            else:
-                runtime.configure(config)
-            specs.append(config.spec)
-        self._apply_instances()
-        if self._running:
-            self.apply(self._core.reload(specs, groups, now, faults, successors), now)
-        self.end_turn(now)
+        with self.turn() as now:
+            specs: list[InstanceSpec] = []
+            successors = set()
+            for config in configs:
+                runtime = self.runtimes.get(config.spec.key)
+                if runtime is None:
+                    if config.addresses and served.issuperset(
+                        one.address for one in config.addresses
+                    ):
+                        successors.add(config.spec.key)
+                    runtime = self.runtimes[config.spec.key] = InstanceRuntime(config)
+                else:
+                    runtime.configure(config)
+                specs.append(config.spec)
+            self._apply_instances()
+            if self._running:
+                self.apply(self._core.reload(specs, groups, now, faults, successors), now)
 
     def _apply_instances(self) -> None:
         """Adapt the sockets and the tick to the present instances."""
@@ -210,7 +210,7 @@ class VrrpDriver:
 
     def stop(self) -> None:
         """Stop all instances, and log all waiting events."""
-        now = self.turn()
+        now = self.begin_turn()
         if self._running:
             self.apply(self._core.stop(now), now)
         self._running = False
@@ -235,7 +235,14 @@ class VrrpDriver:
 
     # -- turns of the loop
 
-    def turn(self) -> float:
+    @contextmanager
+    def turn(self) -> Iterator[float]:
+        """Yield the time for inputs of the state machines; afterwards, set their timer."""
+        now = self.begin_turn()
+        yield now
+        self.end_turn(now)
+
+    def begin_turn(self) -> float:
         """Begin a turn: handle suspensions and delays of the event loop, and return the time."""
         now = self._seen = max(self._seen, self._loop.time())
         gone = self._away()
@@ -248,7 +255,7 @@ class VrrpDriver:
             self._tick_due = now + self._tick
             if late > self._tick and self._running:
                 self.apply(self._core.on_all(ev.LoopStalled(late), now), now)
-            self._duties.on_tick(now)
+            self._callbacks.on_tick(now)
         return now
 
     def end_turn(self, now: float) -> None:
@@ -271,9 +278,8 @@ class VrrpDriver:
         self._timer = None
         # The loop may call this slightly before the time that was set.
         self._seen = max(self._seen, min(self._armed, self._loop.time() + 0.001))
-        now = self.turn()
-        self.apply(self._core.on_timer(now), now)
-        self.end_turn(now)
+        with self.turn() as now:
+            self.apply(self._core.on_timer(now), now)
 
     def event(self, key: InstanceKey, event: ev.Event, now: float) -> None:
         """Apply *event* to an instance."""
@@ -281,20 +287,18 @@ class VrrpDriver:
 
     def event_for_all(self, event: ev.Event) -> None:
         """Apply *event* to every instance."""
-        now = self.turn()
-        self.apply(self._core.on_all(event, now), now)
-        self.end_turn(now)
+        with self.turn() as now:
+            self.apply(self._core.on_all(event, now), now)
 
     def on_status(self, track: TrackId, status: Status) -> None:
         """Handle a new status of a tracked object."""
-        now = self.turn()
-        self.apply(self._core.on_status(track, status, now), now)
-        self.end_turn(now)
+        with self.turn() as now:
+            self.apply(self._core.on_status(track, status, now), now)
 
     # -- packets
 
     def _on_readable(self, wire: SocketKey, receiver: Receiver) -> None:
-        now = self.turn()
+        now = self.begin_turn()
         self._hear(wire, receiver, now)
         self.end_turn(self._seen)
 
@@ -319,14 +323,13 @@ class VrrpDriver:
 
     def retry_sending(self) -> None:
         """End the impairment of instances that can send adverts again."""
-        now = self.turn()
-        for key, runtime in self.runtimes.items():
-            if _MUTE not in self._core.instances[key].faults:
-                continue
-            if self.advert_sockets.can_send(runtime, time.time()):
-                runtime.mute = False
-                self.event(key, ev.Healed(_MUTE), now)
-        self.end_turn(now)
+        with self.turn() as now:
+            for key, runtime in self.runtimes.items():
+                if _MUTE not in self._core.instances[key].faults:
+                    continue
+                if self.advert_sockets.can_send(runtime, time.time()):
+                    runtime.mute = False
+                    self.event(key, ev.Healed(_MUTE), now)
 
     def _on_unannounced(self, key: InstanceKey, device: str, reason: str) -> None:
         runtime = self.runtimes.get(key)
@@ -351,7 +354,7 @@ class VrrpDriver:
             runtime = runtimes.get(packet.message.vrid)
             if runtime is None:
                 self._note_foreign(wire, packet)
-                self._duties.on_other_vrid(wire, packet)
+                self._callbacks.on_other_vrid(wire, packet)
             elif (known := runtime.recall(packet)) is not None:
                 self._take(runtime, known, now)
             else:
@@ -386,7 +389,7 @@ class VrrpDriver:
             not before
             or not before.addresses == accepted.advert.addresses == runtime.config.spec.addresses
         ):
-            self._duties.on_other_addresses(runtime)
+            self._callbacks.on_other_addresses(runtime)
         if runtime.cut_off and accepted.advert.priority and self.state(runtime.key) is State.MASTER:
             # The other master will never yield, so this one must.
             self.event(runtime.key, ev.Faulted(_MUTE), now)
@@ -431,10 +434,10 @@ class VrrpDriver:
                 case fx.SendAdvert(key, priority):
                     self._send(self.runtimes[key], priority)
                 case fx.HoldAddresses(key):
-                    held[key] = self._duties.hold(self.runtimes[key])
+                    held[key] = self._callbacks.hold(self.runtimes[key])
                 case fx.ReleaseAddresses(key):
                     self.planner.stop(key)
-                    self._duties.release(self.runtimes[key])
+                    self._callbacks.release(self.runtimes[key])
                 case fx.Announce(key, occasion):
                     runtime = self.runtimes[key]
                     spec = runtime.config.spec.announce
@@ -453,7 +456,7 @@ class VrrpDriver:
         refused = [key for key, fault in held.items() if fault is not None]
         if refused and len(held) > 1:
             # A route may need the address of another instance, which is installed by now
-            held = {key: self._duties.hold(self.runtimes[key]) for key in refused}
+            held = {key: self._callbacks.hold(self.runtimes[key]) for key in refused}
         for key, fault in held.items():
             self.on_refusal(key, fault, now)
         self.apply(self._core.on_timer(now), now)
@@ -470,7 +473,7 @@ class VrrpDriver:
 
     def read_adverts(self) -> None:
         """Process all adverts that have arrived: a new master sends one before it announces."""
-        self._read_sockets(self.turn())
+        self._read_sockets(self.begin_turn())
         self.end_turn(self._seen)
 
     def _look_again(self) -> None:
@@ -489,7 +492,7 @@ class VrrpDriver:
         if isinstance(effect, fx.GroupChanged):
             name, old, new = effect.name, effect.old.value, effect.new.value
             self.emit(vrrp_events.VrrpGroupChanged(name, old, new))
-            self._duties.on_group(effect)
+            self._callbacks.on_group(effect)
             return
         runtime = self.runtimes[effect.key]
         if isinstance(effect, fx.StateChanged):
@@ -500,9 +503,9 @@ class VrrpDriver:
         if event is not None:
             self.emit(event)
         if isinstance(effect, fx.StateChanged):
-            self._duties.on_state(runtime, effect)
+            self._callbacks.on_state(runtime, effect)
         else:
-            self._duties.on_effect(runtime, effect)
+            self._callbacks.on_effect(runtime, effect)
 
     def _send(self, runtime: InstanceRuntime, priority: int) -> None:
         instance = self._core.instances.get(runtime.key)

@@ -113,7 +113,7 @@ class InstanceRuntime:
         """
         self.hmac_sequence: int | None = None
         """The sequence number of the last advert that was signed for ``auth_hmac``."""
-        self._guard: Final = ReplayGuard()
+        self._replay_guard: Final = ReplayGuard()
         self.config = config
         self.checksum = config.rules.checksum
         """The kind of checksum in the last accepted advert; before that, the configured one."""
@@ -225,7 +225,7 @@ class InstanceRuntime:
             sequence=self.heard_sequence,
             skip_addresses=self.config.skip_addresses and received.source == master != NO_ADDRESS,
             wall=wall,
-            guard=self._guard,
+            guard=self._replay_guard,
         )
         if isinstance(verdict, Accepted):
             if verdict.sequence is not None:

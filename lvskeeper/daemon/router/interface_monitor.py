@@ -105,7 +105,7 @@ class InterfaceMonitor:
             self._fill()
         self._spec = spec
         if not first:
-            self.vips.recover(self._driver.turn(), spec)
+            self.vips.recover(self._driver.begin_turn(), spec)
         self.vips.prepare(spec, first=first)
         self._save()
 
@@ -217,28 +217,27 @@ class InterfaceMonitor:
     def _go_by(self, news: Sequence[News]) -> None:
         if not news:
             return
-        now = self._driver.turn()
-        lost: dict[AddressName, int] = {}
-        added: dict[AddressName, int] = {}
-        touched = False
-        for item in news:
-            touched = self._take(item, lost, now) or touched
-            if isinstance(item, AddressNews) and item.present.address in self._virtual:
-                device = self._links.name(item.present.index)
-                added[item.present.address, item.present.prefix, device] = item.port
-        self._repair()
-        if self._may_settle(news):
-            if self._settle_timer is None:
-                self._settle_timer = self._loop.call_later(SETTLE, self._on_settled)
-        else:
-            # Faults first: an instance that lost its interface has nothing to restore.
-            self.survey(now)
-        self.vips.on_gone(lost, now)
-        if added:
-            self.vips.remove_strays(added)
-        if touched:
-            self.vips.look_for_routes()
-        self._driver.end_turn(now)
+        with self._driver.turn() as now:
+            lost: dict[AddressName, int] = {}
+            added: dict[AddressName, int] = {}
+            touched = False
+            for item in news:
+                touched = self._take(item, lost, now) or touched
+                if isinstance(item, AddressNews) and item.present.address in self._virtual:
+                    device = self._links.name(item.present.index)
+                    added[item.present.address, item.present.prefix, device] = item.port
+            self._repair()
+            if self._may_settle(news):
+                if self._settle_timer is None:
+                    self._settle_timer = self._loop.call_later(SETTLE, self._on_settled)
+            else:
+                # Faults first: an instance that lost its interface has nothing to restore.
+                self.survey(now)
+            self.vips.on_gone(lost, now)
+            if added:
+                self.vips.remove_strays(added)
+            if touched:
+                self.vips.look_for_routes()
 
     def _may_settle(self, news: Sequence[News]) -> bool:
         """Return whether *news* are about an address of this machine that may come back."""
@@ -349,9 +348,8 @@ class InterfaceMonitor:
         self._survey_now()
 
     def _survey_now(self) -> None:
-        now = self._driver.turn()
-        self.survey(now)
-        self._driver.end_turn(now)
+        with self._driver.turn() as now:
+            self.survey(now)
 
     def _tell_links(self, now: float) -> set[str]:
         """Report changes of interfaces; return the interfaces that came back."""
@@ -490,16 +488,14 @@ class InterfaceMonitor:
         self._repair()
         self._driver.advert_sockets.repair()
         if self._driver.advert_sockets.failures or self._vmacs.failed != failed:
-            now = self._driver.turn()
-            self.survey(now)
-            self._driver.end_turn(now)
+            with self._driver.turn() as now:
+                self.survey(now)
         self._save_checksums()
         self.vips.retry()
         self.vips.remove_strays({})
-        now = self._driver.turn()
-        if self.vips.try_refused(now) or self._lacks_ipv6():
-            self.survey(now)
-        self._driver.end_turn(now)
+        with self._driver.turn() as now:
+            if self.vips.try_refused(now) or self._lacks_ipv6():
+                self.survey(now)
 
     def _lacks_ipv6(self) -> bool:
         """Return whether an interface had no IPv6; the kernel does not report when it gets it."""

@@ -98,16 +98,16 @@ class RouterRole:
         self._channel = channel
         self._loop = asyncio.get_running_loop()
         self._driver = VrrpDriver(emit, self)
-        self._guard = InterfaceMonitor(self._driver, run_dir)
-        self._programs = ScriptRunner()
-        self._claims = ClaimListener(self._driver, self._guard.is_local)
-        self._moves = AddressMoves(self._driver, self._on_moved)
+        self._interface_monitor = InterfaceMonitor(self._driver, run_dir)
+        self._script_runner = ScriptRunner()
+        self._claim_listener = ClaimListener(self._driver, self._interface_monitor.is_local)
+        self._address_moves = AddressMoves(self._driver, self._on_moved)
         self._service_tracking = ServiceTracking(self._driver, self._send_soon)
-        self._notifier = VrrpNotifier(self._driver.emit, self._send_soon, self._programs)
-        self._trackers = Tracking(self._driver.on_status, self._notifier.on_track)
-        self._bfd = BfdSessions(self._driver, self._guard, bfd, self._driver.on_status)
-        self._accept = VipFirewallManager(self._driver.emit, self._programs)
-        self._strays = TakeoverHold(self._driver.emit)
+        self._notifier = VrrpNotifier(self._driver.emit, self._send_soon, self._script_runner)
+        self._tracking = Tracking(self._driver.on_status, self._notifier.on_track)
+        self._bfd = BfdSessions(self._driver, self._interface_monitor, bfd, self._driver.on_status)
+        self._vip_firewall = VipFirewallManager(self._driver.emit, self._script_runner)
+        self._takeover_hold = TakeoverHold(self._driver.emit)
         self._spec: RouterSpec | None = None
         self._retiring = False
         """A reload is removing instances."""
@@ -128,12 +128,12 @@ class RouterRole:
     async def run(self) -> None:
         """Follow the supervisor's messages until it sends a stop or is gone."""
         # A peer may hold what a dead router left here, so do not wait for a configuration.
-        self._guard.drop_leftovers()
+        self._interface_monitor.drop_leftovers()
         async with asyncio.TaskGroup() as tasks:
             self._tasks = tasks
             background = [
                 tasks.create_task(work)
-                for work in (self._beat(), self._upkeep(), self._accept.look_after())
+                for work in (self._beat(), self._upkeep(), self._vip_firewall.look_after())
             ]
             try:
                 stopped = await self._obey()
@@ -181,7 +181,7 @@ class RouterRole:
                 self._tasks.create_task(self._tell_flight(number))
             case Request(number=number):
                 refusals = (
-                    *self._guard.refusals, *self._accept.failures, *self._refused.current
+                    *self._interface_monitor.refusals, *self._vip_firewall.failures, *self._refused.current
                 )  # fmt: skip
                 view = view_router(
                     self._driver,
@@ -224,9 +224,11 @@ class RouterRole:
     async def _apply(self, spec: RouterSpec) -> None:
         self._schedule(spec)
         # All that waits comes first, so that the instances then change in one turn of the loop.
-        await self._trackers.replace(spec.scripts, spec.files, spec.processes)
-        await self._accept.configure(spec, sweep=self._spec is None and self._guard.left_behind)
-        self._strays.configure(spec.hold)
+        await self._tracking.replace(spec.scripts, spec.files, spec.processes)
+        await self._vip_firewall.configure(
+            spec, sweep=self._spec is None and self._interface_monitor.left_behind
+        )
+        self._takeover_hold.configure(spec.hold)
         before, self._spec = self._spec, spec
         if self._silent and not spec.director_timeout:
             self._silent = False  # without services there may be no director
@@ -238,15 +240,15 @@ class RouterRole:
             self._reload(spec)
 
     def _begin(self, spec: RouterSpec) -> None:
-        self._guard.prepare(spec)
+        self._interface_monitor.prepare(spec)
         configs, faults = self._look(spec)
         statuses = self._statuses(spec)
         self._notifier.configure(spec)
         groups = [group.spec for group in spec.groups]
         self._driver.begin(configs, groups, statuses, faults)
-        self._moves.on_reload({}, {})
+        self._address_moves.on_reload({}, {})
         self._refuse_without_privilege()
-        self._guard.survey(self._driver.turn())
+        self._interface_monitor.survey(self._driver.begin_turn())
         now = self._beaten = self._loop.time()
         self._first = min(self._first, now)
         if self._starting is not None:
@@ -261,8 +263,8 @@ class RouterRole:
     def _statuses(self, spec: RouterSpec) -> dict[TrackId, Status]:
         """Return the status of everything that *spec* tracks."""
         return {
-            **self._trackers.statuses(),
-            **dict(self._guard.statuses()),
+            **self._tracking.statuses(),
+            **dict(self._interface_monitor.statuses()),
             **self._bfd.statuses(),
             **self._service_tracking.track(spec.instances),
         }
@@ -282,8 +284,8 @@ class RouterRole:
         self, spec: RouterSpec
     ) -> tuple[list[InstanceConfig], Mapping[InstanceKey, frozenset[Fault]]]:
         """Return the instances with their present source addresses, and the faults of new ones."""
-        configs = [self._guard.resolve(config) for config in spec.instances]
-        faults = dict(self._guard.faults(configs))
+        configs = [self._interface_monitor.resolve(config) for config in spec.instances]
+        faults = dict(self._interface_monitor.faults(configs))
         if self._silent:
             faults = {key: found | {_DIRECTOR} for key, found in faults.items()}
         return configs, faults
@@ -302,21 +304,20 @@ class RouterRole:
             self._retiring = True
             self._driver.retire(leaving)
             self._retiring = False
-        self._guard.prepare(spec)
+        self._interface_monitor.prepare(spec)
         configs, faults = self._look(spec)
         self._notifier.configure(spec)
         for track, status in self._statuses(spec).items():
             self._driver.on_status(track, status)
         self._driver.reload(configs, [group.spec for group in spec.groups], faults, served)
         staying = {key: addresses for key, addresses in held.items() if key not in leaving}
-        self._moves.on_reload(runtimes, staying)
-        self._guard.vips.on_reload({key: before[key] for key in staying}, staying)
-        now = self._driver.turn()
-        self._guard.survey(now)
-        self._guard.vips.remove_strays({})
-        self._claims.follow_soon()
-        self._bfd.follow_soon()
-        self._driver.end_turn(now)
+        self._address_moves.on_reload(runtimes, staying)
+        self._interface_monitor.vips.on_reload({key: before[key] for key in staying}, staying)
+        with self._driver.turn() as now:
+            self._interface_monitor.survey(now)
+            self._interface_monitor.vips.remove_strays({})
+            self._claim_listener.follow_soon()
+            self._bfd.follow_soon()
         # The sync daemon may follow another instance now, whose state changed long ago.
         for key, runtime in self._driver.runtimes.items():
             self._notifier.tell_sync(runtime.name, self._driver.state(key))
@@ -338,19 +339,19 @@ class RouterRole:
 
     def hold(self, runtime: InstanceRuntime) -> Fault | None:
         """Install the addresses, routes and rules of *runtime*; return the fault if it fails."""
-        if not self._guard.vips.holds(runtime):
-            self._strays.begin(self._loop.time())
-        return self._guard.vips.hold(runtime)
+        if not self._interface_monitor.vips.holds(runtime):
+            self._takeover_hold.begin(self._loop.time())
+        return self._interface_monitor.vips.hold(runtime)
 
     def release(self, runtime: InstanceRuntime) -> None:
         """Remove the addresses, routes and rules of *runtime*."""
-        self._guard.vips.release(runtime)
+        self._interface_monitor.vips.release(runtime)
 
     def on_state(self, runtime: InstanceRuntime, change: fx.StateChanged) -> None:
         """Pass a transition to the claim listener and the notifier."""
         if State.MASTER in {change.old, change.new}:
-            self._claims.follow_soon()
-        self._moves.look_soon()
+            self._claim_listener.follow_soon()
+        self._address_moves.look_soon()
         self._notifier.on_state(runtime, change, deleted=self._retiring)
 
     def on_group(self, change: fx.GroupChanged) -> None:
@@ -365,18 +366,18 @@ class RouterRole:
 
     def on_other_addresses(self, runtime: InstanceRuntime) -> None:
         """Pass on an advert with other addresses: they may be moving."""
-        self._moves.on_other_addresses(runtime)
+        self._address_moves.on_other_addresses(runtime)
 
     def _on_moved(self, runtime: InstanceRuntime) -> None:
-        self._guard.vips.on_addresses_changed(runtime)
-        self._claims.follow_soon()
+        self._interface_monitor.vips.on_addresses_changed(runtime)
+        self._claim_listener.follow_soon()
 
     def on_other_vrid(self, wire: SocketKey, packet: Received) -> None:
         """Pass on a peer's report of its services, or an advert for a removed instance."""
         if packet.vrid == NO_VRID:
             self._service_tracking.on_packet(wire, packet)
         else:
-            self._moves.on_other_vrid(packet, wire.family, time.time())
+            self._address_moves.on_other_vrid(packet, wire.family, time.time())
 
     def on_tick(self, now: float) -> None:
         """Check whether the director is alive."""
@@ -415,16 +416,16 @@ class RouterRole:
         self._service_tracking.close()
         self._driver.stop()
         self._bfd.close()
-        self._claims.close()
-        self._moves.close()
-        left = self._spec is None and self._guard.left_behind
+        self._claim_listener.close()
+        self._address_moves.close()
+        left = self._spec is None and self._interface_monitor.left_behind
         if left:
-            self._guard.sweep()
-        self._guard.close()
-        await self._trackers.close()
-        await self._accept.close(TABLE_PATIENCE, sweep=left)
+            self._interface_monitor.sweep()
+        self._interface_monitor.close()
+        await self._tracking.close()
+        await self._vip_firewall.close(TABLE_PATIENCE, sweep=left)
         await self._notifier.close(SCRIPT_PATIENCE)
-        await self._programs.close()
+        await self._script_runner.close()
         self._driver.close()
 
     async def _beat(self) -> None:
@@ -437,12 +438,12 @@ class RouterRole:
         while True:
             await asyncio.sleep(UPKEEP_INTERVAL)
             if self._spec is not None:
-                self._guard.upkeep()
+                self._interface_monitor.upkeep()
                 self._bfd.follow_soon()  # a source address may have changed
                 self._bfd.look(self._loop.time())
                 self._driver.announce_aside(self._loop.time())
                 self._driver.retry_sending()
-                self._moves.look_soon()
+                self._address_moves.look_soon()
                 self._service_tracking.report()
             self._rounds += 1
 

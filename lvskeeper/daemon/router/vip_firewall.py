@@ -28,7 +28,7 @@ class VipFirewallManager:
         self._tell = tell
         self._firewall = VipFirewall(runner.run_program)
         self._watch = RulesetWatch()
-        self._upkeep = Retrying(tell)
+        self._retrying = Retrying(tell)
         self._wanted: tuple[list[HeldAddress], list[str]] = [], []
         self._pending = False
         """Whether the table could not be changed to :attr:`_wanted`."""
@@ -36,7 +36,7 @@ class VipFirewallManager:
     @property
     def failures(self) -> Iterator[object]:
         """The events of all that failed the last time."""
-        return self._upkeep.failures
+        return self._retrying.failures
 
     async def configure(self, spec: RouterSpec, *, sweep: bool = False) -> None:
         """Block the addresses that *spec* names, even if they are not installed at present.
@@ -46,9 +46,9 @@ class VipFirewallManager:
         self._wanted = blocked_by(spec)
         used = any(self._wanted)
         if sweep and not used:
-            await self._upkeep.guarded("leftovers", self._sweep)
+            await self._retrying.guarded("leftovers", self._sweep)
         self._pending = True
-        await self._upkeep.guarded("table", self._renew)
+        await self._retrying.guarded("table", self._renew)
         if used:
             self._watch.start()
         else:
@@ -65,7 +65,7 @@ class VipFirewallManager:
         """Restore the table whenever another program changes the ruleset."""
         while True:
             await self._watch.changed(LOOK_INTERVAL)
-            if not await self._upkeep.guarded("table", self._renew):
+            if not await self._retrying.guarded("table", self._renew):
                 await asyncio.sleep(LOOK_INTERVAL)
 
     async def _renew(self) -> None:

@@ -50,7 +50,7 @@ class VipManager:
         self._driver = driver
         self._loop = asyncio.get_running_loop()
         self._links = links
-        self._holder = VipInstaller(client, links, run_dir)
+        self._installer = VipInstaller(client, links, run_dir)
         self._names: dict[str, str] = {}
         """Names of the owners in log events."""
         self._addresses: dict[str, tuple[HeldAddress, ...]] = {}
@@ -87,13 +87,13 @@ class VipManager:
         }
         self._addresses = {str(config.spec.key): config.addresses for config in spec.instances}
         static = Holdings(spec.static_addresses, spec.static_routes, spec.static_policies)
-        if static or STATIC in self._holder.held:
-            result = self._holder.hold(STATIC, static, own=True)
+        if static or STATIC in self._installer.held:
+            result = self._installer.hold(STATIC, static, own=True)
             self._tell_held(STATIC, static, result.seconds)
             self._tell_refused(STATIC, result.refusals)
         self._refusals.keep(self._names)
         self._refusals.try_soon()
-        if not self._holder.may_change():
+        if not self._installer.may_change():
             for config in spec.instances:
                 self._judge(str(config.spec.key), tuple(map(forbidden, config.addresses)))
 
@@ -108,7 +108,7 @@ class VipManager:
 
     def _note(self, possible: Holdings, owned: set[Address], devices: tuple[str, ...]) -> None:
         try:
-            self._holder.note(possible, owned, devices)
+            self._installer.note(possible, owned, devices)
         except OSError as error:
             # Continue: the note only helps a later router to clean up.
             self._driver.emit(
@@ -121,19 +121,19 @@ class VipManager:
     @property
     def left_behind(self) -> bool:
         """Whether an earlier router did not stop in order; valid before :meth:`prepare`."""
-        return self._holder.noted
+        return self._installer.noted
 
     @property
     def left_devices(self) -> tuple[str, ...]:
         """Virtual devices that an earlier router left; valid before :meth:`prepare`."""
-        return self._holder.left_devices
+        return self._installer.left_devices
 
     def sweep(self) -> None:
         """Remove what an earlier router noted."""
         self._clear(Holdings(), set())
 
     def _clear(self, possible: Holdings, owned: set[Address]) -> None:
-        names, result = self._holder.remove_leftovers(possible, owned)
+        names, result = self._installer.remove_leftovers(possible, owned)
         if names:
             took = format_duration(result.seconds)
             self._driver.emit(vrrp_events.VipsReleased("earlier run", names, took))
@@ -153,32 +153,32 @@ class VipManager:
                 self.on_addresses_changed(runtime)
                 continue
             if _holdings(old) != _holdings(config):
-                self._driver.on_refusal(key, self.hold(runtime), self._driver.turn())
+                self._driver.on_refusal(key, self.hold(runtime), self._driver.begin_turn())
             if old.spec.announce != config.spec.announce:
                 self._announce(key)
 
     def on_addresses_changed(self, runtime: InstanceRuntime) -> None:
         """Install and announce the addresses that a master has now, and remove its others."""
-        self._driver.on_refusal(runtime.key, self.hold(runtime), self._driver.turn())
+        self._driver.on_refusal(runtime.key, self.hold(runtime), self._driver.begin_turn())
         self._announce(runtime.key)
 
     def _announce(self, key: InstanceKey) -> None:
-        self._driver.event(key, ev.AnnouncementDue(Occasion.RESTORED), self._driver.turn())
+        self._driver.event(key, ev.AnnouncementDue(Occasion.RESTORED), self._driver.begin_turn())
 
     def holds(self, runtime: InstanceRuntime) -> bool:
         """Return whether *runtime* already holds its addresses, routes and rules."""
-        return str(runtime.key) in self._holder.held
+        return str(runtime.key) in self._installer.held
 
     def hold(self, runtime: InstanceRuntime) -> Fault | None:
         """Install what *runtime* holds as master; return the fault if the kernel refuses it."""
         owner, wanted = str(runtime.key), self._wanted(runtime.config, runtime.addresses)
-        if not wanted and owner not in self._holder.held:
+        if not wanted and owner not in self._installer.held:
             return None
-        result = self._holder.hold(owner, wanted, own=runtime.config.spec.owner)
+        result = self._installer.hold(owner, wanted, own=runtime.config.spec.owner)
         fault = self._judge(owner, result.refusals)
         if fault is None or fault.kind is not FaultKind.REFUSED:
             self._in_place.add(owner)
-            self._tell_held(owner, self._holder.accepted(wanted), result.seconds)
+            self._tell_held(owner, self._installer.accepted(wanted), result.seconds)
         return fault
 
     def _wanted(self, config: InstanceConfig, addresses: tuple[HeldAddress, ...]) -> Holdings:
@@ -202,10 +202,10 @@ class VipManager:
         waiting = self._waiting.pop(owner, None)
         if waiting is not None:
             waiting.cancel()
-        held = self._holder.held.get(owner)
+        held = self._installer.held.get(owner)
         if held is None:
             return
-        result = self._holder.release(owner)
+        result = self._installer.release(owner)
         if owner in self._in_place:
             self._in_place.discard(owner)
             took = format_duration(result.seconds)
@@ -243,17 +243,17 @@ class VipManager:
         if self._fence is not None:
             self._fence.cancel()
             self._fence = None
-        before, self._holder.fence = self._holder.fence, fence
-        if before != fence and self._holder.held:
-            self._holder.refresh()
+        before, self._installer.fence = self._installer.fence, fence
+        if before != fence and self._installer.held:
+            self._installer.refresh()
         if fence:
             self._fence = self._loop.call_later(fence / FENCE_SHARE, self._refresh)
 
     def _refresh(self) -> None:
-        fence = self._holder.fence
+        fence = self._installer.fence
         self._fence = self._loop.call_later(fence / FENCE_SHARE, self._refresh)
-        if self._holder.held:
-            self._holder.refresh()
+        if self._installer.held:
+            self._installer.refresh()
 
     # -- strays
 
@@ -263,7 +263,7 @@ class VipManager:
         *added* has the netlink ports of the programs that added addresses recently.
         """
         try:
-            gone = self._holder.remove_strays(self._virtual)
+            gone = self._installer.remove_strays(self._virtual)
         except OperatorError as error:
             self._driver.emit(UpkeepFailed(error.message, error.hint))
             return
@@ -280,12 +280,12 @@ class VipManager:
 
     def on_renamed(self, old: str, new: str) -> None:
         """Remove held addresses from the device *new*, formerly *old*: it is another device now."""
-        self._tell_kept(f"{old}, now {new}", self._holder.leave(old, new))
+        self._tell_kept(f"{old}, now {new}", self._installer.leave(old, new))
 
     @property
     def has_routes(self) -> bool:
         """Whether any route is held; the kernel may remove routes without a notification."""
-        return any(held.routes for held in self._holder.held.values())
+        return any(held.routes for held in self._installer.held.values())
 
     def look_for_routes(self) -> None:
         """Check soon which routes still exist."""
@@ -295,34 +295,33 @@ class VipManager:
     def _look_for_routes(self) -> None:
         self._route_look = None
         try:
-            missing = self._holder.missing_routes()
+            missing = self._installer.missing_routes()
         except OperatorError as error:
             self._driver.emit(UpkeepFailed(error.message, error.hint))
             self.look_for_routes()
             return
-        now = self._driver.turn()
-        for owner, routes in missing.items():
-            gone = [route for route in routes if not self._holder.was_refused(route)]
-            if gone:
-                self._lost(owner, ", ".join(f"route {route}" for route in gone), "", now)
-            else:
-                # No program removed them, so the addresses need no announcement.
-                self._put_back(owner, now)
-        self._driver.end_turn(now)
+        with self._driver.turn() as now:
+            for owner, routes in missing.items():
+                gone = [route for route in routes if not self._installer.was_refused(route)]
+                if gone:
+                    self._lost(owner, ", ".join(f"route {route}" for route in gone), "", now)
+                else:
+                    # No program removed them, so the addresses need no announcement.
+                    self._put_back(owner, now)
 
     def on_gone(self, lost: Changed, now: float) -> None:
         """Restore the *lost* addresses that are held."""
         for name, port in lost.items():
             if self._links.stands(*name):
                 continue
-            for owner in self._holder.owners_of_address(*name):
-                held = self._holder.held[owner].addresses
+            for owner in self._installer.owners_of_address(*name):
+                held = self._installer.held[owner].addresses
                 what = next(str(each) for each in held if each.name == name)
                 self._lost(owner, what, _who(port), now)
 
     def on_rule_gone(self, rule: Rule, now: float) -> None:
         """Restore *rule* if it is held."""
-        for owner in self._holder.owners_of_rule(rule):
+        for owner in self._installer.owners_of_rule(rule):
             self._lost(owner, f"rule {rule}", "", now)
 
     def recover(self, now: float, wanted: RouterSpec) -> None:
@@ -332,8 +331,8 @@ class VipManager:
         """
         possible = self._possible(wanted)
         names, rules = {each.name for each in possible.addresses}, set(possible.rules)
-        missing = self._holder.missing_rules()
-        for owner, held in [*self._holder.held.items()]:
+        missing = self._installer.missing_rules()
+        for owner, held in [*self._installer.held.items()]:
             addresses = [
                 str(each)
                 for each in held.addresses
@@ -363,9 +362,8 @@ class VipManager:
 
     def _restore_later(self, owner: str) -> None:
         self._waiting.pop(owner, None)
-        now = self._driver.turn()
-        self._restore(owner, now)
-        self._driver.end_turn(now)
+        with self._driver.turn() as now:
+            self._restore(owner, now)
 
     def _restore(self, owner: str, now: float) -> None:
         self._restored[owner] = now
@@ -377,9 +375,9 @@ class VipManager:
 
     def _put_back(self, owner: str, now: float) -> None:
         """Install again what *owner* holds, without an announcement."""
-        if owner not in self._holder.held:
+        if owner not in self._installer.held:
             return
-        refusals = self._holder.restore(owner).refusals
+        refusals = self._installer.restore(owner).refusals
         runtime = self._runtime(owner)
         if runtime is None:
             self._tell_refused(owner, refusals)
@@ -400,25 +398,24 @@ class VipManager:
         does not change.
         """
         before, self._tried = self._tried, {}
-        unsure, self._holder.unsure = self._holder.unsure, False
-        for owner, held in [*self._holder.held.items()]:
+        unsure, self._installer.unsure = self._installer.unsure, False
+        for owner, held in [*self._installer.held.items()]:
             missing = [
                 each
                 for each in held.addresses
                 if self._links.link(each.device)
                 and not self._links.stands(*each.name)
-                and (each.watched or self._holder.was_refused(each))
+                and (each.watched or self._installer.was_refused(each))
             ]
             if not missing and not unsure:
                 continue
-            now = self._driver.turn()
-            self._put_back(owner, now)
-            taken = {each.name for each in missing if not self._holder.was_refused(each)}
-            self._tried[owner] = taken
-            runtime = self._runtime(owner)
-            if runtime is not None and taken - before.get(owner, set()):
-                self._driver.event(runtime.key, ev.AnnouncementDue(Occasion.RESTORED), now)
-            self._driver.end_turn(now)
+            with self._driver.turn() as now:
+                self._put_back(owner, now)
+                taken = {each.name for each in missing if not self._installer.was_refused(each)}
+                self._tried[owner] = taken
+                runtime = self._runtime(owner)
+                if runtime is not None and taken - before.get(owner, set()):
+                    self._driver.event(runtime.key, ev.AnnouncementDue(Occasion.RESTORED), now)
 
     def try_soon(self) -> None:
         """Retry soon what the kernel refused, because interfaces or addresses changed."""
@@ -432,11 +429,11 @@ class VipManager:
             if runtime is None:
                 continue
             before = self._refusals.fault(owner)
-            if owner in self._holder.held:
-                changed |= self._judge(owner, self._holder.restore(owner).refusals) != before
+            if owner in self._installer.held:
+                changed |= self._judge(owner, self._installer.restore(owner).refusals) != before
                 continue
             wanted = self._refusals.to_try(owner, self._wanted(runtime.config, runtime.addresses))
-            changed |= self._judge(owner, self._holder.try_out(wanted)) != before
+            changed |= self._judge(owner, self._installer.try_out(wanted)) != before
         return changed
 
     def close(self) -> None:
@@ -445,9 +442,9 @@ class VipManager:
             if handle is not None:
                 handle.cancel()
         self._waiting.clear()
-        for owner in [*self._holder.held]:
-            self._tell_kept(owner, self._holder.release(owner))
-        self._holder.forget()
+        for owner in [*self._installer.held]:
+            self._tell_kept(owner, self._installer.release(owner))
+        self._installer.forget()
 
 
 def _holdings(config: InstanceConfig) -> Holdings:

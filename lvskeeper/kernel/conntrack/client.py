@@ -12,16 +12,6 @@ from typing import Final, NoReturn, final
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.capacity import ConntrackStats
 from lvskeeper.ipvs.types import DestKey, Family, Protocol
-from lvskeeper.ipvs.wire import (
-    NLM_F_ACK,
-    NLM_F_DUMP,
-    NLMSG_DONE,
-    NLMSG_ERROR,
-    CodecError,
-    attribute,
-    messages,
-    walk,
-)
 from lvskeeper.kernel.network.netlink import (
     NetlinkChannel,
     NetlinkError,
@@ -34,6 +24,16 @@ from lvskeeper.kernel.nft.nfnetlink import (
     attributes,
     open_netfilter_socket,
     request,
+)
+from lvskeeper.netlink import (
+    NLM_F_ACK,
+    NLM_F_DUMP,
+    NLMSG_DONE,
+    NLMSG_ERROR,
+    CodecError,
+    attribute,
+    messages,
+    walk,
 )
 from lvskeeper.units import NO_ADDRESS, Address
 

@@ -4,8 +4,8 @@ from typing import Final, final
 
 from lvskeeper.ipvs.encode import Command
 from lvskeeper.ipvs.family import GENL_ID_CTRL
-from lvskeeper.ipvs.wire import messages
 from lvskeeper.kernel.network.netlink import NetlinkSocket, SocketFactory, open_socket
+from lvskeeper.netlink import messages
 
 _READS: Final = frozenset(
     {

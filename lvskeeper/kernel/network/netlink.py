@@ -15,8 +15,8 @@ from struct import Struct
 from typing import Final, Protocol, TypeAlias, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.ipvs.wire import NLMSG_DONE, NLMSG_ERROR, error_of, last_message, messages
 from lvskeeper.kernel.system.sockets import set_receive_buffer, set_send_buffer
+from lvskeeper.netlink import NLMSG_DONE, NLMSG_ERROR, error_of, last_message, messages
 
 DEADLINE: Final = 5.0
 """Seconds. Longest duration of one send or one receive."""

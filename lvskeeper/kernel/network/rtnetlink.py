@@ -16,14 +16,6 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.ipvs.wire import (
-    HEADER,
-    NLM_F_DUMP,
-    NLM_F_REQUEST,
-    attribute,
-    message,
-    messages,
-)
 from lvskeeper.kernel.network.netlink import (
     NetlinkChannel,
     NetlinkError,
@@ -70,6 +62,14 @@ from lvskeeper.kernel.network.rtnetlink_encode import (
     RTM_NEWRULE,
     Extra,
     encode,
+)
+from lvskeeper.netlink import (
+    HEADER,
+    NLM_F_DUMP,
+    NLM_F_REQUEST,
+    attribute,
+    message,
+    messages,
 )
 from lvskeeper.units import Address
 from lvskeeper.vrrp.virtual_resources import MAIN_TABLE, PROTOCOL, HeldAddress, Route, Rule

@@ -10,7 +10,7 @@ from typing import Final, final
 import msgspec
 from msgspec.structs import replace
 
-from lvskeeper.ipvs.wire import HEADER_SIZE, CodecError, walk
+from lvskeeper.netlink import HEADER_SIZE, CodecError, walk
 from lvskeeper.units import NO_ADDRESS, Address, format_address
 from lvskeeper.vrrp.virtual_resources import TO_TABLE, UNICAST, Route, Rule
 

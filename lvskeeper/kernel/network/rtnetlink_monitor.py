@@ -5,7 +5,6 @@ from typing import Final, TypeAlias, final
 
 from msgspec import Struct
 
-from lvskeeper.ipvs.wire import HEADER, messages
 from lvskeeper.kernel.network.netlink import NETLINK_ROUTE
 from lvskeeper.kernel.network.netlink_monitor import Monitor, Overrun
 from lvskeeper.kernel.network.rtnetlink_codec import (
@@ -30,6 +29,7 @@ from lvskeeper.kernel.network.rtnetlink_encode import (
     RTM_NEWRULE,
 )
 from lvskeeper.kernel.system.sockets import set_receive_buffer
+from lvskeeper.netlink import HEADER, messages
 from lvskeeper.vrrp.virtual_resources import Rule
 
 BUFFER: Final = 4 << 20

@@ -18,7 +18,6 @@ from typing import Final, TypeAlias, final
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.nft_parts import FAMILY, TABLE
 from lvskeeper.fullnat.table_content import Content, parse_listing
-from lvskeeper.ipvs.wire import NLMSG_ERROR, attribute, error_of, messages
 from lvskeeper.kernel.nft.libnftables import LIBRARY, Context
 from lvskeeper.kernel.nft.nfnetlink import (
     FIRST,
@@ -36,6 +35,7 @@ from lvskeeper.kernel.system.programs import (
     find_program,
     run_program,
 )
+from lvskeeper.netlink import NLMSG_ERROR, attribute, error_of, messages
 
 NFT_DEADLINE: Final = 60.0
 """Seconds. Time limit of a transaction; 5,000 services take 0.1 s, on a busy machine far longer."""

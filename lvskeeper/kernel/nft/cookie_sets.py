@@ -13,7 +13,6 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.nft_parts import SYN_DEVICES, TABLE, family_digit
 from lvskeeper.fullnat.synproxy import Floods
 from lvskeeper.ipvs.types import Family, Protocol, ServiceKey
-from lvskeeper.ipvs.wire import NLM_F_DUMP, CodecError, attribute, walk
 from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError
 from lvskeeper.kernel.nft.nfnetlink import (
     FIRST,
@@ -23,6 +22,7 @@ from lvskeeper.kernel.nft.nfnetlink import (
     open_netfilter_socket,
     request,
 )
+from lvskeeper.netlink import NLM_F_DUMP, CodecError, attribute, walk
 from lvskeeper.units import Address
 
 _GET_ELEMENTS: Final = NFTABLES << 8 | 13

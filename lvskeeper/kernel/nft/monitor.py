@@ -7,10 +7,10 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.ipvs.wire import messages
 from lvskeeper.kernel.network.netlink_monitor import Monitor
 from lvskeeper.kernel.nft.nfnetlink import FIRST, NETLINK_NETFILTER, NFTABLES, attributes
 from lvskeeper.kernel.system.sockets import attach_filter
+from lvskeeper.netlink import messages
 
 _GROUP: Final = 7
 """``NFNLGRP_NFTABLES`` (nfnetlink.h)."""

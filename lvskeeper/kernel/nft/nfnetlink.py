@@ -3,8 +3,8 @@
 from struct import Struct
 from typing import Final
 
-from lvskeeper.ipvs.wire import HEADER_SIZE, NLM_F_REQUEST, attribute, message, walk
 from lvskeeper.kernel.network.netlink import KernelSocket, NetlinkSocket
+from lvskeeper.netlink import HEADER_SIZE, NLM_F_REQUEST, attribute, message, walk
 
 NETLINK_NETFILTER: Final = 12
 NFTABLES: Final = 10
@@ -46,6 +46,6 @@ def table_request(name: str, sequence: int) -> bytes:
 def attributes(data: bytes, start: int, end: int) -> dict[int, bytes]:
     """Return the values of the attributes in a range by their types.
 
-    Raises :class:`~lvskeeper.ipvs.wire.CodecError`.
+    Raises :class:`~lvskeeper.netlink.CodecError`.
     """
     return {kind: data[at:stop] for kind, at, stop in walk(data, start, end)}

@@ -10,9 +10,9 @@ from collections.abc import Callable, Collection
 from typing import Final, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.ipvs.wire import attribute, messages
 from lvskeeper.kernel.nft.libnftables import Context
 from lvskeeper.kernel.nft.nfnetlink import FIRST, NETLINK_NETFILTER, attributes, request
+from lvskeeper.netlink import attribute, messages
 from lvskeeper.units import Address, format_address
 
 TABLE: Final = "lvskeeper_refusals"

@@ -15,8 +15,8 @@ from typing import Final, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.nft_parts import SWITCH, TABLE
-from lvskeeper.ipvs.wire import NLMSG_ERROR, attribute, error_of, messages
 from lvskeeper.kernel.nft.nfnetlink import INET, NESTED, NETLINK_NETFILTER, NFTABLES, request
+from lvskeeper.netlink import NLMSG_ERROR, attribute, error_of, messages
 
 BATCH_BEGIN, BATCH_END = 16, 17
 NEW_ELEMENT, DELETE_ELEMENT = NFTABLES << 8 | 12, NFTABLES << 8 | 14

@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Final
 
 from lvskeeper.ipvs.types import Family
-from lvskeeper.ipvs.wire import NLM_F_DUMP, NLMSG_DONE, NLMSG_ERROR, CodecError, messages
 from lvskeeper.kernel.conntrack.client import (
     TUPLE_ORIGINAL,
     TUPLE_REPLY,
@@ -17,6 +16,7 @@ from lvskeeper.kernel.conntrack.client import (
 )
 from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError
 from lvskeeper.kernel.nft.nfnetlink import FIRST, attributes, open_netfilter_socket, request
+from lvskeeper.netlink import NLM_F_DUMP, NLMSG_DONE, NLMSG_ERROR, CodecError, messages
 from lvskeeper.trace.steps import Endpoint, IpvsConnection, TrackedConnection
 from lvskeeper.units import Address
 

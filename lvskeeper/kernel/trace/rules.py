@@ -15,12 +15,12 @@ from msgspec import Struct
 
 from lvskeeper.errors import OperatorError
 from lvskeeper.fullnat.nft_parts import TABLE
-from lvskeeper.ipvs.wire import messages
 from lvskeeper.kernel.network.netlink_monitor import Monitor, Overrun
 from lvskeeper.kernel.nft.client import Generation, refusal
 from lvskeeper.kernel.nft.libnftables import Context
 from lvskeeper.kernel.nft.nfnetlink import FIRST, NETLINK_NETFILTER, NFTABLES, attributes
 from lvskeeper.kernel.trace import listing
+from lvskeeper.netlink import messages
 from lvskeeper.trace.steps import Endpoint, Flag, Place, Step, Verdict
 from lvskeeper.units import Address, format_address
 

@@ -142,7 +142,7 @@ async def test_only_a_flooded_service_gets_cookies(lab: Laboratory, tmp_path: Pa
         await here.until(lambda: chains(lab) == calm)
         # Another program's transaction makes the director compare its table.
         lab.director.run(["nft", "add", "table", "inet", "other"])
-        await here.director._reconciler.fullnat.check_drift()
+        await here.director._reconciler.nft_ruleset.check_drift()
         assert not here.named("ruleset_repaired")
 
 

@@ -71,7 +71,7 @@ async def test_programs_come_and_go_with_the_keyword_and_outlive_the_director(
             assert filters().count("lvskeeper_toa") == 2
             assert "reset tcp option 254" in run("nft list table inet lvskeeper")
             assert here.director._reconciler.toa.counters() is not None
-            await here.director._reconciler.fullnat.check_drift()
+            await here.director._reconciler.nft_ruleset.check_drift()
             assert not here.named("ruleset_repaired")
             await here.gone()
         assert filters().count("lvskeeper_toa") == 2

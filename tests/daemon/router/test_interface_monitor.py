@@ -92,7 +92,7 @@ class Router:
         configs = [self.guard.resolve(config)]
         faults = self.guard.faults(configs)
         self.driver.begin(configs, (), dict(self.guard.statuses()), faults)
-        self.guard.survey(self.driver.turn())
+        self.guard.survey(self.driver.begin_turn())
         self.driver.start()
 
     def told(self, kind: type[Event]) -> bool:

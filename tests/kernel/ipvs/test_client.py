@@ -37,10 +37,10 @@ from lvskeeper.ipvs.types import (
     ServiceFlag,
     TunnelType,
 )
-from lvskeeper.ipvs.wire import NLMSG_ERROR, message
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.errors import explain
 from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError
+from lvskeeper.netlink import NLMSG_ERROR, message
 from lvskeeper.units import parse_address
 
 WEB = KEYS[0]

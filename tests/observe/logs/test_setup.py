@@ -1,6 +1,7 @@
 """Where the log goes: syslog and a file that may be moved away, and nobody waits for them."""
 
 import contextlib
+import itertools
 import os
 import re
 import shutil
@@ -168,9 +169,9 @@ def test_logrotate_needs_no_signal(tmp_path: Path) -> None:
         wait_until(lambda: "first" in file.read_text())
         subprocess.run(["logrotate", "-f", "-s", state, rules], check=True, capture_output=True)
         assert not file.exists()
-        time.sleep(1.1)  # the file is looked at once a second
-        log.emit(SysctlSet("second", "0", "1"))
-        wait_until(file.exists)
+        # The writer looks for the file once a second, when it has something to write.
+        names = (f"second{number}" for number in itertools.count())
+        wait_until(lambda: log.emit(SysctlSet(next(names), "0", "1")) or file.exists())
         wait_until(lambda: "second" in file.read_text())
     assert "first" in file.with_name("lvskeeper.log.1").read_text()
     assert "first" not in file.read_text()
