@@ -86,7 +86,11 @@ def read_nodes(
 
     def read(path: str, node: str) -> "Loaded":
         return load(
-            path, LocalFiles(copies=True), local_surroundings(node), compat=compat, allow_empty=True
+            path,
+            LocalFiles(copies=True),
+            local_surroundings(node or None),
+            compat=compat,
+            allow_empty=True,
         )
 
     return load_nodes(paths, ids, read, first)

@@ -362,6 +362,11 @@ def test_an_unknown_peer_is_not_guessed():
     assert f"note: {DEMAND}\n" in command("plan", "--against", "lb.conf", "lb.conf").out
 
 
+def test_one_file_is_read_for_this_machine():
+    done = rehearse(block("global_defs", "router_id ${_INSTANCE}") + ALONE)
+    assert done.out.startswith(f"note: {DEMAND}")
+
+
 def node(name, priority, weight):
     text = script(weight) + re.sub("@.*", "", instance(TRACK, f"priority {priority}"))
     loaded = load(name, MemoryFiles({name: text}))

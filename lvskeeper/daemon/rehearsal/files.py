@@ -25,7 +25,7 @@ def load_nodes(
     read: Callable[[str, str], Loaded],
     first: str | None = None,
 ) -> list[NodeFile]:
-    """Return what each node reads; *read* loads a path for the node of a name.
+    """Return what each node reads; *read* loads a path for a node; for "", this machine.
 
     Each of several *paths* is one node. A single one has the nodes of its cluster, or of its
     conditions, or only one. *ids* replace these names, and *first* the name of the first file.

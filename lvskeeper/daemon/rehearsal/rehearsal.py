@@ -13,10 +13,8 @@ from lvskeeper.daemon.rehearsal.mistakes import Mistake, mistakes_of
 from lvskeeper.daemon.rehearsal.node import Node
 from lvskeeper.daemon.rehearsal.places import span_of
 from lvskeeper.daemon.rehearsal.play import Outcome, Played
+from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.units import format_count
-
-MAX_NAMED: Final = 3
-"""Sets of addresses that one line names."""
 
 
 @final
@@ -85,11 +83,9 @@ class Rehearsal:
         return [*found.values()]
 
 
-def listed(items: Collection[object]) -> str:
+def listed(items: Iterable[object]) -> str:
     """Return the first of *items* as text, and the number of the others."""
-    named = [str(one) for one in items][:MAX_NAMED]
-    more = f" and {len(items) - len(named)} more" if len(items) > len(named) else ""
-    return ", ".join(named) + more
+    return in_words([str(one) for one in items])
 
 
 def _is_off(mistake: Mistake, off: Collection[str]) -> bool:

@@ -6,7 +6,7 @@ from functools import cache
 
 from lvskeeper.config.model.config import Config
 from lvskeeper.daemon.rehearsal.node import Member, Node, members_of, status_of, takes_any_number
-from lvskeeper.daemon.rehearsal.rehearsal import listed
+from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.units import format_address
 from lvskeeper.vrrp.timers import LOWEST, OWNER
 from lvskeeper.vrrp.tracking import Track, in_group, judge
@@ -20,7 +20,7 @@ def peer_notes(config: Config) -> list[str]:
         name = format_address(addresses[0].address) if addresses else f"instance {member.name}"
         for demand in _demands(member):
             found.setdefault(demand, []).append(name)
-    return [f"{track} moves {listed(names)} {rest}" for (track, rest), names in found.items()]
+    return [f"{track} moves {in_words(names)} {rest}" for (track, rest), names in found.items()]
 
 
 def _demands(member: Member) -> Iterator[tuple[str, str]]:

@@ -181,8 +181,10 @@ class RouterRole:
                 self._tasks.create_task(self._tell_flight(number))
             case Request(number=number):
                 refusals = (
-                    *self._interface_monitor.refusals, *self._vip_firewall.failures, *self._refused.current
-                )  # fmt: skip
+                    *self._interface_monitor.refusals,
+                    *self._vip_firewall.failures,
+                    *self._refused.current,
+                )
                 view = view_router(
                     self._driver,
                     self._loop.time(),
