@@ -499,7 +499,7 @@ class World:
         if all(spec.higher_prio_send_advert for spec in specs):
             # A stranger's claim just after an advert may be a rival's, until the next advert.
             # So the time counts from its last claim.
-            waits = max(spec.interval for spec in specs) + ECHO + LOOP_LAG
+            waits = max(spec.interval for spec in specs) + ECHO + MAX_DELAY + LOOP_LAG
             return max([CACHE_LATE, *(max(0.0, at - self._stale[key]) + waits for at in claims)])
         # A winner that never heard the other one announces again only when it is time
         return max(spec.announce.delay + spec.announce.refresh for spec in specs) + LOOP_LAG
