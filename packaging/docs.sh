@@ -14,7 +14,7 @@ for page in packaging/man/*.[58]; do
 done
 put LICENSE $doc/copyright
 put packaging/systemd/script-users.conf $doc/script-users.conf
-for file in README.md CONTRIBUTING.md docs/*.md docs/*.json packaging/monitoring/*; do
+for file in README.md CONTRIBUTING.md docs/*.md docs/*.json docs/*.png packaging/monitoring/*; do
     put "$file" "$doc/$file"
 done
 find conf -type f | while read -r file; do

@@ -129,8 +129,9 @@ class ClaimListener:
             and self._driver.state(runtime.key) is State.MASTER
         ]
         self._driver.garp_sender.announce(announcements)
-        for one in announcements:
-            for event in self._unreported.pop(one.place, ()):
+        # A rival gets no answer, but it may be any machine that claims an address all the time.
+        for place in (*(one.place for one in announcements), *self._claims.rivals()):
+            for event in self._unreported.pop(place, ()):
                 self._driver.emit(event)
         self._note_rivals()
         if self._answering is not None:
