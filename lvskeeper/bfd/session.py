@@ -162,7 +162,11 @@ class Session:
             self._spared, self._spared_until = self.last_received, now + interval
 
     def configure(self, spec: SessionSpec, now: float) -> None:
-        """Change the intervals or the multiplier; the session stays up."""
+        """Change the intervals, the multiplier or who begins; the session stays up."""
+        if self.spec.passive and not spec.passive and self.state is State.DOWN:
+            # The neighbour's session has ended, and it would drop packets for that one.
+            self.remote = self.repeated = None
+            self._expires = inf
         self.spec = spec
         self._polling = self.state is State.UP
         self._periodic = None

@@ -177,3 +177,15 @@ def test_any_packets_leave_a_session_that_works(seed):
         now = node.wake_at()
         node.on_timer(now)
     assert session.reason.startswith("no packet for")
+
+
+def test_a_former_master_watches_its_successor_at_once():
+    """The successor has ended the session with which it watched, and knows it no longer."""
+    node = node_with(replace(SPEC, passive=True))
+    session = node.sessions[SPEC.name]
+    for state in (State.INIT, State.ADMIN_DOWN):
+        node.receive(replace(HELLO, packet=Packet(state, 77, session.discriminator)), 1.0)
+    node.on_timer(1.0)
+    node.replace([SPEC], 1.1)
+    (sent,) = node.on_timer(1.1)
+    assert sent.data[8:12] == bytes(4), "Your Discriminator"

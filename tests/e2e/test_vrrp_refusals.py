@@ -135,9 +135,17 @@ def ipv6_switched_off(folder: Path) -> None:
         it.wait("BACKUP", since=since)
         it.wait_for_holders(THEIRS)
         it.wait_for_holders(THEIRS, vip=SIX)
+        # The daemon names the cause a moment later: the machine's addresses might come back.
+        cause = f"no IPv6 on interface ({DEVICE})"
+        wait_until(
+            lambda: any(
+                cause in one.fields["impairments"] for one in it.daemon.events("vrrp_impaired")
+            ),
+            "the cause is not named",
+        )
         it.daemon.ask_for_reports()
         why = it.daemon.wait_for("vrrp_report", since=since).fields["why"]
-        assert f"no IPv6 on interface ({DEVICE})" in why, why
+        assert cause in why, why
         # Without IPv6 on both, the IPv4 address stays
         it.lan.theirs.run(off)
         time.sleep(2)

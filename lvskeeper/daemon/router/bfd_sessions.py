@@ -107,6 +107,8 @@ class BfdSessions:
         if isinstance(change, MasterChanged):
             note = self._up.add if change.status is SessionStatus.UP else self._up.discard
             note((change.interface, change.master))
+            if self.unwatched and change.status is SessionStatus.UP:
+                self.look(self._loop.time())
             if change.status is SessionStatus.DOWN and change.silent:
                 self._lose(change.interface, change.master, change.since)
             return
