@@ -67,21 +67,7 @@ struct {
 
 /* The order is that of COUNTERS in kernel/toa/proxy_protocol.py. */
 enum counter { SENT, REPEATED, MISSING, COUNTERS };
-
-struct {
-	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
-	__uint(max_entries, COUNTERS);
-	__type(key, __u32);
-	__type(value, __u64);
-} counters SEC(".maps");
-
-static __always_inline void count(enum counter which)
-{
-	__u32 key = which;
-	__u64 *value = bpf_map_lookup_elem(&counters, &key);
-	if (value)
-		++*value;
-}
+#include "counters.h"
 
 static __always_inline bool parse(struct __sk_buff *skb, bool to_server, struct packet *packet)
 {

@@ -101,21 +101,7 @@ struct {
 
 /* The order is that of COUNTERS in kernel/toa/director.py. */
 enum counter { INSERTED, NO_ROOM, TOO_LONG, SEGMENTED, NO_CONNTRACK, FORGED, COUNTERS };
-
-struct {
-	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
-	__uint(max_entries, COUNTERS);
-	__type(key, __u32);
-	__type(value, __u64);
-} counters SEC(".maps");
-
-static __always_inline void count(enum counter which)
-{
-	__u32 key = which;
-	__u64 *value = bpf_map_lookup_elem(&counters, &key);
-	if (value)
-		++*value;
-}
+#include "counters.h"
 
 /* Read a TCP packet from or to a LIP; return false for all others. */
 static __always_inline bool parse(struct __sk_buff *skb, bool to_server, struct packet *packet)

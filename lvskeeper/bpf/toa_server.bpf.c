@@ -50,21 +50,7 @@ struct {
 
 /* The order is that of COUNTERS in kernel/toa/server.py. */
 enum counter { READ, MISSING, UNTRUSTED, MALFORMED, COUNTERS };
-
-struct {
-	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
-	__uint(max_entries, COUNTERS);
-	__type(key, __u32);
-	__type(value, __u64);
-} counters SEC(".maps");
-
-static __always_inline void count(enum counter which)
-{
-	__u32 key = which;
-	__u64 *value = bpf_map_lookup_elem(&counters, &key);
-	if (value)
-		++*value;
-}
+#include "counters.h"
 
 /*
  * Return READ and the client, or why there is none. It must stop where the kernel and nftables stop:
