@@ -15,6 +15,7 @@ from lvskeeper.kernel.network.device_programs import (
     attached_devices,
     detach,
 )
+from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import Address
 
 ROUTES_INTERVAL: Final = 10.0
@@ -48,22 +49,24 @@ class AttachedPrograms(Generic[L]):
         hook: Hook,
         marker: Path,
         load: Callable[[], L],
-        on_attached: Callable[[int], None],
-        on_failure: Callable[[OperatorError], None],
+        emit: Emit,
+        unavailable: Callable[[str, str], object],
         *,
+        on_attached: Callable[[int], None] = lambda _: None,
         loopback: bool = True,
     ) -> None:
         """*marker* is a file that exists while programs may be at a device.
 
+        *unavailable* makes an event of each new reason why the programs do not work, and its hint.
         *on_attached* gets the number of devices after programs were attached to one.
-        *on_failure* gets each new reason why the programs do not work. Without *loopback*, real
-        servers on this machine need no program.
+        Without *loopback*, real servers on this machine need no program.
         """
         self._hook = hook
         self._marker = marker
         self._load = load
         self._on_attached = on_attached
-        self._on_failure = on_failure
+        self._emit = emit
+        self._unavailable = unavailable
         self._unneeded = frozenset({0} if loopback else {0, LOOPBACK})
         self.loaded: L | None = None
         """The programs; ``None`` while none are needed, or if they cannot be loaded."""
@@ -75,6 +78,10 @@ class AttachedPrograms(Generic[L]):
         self._due = 0.0
         self.problem: OperatorError | None = None
         """Why the last attempt failed."""
+
+    def refusals(self) -> tuple[object, ...]:
+        """Return the event of the last attempt, if that failed."""
+        return (self._unavailable(self.problem.message, self.problem.hint),) if self.problem else ()
 
     async def want(self, fill: Callable[[L], None], servers: frozenset[Address]) -> None:
         """Attach the programs where packets leave to *servers*; *fill* writes their maps."""
@@ -123,7 +130,7 @@ class AttachedPrograms(Generic[L]):
             self._due = started + RETRY_INTERVAL
             before, self.problem = self.problem, error
             if before is None or before.message != error.message:
-                self._on_failure(error)
+                self._emit(self._unavailable(error.message, error.hint))
             return
         now = time.monotonic()
         self._due = now + max(ROUTES_INTERVAL, (now - started) / ROUTES_SHARE)

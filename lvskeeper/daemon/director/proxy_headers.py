@@ -48,13 +48,12 @@ class ProxyHeaders:
     def __init__(self, emit: Emit, run_dir: Path) -> None:
         self._emit = emit
         self._servers: dict[DestKey, bool] = {}
-        self._problem: events.ProxyProtocolUnavailable | None = None
         self._programs: AttachedPrograms[ProxyPrograms] = AttachedPrograms(
             HOOK,
             run_dir / PROXY_PROTOCOL.keyword,
             partial(ProxyPrograms, run_dir, pins_of(run_dir, PROXY_PROTOCOL)),
-            lambda _: None,
-            self._on_failure,
+            emit,
+            events.ProxyProtocolUnavailable,
         )
         self._questions: dict[DestKey, Question] = {}
         self._asked = asyncio.Event()
@@ -63,11 +62,7 @@ class ProxyHeaders:
         self.expect_change: Final = self._programs.expect_change
         self.close: Final = self._programs.close
         self.remove: Final = self._programs.remove
-
-    @property
-    def refusals(self) -> tuple[object, ...]:
-        """The event of the last attempt, if that failed."""
-        return (self._problem,) if self._programs.problem and self._problem else ()
+        self.refusals: Final = self._programs.refusals
 
     async def add(self, spec: DirectorSpec) -> None:
         """Send headers to the servers of *spec* too, before they get into the IPVS table."""
@@ -124,7 +119,3 @@ class ProxyHeaders:
                         self._mismatches[key] = new
                         if new != old:
                             self._emit(events.ProxyProtocolMismatch(str(key), *new))
-
-    def _on_failure(self, error: OperatorError) -> None:
-        self._problem = events.ProxyProtocolUnavailable(error.message, error.hint)
-        self._emit(self._problem)

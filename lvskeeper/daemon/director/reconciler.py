@@ -290,7 +290,7 @@ class Reconciler:
         """What the kernel does not have as asked, besides the IPVS table."""
         events = (
             *self._sysctls.refusals, *self._addresses.refusals, *self._vips.refusals,
-            *(one for programs in self._at_devices for one in programs.refusals),
+            *(one for programs in self._at_devices for one in programs.refusals()),
             *self.retrying.failures,
         )  # fmt: skip
         if not events:

@@ -4,7 +4,6 @@ If they cannot work, the real servers see LIPs, and everything else continues.
 """
 
 import contextlib
-from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 from typing import Final, final
@@ -52,23 +51,19 @@ class ToaPrograms:
     def __init__(self, emit: Emit, run_dir: Path) -> None:
         self._emit = emit
         self._wanted = ToaTables()
-        self._problem: events.ToaUnavailable | None = None
         self._programs: AttachedPrograms[DirectorPrograms] = AttachedPrograms(
             HOOK,
             run_dir / _MARKER,
             partial(DirectorPrograms, pins_of(run_dir, TOA)),
-            self._on_attached,
-            self._on_failure,
+            emit,
+            events.ToaUnavailable,
+            on_attached=self._on_attached,
         )
         self.look: Final = self._programs.look
         self.expect_change: Final = self._programs.expect_change
         self.close: Final = self._programs.close
         self.remove: Final = self._programs.remove
-
-    @property
-    def refusals(self) -> Iterator[object]:
-        """The event of the last attempt, if that failed."""
-        return iter((self._problem,) if self._programs.problem and self._problem else ())
+        self.refusals: Final = self._programs.refusals
 
     async def apply(self, spec: DirectorSpec) -> None:
         """Change the programs to what *spec* needs; report if they cannot work."""
@@ -93,7 +88,3 @@ class ToaPrograms:
 
     def _on_attached(self, devices: int) -> None:
         self._emit(events.ToaAttached(len(self._wanted.services), devices))
-
-    def _on_failure(self, error: OperatorError) -> None:
-        self._problem = events.ToaUnavailable(error.message, error.hint)
-        self._emit(self._problem)

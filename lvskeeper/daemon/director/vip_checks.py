@@ -12,7 +12,6 @@ from typing import Final, final
 
 from lvskeeper.daemon.director.attached_programs import AttachedPrograms
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.errors import OperatorError
 from lvskeeper.health.checker import Checker
 from lvskeeper.health.pool import Pool, PoolEffect, ProbeFailed, ServerDown
 from lvskeeper.health.spec import CheckSpec, ClientsWay
@@ -42,13 +41,12 @@ class VipChecks:
         self._emit = emit
         self._use_marks = use_marks
         self._marks: dict[ClientsWay, int] = {}
-        self._problem: events.VipChecksUnavailable | None = None
         self._programs: AttachedPrograms[VipCheckPrograms] = AttachedPrograms(
             HOOK,
             run_dir / _MARKER,
             partial(VipCheckPrograms, pins_of(run_dir, VIP_CHECK)),
-            lambda _: None,
-            self._on_failure,
+            emit,
+            events.VipChecksUnavailable,
             loopback=False,
         )
         self._failed: asyncio.Queue[tuple[str, DestKey, Checker]] = asyncio.Queue()
@@ -56,11 +54,7 @@ class VipChecks:
         self.expect_change: Final = self._programs.expect_change
         self.close: Final = self._programs.close
         self.remove: Final = self._programs.remove
-
-    @property
-    def refusals(self) -> tuple[object, ...]:
-        """The event of the last attempt, if that failed."""
-        return (self._problem,) if self._programs.problem and self._problem else ()
+        self.refusals: Final = self._programs.refusals
 
     async def apply(self, spec: DirectorSpec) -> None:
         """Prepare for the checks of *spec*, which have not started yet."""
@@ -124,7 +118,3 @@ class VipChecks:
         if programs is None or spec.way is None:
             return False
         return programs.refuses(spec.address, spec.way, since)
-
-    def _on_failure(self, error: OperatorError) -> None:
-        self._problem = events.VipChecksUnavailable(error.message, error.hint)
-        self._emit(self._problem)
