@@ -15,6 +15,7 @@ from lvskeeper.kernel.network.device_programs import (
     attached_devices,
     detach,
 )
+from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import Address
 
@@ -50,7 +51,7 @@ class AttachedPrograms(Generic[L]):
         marker: Path,
         load: Callable[[], L],
         emit: Emit,
-        unavailable: Callable[[str, str], object],
+        unavailable: Callable[[str, str], Event],
         *,
         on_attached: Callable[[int], None] = lambda _: None,
         loopback: bool = True,
@@ -79,7 +80,7 @@ class AttachedPrograms(Generic[L]):
         self.problem: OperatorError | None = None
         """Why the last attempt failed."""
 
-    def refusals(self) -> tuple[object, ...]:
+    def refusals(self) -> tuple[Event, ...]:
         """Return the event of the last attempt, if that failed."""
         return (self._unavailable(self.problem.message, self.problem.hint),) if self.problem else ()
 
