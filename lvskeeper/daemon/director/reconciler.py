@@ -5,15 +5,12 @@ its part.
 """
 
 import asyncio
-import contextlib
 import time
 from collections.abc import Callable, Coroutine, Iterator
 from collections.abc import Set as AbstractSet
 from functools import partial
 from pathlib import Path
 from typing import Final, final
-
-from msgspec.structs import replace
 
 from lvskeeper.daemon.director.addresses import HostAddresses
 from lvskeeper.daemon.director.announced_addresses import AnnouncedAddresses
@@ -29,13 +26,14 @@ from lvskeeper.daemon.director.local_addresses import LocalAddresses
 from lvskeeper.daemon.director.nft_ruleset import NftRuleset
 from lvskeeper.daemon.director.notifications import DirectorNotifier
 from lvskeeper.daemon.director.overrides import OVERRIDE_INTERVAL, Overrides
+from lvskeeper.daemon.director.ownership import Ownership
 from lvskeeper.daemon.director.proxy_headers import ProxyHeaders
 from lvskeeper.daemon.director.refusal_reports import RefusalReports
 from lvskeeper.daemon.director.reply_watch import ReplyWatch
 from lvskeeper.daemon.director.server_tcp_options import ServerTcpOptions
 from lvskeeper.daemon.director.service_cookies import ServiceCookies
 from lvskeeper.daemon.director.shared_machine import own_entries
-from lvskeeper.daemon.director.state_file import LastKnownHealth, OwnedState, StateFile
+from lvskeeper.daemon.director.state_file import StateFile
 from lvskeeper.daemon.director.synproxy_counters import LOOK_INTERVAL, SynproxyCounters
 from lvskeeper.daemon.director.sysctls import ManagedSysctls
 from lvskeeper.daemon.director.toa_programs import ToaPrograms
@@ -101,17 +99,15 @@ class Reconciler:
         """*client* creates the IPVS client when it is first needed, *post* sends a mail."""
         self._emit = emit
         self._make_client = client
-        self._state_file = StateFile(run_dir)
-        self._owned = self._state_file.load()
+        state_file = StateFile(run_dir)
+        left = state_file.load()
         self._spec = DirectorSpec()
         self.table: IpvsTable | None = None
         """None while nothing in the kernel is needed."""
         self.nft_ruleset = NftRuleset(emit)
         self.toa = ToaPrograms(emit, run_dir)
         self._host = HostAddresses()
-        self._addresses = LocalAddresses(
-            emit, self._host, self._owned.addresses, self._note_addresses
-        )
+        self._addresses = LocalAddresses(emit, self._host, left.addresses, self._note_addresses)
         self._notifier = DirectorNotifier(emit, post)
         self.sync = IpvsSync(emit)
         self.state_sync = ConntrackSync(emit, run_dir, held=self.nft_ruleset.held, ipvs=self.sync)
@@ -130,7 +126,7 @@ class Reconciler:
         self._at_devices = (self.toa, self.vip_checks, self.proxy_headers)
         """All that have eBPF programs at the devices to real servers."""
         self._vips = VipPlacement(
-            emit, self._host, self._owned.vips, self.health.rest, self._note_addresses
+            emit, self._host, left.vips, self.health.rest, self._note_addresses
         )
         self.overrides = Overrides(emit, run_dir)
         self.virtual_servers = VirtualServers(emit, self._notifier, self.overrides.book)
@@ -140,6 +136,10 @@ class Reconciler:
         self.changing = asyncio.Lock()
         """Held while a new configuration or an order is applied."""
         self.retrying = Retrying(emit)
+        self._owned = Ownership(
+            state_file, left, addresses=self._addresses, vips=self._vips,
+            virtual_servers=self.virtual_servers, retrying=self.retrying,
+        )  # fmt: skip
         self.rounds = 0
         """Number of completed table checks, for the watchdog."""
 
@@ -215,7 +215,7 @@ class Reconciler:
         self._notifier.hold()
         time_slice = TimeSlice()
         async with self.health.hold():
-            leaving, changed = await self.virtual_servers.adopt(spec, table, self._owned.past)
+            leaving, changed = await self.virtual_servers.adopt(spec, table, self._owned.state.past)
             self._spec = spec
             self.overrides.follow(spec, asyncio.get_running_loop().time())
             await self.retrying.guarded("overrides", self.overrides.save)
@@ -233,9 +233,9 @@ class Reconciler:
         )
         # What an earlier director left is owned, too. Remove nothing before the desired state is
         # known.
-        table.forget((table.owned | set(self._owned.services)) - keys)
+        table.forget((table.owned | set(self._owned.state.services)) - keys)
         await time_slice.yield_if_used()
-        await self._note(table)
+        await self._owned.note(table)
         for item in leaving:
             self._notifier.leaving(item.spec, item.pool)
         await time_slice.yield_if_used()
@@ -262,7 +262,7 @@ class Reconciler:
         self.sync.configure(spec.sync)
         # If the kernel refuses the sync daemon, the services still work.
         await self.retrying.guarded("sync daemon", self.follow)
-        await self._note_changes(table)
+        await self._owned.note_changes(table)
         await self.retrying.guarded("firewalls", partial(self._examine_firewalls, at_once=True))
         return outcome
 
@@ -308,7 +308,8 @@ class Reconciler:
 
     def _has_entries(self, spec: DirectorSpec) -> bool:
         """Return whether *spec* has entries for the kernel, or earlier ones are still there."""
-        owned = self._owned.services or self._owned.addresses or self._owned.vips
+        left = self._owned.state
+        owned = left.services or left.addresses or left.vips
         return bool(spec.virtual_servers or spec.pools or spec.sync or owned)
 
     def is_idle(self, spec: DirectorSpec) -> bool:
@@ -334,47 +335,8 @@ class Reconciler:
             )
         return self.table
 
-    async def _note(self, table: IpvsTable) -> None:
-        """Save the owned state. If that fails, the director serves anyway, and soon tries again."""
-        await self.retrying.guarded("state", partial(self._save, table))
-
-    async def _save(self, table: IpvsTable) -> None:
-        self._owned = OwnedState(
-            tuple(sorted(table.owned)),
-            self._addresses.owned,
-            self.virtual_servers.past,
-            self._vips.owned,
-        )
-        self._state_file.save(self._owned)
-
-    async def _note_changes(self, table: IpvsTable) -> None:
-        """:meth:`_note` the owned state if it has changed under the same configuration.
-
-        Comparing is far faster than collecting the state of thousands of services.
-        """
-        noted = self._owned
-        if not (
-            self._state_file.holds(noted)
-            and self._addresses.owned == noted.addresses
-            and self._vips.owned == noted.vips
-            and table.owned == frozenset(noted.services)
-            and self.virtual_servers.are_as(noted.past)
-        ):
-            await self._note(table)
-
     def _note_addresses(self) -> None:
-        """Save only the owned addresses, because other parts may be in the middle of a change."""
-        self._owned = replace(self._owned, addresses=self._addresses.owned, vips=self._vips.owned)
-        with contextlib.suppress(OperatorError):  # _note_changes() reports it, and tries again
-            self._state_file.save(self._owned)
-
-    async def _save_turned(self, turned: dict[str, LastKnownHealth]) -> None:
-        """Save the quorums of the virtual servers in *turned*, and the owned virtual addresses.
-
-        Nothing else, because the state of an earlier director is complete only after a reload.
-        """
-        self._owned = replace(self._owned, past=self._owned.past | turned, vips=self._vips.owned)
-        self._state_file.save(self._owned)
+        self._owned.note_addresses()
 
     def _on_effects(self, name: str, effects: list[PoolEffect[DestKey]]) -> None:
         if self.virtual_servers.on_effects(name, effects):
@@ -415,17 +377,7 @@ class Reconciler:
             took = format_duration(time.monotonic() - since)
             names = ", ".join(item.spec.name for item in changed)
             self._emit(events.HealthApplied(names, outcome.operations, outcome.refused, took))
-        # Of the saved state, health changes only the quorum. A reload in the meantime has saved its
-        # own state, perhaps without these virtual servers, or will do so.
-        noted = self._owned.past
-        turned = {
-            item.spec.name: replace(noted[item.spec.name], had_quorum=item.pool.has_quorum)
-            for item in changed
-            if item.spec.name in noted
-            and item.pool.has_quorum is not noted[item.spec.name].had_quorum
-        }
-        if turned or self._vips.owned != self._owned.vips:
-            await self.retrying.guarded("state", partial(self._save_turned, turned))
+        await self._owned.note_health(changed)
 
     async def follow(self) -> None:
         """Adjust the kernel's sync daemons to the configuration. Raises :class:`OperatorError`."""
@@ -462,14 +414,14 @@ class Reconciler:
 
     async def _remove_services(self) -> None:
         table = await self.open_table()
-        table.forget(table.owned | set(self._owned.services))
+        table.forget(table.owned | set(self._owned.state.services))
         await table.sync()
-        await self._save(table)
+        await self._owned.save(table)
 
     async def _remove_addresses(self) -> None:
         await self._addresses.remove_all()
         if self.table is not None:
-            await self._save(self.table)
+            await self._owned.save(self.table)
 
     async def _flush_forever(self) -> None:
         """Apply the changes by health; results of one turn of the event loop form one batch."""
@@ -523,7 +475,7 @@ class Reconciler:
                 programs.expect_change()
             await self._addresses.add(self._spec.pools)
             await self._vips.look()
-            await self._note_changes(self.table)
+            await self._owned.note_changes(self.table)
 
     async def _check_surroundings(self) -> None:
         if self.table is None or self.changing.locked():
@@ -544,7 +496,7 @@ class Reconciler:
             async with self.changing:
                 self.nft_ruleset.measured = self._server_tcp_options.measured(self._spec)
                 await self.nft_ruleset.settle(self._spec, frozenset())
-        await self._note_changes(self.table)
+        await self._owned.note_changes(self.table)
 
     async def _reset_clients(self) -> None:
         if self.table is not None:
@@ -607,7 +559,7 @@ class Reconciler:
             and self._addresses.owned != before
             and not self.changing.locked()
         ):
-            await self._note(self.table)
+            await self._owned.note(self.table)
 
     async def _look_at_overrides(self) -> None:
         if self.table is None or self.changing.locked():
