@@ -57,7 +57,7 @@ class EventStore:
 
     def _append(self, lines: bytes) -> None:
         paths = _files(self._folder)
-        if paths[0].exists() and paths[0].stat().st_size >= FILE_SIZE:
+        if _is_finished(paths[0]):
             for newer, older in reversed([*pairwise(paths)]):
                 with contextlib.suppress(FileNotFoundError):
                     newer.replace(older)
@@ -99,6 +99,15 @@ def recordings(folder: Path) -> list[Path]:
         return [one for one in (folder / RECORDINGS).iterdir() if one.name.endswith(".json.gz")]
     except FileNotFoundError:
         return []
+
+
+def _is_finished(path: Path) -> bool:
+    """Return whether *path* is full, or has a first line that makes readers skip it."""
+    try:
+        with path.open("rb") as file:
+            return file.read(len(HEAD)) not in {b"", HEAD} or file.seek(0, os.SEEK_END) >= FILE_SIZE
+    except FileNotFoundError:
+        return False
 
 
 def _files(folder: Path) -> list[Path]:

@@ -65,3 +65,11 @@ def test_events_about_one_thing(tmp_path, name, found):
     places = "--run-dir", tmp_path, "--state-dir", tmp_path
     done = command("events", *places, "--until", "today", "--about", name, "-o", "json")
     assert [msgspec.json.decode(one)["number"] for one in done.out.splitlines()] == found
+
+
+@pytest.mark.parametrize("left", [b'{"fo', bytes(100), b'{"form":2}\n'])
+def test_new_events_are_readable_after_a_file_without_our_first_line(tmp_path, left):
+    (tmp_path / NAME).write_bytes(left)
+    EventStore(tmp_path).write(line(1))
+    assert numbers(tmp_path) == [1]
+    assert (tmp_path / f"{NAME}.1").read_bytes() == left
