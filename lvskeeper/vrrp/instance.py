@@ -158,7 +158,7 @@ class Instance:
             _some(r.deadline), _some(r.sent), r.known, tuple(r.faults), r.heard_master(), r.cause,
             r.joining, r.wants, r.looked, r.extended, _some(r.preempt_at), r.demoted, r.owner_since,
             r.taking, r.placed, r.watched, r.suspicion, r.stalled, _some(r.offer_ends),
-            _some(r.weaker_heard),
+            _some(r.weaker_heard), r.former, _some(r.former_until),
         )  # fmt: skip
 
     @classmethod
@@ -175,6 +175,7 @@ class Instance:
         r.taking, r.placed = one.taking, one.placed
         r.watched, r.suspicion, r.stalled = one.watched, one.suspicion, one.stalled
         r.offer_ends, r.weaker_heard = _past(one.offer_ends), _past(one.weaker_heard)
+        r.former, r.former_until = one.former, _past(one.former_until)
         return made
 
     @property

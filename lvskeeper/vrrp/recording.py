@@ -59,6 +59,8 @@ class Checkpoint(NamedTuple):
     stalled: float = 0.0
     offer_ends: float | None = None
     weaker_heard: float | None = None
+    former: Address = NO_ADDRESS
+    former_until: float | None = None
 
 
 @final

@@ -13,9 +13,12 @@ from support.paths import GOLDEN
 
 from lvskeeper.observe.status.recording import read_flight
 from lvskeeper.vrrp import effects as fx
-from lvskeeper.vrrp.recording import Segment, Tape
+from lvskeeper.vrrp.instance_state import Record
+from lvskeeper.vrrp.recording import Checkpoint, Segment, Tape
 from lvskeeper.vrrp.replay import differences, replay
+from lvskeeper.vrrp.router import Router
 from lvskeeper.vrrp.states import State
+from lvskeeper.vrrp.types import Advert
 
 SMALL = 40
 """Inputs a segment, so that most runs begin in the middle of something."""
@@ -102,3 +105,19 @@ def test_a_recording_of_a_version_that_took_over_in_one_step_replays() -> None:
     assert not segment.answered
     assert [change.new for change in segment.changes] == [State.BACKUP, State.MASTER]
     assert differences(segment, replay(segment)) == []
+
+
+def test_a_checkpoint_has_all_of_an_instance_that_a_transition_depends_on() -> None:
+    left_out = {"verdict", "renewal", "told", "watch", "out", "own_advert"}
+    assert set(Record.__struct_fields__) - set(Checkpoint._fields) == left_out
+
+
+def test_a_resumed_backup_still_expects_the_last_advert_of_the_former_master() -> None:
+    world = pair(7)
+    world.boot(node := world.nodes[1])
+    key, former, new = world.keys[0], bytes([192, 0, 2, 8]), bytes([192, 0, 2, 9])
+    weak, strong = (Advert(3, key.vrid, priority, 1.0, ()) for priority in (253, 254))
+    node.router.on_advert(key, weak, former, world.now)
+    node.router.on_advert(key, strong, new, world.now)
+    for router in (Router.resume(node.router.checkpoint(world.now)), node.router):
+        assert router.on_advert(key, weak, former, world.now + 0.1) == []
