@@ -76,6 +76,8 @@ class World:
         """Since when the neighbour is wrong."""
         self._strangers: dict[InstanceKey, list[float]] = {}
         """When somebody else claimed the addresses."""
+        self._echoes: dict[InstanceKey, float] = {}
+        """When such a claim last reached the master just after its advert."""
         self._queue: list[tuple[float, int, Callable[[], None]]] = []
         self._serial = count()
         self._due: dict[str, tuple[float, float]] = {}
@@ -283,6 +285,8 @@ class World:
             if key in node.holds:
                 instance = node.router.instances[key]
                 last = LastAdvert(node.sent.get(key, -inf), instance.spec.interval)
+                if name == STRANGER and self.now - last.sent <= ECHO:
+                    self._echoes[key] = self.now
                 verdict = node.claims.hear(
                     place_of(key), name.encode(), self.now, None if instance.contention else last
                 )
@@ -498,9 +502,9 @@ class World:
             return LONGEST_PAUSE  # who insists is answered more rarely
         if all(spec.higher_prio_send_advert for spec in specs):
             # A stranger's claim just after an advert may be a rival's, until the next advert.
-            # So the time counts from its last claim.
-            waits = max(spec.interval for spec in specs) + ECHO + MAX_DELAY + LOOP_LAG
-            return max([CACHE_LATE, *(max(0.0, at - self._stale[key]) + waits for at in claims)])
+            waits = max(spec.interval for spec in specs) + ECHO + LOOP_LAG
+            echo = self._echoes.get(key, -inf) - self._stale[key]
+            return echo + waits if echo >= 0 else CACHE_LATE
         # A winner that never heard the other one announces again only when it is time
         return max(spec.announce.delay + spec.announce.refresh for spec in specs) + LOOP_LAG
 
