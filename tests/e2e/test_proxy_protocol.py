@@ -16,7 +16,6 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
-from unittest.mock import ANY
 
 import pytest
 from support import proxy_servers as rs
@@ -158,6 +157,12 @@ class Site:
     def counters(self) -> dict[str, int]:
         return Client(self.daemon.run_dir).snapshot().director.proxy_headers
 
+    def retransmissions(self) -> int:
+        """Return how many segments the client and the server have sent again."""
+        ends = (self.lab.client, self.lab.servers[0])
+        shown = (one.run(["nstat", "-aszj", "TcpRetransSegs"]).stdout for one in ends)
+        return sum(json.loads(text)["kernel"]["TcpRetransSegs"] for text in shown)
+
 
 IPVS: Final = pytest.param("ipvs", marks=(pytest.mark.long, pytest.mark.ipvs))
 
@@ -190,8 +195,10 @@ def site(
 
 def test_servers_see_the_client_and_pass_their_checks(site: Site) -> None:
     site.visit_all()
-    # A busy machine repeats packets, and their headers with them.
-    assert site.counters() == {"sent": 8, "repeated": ANY, "missing": 0}
+    counters = site.counters()
+    # A busy machine sends packets again, and only those may repeat a header.
+    assert counters.pop("repeated") <= site.retransmissions()
+    assert counters == {"sent": 8, "missing": 0}
     assert "PROXY headers" in output("status", "--run-dir", site.daemon.run_dir)
     with connect_in(site.lab.client, VIPS[0], rs.PLAIN, PATIENCE) as client:
         client.sendall(b"GET / HTTP/1.0\r\n\r\n")
