@@ -4,6 +4,7 @@ The pair is that of :mod:`lvskeeper.lab.synced`, with checks; connections go thr
 an advert with a wrong TTL came over IPv4.
 """
 
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from math import inf
@@ -172,15 +173,16 @@ def _wrong_ttl(_: Director, samples: Samples) -> bool:
     return {at["iname"]: value > 0 for at, value in samples} == {"web4": True, "web6": False}
 
 
-def _numbers(it: Director, samples: Samples) -> bool:
-    """keepalived's numbers of states, one for each address."""
-    told = {(at["iname"], value) for at, value in samples}
-    return told == {(name, 2.0 if it.master else 1.0) for name in INSTANCES} and len(samples) > 1
+def _numbers(interface: str, addresses: int) -> Judge:
+    """keepalived's number of the state, for so many addresses of each instance."""
 
+    def judge(it: Director, samples: Samples) -> bool:
+        told = Counter((at["iname"], at["intf"], value) for at, value in samples)
+        return told == {
+            (name, interface, 2.0 if it.master else 1.0): addresses for name in INSTANCES
+        }
 
-def _excluded(it: Director, samples: Samples) -> bool:
-    """The local addresses, which are on the other interface."""
-    return _numbers(it, samples) and {at["intf"] for at, _ in samples} == {"back"}
+    return judge
 
 
 def _virtual_states(it: Director, samples: Samples) -> bool:
@@ -354,8 +356,8 @@ SANE: Mapping[str, Judge] = {
     "lvskeeper_cluster_node_answers": each(0, 0),
     "lvskeeper_cluster_differences": each(0, 0),
     "keepalived_up": each(1, 1),
-    "keepalived_vrrp_state": _numbers,
-    "keepalived_vrrp_excluded_state": _excluded,
+    "keepalived_vrrp_state": _numbers(FRONT, 1),
+    "keepalived_vrrp_excluded_state": _numbers(BACK, 4),
     "keepalived_script_status": each(1, 1),
     "keepalived_become_master_total": _BECAME_MASTER,
     "keepalived_release_master_total": _RELEASED_MASTER,
