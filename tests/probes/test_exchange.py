@@ -69,7 +69,7 @@ async def test_a_truncated_answer_is_requested_again_over_tcp(wanted: str) -> No
     asked = []
 
     class Datagrams(asyncio.DatagramProtocol):
-        def connection_made(self, transport: asyncio.DatagramTransport) -> None:  # type: ignore[override]
+        def connection_made(self, transport):
             self.transport = transport
 
         def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
