@@ -145,7 +145,7 @@ def _print_json(loaded: "Loaded") -> None:
 
 
 def _print_text(path: str, loaded: "Loaded", *, github: bool) -> None:
-    from lvskeeper.config.build.compat import HINT
+    from lvskeeper.config.builder.compat import HINT
     from lvskeeper.config.diagnostics.diagnostic import render_github, render_text
 
     render = render_github if github else render_text

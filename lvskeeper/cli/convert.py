@@ -35,7 +35,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Convert the file; return the exit status."""
-    from lvskeeper.config.build.secrets import without_secrets
+    from lvskeeper.config.builder.secrets import without_secrets
     from lvskeeper.config.convert import Snapshot, convert, form_of, verify
     from lvskeeper.config.diagnostics.diagnostic import render_text
     from lvskeeper.config.load import judge

@@ -97,7 +97,7 @@ def read_nodes(
 
 
 def _rehearse(files: "list[NodeFile]", args: argparse.Namespace) -> int:
-    from lvskeeper.config.build.compat import HINT
+    from lvskeeper.config.builder.compat import HINT
     from lvskeeper.daemon.rehearsal.files import nodes_of
     from lvskeeper.daemon.rehearsal.rehearsal import Rehearsal
     from lvskeeper.daemon.rehearsal.unknown_peer import peer_notes

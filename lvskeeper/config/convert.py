@@ -88,7 +88,7 @@ def verify(
     again: Loaded = load(name, _Overlay(files, name, text), allow_empty=True, compat=compat)
     read = again.config
     if compat and read is not None:
-        from lvskeeper.config.build.compat_repair import mend
+        from lvskeeper.config.builder.compat_repair import mend
 
         # Without errors, duplicate names are still in the model.
         read, config = mend(read), mend(config)

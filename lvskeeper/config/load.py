@@ -8,9 +8,9 @@ from typing import Final, final
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from lvskeeper.config.build.blocks import RegexCompiler, any_regex
-from lvskeeper.config.build.builder import Built, build
-from lvskeeper.config.build.compat import (
+from lvskeeper.config.builder.blocks import RegexCompiler, any_regex
+from lvskeeper.config.builder.builder import Built, build
+from lvskeeper.config.builder.compat import (
     LeftOut,
     all_logged,
     asked_for,
@@ -19,8 +19,8 @@ from lvskeeper.config.build.compat import (
     relax,
     without_repeats,
 )
-from lvskeeper.config.build.last_load import LastLoad
-from lvskeeper.config.build.origin import Origin
+from lvskeeper.config.builder.last_load import LastLoad
+from lvskeeper.config.builder.origin import Origin
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, Severity, error
 from lvskeeper.config.diagnostics.source import NOWHERE, Files, Source, Span, Surroundings
@@ -169,7 +169,7 @@ def judge(
     diagnostics.sort(key=_order)
     diagnostics = without_repeats(_once(diagnostics), left_out)
     if built.broken or (compat and all_logged(diagnostics)):
-        from lvskeeper.config.build.compat_repair import mend
+        from lvskeeper.config.builder.compat_repair import mend
 
         config = mend(config)
     if compat:
@@ -184,7 +184,7 @@ def judge(
     left, switched_off = without(diagnostics, codes)
     relaxable = failed and all_logged(diagnostics)
     if left:
-        from lvskeeper.config.build.secrets import without_secrets
+        from lvskeeper.config.builder.secrets import without_secrets
 
         left = tuple(without_secrets(left))
     return Loaded(

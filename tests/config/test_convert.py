@@ -15,7 +15,7 @@ from support.paths import ROOT
 from support.tableconf import TableWriter, all_of
 
 from lvskeeper.cli.main import main
-from lvskeeper.config.build.builder import build
+from lvskeeper.config.builder.builder import build
 from lvskeeper.config.convert import convert
 from lvskeeper.config.diagnostics.source import Files
 from lvskeeper.config.keywords.keyword import Status

@@ -3,8 +3,8 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from lvskeeper.config.build.builder import Built
-from lvskeeper.config.build.origin import Origin
+from lvskeeper.config.builder.builder import Built
+from lvskeeper.config.builder.origin import Origin
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
 from lvskeeper.config.diagnostics.source import Span

@@ -5,8 +5,8 @@ from contextlib import suppress
 from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
-from lvskeeper.config.build.builder import Built
-from lvskeeper.config.build.findings import Script
+from lvskeeper.config.builder.builder import Built
+from lvskeeper.config.builder.findings import Script
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
 from lvskeeper.config.diagnostics.source import Files, Source, Span

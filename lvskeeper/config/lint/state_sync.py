@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Final
 
-from lvskeeper.config.build.builder import Built
+from lvskeeper.config.builder.builder import Built
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
 from lvskeeper.config.lint.context import known_names, place

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from lvskeeper.config.build.builder import Built
-from lvskeeper.config.build.origin import VrrpOrigin
+from lvskeeper.config.builder.builder import Built
+from lvskeeper.config.builder.origin import VrrpOrigin
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
 from lvskeeper.config.lint.context import known_names

@@ -5,7 +5,7 @@ from ipaddress import IPv4Address
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from lvskeeper.config.build.builder import Built
+from lvskeeper.config.builder.builder import Built
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, warning
 from lvskeeper.config.diagnostics.source import Span

@@ -3,8 +3,8 @@
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
-from lvskeeper.config.build.builder import Built
-from lvskeeper.config.build.origin import VrrpOrigin
+from lvskeeper.config.builder.builder import Built
+from lvskeeper.config.builder.origin import VrrpOrigin
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
 from lvskeeper.config.lint.bfd import lint_bfd

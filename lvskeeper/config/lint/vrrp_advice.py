@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from lvskeeper.config.build.origin import VrrpOrigin
+from lvskeeper.config.builder.origin import VrrpOrigin
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, warning
 from lvskeeper.config.lint.vrrp_instance import VrrpSite

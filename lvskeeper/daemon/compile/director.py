@@ -12,7 +12,7 @@ from zlib import crc32
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from lvskeeper.config.build.last_load import LastLoad
+from lvskeeper.config.builder.last_load import LastLoad
 from lvskeeper.config.every_node import HASHING
 from lvskeeper.config.keywords.state_sync import SOCKET
 from lvskeeper.config.lint.context import family_of, label_of

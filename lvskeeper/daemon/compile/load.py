@@ -48,7 +48,7 @@ def load_file(
     ``lvskeeper check``. This process may then change its network namespace.
     If *running* virtual servers are in force, the file must have one, unless *allow_empty*.
     """
-    from lvskeeper.config.build.compat import HINT
+    from lvskeeper.config.builder.compat import HINT
     from lvskeeper.config.diagnostics.codes import Code
     from lvskeeper.config.diagnostics.diagnostic import render_text
     from lvskeeper.config.every_node import load_for_every_node

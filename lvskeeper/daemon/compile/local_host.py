@@ -178,7 +178,7 @@ class LocalHost:
 
     def file_problem(self, path: str, *, secret: bool) -> tuple[str, str, str] | None:
         """Return why a file cannot be used: the name of a code, the reason and a hint."""
-        from lvskeeper.config.build.findings import safe_mode
+        from lvskeeper.config.builder.findings import safe_mode
         from lvskeeper.kernel.system.config_files import LocalFiles
 
         files = LocalFiles()

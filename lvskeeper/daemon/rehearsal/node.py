@@ -5,7 +5,7 @@ from functools import cached_property
 from math import inf
 from typing import Final, NamedTuple, final
 
-from lvskeeper.config.build.origin import Origin
+from lvskeeper.config.builder.origin import Origin
 from lvskeeper.config.model.config import Config
 from lvskeeper.daemon.compile.router import compile_router, written_tracks
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec

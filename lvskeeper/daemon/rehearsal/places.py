@@ -2,7 +2,7 @@
 
 from typing import Final, NamedTuple, final
 
-from lvskeeper.config.build.origin import VrrpOrigin
+from lvskeeper.config.builder.origin import VrrpOrigin
 from lvskeeper.config.diagnostics.source import Span
 from lvskeeper.config.lint.context import place
 from lvskeeper.config.lint.vrrp_instance import entries_of

@@ -14,7 +14,7 @@ from typing import Final, TypeAlias, final
 
 from msgspec.structs import replace
 
-from lvskeeper.config.build.habits import QUOTES
+from lvskeeper.config.builder.habits import QUOTES
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic
 from lvskeeper.config.diagnostics.source import Expansion, Source
 from lvskeeper.config.keywords.table import BLOCKS

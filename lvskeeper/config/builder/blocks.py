@@ -3,9 +3,9 @@
 from collections.abc import Callable, Sequence
 from typing import Final, TypeAlias
 
-from lvskeeper.config.build.compat import OPTIONAL
-from lvskeeper.config.build.findings import FindingCollector
-from lvskeeper.config.build.origin import Origin
+from lvskeeper.config.builder.compat import OPTIONAL
+from lvskeeper.config.builder.findings import FindingCollector
+from lvskeeper.config.builder.origin import Origin
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.source import Files
 from lvskeeper.config.keywords.keyword import Keyword, Status

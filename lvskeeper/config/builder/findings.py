@@ -6,8 +6,8 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.config.build.habits import DASHES, IGNORED, QUOTES, of_keyword, of_value
-from lvskeeper.config.build.salvage import is_needed, keeps_part, salvage
+from lvskeeper.config.builder.habits import DASHES, IGNORED, QUOTES, of_keyword, of_value
+from lvskeeper.config.builder.salvage import is_needed, keeps_part, salvage
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, LimitError, error, warning
 from lvskeeper.config.diagnostics.source import Files

@@ -5,11 +5,11 @@ from typing import TYPE_CHECKING, Any, Final, final
 
 from msgspec import Struct, convert
 
-from lvskeeper.config.build.blocks import BlockReader, RegexCompiler, any_regex
-from lvskeeper.config.build.checks import read_check
-from lvskeeper.config.build.findings import Script
-from lvskeeper.config.build.last_load import LastLoad, Words
-from lvskeeper.config.build.origin import Origin, VrrpOrigin
+from lvskeeper.config.builder.blocks import BlockReader, RegexCompiler, any_regex
+from lvskeeper.config.builder.checks import read_check
+from lvskeeper.config.builder.findings import Script
+from lvskeeper.config.builder.last_load import LastLoad, Words
+from lvskeeper.config.builder.origin import Origin, VrrpOrigin
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, LimitError
 from lvskeeper.config.diagnostics.source import Files
@@ -24,7 +24,7 @@ from lvskeeper.config.syntax.directive import Directive, Tree
 from lvskeeper.config.values.value_error import BadValueError
 
 if TYPE_CHECKING:
-    from lvskeeper.config.build.vrrp import VrrpBuilder
+    from lvskeeper.config.builder.vrrp import VrrpBuilder
 
 
 _SERVERS: Final = frozenset({"real_server", "backup_real_server"})
@@ -163,7 +163,7 @@ class Builder(BlockReader):
 
     def vrrp(self) -> "VrrpBuilder":
         """Return the builder of the blocks of VRRP; it is imported only if needed."""
-        from lvskeeper.config.build.vrrp import VrrpBuilder
+        from lvskeeper.config.builder.vrrp import VrrpBuilder
 
         return VrrpBuilder(self, self.files)
 

@@ -17,7 +17,7 @@ def mend(config: Config) -> Config:
     groups = {one.name: one.members for one in config.virtual_server_groups}
     vrrp = config.vrrp
     if vrrp is not None:
-        from lvskeeper.config.build.compat_repair_vrrp import mend_vrrp
+        from lvskeeper.config.builder.compat_repair_vrrp import mend_vrrp
 
         vrrp = mend_vrrp(vrrp)
     servers = tuple(_served(one, groups) for one in config.virtual_servers)

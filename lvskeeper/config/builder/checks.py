@@ -7,7 +7,7 @@ from lvskeeper.config.keywords.checks import OF_THE_CHECK
 from lvskeeper.config.syntax.directive import Directive
 
 if TYPE_CHECKING:
-    from lvskeeper.config.build.blocks import BlockReader
+    from lvskeeper.config.builder.blocks import BlockReader
 
 
 class _Needed(NamedTuple):

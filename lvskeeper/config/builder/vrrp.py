@@ -3,8 +3,8 @@
 import posixpath
 from typing import TYPE_CHECKING, Any, Final, final
 
-from lvskeeper.config.build.findings import safe_mode
-from lvskeeper.config.build.origin import VrrpOrigin
+from lvskeeper.config.builder.findings import safe_mode
+from lvskeeper.config.builder.origin import VrrpOrigin
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.keywords.keyword import Keyword
 from lvskeeper.config.keywords.table import BLOCKS, ROOT
@@ -16,7 +16,7 @@ from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.vrrp.auth_hmac import MAX_SECRET, MIN_SECRET
 
 if TYPE_CHECKING:
-    from lvskeeper.config.build.blocks import BlockReader
+    from lvskeeper.config.builder.blocks import BlockReader
     from lvskeeper.config.diagnostics.source import Files
 
 _REQUIRED: Final = {
