@@ -6,7 +6,13 @@ from typing import Final, TypeAlias, final
 from msgspec import Struct
 
 from lvskeeper.config.diagnostics.source import Span
-from lvskeeper.config.model.config import GroupMember, RealServer, VirtualServer, VirtualServerGroup
+from lvskeeper.config.model.config import (
+    GroupMember,
+    RealServer,
+    VirtualServer,
+    VirtualServerGroup,
+    family_of,
+)
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.units import Address
 
@@ -44,28 +50,6 @@ class Site(Struct, frozen=True):
     def name(self) -> Span:
         """The place of the address, the fwmark or the group name."""
         return self.at.span(1 if self.server.address else 2)
-
-
-def family_of(server: VirtualServer, member: GroupMember) -> int:
-    """Return the address family of a member, as an address length.
-
-    For a fwmark, the member or the virtual server sets it; otherwise the real servers do.
-    """
-    if member.address:
-        return len(member.address)
-    named = member.ip_family or server.ip_family
-    if named:
-        return 4 if named == "inet" else 16
-    return len(server.real_servers[0].address) if server.real_servers else 4
-
-
-def label_of(server: VirtualServer, members: Sequence[GroupMember]) -> str:
-    """Return the label of a virtual server that uses a group."""
-    # A group can be served with several protocols, and a group of fwmarks with both families: the
-    # label must distinguish them.
-    suffix = "" if server.protocol == "TCP" else f" {server.protocol.lower()}"
-    family = " inet6" if family_of(server, members[0]) == 16 else ""
-    return f"group {server.group}{suffix}{family}"
 
 
 def place(directive: Directive, *names: str, word: int = 1) -> Span:

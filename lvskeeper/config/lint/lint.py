@@ -8,7 +8,7 @@ from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
 from lvskeeper.config.lint.checks import mail_rules, tracking_checks
 from lvskeeper.config.lint.clients_way import lint_clients_way
 from lvskeeper.config.lint.cluster import lint_cluster
-from lvskeeper.config.lint.context import Site, family_of, known_names, label_of, site_of
+from lvskeeper.config.lint.context import Site, known_names, site_of
 from lvskeeper.config.lint.fullnat import lint_fullnat
 from lvskeeper.config.lint.global_defs import lint_globals
 from lvskeeper.config.lint.model_rules import broken_rules
@@ -22,7 +22,7 @@ from lvskeeper.config.lint.virtual_server import (
     sticks,
     sticks_by_udp,
 )
-from lvskeeper.config.model.config import Config, LocalAddressGroup
+from lvskeeper.config.model.config import Config, LocalAddressGroup, family_of, label_of
 from lvskeeper.config.values.numbers import expand
 
 

@@ -3,7 +3,7 @@
 :mod:`lvskeeper.daemon.compile.director` applies inherited values and defaults of checks.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, Literal, final
 
 from msgspec import field
@@ -285,6 +285,28 @@ WEIGHING: Final = frozenset({"wrr", "wlc", "sed", "nq"})
 """Schedulers that give a server its part by weight, and may change it without moving clients."""
 KEEP_ADDRESS: Final = frozenset({"DR", "TUN"})
 """The methods with which packets reach real servers at the virtual address."""
+
+
+def family_of(server: VirtualServer, member: GroupMember) -> int:
+    """Return the address family of a member, as an address length.
+
+    For a fwmark, the member or the virtual server sets it; otherwise the real servers do.
+    """
+    if member.address:
+        return len(member.address)
+    named = member.ip_family or server.ip_family
+    if named:
+        return 4 if named == "inet" else 16
+    return len(server.real_servers[0].address) if server.real_servers else 4
+
+
+def label_of(server: VirtualServer, members: Sequence[GroupMember]) -> str:
+    """Return the label of a virtual server that uses a group."""
+    # A group can be served with several protocols, and a group of fwmarks with both families: the
+    # label must distinguish them.
+    suffix = "" if server.protocol == "TCP" else f" {server.protocol.lower()}"
+    family = " inet6" if family_of(server, members[0]) == 16 else ""
+    return f"group {server.group}{suffix}{family}"
 
 
 def crosses_families(server: VirtualServer) -> bool:

@@ -15,7 +15,6 @@ from msgspec.structs import replace
 from lvskeeper.config.builder.last_load import LastLoad
 from lvskeeper.config.every_node import HASHING
 from lvskeeper.config.keywords.state_sync import SOCKET
-from lvskeeper.config.lint.context import family_of, label_of
 from lvskeeper.config.model.config import (
     KEEP_ADDRESS,
     WEIGHING,
@@ -28,6 +27,8 @@ from lvskeeper.config.model.config import (
     SynRate,
     VirtualServer,
     crosses_families,
+    family_of,
+    label_of,
 )
 from lvskeeper.config.model.vrrp_config import VrrpConfig, VrrpGlobals
 from lvskeeper.config.values.numbers import expand
