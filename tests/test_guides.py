@@ -13,7 +13,8 @@ from lvskeeper.config.load import load
 from lvskeeper.daemon.planning.change import Effect
 from lvskeeper.errors import ExitStatus
 from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
-from lvskeeper.observe.events.catalogue import RealServerDown, catalogue
+from lvskeeper.observe.events.catalogue import catalogue
+from lvskeeper.observe.events.health import RealServerDown
 from lvskeeper.observe.logs.keepalived_log import lines_of
 
 DOCS = ROOT / "docs"

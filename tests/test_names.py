@@ -32,7 +32,7 @@ from lvskeeper.daemon.notify.server_text import virtual_line
 from lvskeeper.daemon.notify.vrrp_text import alert, state_line
 from lvskeeper.fullnat.ruleset import render
 from lvskeeper.ipvs.overrides import Book, Kind, Order, Subject
-from lvskeeper.observe.events.catalogue import QuorumLost
+from lvskeeper.observe.events.health import QuorumLost
 from lvskeeper.observe.events.vrrp import VrrpPriorityChanged
 from lvskeeper.observe.logs.keepalived_log import lines_of
 from lvskeeper.observe.logs.render import LogFormat, make_emit

@@ -7,7 +7,7 @@ from typing import Final, TypeAlias, final
 from lvskeeper.health.checker import Checker
 from lvskeeper.health.pool import Pool
 from lvskeeper.ipvs.types import DestKey
-from lvskeeper.observe.events import catalogue as events
+from lvskeeper.observe.events import health as events
 from lvskeeper.observe.logs.render import Emit
 
 DAY: Final = 86_400.0

@@ -35,10 +35,9 @@ from lvskeeper.health.pool import (
 )
 from lvskeeper.health.spec import QuorumSpec
 from lvskeeper.ipvs.types import DestKey
-from lvskeeper.observe.events import catalogue as events
-from lvskeeper.observe.events import health as health_events
-from lvskeeper.observe.events import vrrp as vrrp_events
+from lvskeeper.observe.events import health as events
 from lvskeeper.observe.events.event import Event
+from lvskeeper.observe.events.notify import NotifyTroubled
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
 
@@ -54,7 +53,7 @@ class DirectorNotifier:
         self._mail_settings = msgspec.Raw()
         self._runner = ScriptRunner()
         self._scripts = ScriptQueue(self._on_script_done, self._runner)
-        self._pipes = Fifos(lambda text: emit(vrrp_events.NotifyTroubled(text)), self._runner)
+        self._pipes = Fifos(lambda text: emit(NotifyTroubled(text)), self._runner)
         self._waiting: list[Callable[[], None]] | None = None
         """Scripts, pipe lines and mails that wait for :meth:`release`, in order."""
 
@@ -148,10 +147,10 @@ class DirectorNotifier:
             case ServerDown():
                 self._server_down(virtual, effect)
             case BackupsServe(down=down, servers=servers):
-                self._emit(health_events.BackupServersServe(name, f"{down} of {servers}"))
+                self._emit(events.BackupServersServe(name, f"{down} of {servers}"))
                 self._run(virtual, virtual.failover_up, {"event": "failover_up"})
             case BackupsRest(up=up):
-                self._emit(health_events.BackupServersRest(name, up))
+                self._emit(events.BackupServersRest(name, up))
                 self._run(virtual, virtual.failover_down, {"event": "failover_down"})
             case _:
                 self._report_quorum(virtual, effect)

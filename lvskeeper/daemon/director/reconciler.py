@@ -51,6 +51,7 @@ from lvskeeper.ipvs.types import DestKey, Forward, ServiceKey
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.nft.reject_filter import RejectFilter
 from lvskeeper.observe.events import catalogue as events
+from lvskeeper.observe.events.health import HealthApplied
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.refusals import view_refusals
 from lvskeeper.observe.status.views import RefusalView
@@ -376,7 +377,7 @@ class Reconciler:
         if outcome.operations:
             took = format_duration(time.monotonic() - since)
             names = ", ".join(item.spec.name for item in changed)
-            self._emit(events.HealthApplied(names, outcome.operations, outcome.refused, took))
+            self._emit(HealthApplied(names, outcome.operations, outcome.refused, took))
         await self._owned.note_health(changed)
 
     async def follow(self) -> None:

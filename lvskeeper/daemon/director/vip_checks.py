@@ -19,7 +19,7 @@ from lvskeeper.health.vip_findings import comparisons, find_cause, is_about_vip
 from lvskeeper.ipvs.types import DestKey
 from lvskeeper.kernel.network.vip_checks import HOOK, VipCheckPrograms, give_marks
 from lvskeeper.kernel.toa.prepare import VIP_CHECK, pins_of
-from lvskeeper.observe.events import health as events
+from lvskeeper.observe.events import vips as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.probes.ask import ask
 

@@ -25,6 +25,7 @@ from lvskeeper.kernel.network.late_traffic import (
 )
 from lvskeeper.kernel.system.namespace import ipvs_is_separate
 from lvskeeper.observe.events import health as events
+from lvskeeper.observe.events import vips as vip_events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_address
 
@@ -54,7 +55,7 @@ class VipPlacement:
         self._awaited = OutsideAddresses() if ipvs_is_separate() else host
         self._on_rest = on_rest
         self._owned = OwnedAddresses(
-            emit, host, owned, save, changed=events.VipBound, refused=_refused
+            emit, host, owned, save, changed=vip_events.VipBound, refused=_refused
         )
         self._held: dict[str, tuple[PlacedAddress, ...]] = {}
         """By virtual server with a quorum, the addresses that it needs on a device."""
@@ -178,5 +179,5 @@ class VipPlacement:
             self._on_rest(paused)
 
 
-def _refused(refusal: AddressRefusal) -> events.VipBindFailed:
-    return events.VipBindFailed(str(refusal), refusal.reason, refusal.hint)
+def _refused(refusal: AddressRefusal) -> vip_events.VipBindFailed:
+    return vip_events.VipBindFailed(str(refusal), refusal.reason, refusal.hint)

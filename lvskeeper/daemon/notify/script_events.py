@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from lvskeeper.daemon.notify.script_queue import ScriptOutcome
-from lvskeeper.observe.events import catalogue as events
+from lvskeeper.observe.events import notify as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.units import format_duration
 

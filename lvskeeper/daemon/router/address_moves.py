@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, TypeAlias, final
 
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime
-from lvskeeper.observe.events.vrrp import VipMoving
+from lvskeeper.observe.events.vips import VipMoving
 from lvskeeper.units import NO_ADDRESS, Address, format_address
 from lvskeeper.vrrp import events as ev
 from lvskeeper.vrrp.contention import SILENT_AFTER

@@ -11,6 +11,7 @@ from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network.interfaces import InterfaceGoneError, find_interface
 from lvskeeper.kernel.network.neighbour_claims import ClaimReceiver
+from lvskeeper.observe.events import vips as vip_events
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.units import Address, format_address, format_duration
@@ -37,7 +38,7 @@ class ClaimListener:
         self._loop = asyncio.get_running_loop()
         self._claims = Claims()
         self._held: dict[Place, InstanceRuntime] = {}
-        self._unreported: dict[Place, list[events.VipClaimed]] = {}
+        self._unreported: dict[Place, list[vip_events.VipClaimed]] = {}
         """Claims that are reported with the next answer: until then they may prove rightful."""
         self._receivers: dict[SocketKey, ClaimReceiver] = {}
         self._watched: dict[SocketKey, frozenset[Address]] = {}
@@ -116,7 +117,7 @@ class ClaimListener:
                 again.append(place)
             if verdict.report:
                 address, mac = format_address(claim.address), claim.mac.hex(":")
-                event = events.VipClaimed(runtime.name, address, key.device, mac)
+                event = vip_events.VipClaimed(runtime.name, address, key.device, mac)
                 self._unreported.setdefault(place, []).append(event)
         self._announce(again)
 

@@ -17,6 +17,7 @@ from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.daemon.specs.router import Notifies, RouterSpec
 from lvskeeper.daemon.tracking import events as news
+from lvskeeper.observe.events import notify as notify_events
 from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.units import format_duration
@@ -61,7 +62,7 @@ class VrrpNotifier:
         """Event name and script of the last event of each instance."""
         self._scripts = ScriptQueue(self._on_script, runner, deadline=script_deadline)
         self._pipes = Fifos(
-            lambda text: tell(vrrp_events.NotifyTroubled(text)), runner, reader_pause=reader_pause
+            lambda text: tell(notify_events.NotifyTroubled(text)), runner, reader_pause=reader_pause
         )
 
     def configure(self, spec: RouterSpec) -> None:

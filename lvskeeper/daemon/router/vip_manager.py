@@ -17,7 +17,7 @@ from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network.rtnetlink import Refusal, RouteClient, forbidden
-from lvskeeper.observe.events import vrrp as vrrp_events
+from lvskeeper.observe.events import vips as vip_events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.units import Address, format_duration
 from lvskeeper.vrrp import events as ev
@@ -136,7 +136,7 @@ class VipManager:
         names, result = self._installer.remove_leftovers(possible, owned)
         if names:
             took = format_duration(result.seconds)
-            self._driver.emit(vrrp_events.VipsReleased("earlier run", names, took))
+            self._driver.emit(vip_events.VipsReleased("earlier run", names, took))
 
     def on_reload(
         self,
@@ -209,12 +209,12 @@ class VipManager:
         if owner in self._in_place:
             self._in_place.discard(owner)
             took = format_duration(result.seconds)
-            self._driver.emit(vrrp_events.VipsReleased(runtime.name, str(held), took))
+            self._driver.emit(vip_events.VipsReleased(runtime.name, str(held), took))
         self._tell_kept(owner, result)
 
     def _tell_held(self, owner: str, held: Holdings, seconds: float) -> None:
         self._driver.emit(
-            vrrp_events.VipsHeld(
+            vip_events.VipsHeld(
                 self._names.get(owner, owner),
                 ", ".join(map(str, held.addresses)),
                 len(held.routes),
@@ -233,7 +233,7 @@ class VipManager:
     def _tell_once(self, what: Hashable, owner: str, refusals: tuple[Refusal, ...]) -> None:
         name = self._names.get(owner, owner)
         problems = {
-            str(one): vrrp_events.VipRefused(name, str(one.change), one.reason, one.hint)
+            str(one): vip_events.VipRefused(name, str(one.change), one.reason, one.hint)
             for one in refusals
         }
         for event in self._problems.update(what, problems):
@@ -274,7 +274,7 @@ class VipManager:
                 for runtime in self._driver.runtimes.values()
                 if any(held.address == stray.address for held in runtime.config.addresses)
             )
-            self._driver.emit(vrrp_events.VipStray(instances, str(stray), by))
+            self._driver.emit(vip_events.VipStray(instances, str(stray), by))
 
     # -- losses
 
@@ -351,7 +351,7 @@ class VipManager:
         if runtime is not None:
             runtime.counters.lost += 1
             count = runtime.counters.lost
-        self._driver.emit(vrrp_events.VipLost(self._names.get(owner, owner), what, by, count))
+        self._driver.emit(vip_events.VipLost(self._names.get(owner, owner), what, by, count))
         if owner in self._waiting:
             return
         pause = self._restored.get(owner, -inf) + RESTORE_PAUSE - now

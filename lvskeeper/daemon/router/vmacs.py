@@ -17,7 +17,7 @@ from lvskeeper.kernel.network.rtnetlink_changes import (
 )
 from lvskeeper.kernel.network.vmac import Device, Vmacs, is_like
 from lvskeeper.kernel.system.sysctls import Finding
-from lvskeeper.observe.events import vrrp as events
+from lvskeeper.observe.events import vips as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.sysctls import sysctl_event
 from lvskeeper.units import NO_ADDRESS, Address

@@ -64,7 +64,7 @@ from lvskeeper.daemon.supervisor.systemd import SystemdStatus
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.namespace import choose_ipvs_namespace, enter_namespace
 from lvskeeper.observe.events import catalogue as events
-from lvskeeper.observe.events import vrrp as vrrp_events
+from lvskeeper.observe.events import notify as notify_events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.snapshot import ReloadView
 from lvskeeper.units import format_duration
@@ -484,9 +484,9 @@ class Supervisor:
 
     def _on_mail(self, sent: bool, detail: str) -> None:
         if sent:
-            self._emit(vrrp_events.MailSent(detail))
+            self._emit(notify_events.MailSent(detail))
         else:
-            self._emit(vrrp_events.MailFailed(detail))
+            self._emit(notify_events.MailFailed(detail))
 
     def _keeps_services(self) -> bool:
         """Return whether this stop must leave the director's entries in the kernel."""

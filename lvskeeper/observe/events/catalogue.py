@@ -1,4 +1,4 @@
-"""The event catalogue: one class for each event that lvskeeper logs.
+"""The catalogue of all events, and the events of the daemon itself and of the IPVS table.
 
 The class is the single source of the documentation: its docstring says what happened, ``CURE`` what
 to do, and the annotated fields what the event contains. Event names and fields are stable.
@@ -165,24 +165,6 @@ class OperationRefused(Event, frozen=True):
 
 
 @final
-class ProbeBroken(Event, frozen=True):
-    """A check could not run because of a problem on the director.
-
-    The state of the real server is unknown.
-    """
-
-    NAME: ClassVar = "probe_broken"
-    LEVEL: ClassVar = Level.ERROR
-    CURE: ClassVar = (
-        "Provide what `reason` names, for example a file, a source address or more open files."
-    )
-    virtual_server: Annotated[str, "the virtual server"]
-    real_server: Annotated[str, "the real server"]
-    check: Annotated[str, "the check"]
-    reason: Annotated[str, "what failed on the director"]
-
-
-@final
 class DaemonStopping(Event, frozen=True):
     """The daemon received a request to stop."""
 
@@ -310,164 +292,6 @@ class ServiceRemoved(Event, frozen=True):
 
 
 @final
-class RealServerUp(Event, frozen=True):
-    """A real server passed its checks again and receives new connections."""
-
-    NAME: ClassVar = "real_server_up"
-    LEVEL: ClassVar = Level.NOTICE
-    virtual_server: Annotated[str, "the virtual server"]
-    real_server: Annotated[str, "the real server"]
-    reason: Annotated[str, "the check that succeeded"]
-
-
-@final
-class RealServerDown(Event, frozen=True):
-    """A real server failed a check and receives no new connections."""
-
-    NAME: ClassVar = "real_server_down"
-    LEVEL: ClassVar = Level.WARNING
-    CURE: ClassVar = "Examine the real server; `phase` and `reason` say where the probe failed."
-    virtual_server: Annotated[str, "the virtual server"]
-    real_server: Annotated[str, "the real server"]
-    check: Annotated[str, "the check that failed"]
-    attempts: Annotated[int, "number of consecutive failed probes"]
-    phase: Annotated[str, "step that failed: connect, tls, send, status, body or timeout"]
-    reason: Annotated[str, "why this step failed"]
-    probe_took: Annotated[str, "duration of the last probe"]
-
-
-@final
-class ProbeFailed(Event, frozen=True):
-    """A probe failed; more probes must fail before the server counts as down."""
-
-    NAME: ClassVar = "probe_failed"
-    virtual_server: Annotated[str, "the virtual server"]
-    real_server: Annotated[str, "the real server"]
-    check: Annotated[str, "the check"]
-    phase: Annotated[str, "step that failed"]
-    reason: Annotated[str, "why this step failed"]
-    attempt: Annotated[str, "number of the attempt, and how many are allowed"]
-    took: Annotated[str, "duration of the probe"]
-
-
-@final
-class RealServerHeld(Event, frozen=True):
-    """A real server passes its checks again, but went down too often in a short time.
-
-    It must pass its checks for `wait` before it receives connections.
-    """
-
-    NAME: ClassVar = "real_server_held"
-    LEVEL: ClassVar = Level.WARNING
-    CURE: ClassVar = "Find out why the server keeps failing; `flap_damping` sets the limits."
-    virtual_server: Annotated[str, "the virtual server"]
-    real_server: Annotated[str, "the real server"]
-    check: Annotated[str, "the check"]
-    wait: Annotated[str, "how long the server must pass its checks"]
-
-
-@final
-class CheckUnknown(Event, frozen=True):
-    """A check had no result for three intervals, so its state is unknown.
-
-    The real server keeps the state that it had.
-    """
-
-    NAME: ClassVar = "check_unknown"
-    LEVEL: ClassVar = Level.WARNING
-    CURE: ClassVar = (
-        "Look for `probe_broken` events and a high load. For a script check, see whether the "
-        "process that runs scripts has stopped."
-    )
-    virtual_server: Annotated[str, "the virtual server"]
-    real_server: Annotated[str, "the real server"]
-    check: Annotated[str, "the check"]
-    silent: Annotated[str, "time since the last result"]
-
-
-@final
-class CertificateExpires(Event, frozen=True):
-    """The certificate of a real server expires soon or has expired; logged once a day."""
-
-    NAME: ClassVar = "certificate_expires"
-    LEVEL: ClassVar = Level.WARNING
-    CURE: ClassVar = "Renew the certificate on the real server."
-    virtual_server: Annotated[str, "the virtual server"]
-    real_server: Annotated[str, "the real server"]
-    check: Annotated[str, "the check"]
-    expires: Annotated[str, "when it expires (ISO 8601, UTC)"]
-    days: Annotated[int, "whole days until then; -1 if it has expired"]
-
-
-@final
-class WeightChanged(Event, frozen=True):
-    """A check changed the weight of a real server."""
-
-    NAME: ClassVar = "weight_changed"
-    LEVEL: ClassVar = Level.NOTICE
-    virtual_server: Annotated[str, "the virtual server"]
-    real_server: Annotated[str, "the real server"]
-    check: Annotated[str, "the check"]
-    before: Annotated[int, "the old weight"]
-    weight: Annotated[int, "the new weight"]
-
-
-@final
-class QuorumGained(Event, frozen=True):
-    """The quorum is reached, so the real servers serve the virtual server."""
-
-    NAME: ClassVar = "quorum_gained"
-    LEVEL: ClassVar = Level.NOTICE
-    virtual_server: Annotated[str, "the virtual server"]
-    weight: Annotated[int, "total weight of the real servers that are up"]
-    needed: Annotated[int, "quorum plus hysteresis"]
-    sorry_server: Annotated[str, "the sorry server that is no longer used, if one is configured"]
-
-
-@final
-class QuorumMissing(Event, frozen=True):
-    """A virtual server starts without its quorum.
-
-    The sorry server serves it, if one is configured.
-    """
-
-    NAME: ClassVar = "quorum_missing"
-    LEVEL: ClassVar = Level.WARNING
-    CURE: ClassVar = "Repair the real servers, or lower `quorum`."
-    virtual_server: Annotated[str, "the virtual server"]
-    weight: Annotated[int, "total weight of the real servers that are up"]
-    needed: Annotated[int, "quorum plus hysteresis"]
-
-
-@final
-class QuorumLost(Event, frozen=True):
-    """The quorum is lost.
-
-    The sorry server takes over; without a sorry server, the virtual server is down.
-    """
-
-    NAME: ClassVar = "quorum_lost"
-    LEVEL: ClassVar = Level.ERROR
-    CURE: ClassVar = "Repair the real servers, or lower `quorum`."
-    virtual_server: Annotated[str, "the virtual server"]
-    weight: Annotated[int, "total weight of the real servers that are up"]
-    needed: Annotated[int, "quorum minus hysteresis"]
-    sorry_server: Annotated[str, "the sorry server that takes over, if one is configured"]
-
-
-@final
-class HealthApplied(Event, frozen=True):
-    """Changes that follow from check results are in the kernel's IPVS table."""
-
-    NAME: ClassVar = "health_applied"
-    LEVEL: ClassVar = Level.DEBUG
-    virtual_servers: Annotated[str, "the affected virtual servers"]
-    operations: Annotated[int, "changes made to the table in one batch"]
-    refused: Annotated[int, "changes that the kernel refused"]
-    took: Annotated[str, "time from the deciding probe result to the kernel's acknowledgement"]
-
-
-@final
 class DriftRepaired(Event, frozen=True):
     """Another program changed the kernel's IPVS table; lvskeeper restored it."""
 
@@ -505,47 +329,6 @@ class SysctlWrong(Event, frozen=True):
     value: Annotated[str, "its value, or why lvskeeper cannot read or set it"]
     wanted: Annotated[str, "the required value"]
     consequence: Annotated[str, "what fails with the wrong value"]
-
-
-@final
-class ScriptDone(Event, frozen=True):
-    """A notify or quorum script ended with status 0."""
-
-    NAME: ClassVar = "script_done"
-    PRIVATE: ClassVar = frozenset({"arguments"})
-    subject: Annotated[str, "the instance, group or server that changed its state"]
-    command: Annotated[str, "the program"]
-    took: Annotated[str, "its duration"]
-    arguments: Annotated[str, "its arguments; not in logs, as they may hold a password"] = ""
-
-
-@final
-class ScriptsSkipped(Event, frozen=True):
-    """The state changed again before the scripts for earlier changes had ended.
-
-    Only the script of the latest change runs; the others were skipped.
-    """
-
-    NAME: ClassVar = "scripts_skipped"
-    LEVEL: ClassVar = Level.WARNING
-    CURE: ClassVar = "Make the script faster, or find out why the state changes so often."
-    subject: Annotated[str, "the instance, group or server that changed its state"]
-    skipped: Annotated[int, "scripts that were not run"]
-
-
-@final
-class ScriptFailed(Event, frozen=True):
-    """A notify or quorum script failed, timed out, or could not be started."""
-
-    NAME: ClassVar = "script_failed"
-    PRIVATE: ClassVar = frozenset({"arguments"})
-    LEVEL: ClassVar = Level.ERROR
-    CURE: ClassVar = "Run the command by hand as the script user; `output` has its last lines."
-    subject: Annotated[str, "the instance, group or server that changed its state"]
-    command: Annotated[str, "the program"]
-    status: Annotated[str, "exit status, signal or timeout"]
-    output: Annotated[str, "its last output"]
-    arguments: Annotated[str, "its arguments; not in logs, as they may hold a password"] = ""
 
 
 @final
@@ -592,7 +375,9 @@ def catalogue() -> tuple[type[Event], ...]:
     import lvskeeper.observe.events.dry_run
     import lvskeeper.observe.events.fullnat
     import lvskeeper.observe.events.health
+    import lvskeeper.observe.events.notify
     import lvskeeper.observe.events.operator
+    import lvskeeper.observe.events.vips
     import lvskeeper.observe.events.vrrp  # noqa: F401 - see above
 
     by_name = {kind.NAME: kind for kind in Event.__subclasses__()}

@@ -1,7 +1,4 @@
-"""The events of addresses on devices, of paused checks, incomplete pages and silent servers.
-
-See :mod:`lvskeeper.observe.events.catalogue`.
-"""
+"""The events of real servers: their checks, weights and replies, and the quorum."""
 
 from typing import Annotated, ClassVar, final
 
@@ -9,26 +6,179 @@ from lvskeeper.observe.events.event import Event, Level
 
 
 @final
-class VipBound(Event, frozen=True):
-    """A virtual address was added to its device with the quorum, or removed after its loss."""
+class RealServerUp(Event, frozen=True):
+    """A real server passed its checks again and receives new connections."""
 
-    NAME: ClassVar = "vip_bound"
+    NAME: ClassVar = "real_server_up"
     LEVEL: ClassVar = Level.NOTICE
-    address: Annotated[str, "the address"]
-    device: Annotated[str, "the device of `vip_bind_dev`"]
-    change: Annotated[str, "added, removed, or restored after another program had removed it"]
+    virtual_server: Annotated[str, "the virtual server"]
+    real_server: Annotated[str, "the real server"]
+    reason: Annotated[str, "the check that succeeded"]
 
 
 @final
-class VipBindFailed(Event, frozen=True):
-    """A virtual address could not be added to its device or removed from it; lvskeeper retries."""
+class RealServerDown(Event, frozen=True):
+    """A real server failed a check and receives no new connections."""
 
-    NAME: ClassVar = "vip_bind_failed"
+    NAME: ClassVar = "real_server_down"
+    LEVEL: ClassVar = Level.WARNING
+    CURE: ClassVar = "Examine the real server; `phase` and `reason` say where the probe failed."
+    virtual_server: Annotated[str, "the virtual server"]
+    real_server: Annotated[str, "the real server"]
+    check: Annotated[str, "the check that failed"]
+    attempts: Annotated[int, "number of consecutive failed probes"]
+    phase: Annotated[str, "step that failed: connect, tls, send, status, body or timeout"]
+    reason: Annotated[str, "why this step failed"]
+    probe_took: Annotated[str, "duration of the last probe"]
+
+
+@final
+class ProbeFailed(Event, frozen=True):
+    """A probe failed; more probes must fail before the server counts as down."""
+
+    NAME: ClassVar = "probe_failed"
+    virtual_server: Annotated[str, "the virtual server"]
+    real_server: Annotated[str, "the real server"]
+    check: Annotated[str, "the check"]
+    phase: Annotated[str, "step that failed"]
+    reason: Annotated[str, "why this step failed"]
+    attempt: Annotated[str, "number of the attempt, and how many are allowed"]
+    took: Annotated[str, "duration of the probe"]
+
+
+@final
+class ProbeBroken(Event, frozen=True):
+    """A check could not run because of a problem on the director.
+
+    The state of the real server is unknown.
+    """
+
+    NAME: ClassVar = "probe_broken"
     LEVEL: ClassVar = Level.ERROR
-    CURE: ClassVar = "Follow the instruction in `hint`."
-    change: Annotated[str, "the requested change"]
-    reason: Annotated[str, "why the kernel refused it"]
-    hint: Annotated[str, "what to do"]
+    CURE: ClassVar = (
+        "Provide what `reason` names, for example a file, a source address or more open files."
+    )
+    virtual_server: Annotated[str, "the virtual server"]
+    real_server: Annotated[str, "the real server"]
+    check: Annotated[str, "the check"]
+    reason: Annotated[str, "what failed on the director"]
+
+
+@final
+class RealServerHeld(Event, frozen=True):
+    """A real server passes its checks again, but went down too often in a short time.
+
+    It must pass its checks for `wait` before it receives connections.
+    """
+
+    NAME: ClassVar = "real_server_held"
+    LEVEL: ClassVar = Level.WARNING
+    CURE: ClassVar = "Find out why the server keeps failing; `flap_damping` sets the limits."
+    virtual_server: Annotated[str, "the virtual server"]
+    real_server: Annotated[str, "the real server"]
+    check: Annotated[str, "the check"]
+    wait: Annotated[str, "how long the server must pass its checks"]
+
+
+@final
+class CheckUnknown(Event, frozen=True):
+    """A check had no result for three intervals, so its state is unknown.
+
+    The real server keeps the state that it had.
+    """
+
+    NAME: ClassVar = "check_unknown"
+    LEVEL: ClassVar = Level.WARNING
+    CURE: ClassVar = (
+        "Look for `probe_broken` events and a high load. For a script check, see whether the "
+        "process that runs scripts has stopped."
+    )
+    virtual_server: Annotated[str, "the virtual server"]
+    real_server: Annotated[str, "the real server"]
+    check: Annotated[str, "the check"]
+    silent: Annotated[str, "time since the last result"]
+
+
+@final
+class CertificateExpires(Event, frozen=True):
+    """The certificate of a real server expires soon or has expired; logged once a day."""
+
+    NAME: ClassVar = "certificate_expires"
+    LEVEL: ClassVar = Level.WARNING
+    CURE: ClassVar = "Renew the certificate on the real server."
+    virtual_server: Annotated[str, "the virtual server"]
+    real_server: Annotated[str, "the real server"]
+    check: Annotated[str, "the check"]
+    expires: Annotated[str, "when it expires (ISO 8601, UTC)"]
+    days: Annotated[int, "whole days until then; -1 if it has expired"]
+
+
+@final
+class WeightChanged(Event, frozen=True):
+    """A check changed the weight of a real server."""
+
+    NAME: ClassVar = "weight_changed"
+    LEVEL: ClassVar = Level.NOTICE
+    virtual_server: Annotated[str, "the virtual server"]
+    real_server: Annotated[str, "the real server"]
+    check: Annotated[str, "the check"]
+    before: Annotated[int, "the old weight"]
+    weight: Annotated[int, "the new weight"]
+
+
+@final
+class QuorumGained(Event, frozen=True):
+    """The quorum is reached, so the real servers serve the virtual server."""
+
+    NAME: ClassVar = "quorum_gained"
+    LEVEL: ClassVar = Level.NOTICE
+    virtual_server: Annotated[str, "the virtual server"]
+    weight: Annotated[int, "total weight of the real servers that are up"]
+    needed: Annotated[int, "quorum plus hysteresis"]
+    sorry_server: Annotated[str, "the sorry server that is no longer used, if one is configured"]
+
+
+@final
+class QuorumMissing(Event, frozen=True):
+    """A virtual server starts without its quorum.
+
+    The sorry server serves it, if one is configured.
+    """
+
+    NAME: ClassVar = "quorum_missing"
+    LEVEL: ClassVar = Level.WARNING
+    CURE: ClassVar = "Repair the real servers, or lower `quorum`."
+    virtual_server: Annotated[str, "the virtual server"]
+    weight: Annotated[int, "total weight of the real servers that are up"]
+    needed: Annotated[int, "quorum plus hysteresis"]
+
+
+@final
+class QuorumLost(Event, frozen=True):
+    """The quorum is lost.
+
+    The sorry server takes over; without a sorry server, the virtual server is down.
+    """
+
+    NAME: ClassVar = "quorum_lost"
+    LEVEL: ClassVar = Level.ERROR
+    CURE: ClassVar = "Repair the real servers, or lower `quorum`."
+    virtual_server: Annotated[str, "the virtual server"]
+    weight: Annotated[int, "total weight of the real servers that are up"]
+    needed: Annotated[int, "quorum minus hysteresis"]
+    sorry_server: Annotated[str, "the sorry server that takes over, if one is configured"]
+
+
+@final
+class HealthApplied(Event, frozen=True):
+    """Changes that follow from check results are in the kernel's IPVS table."""
+
+    NAME: ClassVar = "health_applied"
+    LEVEL: ClassVar = Level.DEBUG
+    virtual_servers: Annotated[str, "the affected virtual servers"]
+    operations: Annotated[int, "changes made to the table in one batch"]
+    refused: Annotated[int, "changes that the kernel refused"]
+    took: Annotated[str, "time from the deciding probe result to the kernel's acknowledgement"]
 
 
 @final
@@ -151,34 +301,6 @@ class SlowStartEnded(Event, frozen=True):
     NAME: ClassVar = "slow_start_ended"
     virtual_server: Annotated[str, "the virtual server"]
     real_server: Annotated[str, "the real server"]
-
-
-@final
-class VipUnanswered(Event, frozen=True):
-    """A real server answers at its own address, but not at the virtual one (``check_vip``)."""
-
-    NAME: ClassVar = "vip_unanswered"
-    LEVEL: ClassVar = Level.WARNING
-    CURE: ClassVar = "Do on the real server what the event says; docs/forwarding.md has all steps."
-    virtual_server: Annotated[str, "the virtual server"]
-    real_server: Annotated[str, "the real server"]
-    check: Annotated[str, "the check"]
-    cause: Annotated[str, "what the real server lacks"]
-    command: Annotated[str, "what to do there"]
-
-
-@final
-class VipChecksUnavailable(Event, frozen=True):
-    """``check_vip`` does not work, so checks go to the real servers' own addresses.
-
-    lvskeeper tries it again every minute.
-    """
-
-    NAME: ClassVar = "vip_checks_unavailable"
-    LEVEL: ClassVar = Level.WARNING
-    CURE: ClassVar = "Run `lvskeeper doctor`, which names what is missing."
-    reason: Annotated[str, "why it does not work"]
-    hint: Annotated[str, "what to do, if known"]
 
 
 @final

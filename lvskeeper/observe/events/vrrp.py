@@ -1,4 +1,4 @@
-"""The events of the router role: VRRP, its addresses, tracking and notifications.
+"""The events of the router role: VRRP and tracking.
 
 ``instance`` is the configured name; ``where`` identifies it by interface, VRID and family.
 """
@@ -330,79 +330,6 @@ class VrrpSocketFailed(Event, frozen=True):
 
 
 @final
-class VipsHeld(Event, frozen=True):
-    """The addresses, routes and rules of an instance were added."""
-
-    NAME: ClassVar = "vips_held"
-    instance: Annotated[str, "name of the instance; `static` for the configured static entries"]
-    addresses: Annotated[str, "the addresses with their devices"]
-    routes: Annotated[int, "routes added"]
-    rules: Annotated[int, "rules added"]
-    took: Annotated[str, "duration of the kernel operations"]
-
-
-@final
-class VipsReleased(Event, frozen=True):
-    """The addresses, routes and rules of an instance were removed."""
-
-    NAME: ClassVar = "vips_released"
-    instance: Annotated[
-        str,
-        "name of the instance, `static`, or `earlier run` for remains of a previous process",
-    ]
-    addresses: Annotated[str, "the addresses with their devices"]
-    took: Annotated[str, "duration of the kernel operations"]
-
-
-@final
-class VipLost(Event, frozen=True):
-    """Another program removed an address, route or rule of a master; lvskeeper restores it."""
-
-    NAME: ClassVar = "vip_lost"
-    LEVEL: ClassVar = Level.WARNING
-    CURE: ClassVar = (
-        "Find the program in `by`. Usual causes are systemd-networkd (set KeepConfiguration=yes "
-        "and ManageForeignRoutes=no), NetworkManager (set the device to unmanaged) and DHCP "
-        "clients."
-    )
-    instance: Annotated[str, "name of the instance that needs it"]
-    lost: Annotated[str, "what was removed"]
-    by: Annotated[str, "the process that removed it, if known"]
-    count: Annotated[int, "number of losses of this instance so far"]
-
-
-@final
-class VipClaimed(Event, frozen=True):
-    """Another machine claims a virtual address of this master; lvskeeper announces it again."""
-
-    NAME: ClassVar = "vip_claimed"
-    LEVEL: ClassVar = Level.WARNING
-    CURE: ClassVar = (
-        "Find the machine by its MAC address; `lvskeeper doctor` names real servers. If it is a "
-        "real server with DR, keep its address, and set arp_ignore 1 and arp_announce 2 there "
-        "(docs/forwarding.md). Shortly after a fail-over it may be the old master, whose packets "
-        "the switch delayed. Otherwise remove the address there, because it takes traffic."
-    )
-    instance: Annotated[str, "name of the instance that has the address"]
-    address: Annotated[str, "the virtual address"]
-    interface: Annotated[str, "interface that received the claim"]
-    mac: Annotated[str, "MAC address of the other machine"]
-
-
-@final
-class VipMoving(Event, frozen=True):
-    """An address belongs to different instances in the files of the directors.
-
-    It stays where it is until all directors were reloaded.
-    """
-
-    NAME: ClassVar = "vip_moving"
-    LEVEL: ClassVar = Level.NOTICE
-    instance: Annotated[str, "name of the instance"]
-    state: Annotated[str, "which addresses it waits for or keeps"]
-
-
-@final
 class VrrpServiceDecided(Event, frozen=True):
     """A virtual server in `track_virtual_server` counts, or does not, for another reason now."""
 
@@ -412,41 +339,6 @@ class VrrpServiceDecided(Event, frozen=True):
     virtual_server: Annotated[str, "the tracked virtual server"]
     counts: Annotated[bool, "whether it changes the priority, or is a fault"]
     why: Annotated[str, "which directors can serve it"]
-
-
-@final
-class VipStray(Event, frozen=True):
-    """A virtual address was found on a director that is not master, and was removed."""
-
-    NAME: ClassVar = "vip_stray"
-    LEVEL: ClassVar = Level.WARNING
-    CURE: ClassVar = (
-        "Find the program that added it, for example a network manager or another VRRP daemon. If"
-        " the address belongs to this machine itself, set `priority 255` for the instance."
-    )
-    instance: Annotated[str, "name of the instance that the address belongs to"]
-    address: Annotated[str, "the address with its device"]
-    by: Annotated[str, "the process that added it, if known"]
-
-
-@final
-class VipRefused(Event, frozen=True):
-    """The kernel refused an address, route or rule; not repeated until the kernel accepts it.
-
-    Until then the instance serves only while no healthy director does, or is in FAULT if the kernel
-    accepts none of its addresses. Entries with `no_track` do not count.
-    """
-
-    NAME: ClassVar = "vip_refused"
-    LEVEL: ClassVar = Level.ERROR
-    CURE: ClassVar = (
-        "Correct the entry or its device. lvskeeper retries every 10 s, and after each change of "
-        "interfaces and addresses."
-    )
-    instance: Annotated[str, "name of the instance; empty for a virtual device"]
-    what: Annotated[str, "the refused entry"]
-    reason: Annotated[str, "error of the kernel"]
-    hint: Annotated[str, "what to do"]
 
 
 @final
@@ -492,34 +384,6 @@ class TrackTroubled(Event, frozen=True):
     CURE: ClassVar = "Correct what `detail` names, for example a slow script or an unreadable file."
     track: Annotated[str, "kind and name of the tracked item"]
     detail: Annotated[str, "the problem"]
-
-
-@final
-class NotifyTroubled(Event, frozen=True):
-    """A notify FIFO or its reader does not work as configured; VRRP itself is not affected."""
-
-    NAME: ClassVar = "notify_troubled"
-    LEVEL: ClassVar = Level.WARNING
-    CURE: ClassVar = "Check that the FIFO exists and that its reader runs and reads."
-    detail: Annotated[str, "the problem"]
-
-
-@final
-class MailSent(Event, frozen=True):
-    """A mail alert was sent."""
-
-    NAME: ClassVar = "mail_sent"
-    detail: Annotated[str, "its subject"]
-
-
-@final
-class MailFailed(Event, frozen=True):
-    """A mail alert could not be sent, or was dropped after several attempts."""
-
-    NAME: ClassVar = "mail_failed"
-    LEVEL: ClassVar = Level.WARNING
-    CURE: ClassVar = "Check `smtp_server` and the error in `detail`."
-    detail: Annotated[str, "subject of the mail, and the error"]
 
 
 @final

@@ -10,6 +10,8 @@ from enum import Enum
 from typing import Final, NamedTuple, final
 
 from lvskeeper.observe.events import catalogue as e
+from lvskeeper.observe.events import health as health_events
+from lvskeeper.observe.events import vips as vip_events
 from lvskeeper.observe.events import vrrp as v
 from lvskeeper.observe.events.event import Event, Level
 
@@ -103,9 +105,9 @@ def _of_vrrp(event: Event) -> Iterator[str]:  # noqa: C901, PLR0912 - one case a
                 f"({event.instance}) {event.rival} is still advertising as address owner, please "
                 "resolve - reducing our priority"
             )
-        case v.VipsHeld():
+        case vip_events.VipsHeld():
             yield f"({event.instance}) setting VIPs."
-        case v.VipsReleased():
+        case vip_events.VipsReleased():
             yield f"({event.instance}) removing VIPs."
         case v.LinkChanged(change="up" | "down"):
             yield f"Netlink reports {event.interface} {event.change}"
@@ -188,29 +190,29 @@ def _exited(status: re.Match[str] | None, detail: str) -> str:
 
 def _of_checker(event: Event) -> Iterator[str]:
     match event:
-        case e.RealServerUp():
+        case health_events.RealServerUp():
             server, service = _service(event.real_server, event.virtual_server), event
             check = event.reason.partition(" ")[0]
             if check in _CHECKS:
                 yield _CHECKS[check].format(server)
             yield f"Adding service {server} to VS {_virtual(service.virtual_server)}"
-        case e.RealServerDown():
+        case health_events.RealServerDown():
             server = _service(event.real_server, event.virtual_server)
             check = event.check.partition(" ")[0]
             retries = f" after {event.attempts - 1} retries" if event.attempts > 1 else ""
             yield f"{_FAILURES.get(check, check)} on service {server} failed{retries}."
             yield f"Removing service {server} from VS {_virtual(event.virtual_server)}"
-        case e.WeightChanged():
+        case health_events.WeightChanged():
             server = _service(event.real_server, event.virtual_server)
             yield (
                 f"Changing weight from {event.before} to {event.weight} for active service "
                 f"{server} of VS {_virtual(event.virtual_server)}"
             )
-        case e.QuorumGained():
+        case health_events.QuorumGained():
             yield from _quorum_gained(event)
-        case e.QuorumLost():
+        case health_events.QuorumLost():
             yield from _quorum_lost(event)
-        case e.QuorumMissing():
+        case health_events.QuorumMissing():
             virtual = _virtual(event.virtual_server)
             yield f"Starting with quorum down {event.needed} > {event.weight} for VS {virtual}"
         case e.ServiceRemoved():
@@ -219,7 +221,7 @@ def _of_checker(event: Event) -> Iterator[str]:
             pass
 
 
-def _quorum_gained(event: e.QuorumGained) -> Iterator[str]:
+def _quorum_gained(event: health_events.QuorumGained) -> Iterator[str]:
     virtual = _virtual(event.virtual_server)
     yield f"Gained quorum {event.needed} <= {event.weight} for VS {virtual}"
     if event.sorry_server:
@@ -228,7 +230,7 @@ def _quorum_gained(event: e.QuorumGained) -> Iterator[str]:
         yield f"Adding alive servers to the pool for VS {virtual}"
 
 
-def _quorum_lost(event: e.QuorumLost) -> Iterator[str]:
+def _quorum_lost(event: health_events.QuorumLost) -> Iterator[str]:
     virtual = _virtual(event.virtual_server)
     yield f"Lost quorum {event.needed} > {event.weight} for VS {virtual}"
     if event.sorry_server:

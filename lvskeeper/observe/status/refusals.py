@@ -9,8 +9,8 @@ from lvskeeper.observe.events.fullnat import (
     ProxyProtocolUnavailable,
     ToaUnavailable,
 )
-from lvskeeper.observe.events.health import VipBindFailed, VipChecksUnavailable
-from lvskeeper.observe.events.vrrp import SchedulingFailed, VipRefused
+from lvskeeper.observe.events.vips import VipBindFailed, VipChecksUnavailable, VipRefused
+from lvskeeper.observe.events.vrrp import SchedulingFailed
 from lvskeeper.observe.status.views import RefusalView
 
 _KEYWORDS: Final = {

@@ -9,8 +9,8 @@ from lvskeeper.health.checker import Checker
 from lvskeeper.health.pool import Pool, Server
 from lvskeeper.health.spec import CheckKind, CheckSpec, QuorumSpec, Tls
 from lvskeeper.ipvs.types import DestKey
-from lvskeeper.observe.events.catalogue import CertificateExpires
 from lvskeeper.observe.events.event import Event
+from lvskeeper.observe.events.health import CertificateExpires
 from lvskeeper.units import parse_address
 
 ADDRESS = parse_address("192.0.2.1")

@@ -25,7 +25,7 @@ from lvskeeper.kernel.network.addresses import (
     add_addresses,
     read_network,
 )
-from lvskeeper.observe.events.health import VipBound
+from lvskeeper.observe.events.vips import VipBound
 from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio]

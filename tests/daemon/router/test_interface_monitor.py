@@ -23,7 +23,7 @@ from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.events.vrrp import VipRefused
+from lvskeeper.observe.events.vips import VipRefused
 from lvskeeper.units import parse_address
 from lvskeeper.vrrp import effects as fx
 from lvskeeper.vrrp.spec import InstanceSpec

@@ -21,7 +21,7 @@ from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.common import Fifo, Script
 from lvskeeper.daemon.specs.router import GroupConfig, InstanceConfig, Notifies, RouterSpec
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.events.vrrp import NotifyTroubled
+from lvskeeper.observe.events.notify import NotifyTroubled
 from lvskeeper.vrrp.spec import GroupSpec, InstanceSpec
 from lvskeeper.vrrp.states import State
 from lvskeeper.vrrp.types import InstanceKey

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from lvskeeper.observe.events.catalogue import QuorumLost, RealServerDown, catalogue
+from lvskeeper.observe.events.catalogue import catalogue
 from lvskeeper.observe.events.event import Event, Level
+from lvskeeper.observe.events.health import QuorumLost, RealServerDown
 from lvskeeper.observe.logs.render import LogFormat, make_emit
 
 DOWN = RealServerDown(

@@ -8,6 +8,7 @@ from typing import get_type_hints
 import pytest
 
 from lvskeeper.observe.events import catalogue as e
+from lvskeeper.observe.events import health as h
 from lvskeeper.observe.events import vrrp as v
 from lvskeeper.observe.events.catalogue import catalogue
 from lvskeeper.observe.events.event import Event, Level
@@ -65,38 +66,38 @@ CASES: list[tuple[Event, list[str]]] = [
         ["VRRP_Script(chk) failed (exited with status 3)"],
     ),
     (
-        e.RealServerDown(VS, RS, "TCP_CHECK 10.0.0.1:8080", 3, "connect", "refused", "1 ms"),
+        h.RealServerDown(VS, RS, "TCP_CHECK 10.0.0.1:8080", 3, "connect", "refused", "1 ms"),
         [
             "TCP_CHECK on service [10.0.0.1]:tcp:8080 failed after 2 retries.",
             "Removing service [10.0.0.1]:tcp:8080 from VS [192.0.2.10]:tcp:80",
         ],
     ),
     (
-        e.RealServerDown("fwmark 7", RS, "HTTP_GET 10.0.0.1:8080", 1, "status", "500", "1 ms"),
+        h.RealServerDown("fwmark 7", RS, "HTTP_GET 10.0.0.1:8080", 1, "status", "500", "1 ms"),
         [
             "HTTP_CHECK on service [10.0.0.1]:tcp:8080 failed.",
             "Removing service [10.0.0.1]:tcp:8080 from VS FWM 7",
         ],
     ),
     (
-        e.RealServerUp("udp [2001:db8::1]:53", "[2001:db8::2]:53", "UDP_CHECK x succeeded"),
+        h.RealServerUp("udp [2001:db8::1]:53", "[2001:db8::2]:53", "UDP_CHECK x succeeded"),
         [
             "UDP connection to [2001:db8::2]:udp:53 success.",
             "Adding service [2001:db8::2]:udp:53 to VS [2001:db8::1]:udp:53",
         ],
     ),
     (
-        e.QuorumLost(VS, 0, 1, "10.0.0.9:80"),
+        h.QuorumLost(VS, 0, 1, "10.0.0.9:80"),
         [
             "Lost quorum 1 > 0 for VS [192.0.2.10]:tcp:80",
             "Adding sorry server [10.0.0.9]:tcp:80 to VS [192.0.2.10]:tcp:80",
             "Removing alive servers from the pool for VS [192.0.2.10]:tcp:80",
         ],
     ),
-    (e.QuorumGained(VS, 2, 1, ""), ["Gained quorum 1 <= 2 for VS [192.0.2.10]:tcp:80"]),
-    (e.QuorumGained("group web", 2, 1, ""), ["Gained quorum 1 <= 2 for VS [web]:0"]),
+    (h.QuorumGained(VS, 2, 1, ""), ["Gained quorum 1 <= 2 for VS [192.0.2.10]:tcp:80"]),
+    (h.QuorumGained("group web", 2, 1, ""), ["Gained quorum 1 <= 2 for VS [web]:0"]),
     (
-        e.WeightChanged("group dns udp inet6", "[2001:db8::2]:53", "MISC_CHECK", 1, 2),
+        h.WeightChanged("group dns udp inet6", "[2001:db8::2]:53", "MISC_CHECK", 1, 2),
         ["Changing weight from 1 to 2 for active service [2001:db8::2]:udp:53 of VS [dns]:0"],
     ),
     (e.DaemonReady(1, 2, 3, 4, 0, "1 s"), ["Startup complete"]),

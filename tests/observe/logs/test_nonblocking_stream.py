@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from lvskeeper.observe.events.catalogue import QuorumLost
 from lvskeeper.observe.events.event import Level
+from lvskeeper.observe.events.health import QuorumLost
 from lvskeeper.observe.logs.nonblocking_stream import RoleStream
 from lvskeeper.observe.logs.render import LogFormat, make_emit
 

@@ -4,8 +4,9 @@ import asyncio
 
 import pytest
 
-from lvskeeper.observe.events.catalogue import QuorumLost, RealServerDown, RepeatsSuppressed
+from lvskeeper.observe.events.catalogue import RepeatsSuppressed
 from lvskeeper.observe.events.event import Event
+from lvskeeper.observe.events.health import QuorumLost, RealServerDown
 from lvskeeper.observe.logs import render as log
 from lvskeeper.observe.logs import repeat_filter as repeats
 from lvskeeper.observe.logs.repeat_filter import MAX_KINDS, MAX_LOGGED, WINDOW, Repeats

@@ -15,8 +15,9 @@ from pathlib import Path
 import pytest
 
 from lvskeeper.errors import OperatorError
-from lvskeeper.observe.events.catalogue import QuorumLost, SysctlSet
+from lvskeeper.observe.events.catalogue import SysctlSet
 from lvskeeper.observe.events.event import Level
+from lvskeeper.observe.events.health import QuorumLost
 from lvskeeper.observe.logs.keepalived_log import Compat
 from lvskeeper.observe.logs.log_file import LogFile, await_writer, start_writer
 from lvskeeper.observe.logs.render import LogFormat, make_emit

@@ -1,0 +1,74 @@
+"""The events of notifications: scripts, FIFOs and mails."""
+
+from typing import Annotated, ClassVar, final
+
+from lvskeeper.observe.events.event import Event, Level
+
+
+@final
+class ScriptDone(Event, frozen=True):
+    """A notify or quorum script ended with status 0."""
+
+    NAME: ClassVar = "script_done"
+    PRIVATE: ClassVar = frozenset({"arguments"})
+    subject: Annotated[str, "the instance, group or server that changed its state"]
+    command: Annotated[str, "the program"]
+    took: Annotated[str, "its duration"]
+    arguments: Annotated[str, "its arguments; not in logs, as they may hold a password"] = ""
+
+
+@final
+class ScriptsSkipped(Event, frozen=True):
+    """The state changed again before the scripts for earlier changes had ended.
+
+    Only the script of the latest change runs; the others were skipped.
+    """
+
+    NAME: ClassVar = "scripts_skipped"
+    LEVEL: ClassVar = Level.WARNING
+    CURE: ClassVar = "Make the script faster, or find out why the state changes so often."
+    subject: Annotated[str, "the instance, group or server that changed its state"]
+    skipped: Annotated[int, "scripts that were not run"]
+
+
+@final
+class ScriptFailed(Event, frozen=True):
+    """A notify or quorum script failed, timed out, or could not be started."""
+
+    NAME: ClassVar = "script_failed"
+    PRIVATE: ClassVar = frozenset({"arguments"})
+    LEVEL: ClassVar = Level.ERROR
+    CURE: ClassVar = "Run the command by hand as the script user; `output` has its last lines."
+    subject: Annotated[str, "the instance, group or server that changed its state"]
+    command: Annotated[str, "the program"]
+    status: Annotated[str, "exit status, signal or timeout"]
+    output: Annotated[str, "its last output"]
+    arguments: Annotated[str, "its arguments; not in logs, as they may hold a password"] = ""
+
+
+@final
+class NotifyTroubled(Event, frozen=True):
+    """A notify FIFO or its reader does not work as configured; VRRP itself is not affected."""
+
+    NAME: ClassVar = "notify_troubled"
+    LEVEL: ClassVar = Level.WARNING
+    CURE: ClassVar = "Check that the FIFO exists and that its reader runs and reads."
+    detail: Annotated[str, "the problem"]
+
+
+@final
+class MailSent(Event, frozen=True):
+    """A mail alert was sent."""
+
+    NAME: ClassVar = "mail_sent"
+    detail: Annotated[str, "its subject"]
+
+
+@final
+class MailFailed(Event, frozen=True):
+    """A mail alert could not be sent, or was dropped after several attempts."""
+
+    NAME: ClassVar = "mail_failed"
+    LEVEL: ClassVar = Level.WARNING
+    CURE: ClassVar = "Check `smtp_server` and the error in `detail`."
+    detail: Annotated[str, "subject of the mail, and the error"]
