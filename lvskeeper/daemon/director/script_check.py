@@ -8,6 +8,7 @@ import asyncio
 from typing import Final, final
 
 from lvskeeper.daemon.scripts.child import KILL_DELAY
+from lvskeeper.daemon.scripts.host import RunOptions
 from lvskeeper.daemon.scripts.runner import ScriptResult, ScriptRunner
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.health.spec import CheckSpec, Phase, ProbeResult, ScriptRun
@@ -49,7 +50,7 @@ class ScriptProber:
         try:
             begin = asyncio.get_running_loop().time()
             end = await self._runs.run(
-                script, spec.connect_timeout, secure=given.secure, examines=True
+                script, spec.connect_timeout, options=RunOptions(secure=given.secure, examines=True)
             )
         finally:
             self._turns.release()

@@ -9,7 +9,7 @@ from collections.abc import Callable, Hashable
 from typing import Final, final
 
 from lvskeeper.daemon.runtime.name_lookup import SILENCE
-from lvskeeper.daemon.scripts.runner import ScriptRunner
+from lvskeeper.daemon.scripts.runner import TRUSTED, ScriptRunner
 from lvskeeper.daemon.specs.common import Fifo, Script
 
 MAX_LATE: Final = 65_536
@@ -67,7 +67,7 @@ class FifoWriter:
             f"{spec.user or os.geteuid()}:{group}",
             spec.path,
         )
-        change = self._loop.create_task(self._runner.run(Script(argv), None, trusted=True))
+        change = self._loop.create_task(self._runner.run(Script(argv), None, options=TRUSTED))
         try:
             await asyncio.wait({change}, timeout=SILENCE)
             if not change.done():

@@ -9,6 +9,7 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from lvskeeper.daemon.runtime.backoff import Backoff
+from lvskeeper.daemon.scripts.host import RunOptions
 from lvskeeper.daemon.scripts.runner import ScriptResult, ScriptRunner
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.units import format_duration
@@ -85,7 +86,7 @@ class FifoReader:
         while not self._ending.is_set():
             self._retry.clear()
             result = await self._runner.run(
-                script, None, stop=self._stop, secure=self.secure, alone=True
+                script, None, stop=self._stop, options=RunOptions(secure=self.secure, alone=True)
             )
             if self._ending.is_set():
                 return

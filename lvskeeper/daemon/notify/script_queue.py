@@ -16,6 +16,7 @@ from typing import Final, final
 
 from msgspec import Struct, field
 
+from lvskeeper.daemon.scripts.host import RunOptions
 from lvskeeper.daemon.scripts.runner import ScriptResult, ScriptRunner
 from lvskeeper.daemon.specs.common import Script
 
@@ -191,6 +192,10 @@ class ScriptQueue:
 
     async def _run(self, subject: str, script: Script, event: _Event) -> ScriptOutcome:
         end = await self._runner.run(
-            script, self._deadline, event.facts, stop=self._stop, secure=self._secure, stays=True
+            script,
+            self._deadline,
+            event.facts,
+            stop=self._stop,
+            options=RunOptions(secure=self._secure, stays=self._deadline),
         )
         return outcome_of(subject, script, end, event.skipped)

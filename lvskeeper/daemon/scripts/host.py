@@ -67,15 +67,9 @@ class Input(msgspec.Struct, frozen=True, tag=True):
 
 
 @final
-class Run(msgspec.Struct, frozen=True, tag=True):
-    """Role to host: start a program. *id* identifies this run."""
+class RunOptions(msgspec.Struct, frozen=True):
+    """The rights and the lifetime of a program."""
 
-    id: int
-    argv: tuple[str, ...]
-    user: str
-    group: str
-    facts: dict[str, str] = msgspec.field(default_factory=dict)
-    """Environment variables for it."""
     secure: bool = False
     """Refuse to run it as root if another user could change it."""
     stays: float = 0.0
@@ -87,6 +81,22 @@ class Run(msgspec.Struct, frozen=True, tag=True):
     """Give it the capabilities of the role: it is a program of the system, not a script."""
     examines: bool = False
     """It checks whether something works, and gets the capabilities for that."""
+
+
+PLAIN: Final = RunOptions()
+
+
+@final
+class Run(msgspec.Struct, frozen=True, tag=True):
+    """Role to host: start a program. *id* identifies this run."""
+
+    id: int
+    argv: tuple[str, ...]
+    user: str
+    group: str
+    facts: dict[str, str] = msgspec.field(default_factory=dict)
+    """Environment variables for it."""
+    options: RunOptions = PLAIN
 
 
 @final
@@ -220,12 +230,12 @@ class _Host:
                     source=source,
                     output=output.write_end,
                     rights=rights,
-                    tied=run.alone,
+                    tied=run.options.alone,
                 )
-                child.kill_rest = run.alone
+                child.kill_rest = run.options.alone
                 self._children[run.id] = child
-                if run.stays:
-                    self._staying[run.id] = run.stays
+                if run.options.stays:
+                    self._staying[run.id] = run.options.stays
                 self._send(Started(run.id, child.pid))
                 output.listen()
                 code = await asyncio.shield(child.ended)
@@ -247,14 +257,14 @@ class _Host:
         """
         own = os.geteuid()
         user = own if who.user is None else who.user
-        as_root = user == 0 and (run.secure or own != 0)
+        as_root = user == 0 and (run.options.secure or own != 0)
         # In threads, because the file system may hang
         if as_root and (risk := await asyncio.to_thread(weak_program, run.argv)):
             raise ValueError(f"not run as root: {risk}")
-        if run.trusted:
+        if run.options.trusted:
             return inherited()
         rights = inherited() & EXAMINING
-        if not (run.examines and rights and who == OURSELVES):
+        if not (run.options.examines and rights and who == OURSELVES):
             return frozenset()
         weak = await asyncio.to_thread(weak_command, run.argv)
         return frozenset() if weak else rights

@@ -22,12 +22,14 @@ from lvskeeper.daemon.scripts.host import (
     Input,
     Ready,
     Run,
+    RunOptions,
     Signal,
     Started,
     ToHost,
     ToRole,
     Unstarted,
 )
+from lvskeeper.daemon.specs.common import Script
 from lvskeeper.kernel.system.namespace import outside_ipvs
 from lvskeeper.kernel.system.programs import start_program
 from lvskeeper.kernel.system.scheduling import ahead_of_children, leave_real_time
@@ -110,33 +112,23 @@ class ScriptHostClient:
 
     def run(
         self,
-        argv: tuple[str, ...],
-        user: str,
-        group: str,
+        script: Script,
+        options: RunOptions,
         on_answer: Callable[[Answer], None],
         *,
         facts: dict[str, str] | None = None,
         text: str = "",
-        secure: bool = False,
-        stays: float = 0.0,
-        alone: bool = False,
-        trusted: bool = False,
-        examines: bool = False,
     ) -> int:
-        """Start a program with *text* as its standard input; return the number of this run.
+        """Start *script* with *text* as its standard input; return the number of this run.
 
         *on_answer* is called later: with ``Started`` and ``Ended``, or with an error. During the
-        pause after a loss the run waits for the next host. For the other arguments see
-        :class:`~lvskeeper.daemon.scripts.host.Run`.
+        pause after a loss the run waits for the next host. *facts* become its environment.
         """
         self._number += 1
         number = self._number
         loop = asyncio.get_running_loop()
         pieces = (text[at : at + INPUT_PIECE] for at in range(0, len(text), INPUT_PIECE))
-        order = Run(
-            number, argv, user, group, facts or {},
-            secure=secure, stays=stays, alone=alone, trusted=trusted, examines=examines,
-        )  # fmt: skip
+        order = Run(number, script.argv, script.user, script.group, facts or {}, options)
         packets = [self._encoder.encode(Input(number, piece)) for piece in pieces]
         packets.append(self._encoder.encode(order))
         run = self._runs[number] = _Run(on_answer, loop.time(), packets)

@@ -13,10 +13,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from lvskeeper.daemon.scripts.child import KILL_DELAY, first_of
-from lvskeeper.daemon.scripts.host import Ended, Started, Unstarted
+from lvskeeper.daemon.scripts.host import PLAIN, Ended, RunOptions, Started, Unstarted
 from lvskeeper.daemon.scripts.host_client import Answer, Lost, ScriptHostClient
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.errors import ExitStatus, OperatorError
+
+TRUSTED: Final = RunOptions(trusted=True)
 
 
 @final
@@ -92,29 +94,18 @@ class ScriptRunner:
         *,
         text: str = "",
         stop: asyncio.Event | None = None,
-        secure: bool = False,
-        stays: bool = False,
-        alone: bool = False,
-        trusted: bool = False,
-        examines: bool = False,
+        options: RunOptions = PLAIN,
     ) -> ScriptResult:
         """Run *script* for *limit* seconds at most, then end its process group; return the result.
 
-        *facts* become its environment, *text* is its standard input. *stop* ends it earlier. With
-        *secure* it does not run as root if another user could change it. With *stays* it continues
-        until its limit if this process dies. With *alone* it ends with its host at the latest, and
-        its background processes end with it. With *trusted* it gets this process's capabilities,
-        and with *examines* the ones that checks need. Cancelling ends it without waiting.
+        *facts* become its environment, *text* is its standard input. *stop* ends it earlier.
+        Cancelling ends it without waiting.
         """
         stop = stop or asyncio.Event()
 
         def start(on_answer: Callable[[Answer], None]) -> int:
             self._host.start()
-            return self._host.run(
-                script.argv, script.user, script.group, on_answer, facts=dict(facts or {}),
-                text=text, secure=secure, stays=limit if stays and limit else 0.0, alone=alone,
-                trusted=trusted, examines=examines,
-            )  # fmt: skip
+            return self._host.run(script, options, on_answer, facts=dict(facts or {}), text=text)
 
         result = await self._run_once(start, limit, stop)
         if result.host and not result.begun and not stop.is_set():
@@ -132,7 +123,7 @@ class ScriptRunner:
         """
         script = Script(tuple(argv))
         async with asyncio.timeout(patience):  # includes the start of a host
-            result = await self.run(script, patience, text=data.decode(), trusted=True)
+            result = await self.run(script, patience, text=data.decode(), options=TRUSTED)
         if result.timed_out:
             raise TimeoutError
         if result.code is None:

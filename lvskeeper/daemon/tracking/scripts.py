@@ -12,7 +12,7 @@ from typing import Final, assert_never, final
 from msgspec import Struct, field
 
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
-from lvskeeper.daemon.scripts.host import Ended, Started, Unstarted
+from lvskeeper.daemon.scripts.host import Ended, RunOptions, Started, Unstarted
 from lvskeeper.daemon.scripts.host_client import RESTART_FIRST, Answer, Lost, ScriptHostClient
 from lvskeeper.daemon.specs.router import TrackedScript
 from lvskeeper.daemon.tracking.events import (
@@ -187,15 +187,8 @@ class TrackedScripts:
         if not self._host.ready:
             self._on_answer(track, Unstarted(0, "the script host is not running"))
             return
-        script = track.spec.script
-        track.run = self._host.run(
-            script.argv,
-            script.user,
-            script.group,
-            partial(self._on_answer, track),
-            secure=track.spec.secure,
-            examines=True,
-        )
+        options = RunOptions(secure=track.spec.secure, examines=True)
+        track.run = self._host.run(track.spec.script, options, partial(self._on_answer, track))
 
     def _on_answer(self, track: _Track, answer: Answer) -> None:
         match answer:

@@ -18,6 +18,7 @@ from support.paths import ROOT
 from support.waiting import until
 
 from lvskeeper.daemon.scripts import host_client
+from lvskeeper.daemon.scripts.host import RunOptions
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.errors import OperatorError
@@ -60,7 +61,9 @@ async def test_the_host_does_not_load_what_only_tls_needs(runner: ScriptRunner) 
 async def test_what_a_script_leaves_in_the_background_is_killed_if_it_is_to_be_alone(
     runner: ScriptRunner,
 ) -> None:
-    result = await runner.run(sh("sleep 60 >/dev/null 2>&1 & echo $!"), 30, alone=True)
+    result = await runner.run(
+        sh("sleep 60 >/dev/null 2>&1 & echo $!"), 30, options=RunOptions(alone=True)
+    )
 
     def gone() -> bool:
         stat = Path(f"/proc/{result.output}/stat")
@@ -95,13 +98,14 @@ async def test_a_close_ends_what_runs_and_starts_no_other_host(
 
 PROGRAM = """
 import asyncio, json, sys
+from lvskeeper.daemon.scripts.host import RunOptions
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.common import Script
 
 async def main():
     runner = ScriptRunner()
     for argv, user, options in json.loads(sys.argv[1]):
-        end = await runner.run(Script(tuple(argv), user), 60, **options)
+        end = await runner.run(Script(tuple(argv), user), 60, options=RunOptions(**options))
         print(json.dumps([end.code, end.error, end.output]))
     await runner.close()
 

@@ -18,8 +18,9 @@ pytestmark = pytest.mark.root
 DIRECTOR = """
 import asyncio, json, os, socket, sys
 from lvskeeper.daemon.director.addresses import OutsideAddresses
-from lvskeeper.daemon.scripts.host import Started
+from lvskeeper.daemon.scripts.host import PLAIN, Started
 from lvskeeper.daemon.scripts.host_client import ScriptHostClient
+from lvskeeper.daemon.specs.common import Script
 from lvskeeper.health.spec import Source
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.system.namespace import choose_ipvs_namespace, separate_ipvs
@@ -42,7 +43,7 @@ async def main():
     found["probe"] = open_socket(here, Source(here), socket.SOCK_STREAM).getsockname()[0]
     scripts, started = ScriptHostClient(), asyncio.Queue()
     scripts.start()
-    scripts.run(("/bin/sleep", "60"), "", "", started.put_nowait)
+    scripts.run(Script(("/bin/sleep", "60")), PLAIN, started.put_nowait)
     answer = await started.get()
     assert isinstance(answer, Started), answer
     found["script"] = namespace(answer.pid)
