@@ -17,6 +17,7 @@ from msgspec import Struct, field
 
 from lvskeeper.daemon.ipc.channel import Applied, Heartbeat
 from lvskeeper.daemon.specs.role_name import RoleName
+from lvskeeper.observe.status.text_table import format_summary
 
 PATIENCE_SHARE: Final = 0.5
 """Share of ``WatchdogSec`` that a role may need for a round. If it needs more, the watchdog gets no
@@ -151,7 +152,7 @@ class SystemdStatus:
                 self._counts.get(RoleName.ROUTER, (0, 0))[0], applied.instances,
             )  # fmt: skip
         self._serves = True
-        self._systemd.ready(self._words())
+        self._systemd.ready(self._summary())
 
     def on_reload(self) -> None:
         """Report that a reload begins; :meth:`on_ready` ends it."""
@@ -169,7 +170,7 @@ class SystemdStatus:
         self._progress.on_beat(role, beat.rounds, now)
         if self._serves:
             self._counts[role] = (beat.good, beat.total)
-            self._systemd.status(self._words())
+            self._systemd.status(self._summary())
         limit = self._systemd.watchdog_limit
         if (
             limit
@@ -183,12 +184,7 @@ class SystemdStatus:
         """Close the socket."""
         self._systemd.close()
 
-    def _words(self) -> str:
+    def _summary(self) -> str:
         masters, instances = self._counts.get(RoleName.ROUTER, (0, 0))
         up, servers = self._counts.get(RoleName.DIRECTOR, (0, 0))
-        parts = []
-        if instances:
-            parts.append(f"MASTER {masters}/{instances}")
-        if servers:
-            parts.append(f"real servers {up}/{servers}")
-        return ", ".join(parts) or "nothing to serve"
+        return format_summary(masters, instances, up, servers)

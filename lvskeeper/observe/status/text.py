@@ -14,7 +14,13 @@ from lvskeeper.observe.status.override_text import state_of
 from lvskeeper.observe.status.snapshot import DaemonView, Snapshot
 from lvskeeper.observe.status.text_bfd import bfd_section
 from lvskeeper.observe.status.text_nodes import cluster_lines
-from lvskeeper.observe.status.text_table import Rows, Section, count, format_age, in_words
+from lvskeeper.observe.status.text_table import (
+    Rows,
+    Section,
+    format_age,
+    format_summary,
+    in_words,
+)
 from lvskeeper.observe.status.views import (
     CheckView,
     DirectorView,
@@ -513,12 +519,7 @@ def is_serving(snapshot: Snapshot, name: str) -> bool | None:
 
 def summary(snapshot: Snapshot) -> str:
     """Return a summary of the daemon in one line."""
-    parts = []
-    if snapshot.router is not None:
-        states = [instance.state for instance in snapshot.router.instances]
-        parts.append(f"MASTER {states.count('MASTER')}/{len(states)}")
-    servers = [server for virtual in _virtuals(snapshot) for server in virtual.servers]
-    if servers:
-        parts.append(f"real servers {sum(one.up for one in servers)}/{len(servers)}")
-    parts += [count(len(snapshot.problems), "problem")] * bool(snapshot.problems)
-    return ", ".join(parts) or "nothing to serve"
+    states = [one.state for one in snapshot.router.instances] if snapshot.router else []
+    up = [server.up for virtual in _virtuals(snapshot) for server in virtual.servers]
+    masters = states.count("MASTER")
+    return format_summary(masters, len(states), sum(up), len(up), len(snapshot.problems))

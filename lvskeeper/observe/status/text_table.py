@@ -25,6 +25,16 @@ def render_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     )
 
 
+def format_summary(masters: int, instances: int, up: int, servers: int, problems: int = 0) -> str:
+    """Return one line about a daemon: ``MASTER 1/2, real servers 3/4, 1 problem``."""
+    parts = [
+        instances and f"MASTER {masters}/{instances}",
+        servers and f"real servers {up}/{servers}",
+        problems and count(problems, "problem"),
+    ]
+    return ", ".join(part for part in parts if part) or "nothing to serve"
+
+
 def format_age(seconds: float | None) -> str:
     """Return a duration in its two largest units: ``0.4 s``, ``3 min 5 s``, ``2 d 4 h``.
 
