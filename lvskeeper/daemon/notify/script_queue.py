@@ -191,11 +191,8 @@ class ScriptQueue:
             event.skipped = 0
 
     async def _run(self, subject: str, script: Script, event: _Event) -> ScriptOutcome:
+        options = RunOptions(secure=self._secure, stays=self._deadline)
         end = await self._runner.run(
-            script,
-            self._deadline,
-            event.facts,
-            stop=self._stop,
-            options=RunOptions(secure=self._secure, stays=self._deadline),
+            script, self._deadline, event.facts, stop=self._stop, options=options
         )
         return outcome_of(subject, script, end, event.skipped)
