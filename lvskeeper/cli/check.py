@@ -12,6 +12,7 @@ from lvskeeper.units import format_count
 if TYPE_CHECKING:
     from lvskeeper.config.load import Loaded
     from lvskeeper.config.model.config import Config
+    from lvskeeper.daemon.specs.load_options import LoadOptions
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -63,6 +64,16 @@ def add_leniency(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--compat", choices=("keepalived",),
         help="where keepalived only logs an error and skips that part, do the same with a warning",
+    )  # fmt: skip
+
+
+def load_options(args: argparse.Namespace) -> "LoadOptions":
+    """Return the options that :func:`add_reading` has declared, and ``--allow-empty``."""
+    from lvskeeper.daemon.specs.load_options import LoadOptions
+
+    return LoadOptions(
+        allow_empty=args.allow_empty, config_id=args.config_id, off=tuple(args.off),
+        compat=bool(args.compat),
     )  # fmt: skip
 
 

@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from lvskeeper.cli.check import add_reading
+from lvskeeper.cli.check import add_reading, load_options
 from lvskeeper.cli.defaults import DEFAULT_FILE, DEFAULT_RUN_DIR
 from lvskeeper.cli.output import add_output, print_json, use_colors
 from lvskeeper.errors import ExitStatus, OperatorError
@@ -39,6 +39,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )  # fmt: skip
     add_output(parser)
     add_reading(parser)
+    parser.set_defaults(allow_empty=True)
     parser.epilog = (
         "It changes nothing, but nft may load kernel modules. Exit status: 0 no findings, 1 "
         "warnings, 4 something will not work, 2 the file is refused."
@@ -113,10 +114,7 @@ def _needs(args: argparse.Namespace) -> "list[tuple[Needs, str | None]] | None":
     from lvskeeper.daemon.specs.router import RouterSpec
     from lvskeeper.doctor.needs import needs_of
 
-    read = partial(
-        load_file, str(file), config_id=args.config_id, allow_empty=True, off=tuple(args.off),
-        compat=bool(args.compat),
-    )  # fmt: skip
+    read = partial(load_file, str(file), load_options(args))
     loaded = read(host=LocalHost())
     if loaded.errors:
         loaded = read()  # the checks below find what is missing here

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import asdict
 
-from lvskeeper.cli.check import add_file, add_reading
+from lvskeeper.cli.check import add_file, add_reading, load_options
 from lvskeeper.cli.client import Client
 from lvskeeper.errors import ExitStatus, OperatorError
 
@@ -120,10 +120,7 @@ def _load(file: str, args: argparse.Namespace, refusals: list[str] | None = None
     from lvskeeper.daemon.specs.director_message import read_director
     from lvskeeper.daemon.specs.router import RouterSpec
 
-    read = partial(
-        load_file, file, config_id=args.config_id, allow_empty=args.allow_empty,
-        off=tuple(args.off), compat=bool(args.compat),
-    )  # fmt: skip
+    read = partial(load_file, file, load_options(args))
     loaded = read(host=None if refusals is None else LocalHost())
     if loaded.errors and refusals is not None:
         refusals += [f"a reload refuses this file: {error}" for error in loaded.errors]

@@ -10,7 +10,9 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TextIO, cast
 
-from lvskeeper.cli.check import add_reading
+from msgspec.structs import replace
+
+from lvskeeper.cli.check import add_reading, load_options
 from lvskeeper.cli.defaults import DEFAULT_FILE, DEFAULT_RUN_DIR, add_state_dir, state_dir_of
 from lvskeeper.cli.keepalived_options import SIGNALS, add_keepalived
 from lvskeeper.errors import ExitStatus, OperatorError
@@ -179,14 +181,16 @@ def _serve(args: argparse.Namespace, writer: int, event_pipe: int) -> int:
         return _play("bfd", settings, args.bfd_pid, lambda log: bfd_main(sock, ends, log.emit))
 
     run_dir = dry_run_dir(args.run_dir) if args.dry_run else args.run_dir
+    options = replace(
+        load_options(args),
+        only=_only(args, RoleName.DIRECTOR, RoleName.ROUTER),
+        no_bfd=args.no_bfd or args.dry_run,  # a daemon beside it may use the ports
+    )
     log = Log("supervisor", settings)
     supervisor = Supervisor(
         Settings(
-            args.file, run_dir, args.allow_empty, args.config_id, tuple(args.off),
-            compat=bool(args.compat),
+            args.file, run_dir, options,
             dry_run=args.dry_run,
-            only=_only(args, RoleName.DIRECTOR, RoleName.ROUTER),
-            no_bfd=args.no_bfd or args.dry_run,  # a daemon beside it may use the ports
             keep_services=args.dont_release_ipvs,
             keep_vips=args.dont_release_vrrp,
             pid_file=None if args.dry_run else args.pid,
@@ -260,10 +264,7 @@ def _test(args: argparse.Namespace) -> int:
     """Check the file like ``keepalived -t``: print nothing about a good one."""
     from lvskeeper.daemon.compile.load import load_file
 
-    loaded = load_file(
-        str(args.file), config_id=args.config_id, allow_empty=args.allow_empty,
-        off=tuple(args.off), compat=bool(args.compat),
-    )  # fmt: skip
+    loaded = load_file(str(args.file), load_options(args))
     if args.config_test:
         try:
             Path(args.config_test).write_text(loaded.report, encoding="utf-8")

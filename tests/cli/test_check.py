@@ -11,6 +11,7 @@ import pytest
 from lvskeeper.cli import check
 from lvskeeper.cli.main import main
 from lvskeeper.daemon.compile.load import load_file
+from lvskeeper.daemon.specs.load_options import LoadOptions
 from lvskeeper.daemon.supervisor.config_loader import ConfigLoader
 
 GOOD = """\
@@ -228,9 +229,9 @@ def test_warnings_are_switched_off_in_the_file(
 
 def test_the_daemon_reads_a_file_by_the_same_options(tmp_path: Path) -> None:
     path = write(tmp_path, f"@a {LINTED}@b virtual_server 127.0.0.1 80 {{\n@b }}\n")
-    assert len(load_file(path, config_id="a", off=("LK0321",)).warnings) == 1
-    assert load_file(path, config_id="b").errors
-    loader = ConfigLoader(Path(path), config_id="a", off=("LK0321", "LK0418"))
+    assert len(load_file(path, LoadOptions(config_id="a", off=("LK0321",))).warnings) == 1
+    assert load_file(path, LoadOptions(config_id="b")).errors
+    loader = ConfigLoader(Path(path), LoadOptions(config_id="a", off=("LK0321", "LK0418")))
     loaded = asyncio.run(loader.load())
     assert (loaded.errors, loaded.warnings) == ((), ())
 

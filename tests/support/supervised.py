@@ -24,6 +24,7 @@ from lvskeeper.daemon.ipc.channel import (
     encode,
 )
 from lvskeeper.daemon.ipc.requests import GetServed, Request, Response, Withdraw
+from lvskeeper.daemon.specs.load_options import LoadOptions
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.supervisor.supervisor import Settings, Supervisor
 from lvskeeper.observe.events.event import Event
@@ -94,7 +95,12 @@ class Running:
         self.report = StringIO()
         self.file = tmp_path / "lvskeeper.conf"
         self.supervisor = Supervisor(
-            Settings(self.file, tmp_path, allow_empty, start_patience=start_patience),
+            Settings(
+                self.file,
+                tmp_path,
+                LoadOptions(allow_empty=allow_empty),
+                start_patience=start_patience,
+            ),
             dict.fromkeys(RoleName, director),
             self.events.append,
             self.report,

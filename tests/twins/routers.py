@@ -18,6 +18,7 @@ from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.compile.router import compile_router
 from lvskeeper.daemon.ipc.channel import Apply, Channel, FromRole, Stop
 from lvskeeper.daemon.router.role import RouterRole
+from lvskeeper.daemon.specs.load_options import LoadOptions
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.kernel.system.namespace import enter_namespace
 from lvskeeper.observe.events.event import Event
@@ -29,7 +30,7 @@ assert compile_router
 
 async def route(file: Path, folder: Path) -> None:
     """Run the router role with *file* until SIGTERM, and log priorities as keepalived does."""
-    loaded = load_file(str(file), compat=True, allow_empty=True)
+    loaded = load_file(str(file), LoadOptions(compat=True, allow_empty=True))
     with (folder / "log").open("w", buffering=1) as log:
         if loaded.errors:
             log.write(f"refused: {loaded.errors}\n")

@@ -12,11 +12,13 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 import msgspec
+from msgspec.structs import replace
 
 from lvskeeper.daemon.compile.local_host import LocalHost, compile_regex
 from lvskeeper.daemon.ipc.channel import HEAD, Loaded, LoadFile, encode
 from lvskeeper.daemon.ipc.requests import NOTHING, AccessRules
 from lvskeeper.daemon.specs.common import LifetimeScripts, Namespaces
+from lvskeeper.daemon.specs.load_options import DEFAULT_OPTIONS, LoadOptions
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.errors import ExitStatus
 
@@ -29,24 +31,19 @@ LARGEST_REQUEST: Final = 256
 
 def load_file(
     path: str,
+    options: LoadOptions = DEFAULT_OPTIONS,
     *,
-    allow_empty: bool = False,
-    config_id: str | None = None,
-    off: tuple[str, ...] = (),
-    compat: bool = False,
-    only: RoleName | None = None,
-    no_bfd: bool = False,
     host: LocalHost | None = None,
     last: "LastCompilation | None" = None,
     running: int = 0,
 ) -> Loaded:
-    """Parse, lint and compile the configuration at *path*; with *only*, the part of one role.
+    """Parse, lint and compile the configuration at *path*.
 
-    With *no_bfd*, BFD keywords have no effect. With *last*, only changed virtual servers are read
-    and compiled, and it is updated for the next load.
+    With *last*, only changed virtual servers are read and compiled, and it is updated for the next
+    load.
     With *host* the file must also fit this machine and the other nodes of its cluster, as in
     ``lvskeeper check``. This process may then change its network namespace.
-    If *running* virtual servers are in force, the file must have one, unless *allow_empty*.
+    If *running* virtual servers are in force, the file must have one, unless it may be empty.
     """
     from lvskeeper.config.builder.compat import HINT
     from lvskeeper.config.diagnostics.codes import Code
@@ -61,20 +58,21 @@ def load_file(
     from lvskeeper.daemon.specs.director_message import DirectorMessage
     from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 
+    off, only = options.off, options.only
     if os.geteuid() != 0:
         off = (*off, Code.SCRIPT_SECURITY.number)  # no script of this process runs as root
 
     def read(node: str, here: bool) -> ConfigLoaded:
         return load(
-            path, LocalFiles(), local_surroundings(node), allow_empty=allow_empty, off=off,
-            compat=compat, host=host if here else None, compile_regex=compile_regex,
+            path, LocalFiles(), local_surroundings(node), allow_empty=options.allow_empty, off=off,
+            compat=options.compat, host=host if here else None, compile_regex=compile_regex,
             last_load=last and last.load,
         )  # fmt: skip
 
-    own = local_surroundings(config_id).config_id
+    own = local_surroundings(options.config_id).config_id
     # A start must not wait for what other nodes read.
     loaded = read(own, True) if host is None else load_for_every_node(read, own, off=off)
-    loaded = unless_all_go(path, loaded, 0 if allow_empty else running)
+    loaded = unless_all_go(path, loaded, 0 if options.allow_empty else running)
     spec = router = bfd = NOTHING
     control, scripts, namespaces = AccessRules(), LifetimeScripts(), Namespaces()
     stop_delay, fingerprint, virtual_servers = 0.0, "", 0
@@ -83,11 +81,11 @@ def load_file(
         if (wanted := loaded.config.global_defs.control_socket) is not None:
             control = AccessRules(*wanted)
         if cluster := compile_cluster(loaded.config, own):
-            control = msgspec.structs.replace(control, cluster=cluster)
+            control = replace(control, cluster=cluster)
             fingerprint = loaded.fingerprint
         scripts = lifetime_scripts(loaded.config)
         namespaces = Namespaces(loaded.config.net_namespace, loaded.config.net_namespace_ipvs)
-        config = without_bfd(loaded.config) if no_bfd else loaded.config
+        config = without_bfd(loaded.config) if options.no_bfd else loaded.config
         idle = only is RoleName.ROUTER
         of_ipvs = DirectorMessage() if idle else compile_message(config, last)
         spec = msgspec.Raw(msgspec.json.encode(of_ipvs))
@@ -120,14 +118,7 @@ def load_file(
 
 
 def loader_main(
-    path: str,
-    *,
-    config_id: str | None = None,
-    off: tuple[str, ...] = (),
-    compat: bool = False,
-    only: RoleName | None = None,
-    no_bfd: bool = False,
-    running: Namespaces | None = None,
+    path: str, options: LoadOptions, running: Namespaces | None
 ) -> Callable[[socket.socket], int]:
     """Return the main function of the loader child for *path*.
 
@@ -144,10 +135,8 @@ def loader_main(
             request = msgspec.json.decode(message[HEAD:], type=LoadFile)
             gc.freeze()
             host = None if running is None else LocalHost(running)
-            loaded = load_file(
-                path, allow_empty=request.allow_empty, config_id=config_id, off=off, compat=compat,
-                only=only, no_bfd=no_bfd, host=host, last=last, running=request.running,
-            )  # fmt: skip
+            chosen = replace(options, allow_empty=True) if request.allow_empty else options
+            loaded = load_file(path, chosen, host=host, last=last, running=request.running)
             sock.sendall(encode(loaded))
             if loaded.report:
                 gc.collect()  # an exception may keep the whole tree

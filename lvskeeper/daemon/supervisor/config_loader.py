@@ -21,7 +21,7 @@ from lvskeeper.daemon.ipc.channel import Channel, Loaded, LoadFile
 from lvskeeper.daemon.ipc.requests import NOTHING
 from lvskeeper.daemon.runtime.fork import ForkedChild, describe_status, fork_child, wait_for_exit
 from lvskeeper.daemon.specs.common import Namespaces
-from lvskeeper.daemon.specs.role_name import RoleName
+from lvskeeper.daemon.specs.load_options import DEFAULT_OPTIONS, LoadOptions
 from lvskeeper.errors import ExitStatus
 from lvskeeper.units import format_duration
 
@@ -65,23 +65,9 @@ class _LoaderProcess:
 class ConfigLoader:
     """Loads the configuration file, at the start and for each reload."""
 
-    def __init__(
-        self,
-        file: Path,
-        *,
-        allow_empty: bool = False,
-        config_id: str | None = None,
-        off: tuple[str, ...] = (),
-        compat: bool = False,
-        only: RoleName | None = None,
-        no_bfd: bool = False,
-    ) -> None:
+    def __init__(self, file: Path, options: LoadOptions = DEFAULT_OPTIONS) -> None:
         self._file = file
-        self._allow_empty = allow_empty
-        self._main = partial(
-            loader_main, str(file), config_id=config_id, off=off, compat=compat, only=only,
-            no_bfd=no_bfd,
-        )  # fmt: skip
+        self._main = partial(loader_main, str(file), options)
         self._waiting: _LoaderProcess | None = None
         """The process of the last reload, if it is still there."""
         self._timer: asyncio.Task[None] | None = None
@@ -99,9 +85,7 @@ class ConfigLoader:
         """
         try:
             async with asyncio.timeout(LOAD_LIMIT):
-                return await self._load(
-                    LoadFile(allow_empty or self._allow_empty, servers), running
-                )
+                return await self._load(LoadFile(allow_empty, servers), running)
         except TimeoutError:
             return self._failed(f"it took longer than {format_duration(LOAD_LIMIT)}")
 
@@ -112,7 +96,7 @@ class ConfigLoader:
                 return loaded
             # It may have died long ago, for example because the machine had no memory left.
         try:
-            process = await _LoaderProcess.start(self._main(running=running))
+            process = await _LoaderProcess.start(self._main(running))
         except OSError as error:
             return self._failed(error.strerror or str(error))
         loaded = await self._load_in(process, request, stay=running is not None)

@@ -43,6 +43,7 @@ from lvskeeper.daemon.runtime.runtime_dir import (
     write_pid_file,
 )
 from lvskeeper.daemon.specs.common import Namespaces, Script
+from lvskeeper.daemon.specs.load_options import DEFAULT_OPTIONS, LoadOptions
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.supervisor.apply import ConfigApplier
 from lvskeeper.daemon.supervisor.config_loader import ConfigLoader
@@ -87,20 +88,9 @@ class Settings(Struct, frozen=True):
 
     file: Path
     run_dir: Path
-    allow_empty: bool = False
-    """Accept a configuration that serves nothing."""
-    config_id: str | None = None
-    """Which ``@id`` lines are read."""
-    off: tuple[str, ...] = ()
-    """Codes of the warnings that are not reported."""
-    compat: bool = False
-    """Be as lenient with the file as keepalived."""
+    load_options: LoadOptions = DEFAULT_OPTIONS
     dry_run: bool = False
     """The director changes nothing in the kernel; it reports what it would do."""
-    only: RoleName | None = None
-    """Serve only this part of the configuration, as with keepalived's ``-P`` and ``-C``."""
-    no_bfd: bool = False
-    """Run no BFD session, as with keepalived's ``-B``."""
     keep_services: bool = False
     """Leave the director's entries in the kernel at a stop, as with keepalived's ``-I``."""
     keep_vips: bool = False
@@ -151,10 +141,7 @@ class Supervisor:
             run_dir=settings.run_dir,
             dry_run=settings.dry_run,
         )
-        self._loader = ConfigLoader(
-            settings.file, allow_empty=settings.allow_empty, config_id=settings.config_id,
-            off=settings.off, compat=settings.compat, only=settings.only, no_bfd=settings.no_bfd,
-        )  # fmt: skip
+        self._loader = ConfigLoader(settings.file, settings.load_options)
         self._config_applier = ConfigApplier(self._role_manager, self._request_handler, emit)
         self._reporter = ReloadReporter(
             self._request_handler, (self._role_manager.director, self._role_manager.router)

@@ -12,6 +12,7 @@ from lvskeeper.config.syntax.tree import parse_file
 from lvskeeper.daemon.compile.director import LastCompilation
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.ipc.channel import Loaded
+from lvskeeper.daemon.specs.load_options import LoadOptions
 from lvskeeper.kernel.system.config_files import LocalFiles
 
 SERVICES = [
@@ -73,7 +74,7 @@ def skipped(directives: list[Directive]) -> Iterator[Directive]:
 
 def load(file: Path, text: str, *, compat: bool, last: LastCompilation | None = None) -> Loaded:
     file.write_text(text)
-    return load_file(str(file), compat=compat, last=last)
+    return load_file(str(file), LoadOptions(compat=compat), last=last)
 
 
 @pytest.mark.parametrize("seed", range(5))

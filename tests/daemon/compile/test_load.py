@@ -9,6 +9,7 @@ from support.paths import TESTS
 from lvskeeper.daemon.compile.director import LastCompilation
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.compile.local_host import LocalHost
+from lvskeeper.daemon.specs.load_options import LoadOptions
 
 SHARED = """
 cluster {
@@ -37,7 +38,7 @@ def test_a_reload_compares_the_nodes_and_a_start_does_not_wait_for_that(
 ) -> None:
     file = tmp_path / "a.conf"
     file.write_text(SHARED)
-    loaded = load_file(str(file), config_id="a", host=None if start else LocalHost())
+    loaded = load_file(str(file), LoadOptions(config_id="a"), host=None if start else LocalHost())
     assert ["the nodes a and b both have" in one for one in loaded.errors] == [True] * (not start)
 
 
@@ -139,8 +140,8 @@ def test_a_reload_after_any_edit_gives_the_result_of_a_first_load(
         for _ in range(5):
             file.write_text(text)
             host, compat = random.choice([None, LocalHost()]), random.random() < 0.3
-            reloaded = load_file(str(file), host=host, compat=compat, last=last)
-            assert reloaded == load_file(str(file), host=host, compat=compat)
+            reloaded = load_file(str(file), LoadOptions(compat=compat), host=host, last=last)
+            assert reloaded == load_file(str(file), LoadOptions(compat=compat), host=host)
             good += not reloaded.errors
             text = edited(text, random)
     assert good

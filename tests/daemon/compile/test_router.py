@@ -13,6 +13,7 @@ from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.compile.router import compile_router
 from lvskeeper.daemon.ipc.requests import NOTHING
 from lvskeeper.daemon.specs.common import Fifo, MailSpec, ProcessClass, Script
+from lvskeeper.daemon.specs.load_options import LoadOptions
 from lvskeeper.daemon.specs.router import (
     ArgumentMatch,
     GroupConfig,
@@ -663,7 +664,7 @@ def test_files_without_vrrp_have_nothing_for_the_router(tmp_path: Path) -> None:
     path = tmp_path / "a.conf"
     for text in ("", "global_defs {\nvrrp_version 3\n}\n", "virtual_server fwmark 3 {\n}\n"):
         path.write_text(text)
-        assert load_file(str(path), allow_empty=True).router == NOTHING
+        assert load_file(str(path), LoadOptions(allow_empty=True)).router == NOTHING
     path.write_text("static_routes {\n198.51.100.0/24 via 192.0.2.1\n}\n")
     spec = msgspec.json.decode(load_file(str(path)).router, type=RouterSpec)
     assert [str(one) for one in spec.static_routes] == ["198.51.100.0/24 via 192.0.2.1"]

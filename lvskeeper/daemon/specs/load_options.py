@@ -1,0 +1,28 @@
+"""The options of the command line that decide how the configuration file is read."""
+
+from typing import Final, final
+
+from msgspec import Struct
+
+from lvskeeper.daemon.specs.role_name import RoleName
+
+
+@final
+class LoadOptions(Struct, frozen=True, kw_only=True):
+    """How to load the configuration file."""
+
+    allow_empty: bool = False
+    """Accept a configuration that serves nothing."""
+    config_id: str | None = None
+    """Which ``@id`` lines are read."""
+    off: tuple[str, ...] = ()
+    """Codes of the warnings that are not reported."""
+    compat: bool = False
+    """Be as lenient with the file as keepalived."""
+    only: RoleName | None = None
+    """Serve only this part of the configuration, as with keepalived's ``-P`` and ``-C``."""
+    no_bfd: bool = False
+    """Run no BFD session, as with keepalived's ``-B``."""
+
+
+DEFAULT_OPTIONS: Final = LoadOptions()
