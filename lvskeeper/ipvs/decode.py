@@ -24,6 +24,7 @@ from lvskeeper.ipvs.types import (
     TunnelType,
 )
 from lvskeeper.netlink import (
+    ATTRIBUTE,
     HEADER_SIZE,
     PAYLOAD,
     CodecError,
@@ -103,6 +104,16 @@ def address_in(data: bytes, start: int, end: int, family: Family) -> Address:
     if end - start < size:
         raise CodecError(f"an address of {end - start} bytes")
     return Address(data[start : start + size])
+
+
+def header_word(kind: int, size: int) -> int:
+    """Return the header of an attribute as the integer that its bytes form in memory."""
+    return unsigned(ATTRIBUTE.pack(size + 4, kind), 0, 4)
+
+
+def places_of(data: bytes, start: int, end: int) -> dict[int, tuple[int, int]]:
+    """Return where the value of each attribute begins and ends, by its kind."""
+    return {kind: (at, stop) for kind, at, stop in walk(data, start, end)}
 
 
 def nest(data: bytes, start: int, end: int, wanted: int) -> tuple[int, int]:

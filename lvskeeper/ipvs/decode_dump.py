@@ -10,12 +10,11 @@ from collections.abc import Iterable
 from struct import Struct, pack
 from typing import Final, TypeAlias, final
 
-from lvskeeper.ipvs.decode import FORWARDS, MEMO_LIMIT, read_destination, unsigned
+from lvskeeper.ipvs.decode import FORWARDS, MEMO_LIMIT, header_word, read_destination, unsigned
 from lvskeeper.ipvs.dialect import Traits
 from lvskeeper.ipvs.encode import ATTR_DEST, Command
 from lvskeeper.ipvs.types import Destination, DestKey, Family, Forward, TunnelType
 from lvskeeper.netlink import (
-    ATTRIBUTE,
     HEADER,
     HEADER_SIZE,
     NLA_TYPE_MASK,
@@ -47,13 +46,8 @@ _Form: TypeAlias = tuple[int, Forward]
 _Tail: TypeAlias = tuple[int, int, TunnelType, int, int]
 
 
-def _word(kind: int, size: int) -> int:
-    """Return the header of an attribute as the integer that its bytes form in memory."""
-    return unsigned(ATTRIBUTE.pack(size + 4, kind), 0, 4)
-
-
-_ADDRESS_WORD: Final = _word(1, 16)
-_FORM_WORDS: Final = _word(2, 2), _word(3, 4), _word(4, 4)
+_ADDRESS_WORD: Final = header_word(1, 16)
+_FORM_WORDS: Final = header_word(2, 2), header_word(3, 4), header_word(4, 4)
 
 
 @final

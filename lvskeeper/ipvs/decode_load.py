@@ -6,10 +6,10 @@ In messages of equal length, address and numbers have equal offsets. The first m
 from struct import Struct
 from typing import Final, final
 
-from lvskeeper.ipvs.decode import MEMO_LIMIT, address_in, nest, unsigned
+from lvskeeper.ipvs.decode import MEMO_LIMIT, address_in, header_word, nest, places_of, unsigned
 from lvskeeper.ipvs.encode import ATTR_DEST
 from lvskeeper.ipvs.types import DestKey, Family
-from lvskeeper.netlink import ATTRIBUTE, PAYLOAD, CodecError, walk
+from lvskeeper.netlink import PAYLOAD, CodecError
 from lvskeeper.units import Address
 
 _START: Final = PAYLOAD + 4
@@ -18,11 +18,7 @@ _HEAD_SIZE: Final = 20 + 8
 """Size of address and port with their headers."""
 
 
-def _word(kind: int, size: int) -> int:
-    return unsigned(ATTRIBUTE.pack(size + 4, kind), 0, 4)
-
-
-_WORDS: Final = _word(1, 16), _word(2, 2), _word(7, 4), _word(8, 4)
+_WORDS: Final = header_word(1, 16), header_word(2, 2), header_word(7, 4), header_word(8, 4)
 
 
 @final
@@ -51,9 +47,7 @@ class LoadReader:
         return self._learn(data, start, end, family)
 
     def _learn(self, data: bytes, start: int, end: int, family: Family) -> tuple[DestKey, int]:
-        places: dict[int, tuple[int, int]] = {}
-        for kind, at, stop in walk(data, *nest(data, start, end, ATTR_DEST)):
-            places[kind] = at, stop
+        places = places_of(data, *nest(data, start, end, ATTR_DEST))
         try:
             address, port, active, idle = (places[kind] for kind in (1, 2, 7, 8))
         except KeyError as error:

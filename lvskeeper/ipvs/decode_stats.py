@@ -7,12 +7,11 @@ by attribute, and the others in one step: 4 us instead of 60.
 from struct import Struct, error
 from typing import Final, final
 
-from lvskeeper.ipvs.decode import MEMO_LIMIT, nest
+from lvskeeper.ipvs.decode import MEMO_LIMIT, nest, places_of
 from lvskeeper.ipvs.decode_control import read_destination_stats
 from lvskeeper.ipvs.encode import ATTR_DEST
 from lvskeeper.ipvs.kernel_info import Counters, DestinationStats
 from lvskeeper.ipvs.types import DestKey, Family
-from lvskeeper.netlink import walk
 from lvskeeper.units import Address
 
 _FAMILY: Final = 11
@@ -54,10 +53,10 @@ class DestinationStatsReader:
 
     def _learn(self, data: bytes, start: int, end: int, family: Family) -> None:
         """Store the format of messages of this length, if all values are there and in order."""
-        values = _places(data, *nest(data, start, end, ATTR_DEST))
+        values = places_of(data, *nest(data, start, end, ATTR_DEST))
         if _STATS64 not in values:
             return
-        counters = _places(data, *values[_STATS64])
+        counters = places_of(data, *values[_STATS64])
         text, last = "=", start
         try:
             for at, stop in [
@@ -75,7 +74,3 @@ class DestinationStatsReader:
         if len(self._forms) >= MEMO_LIMIT:
             self._forms.clear()
         self._forms[end - start] = layout, layout.unpack_from(data, start)[::2], family
-
-
-def _places(data: bytes, start: int, end: int) -> dict[int, tuple[int, int]]:
-    return {kind: (at, stop) for kind, at, stop in walk(data, start, end)}

@@ -8,10 +8,10 @@ from collections.abc import Iterable, Iterator
 from struct import Struct
 from typing import Final, NamedTuple, TypeAlias, final
 
-from lvskeeper.ipvs.decode import FORWARDS, MEMO_LIMIT, nest
+from lvskeeper.ipvs.decode import FORWARDS, MEMO_LIMIT, nest, places_of
 from lvskeeper.ipvs.encode import ATTR_DEST
 from lvskeeper.ipvs.types import DestKey, Family, Forward
-from lvskeeper.netlink import HEADER, HEADER_SIZE, NLMSG_MIN_TYPE, CodecError, walk
+from lvskeeper.netlink import HEADER, HEADER_SIZE, NLMSG_MIN_TYPE, CodecError
 from lvskeeper.units import Address
 
 _NAME: Final = Struct("=16s4x2s6xI")
@@ -76,9 +76,9 @@ class TrafficReader:
             self._layouts.clear()
         self._layouts[length] = None
         try:
-            places = _places(data, *nest(data, 0, length, ATTR_DEST))
+            places = places_of(data, *nest(data, 0, length, ATTR_DEST))
             stats = next(places[kind] for kind in _STATS if kind in places)
-            values = _places(data, *stats)
+            values = places_of(data, *stats)
             name, active = places[1][0], places[_ACTIVE][0]
             first, last = values[_COUNTERS[0]][0], values[_COUNTERS[-1]][1]
             if places[3][1] - name != _NAME.size or not name < active < first:
@@ -106,7 +106,3 @@ def read_name(name: bytes, family: Family) -> tuple[DestKey, Forward]:
         Address(address[:4] if family is Family.INET else address), int.from_bytes(port, "big")
     )
     return key, FORWARDS[forward & 7]
-
-
-def _places(data: bytes, start: int, end: int) -> dict[int, tuple[int, int]]:
-    return {kind: (at, stop) for kind, at, stop in walk(data, start, end)}
