@@ -126,7 +126,7 @@ class ControlServer:
 
     async def _report(self, reason: str) -> None:
         hint = "Set mode and group with `control_socket` in global_defs."
-        await self._tell(f"control socket {self._path}: {reason}", hint)
+        await self._send_problem(f"control socket {self._path}: {reason}", hint)
 
     async def _join_cluster(self, spec: "ClusterSpec | None") -> None:
         """Work as a node of the cluster *spec* from now on; ``None``: of none."""
@@ -137,10 +137,10 @@ class ControlServer:
         if spec is not None:
             from lvskeeper.daemon.control.cluster import Cluster
 
-            self._cluster = Cluster(spec, self.ask, self._tell, self._send)
+            self._cluster = Cluster(spec, self.ask, self._send_problem, self._send)
             self._in_cluster = asyncio.create_task(self._cluster.run())
 
-    async def _tell(self, problem: str, hint: str) -> None:
+    async def _send_problem(self, problem: str, hint: str) -> None:
         await self._send(ControlProblem(problem, hint))
 
     async def _send(self, message: ControlProblem | NodesChanged) -> None:

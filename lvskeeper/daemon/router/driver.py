@@ -445,7 +445,7 @@ class VrrpDriver:
                 case fx.LookAgain():
                     looks_again = True
                 case _:
-                    self._tell_effect(effect, now)
+                    self._report_effect(effect, now)
         if held:
             self._answer(held, now)
         if looks_again:
@@ -487,7 +487,7 @@ class VrrpDriver:
         for wire, receiver in self.advert_sockets.receivers():
             self._hear(wire, receiver, now)
 
-    def _tell_effect(self, effect: fx.Effect, now: float) -> None:
+    def _report_effect(self, effect: fx.Effect, now: float) -> None:
         """Report an effect to the log and to the callbacks."""
         if isinstance(effect, fx.GroupChanged):
             name, old, new = effect.name, effect.old.value, effect.new.value

@@ -323,7 +323,7 @@ class InterfaceMonitor:
     def survey(self, now: float) -> None:
         """Update the faults and source addresses of all instances."""
         self._links.on_timer(now)
-        back = self._tell_links(now)
+        back = self._report_links(now)
         self._driver.advert_sockets.repair()
         self._driver.advert_sockets.renew(self._regained())
         for key, runtime in self._driver.runtimes.items():
@@ -351,7 +351,7 @@ class InterfaceMonitor:
         with self._driver.turn() as now:
             self.survey(now)
 
-    def _tell_links(self, now: float) -> set[str]:
+    def _report_links(self, now: float) -> set[str]:
         """Report changes of interfaces; return the interfaces that came back."""
         back: set[str] = set()
         for name in _interfaces(self._spec):

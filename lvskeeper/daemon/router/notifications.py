@@ -42,7 +42,7 @@ class VrrpNotifier:
 
     def __init__(
         self,
-        tell: Callable[[Event], None],
+        emit: Callable[[Event], None],
         send: Callable[[msgspec.Struct], None],
         runner: ScriptRunner,
         *,
@@ -50,7 +50,7 @@ class VrrpNotifier:
         reader_pause: float = PAUSE_FIRST,
     ) -> None:
         """Create a notifier without pipes; *runner* runs its scripts, times are in seconds."""
-        self._tell = tell
+        self._emit = emit
         self._send = send
         self._spec = RouterSpec()
         self._mail_settings = msgspec.Raw()
@@ -62,7 +62,7 @@ class VrrpNotifier:
         """Event name and script of the last event of each instance."""
         self._scripts = ScriptQueue(self._on_script, runner, deadline=script_deadline)
         self._pipes = Fifos(
-            lambda text: tell(notify_events.NotifyTroubled(text)), runner, reader_pause=reader_pause
+            lambda text: emit(notify_events.NotifyTroubled(text)), runner, reader_pause=reader_pause
         )
 
     def configure(self, spec: RouterSpec) -> None:
@@ -96,7 +96,7 @@ class VrrpNotifier:
         """Report a transition; *deleted* if a reload removes the instance."""
         name, notifies = runtime.name, runtime.config.notifies
         cause, priority = change.cause.value, change.priority
-        self.tell_sync(name, change.new)
+        self.send_sync_state(name, change.new)
         if change.cause is not Cause.STOP:
             self.entered("INSTANCE", name, change.new, priority, notifies, cause=cause)
         elif deleted:
@@ -105,7 +105,7 @@ class VrrpNotifier:
             self.stopped("INSTANCE", name, priority, notifies, cause=cause)
         self._mail_state("INSTANCE", name, change.new, notifies)
 
-    def tell_sync(self, name: str, state: State) -> None:
+    def send_sync_state(self, name: str, state: State) -> None:
         """Send *state* to the IPVS sync daemon if it follows the instance *name*."""
         if name == self._spec.sync_instance:
             self._send(SyncRole(master=state is State.MASTER))
@@ -244,43 +244,43 @@ class VrrpNotifier:
 
     def _on_script(self, outcome: ScriptOutcome) -> None:
         for event in script_events(outcome):
-            self._tell(event)
+            self._emit(event)
 
     def on_track(self, item: news.TrackNews) -> None:  # noqa: C901 - one case a kind of news
         """Report an event of a tracker."""
         match item:
             case news.ScriptTurned(name, well, end):
                 detail = ": ".join(filter(None, (str(end), end.output)))
-                self._tell_track(TrackKind.SCRIPT, name, "well" if well else "failed", detail)
+                self._report_track(TrackKind.SCRIPT, name, "well" if well else "failed", detail)
             case news.ScriptEndChanged(name, before, end):
-                self._tell_track(TrackKind.SCRIPT, name, "", f"now {end}, before {before}")
+                self._report_track(TrackKind.SCRIPT, name, "", f"now {end}, before {before}")
             case news.ScriptSkipped(name, seconds, started):
                 what = "still runs" if started else "is still to be started"
                 detail = f"{what} after {format_duration(seconds)}; not started again"
-                self._tell_trouble(TrackKind.SCRIPT, name, detail)
+                self._report_trouble(TrackKind.SCRIPT, name, detail)
             case news.ScriptUnstarted(name, reason):
-                self._tell_trouble(TrackKind.SCRIPT, name, f"could not be started: {reason}")
+                self._report_trouble(TrackKind.SCRIPT, name, f"could not be started: {reason}")
             case news.ScriptHostLost(reason):
-                self._tell(vrrp_events.TrackTroubled("all scripts", f"started anew: {reason}"))
+                self._emit(vrrp_events.TrackTroubled("all scripts", f"started anew: {reason}"))
             case news.FileChanged(name, old, new):
-                self._tell_track(TrackKind.FILE, name, str(new), f"was {old}")
+                self._report_track(TrackKind.FILE, name, str(new), f"was {old}")
             case news.FileUnwatched(name, path, reason):
                 detail = f"{path} cannot be watched, and is looked at once a second: {reason}"
-                self._tell_trouble(TrackKind.FILE, name, detail)
+                self._report_trouble(TrackKind.FILE, name, detail)
             case news.FileUnwritten(name, path, reason):
                 detail = f"{path} cannot be written: {reason}"
-                self._tell_trouble(TrackKind.FILE, name, detail)
+                self._report_trouble(TrackKind.FILE, name, detail)
             case news.QuorumTurned(name, gained, count):
                 status = "well" if gained else "failed"
-                self._tell_track(TrackKind.PROCESS, name, status, f"{count} processes")
+                self._report_track(TrackKind.PROCESS, name, status, f"{count} processes")
             case news.ProcessesPolled(reason):
                 detail = f"counted once a second: {reason}"
-                self._tell(vrrp_events.TrackTroubled("all processes", detail))
+                self._emit(vrrp_events.TrackTroubled("all processes", detail))
             case _:
                 assert_never(item)
 
-    def _tell_track(self, kind: TrackKind, name: str, status: str, detail: str) -> None:
-        self._tell(vrrp_events.TrackChanged(str(TrackId(kind, name)), status, detail))
+    def _report_track(self, kind: TrackKind, name: str, status: str, detail: str) -> None:
+        self._emit(vrrp_events.TrackChanged(str(TrackId(kind, name)), status, detail))
 
-    def _tell_trouble(self, kind: TrackKind, name: str, detail: str) -> None:
-        self._tell(vrrp_events.TrackTroubled(str(TrackId(kind, name)), detail))
+    def _report_trouble(self, kind: TrackKind, name: str, detail: str) -> None:
+        self._emit(vrrp_events.TrackTroubled(str(TrackId(kind, name)), detail))

@@ -178,7 +178,7 @@ class RouterRole:
             case Report():
                 self._driver.report()
             case Request(number=number, question=GetRecording()):
-                self._tasks.create_task(self._tell_flight(number))
+                self._tasks.create_task(self._report_flight(number))
             case Request(number=number):
                 refusals = (
                     *self._interface_monitor.refusals,
@@ -200,7 +200,7 @@ class RouterRole:
                 assert_never(message)
         return False
 
-    async def _tell_flight(self, number: int) -> None:
+    async def _report_flight(self, number: int) -> None:
         """Send the flight recording piece by piece, because packets come first."""
         tape = self._driver.core.tape
         pieces = []
@@ -230,7 +230,7 @@ class RouterRole:
         await self._vip_firewall.configure(
             spec, sweep=self._spec is None and self._interface_monitor.left_behind
         )
-        self._takeover_hold.configure(spec.hold)
+        self._takeover_hold.set_duration(spec.hold)
         before, self._spec = self._spec, spec
         if self._silent and not spec.director_timeout:
             self._silent = False  # without services there may be no director
@@ -322,7 +322,7 @@ class RouterRole:
             self._bfd.follow_soon()
         # The sync daemon may follow another instance now, whose state changed long ago.
         for key, runtime in self._driver.runtimes.items():
-            self._notifier.tell_sync(runtime.name, self._driver.state(key))
+            self._notifier.send_sync_state(runtime.name, self._driver.state(key))
 
     def _schedule(self, spec: RouterSpec) -> None:
         wanted = spec.scheduling

@@ -19,12 +19,12 @@ REST: Final = 0.1
 class TakeoverHold:
     """Starts the holds. A failure is reported, and VRRP continues without a hold."""
 
-    def __init__(self, tell: Callable[[Event], None]) -> None:
-        self._tell = tell
+    def __init__(self, emit: Callable[[Event], None]) -> None:
+        self._emit = emit
         self._seconds = 0.0
         self._begun = -inf
 
-    def configure(self, seconds: float) -> None:
+    def set_duration(self, seconds: float) -> None:
         """Set the length of a hold in *seconds*; 0 disables it."""
         self._seconds = seconds
 
@@ -46,7 +46,7 @@ class TakeoverHold:
             case None:
                 pass
             case OperatorError() as error:
-                self._tell(UpkeepFailed(error.message, error.hint))
+                self._emit(UpkeepFailed(error.message, error.hint))
             case error:
                 raise error
 

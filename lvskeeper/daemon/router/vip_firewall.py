@@ -23,12 +23,12 @@ LOOK_INTERVAL: Final = 1.0
 class VipFirewallManager:
     """Maintains the table. A failure is reported, and VRRP continues without the table."""
 
-    def __init__(self, tell: Callable[[Event], None], runner: ScriptRunner) -> None:
+    def __init__(self, emit: Callable[[Event], None], runner: ScriptRunner) -> None:
         """Create the manager; *runner* runs nft, because the router never forks."""
-        self._tell = tell
+        self._emit = emit
         self._firewall = VipFirewall(runner.run_program)
         self._watch = RulesetWatch()
-        self._retrying = Retrying(tell)
+        self._retrying = Retrying(emit)
         self._wanted: tuple[list[HeldAddress], list[str]] = [], []
         self._pending = False
         """Whether the table could not be changed to :attr:`_wanted`."""
@@ -84,10 +84,10 @@ class VipFirewallManager:
                     await self._sweep()
                 await self._firewall.close()
         except OperatorError as error:
-            self._tell(events.UpkeepFailed(error.message, error.hint))
+            self._emit(events.UpkeepFailed(error.message, error.hint))
         except TimeoutError:
             problem = f"nft did not remove our table within {format_duration(patience)}"
-            self._tell(events.UpkeepFailed(problem, "nft delete table inet lvskeeper_vrrp"))
+            self._emit(events.UpkeepFailed(problem, "nft delete table inet lvskeeper_vrrp"))
         self._watch.stop()
 
 

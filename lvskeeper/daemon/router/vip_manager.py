@@ -89,8 +89,8 @@ class VipManager:
         static = Holdings(spec.static_addresses, spec.static_routes, spec.static_policies)
         if static or STATIC in self._installer.held:
             result = self._installer.hold(STATIC, static, own=True)
-            self._tell_held(STATIC, static, result.seconds)
-            self._tell_refused(STATIC, result.refusals)
+            self._report_held(STATIC, static, result.seconds)
+            self._report_refused(STATIC, result.refusals)
         self._refusals.keep(self._names)
         self._refusals.try_soon()
         if not self._installer.may_change():
@@ -178,7 +178,7 @@ class VipManager:
         fault = self._judge(owner, result.refusals)
         if fault is None or fault.kind is not FaultKind.REFUSED:
             self._in_place.add(owner)
-            self._tell_held(owner, self._installer.accepted(wanted), result.seconds)
+            self._report_held(owner, self._installer.accepted(wanted), result.seconds)
         return fault
 
     def _wanted(self, config: InstanceConfig, addresses: tuple[HeldAddress, ...]) -> Holdings:
@@ -192,7 +192,7 @@ class VipManager:
         return self._refusals.fault(str(config.spec.key))
 
     def _judge(self, owner: str, refusals: tuple[Refusal, ...]) -> Fault | None:
-        self._tell_refused(owner, refusals)
+        self._report_refused(owner, refusals)
         addresses = frozenset(self._addresses.get(owner, ()))
         return self._refusals.judge(owner, refusals, self._loop.time(), addresses=addresses)
 
@@ -210,9 +210,9 @@ class VipManager:
             self._in_place.discard(owner)
             took = format_duration(result.seconds)
             self._driver.emit(vip_events.VipsReleased(runtime.name, str(held), took))
-        self._tell_kept(owner, result)
+        self._report_kept(owner, result)
 
-    def _tell_held(self, owner: str, held: Holdings, seconds: float) -> None:
+    def _report_held(self, owner: str, held: Holdings, seconds: float) -> None:
         self._driver.emit(
             vip_events.VipsHeld(
                 self._names.get(owner, owner),
@@ -223,14 +223,14 @@ class VipManager:
             )
         )
 
-    def _tell_refused(self, owner: str, refusals: tuple[Refusal, ...]) -> None:
-        self._tell_once(owner, owner, refusals)
+    def _report_refused(self, owner: str, refusals: tuple[Refusal, ...]) -> None:
+        self._report_once(owner, owner, refusals)
 
-    def _tell_kept(self, owner: str, result: Result) -> None:
+    def _report_kept(self, owner: str, result: Result) -> None:
         """Report what the kernel did not remove for *owner*."""
-        self._tell_once((owner, "removal"), owner, result.refusals)
+        self._report_once((owner, "removal"), owner, result.refusals)
 
-    def _tell_once(self, what: Hashable, owner: str, refusals: tuple[Refusal, ...]) -> None:
+    def _report_once(self, what: Hashable, owner: str, refusals: tuple[Refusal, ...]) -> None:
         name = self._names.get(owner, owner)
         problems = {
             str(one): vip_events.VipRefused(name, str(one.change), one.reason, one.hint)
@@ -280,7 +280,7 @@ class VipManager:
 
     def on_renamed(self, old: str, new: str) -> None:
         """Remove held addresses from the device *new*, formerly *old*: it is another device now."""
-        self._tell_kept(f"{old}, now {new}", self._installer.leave(old, new))
+        self._report_kept(f"{old}, now {new}", self._installer.leave(old, new))
 
     @property
     def has_routes(self) -> bool:
@@ -380,7 +380,7 @@ class VipManager:
         refusals = self._installer.restore(owner).refusals
         runtime = self._runtime(owner)
         if runtime is None:
-            self._tell_refused(owner, refusals)
+            self._report_refused(owner, refusals)
         else:
             self._driver.on_refusal(runtime.key, self._judge(owner, refusals), now)
 
@@ -443,7 +443,7 @@ class VipManager:
                 handle.cancel()
         self._waiting.clear()
         for owner in [*self._installer.held]:
-            self._tell_kept(owner, self._installer.release(owner))
+            self._report_kept(owner, self._installer.release(owner))
         self._installer.forget()
 
 

@@ -37,11 +37,11 @@ class VmacManager:
     """Creates the devices that a configuration needs, as soon as the interface below exists."""
 
     def __init__(
-        self, client: RouteClient, links: LinkTable, tell: Callable[[Event], None]
+        self, client: RouteClient, links: LinkTable, emit: Callable[[Event], None]
     ) -> None:
         self._client = client
         self._links = links
-        self._tell = tell
+        self._emit = emit
         self._vmacs = Vmacs(client)
         self._wanted: dict[str, tuple[Device, tuple[VmacSpec, int]]] = {}
         """Devices by name, with their settings and the address family of their instance."""
@@ -162,7 +162,7 @@ class VmacManager:
             if event is not None:
                 problems[str(finding)] = event
         for event in self._problems.update(step, problems):
-            self._tell(event)
+            self._emit(event)
 
     def close(self) -> None:
         """Delete all devices that lvskeeper created, and restore the sysctls."""

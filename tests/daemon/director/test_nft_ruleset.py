@@ -267,7 +267,7 @@ async def test_a_hold_of_the_router_is_neither_repaired_nor_ended_by_health_or_a
     assert stage.keeper.held() == (0, 0)
     failures: list[Event] = []
     router = TakeoverHold(failures.append)
-    router.configure(60.0)
+    router.set_duration(60.0)
     router.begin(asyncio.get_running_loop().time())
     await until(lambda: run("nft list set inet lvskeeper hold").count("expires") == 2)
     assert failures == []
