@@ -16,7 +16,7 @@ from xdist.workermanage import WorkerController
 from lvskeeper.lab.kernels import ipvs_is_here, lab_kernel
 from lvskeeper.lab.topology import Laboratory
 
-# Their assertions tell what they compared, as those of the tests do
+# Let their assertions show the compared values, as assertions in tests do
 pytest.register_assert_rewrite("support")
 
 open_checkout()

@@ -31,7 +31,7 @@ for folder; do
     done
 done
 """
-"""Covers each folder with an open one that has the same content."""
+"""Covers each folder with an open folder that has the same content."""
 
 
 def open_checkout() -> None:

@@ -102,7 +102,7 @@ def test_the_events_and_keywords_that_they_name_exist() -> None:
         assert re.search(rf"\b{name}\b", keywords), name
 
 
-def test_the_impacts_of_a_plan_are_those_of_the_program() -> None:
+def test_the_impacts_of_a_plan_match_the_program() -> None:
     listed = re.search(r"has its impact: (.*?)\.\n", TEXTS["operate.md"], re.DOTALL)
     assert listed is not None
     assert re.findall(r"`([a-z ]+)`", listed[1]) == [effect.value for effect in Effect]
@@ -113,7 +113,7 @@ def test_the_files_that_they_name_are_there() -> None:
         assert (DOCS.parent / target).exists(), target
 
 
-def test_the_line_that_is_quoted_is_the_one_that_is_written() -> None:
+def test_the_quoted_line_matches_the_logged_line() -> None:
     event = RealServerDown(
         "tcp 192.0.2.10:80", "10.0.0.1:80", "TCP_CHECK", 1, "connect", "refused", "1 ms"
     )

@@ -47,7 +47,7 @@ def test_the_make_targets_exist() -> None:
         assert re.search(rf"^{target}:", makefile, re.MULTILINE), target
 
 
-def test_the_exit_statuses_are_those_of_the_program() -> None:
+def test_the_exit_statuses_match_the_program() -> None:
     rows = re.findall(r"^\| (\d+) \| (.*) \|$", COMMAND_PAGE, re.MULTILINE)
     assert [int(number) for number, _ in rows] == [status.value for status in ExitStatus]
     help_text = build_parser().format_help()

@@ -35,7 +35,7 @@ from lvskeeper.units import parse_address
 pytestmark = [pytest.mark.root, pytest.mark.asyncio]
 
 NOBODY = 8099
-"""A port on which nobody listens."""
+"""A closed port."""
 
 
 @pytest.fixture(autouse=True)
@@ -128,7 +128,9 @@ async def test_a_drain_is_waited_for_and_undone(command: Command) -> None:
     assert "there is nothing to undo for 127.0.0.1" in err
 
 
-async def test_a_weight_and_a_disabled_virtual_server_are_told_in_words(command: Command) -> None:
+async def test_a_weight_and_a_disabled_virtual_server_are_described_in_words(
+    command: Command,
+) -> None:
     status, out, _ = await command("weight", "127.0.0.1:8092", "5", "--for", "30m")
     assert status == ExitStatus.OK
     assert "8092 of tcp 198.51.100.1:80: weight 5, ends in 30 min 0 s; by " in out
@@ -160,7 +162,7 @@ async def test_several_servers_are_drained_and_reported_as_json(command: Command
     assert [one["now"] for one in json.loads(out)["lifted"]] == ["serves with weight 1"]
 
 
-async def test_a_reload_tells_what_it_did_and_can_be_confirmed(
+async def test_a_reload_reports_what_it_did_and_can_be_confirmed(
     command: Command, daemon: Running
 ) -> None:
     daemon.file.write_text(configuration(*PORTS[1:]))
@@ -187,7 +189,7 @@ async def test_a_reload_that_the_kernel_refused_in_part_ends_with_an_error(
 ) -> None:
     before = configuration(*PORTS)
     daemon.file.write_text(before.replace("lb_algo rr", "lb_algo mh"))
-    for _ in range(2):  # what was refused stays to be done, and to be told
+    for _ in range(2):  # a refused change stays pending, and is reported again
         status, out, err = await command("reload", "--wait")
         assert status == ExitStatus.KERNEL
         assert out.startswith("applied in part in ")

@@ -278,7 +278,7 @@ def test_a_key_file_is_found_from_the_new_place() -> None:
         ('"a\\nb"', "cannot have several lines"),
     ],
 )
-def test_what_keepalived_conf_cannot_hold_is_told_with_its_place(value: str, said: str) -> None:
+def test_what_keepalived_conf_cannot_hold_is_reported_with_its_place(value: str, said: str) -> None:
     with pytest.raises(WriteError) as caught:
         convert_text(f"global_defs:\n  router_id: {value}\n", "a.yaml")
     assert said in str(caught.value)

@@ -72,7 +72,7 @@ def test_every_file_means_the_same(tmp_path: Path) -> None:
             config = read(path).config
             if config is None:
                 continue
-            # keepalived runs in the namespace of the test, not in the one that a file names.
+            # keepalived runs in the test's namespace, not in the namespace that a file names.
             text = re.sub(rb"(?m)^net_namespace(_ipvs)?\b.*", b"", path.read_bytes())
             text = text.removeprefix(b"\xef\xbb\xbf").replace(b"\xc2\xa0", b" ")
             # On a busy machine it takes its time to write a long dump.

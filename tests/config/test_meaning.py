@@ -229,7 +229,7 @@ def test_many_openings_of_a_template_take_no_time() -> None:
     assert codes(server(REAL + f'quorum_up "/bin/x {word}" nobody')) == []
 
 
-def test_a_virtual_server_with_slow_checks_is_told_once() -> None:
+def test_a_virtual_server_with_slow_checks_is_reported_once() -> None:
     reals = "".join(
         f"real_server 198.51.100.{n} 80 {{\nTCP_CHECK {{\n}}\n}}\n" for n in range(1, 9)
     )

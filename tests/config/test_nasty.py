@@ -111,7 +111,7 @@ def read(tmp_path: Path, name: str, data: bytes) -> tuple[Path, Loaded]:
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_the_place_is_right_and_one_cause_is_told_once(
+def test_the_place_is_right_and_one_cause_is_reported_once(
     case: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     name, data, wanted = CASES[case]

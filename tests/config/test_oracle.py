@@ -1,7 +1,7 @@
 """What keepalived itself makes of the language, against what we make of it.
 
-A keyword that keepalived does not know is told with its line, after all definitions, conditions and
-sequences have done their work. So files of such keywords show what it reads, word for word.
+keepalived reports an unknown keyword with its line, after it has expanded all definitions,
+conditions and sequences. So files of such keywords show what it reads, word for word.
 """
 
 import os
@@ -29,7 +29,7 @@ FILES = 25
 
 
 def words(path: Path) -> tuple[tuple[int, str], ...]:
-    """Return the first word of every directive, and its line, as keepalived tells them."""
+    """Return the first word of every directive, and its line, as keepalived reports them."""
     tree = parse_file(str(path), LocalFiles(), local_surroundings(CONFIG_ID))
     return tuple(_words(tree.directives, str(path)))
 

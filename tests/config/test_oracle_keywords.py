@@ -1,6 +1,6 @@
-"""keepalived's verdict on every keyword with good and bad values, against ours.
+"""keepalived's verdict on every keyword with good and bad values, against lvskeeper's.
 
-Ours is what test_every_keyword.py proves: the good ones are taken, the bad ones refused.
+test_every_keyword.py proves lvskeeper's: it accepts the good values and refuses the bad values.
 """
 
 import os

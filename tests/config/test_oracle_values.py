@@ -41,7 +41,7 @@ WANTED = ("Router ID", "VRRP Instance", "Virtual Router ID", "Priority", "Advert
 
 
 def dumped(host: Namespace, path: Path) -> list[str]:
-    """Return the values that keepalived tells of *path*; it is stopped once it has told all."""
+    """Return the values that keepalived dumps for *path*; stop it when the dump is complete."""
     folder = path.parent
     pids = [f"-{letter}{folder / letter}" for letter in "pr"]
     command = ["keepalived", "-nldPi", CONFIG_ID, "-f", str(path), *pids]

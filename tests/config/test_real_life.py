@@ -1,4 +1,4 @@
-"""A file as one finds them on directors loads, and is told in its own words what is skipped."""
+"""A typical file of a director loads, and the warnings name the skipped keywords."""
 
 from support.paths import GOLDEN
 

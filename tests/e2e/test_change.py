@@ -1,9 +1,9 @@
 """Changes at noon: random ones by reload, deaths by kill -9, drains and overrides, under requests.
 
-Nothing that the clients ask for may fail, and after every step the kernel's table is the one that
-a model in here says. The seed is printed; ``LVSKEEPER_SEED``, ``LVSKEEPER_CHANGES`` and
-``LVSKEEPER_KILLS`` choose another run. An emulated machine needs some 8 s for a reload and 20 for
-a start, so that several changes share a reload.
+Nothing that the clients ask for may fail, and after every step the kernel's table matches a model
+in this file. The seed is printed; ``LVSKEEPER_SEED``, ``LVSKEEPER_CHANGES`` and ``LVSKEEPER_KILLS``
+choose another run. An emulated machine needs some 8 s for a reload and 20 for a start, so that
+several changes share a reload.
 """
 
 import os

@@ -44,7 +44,7 @@ pytestmark = [
 INTERVAL: Final = 6.0
 TIMEOUT: Final = 2
 SLACK: Final = 0.5
-"""Seconds more, as an emulated machine hears late of what a daemon says."""
+"""Extra seconds, because a daemon's messages arrive late on an emulated machine."""
 LIMIT: Final = 90.0
 ROUNDS: Final = 2
 KINDS: Final = {

@@ -147,7 +147,7 @@ def test_connections_survive_a_handover(cluster: Cluster) -> None:
         go_on()
 
 
-def test_the_timers_replace_those_of_the_examples() -> None:
+def test_the_timers_override_the_examples() -> None:
     for name in ("ospf.conf", "bgp.conf", "bird.conf", "bfd.conf", "router-bgp.conf"):
         before = (CONF / name).read_text()
         after = Timers((777, 9), 11).apply(before)

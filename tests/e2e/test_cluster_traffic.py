@@ -31,7 +31,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 
 def serves(cluster: Cluster, traffic: Traffic, mark: float | None = None) -> None:
-    """Check the next requests, and all since a *mark*; one that was open at a change may fail."""
+    """Check the next requests, and all since a *mark*; a request open at a change may fail."""
     now = traffic.mark()
     traffic.wait_for(lambda seen: seen.sent >= 10, PATIENCE, since=now)
     failed = [one for one in traffic.failures if one.started >= (mark or now)]

@@ -304,7 +304,7 @@ def test_a_flushed_ruleset_is_back_and_connections_never_noticed(site: Site) -> 
     assert set(counts.peers) <= set(LIPS4)
 
 
-def test_foreign_services_and_tables_are_left_alone(site: Site) -> None:
+def test_services_and_tables_of_other_programs_are_left_alone(site: Site) -> None:
     foreign = "-A -t 203.0.113.1:80 -s rr"
     site.lab.director.run(["ipvsadm", *foreign.split()])
     site.lab.director.run(["nft", "add", "table", "inet", "somebody"])
@@ -345,7 +345,7 @@ def test_plan_names_the_changes_and_their_impact(site: Site, tmp_path: Path) -> 
     ]
 
 
-def test_a_killed_director_is_replaced_and_nobody_notices(site: Site) -> None:
+def test_a_killed_director_is_replaced_and_no_client_notices(site: Site) -> None:
     before = site.rules()
     with site.traffic() as traffic, LongLived(site.lab.client, VIPS4[0], 80) as survivor:
         served(traffic)
@@ -361,7 +361,7 @@ def test_a_killed_director_is_replaced_and_nobody_notices(site: Site) -> None:
 
 
 @pytest.mark.parametrize("what", ["everything", pytest.param("supervisor", marks=pytest.mark.long)])
-def test_a_killed_daemon_is_started_again_and_nobody_notices(site: Site, what: str) -> None:
+def test_a_killed_daemon_is_started_again_and_no_client_notices(site: Site, what: str) -> None:
     before = site.rules()
     with site.traffic() as traffic, LongLived(site.lab.client, VIPS4[0], 80) as survivor:
         served(traffic)
@@ -382,7 +382,7 @@ def test_a_killed_daemon_is_started_again_and_nobody_notices(site: Site, what: s
     assert site.rules() == before
 
 
-def test_a_clean_stop_takes_away_what_is_ours(site: Site) -> None:
+def test_a_clean_stop_removes_what_the_daemon_has_added(site: Site) -> None:
     assert site.daemon.stop() == 0
     assert site.rules() == []
     assert "lvskeeper" not in site.lab.director.run(["nft", "list", "tables"]).stdout

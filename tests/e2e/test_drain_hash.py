@@ -26,7 +26,7 @@ DEAD = 9
 
 
 def virtual(port: int, scheduler: str, *more: str, weight: int = 1, first: int = 8080) -> str:
-    """Return a virtual server; *weight* and the port *first* are those of its first server."""
+    """Return a virtual server; *weight* and the port *first* belong to its first server."""
     servers = "".join(
         f"  real_server {real_server(number)[0]} {first if number == 1 else 8080} {{\n"
         f"    weight {weight if number == 1 else 1}\n"

@@ -1,4 +1,4 @@
-"""``lvskeeper events`` beside a daemon: what it told before, what it tells, and its restart."""
+"""``lvskeeper events`` beside a daemon: past events, new events, and the daemon's restart."""
 
 import json
 import subprocess

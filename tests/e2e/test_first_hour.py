@@ -186,7 +186,9 @@ def test_the_session_goes_as_the_page_shows_it(machine: Machine, shell: Shell) -
         else:
             said = say(shell, step)
             if machine.client is None and step.command.startswith("lvskeeper doctor"):
-                said[:3] = step.shown[:3]  # modules and dialect are those of a kernel without ip_vs
+                said[:3] = step.shown[
+                    :3
+                ]  # a kernel without ip_vs has other modules and another dialect
         sys.stdout.writelines(f"{line}\n" for line in (f"{PROMPT}{step.command}", *said))
         if not is_as_shown(step.shown, said):
             wrong.append(differences(step, said))
@@ -197,7 +199,7 @@ def test_the_session_goes_as_the_page_shows_it(machine: Machine, shell: Shell) -
 
 
 def say(shell: Shell, step: Step) -> list[str]:
-    """Return what the command says; one that only looks is repeated until it is as shown."""
+    """Return the command's output; repeat a read-only command until the output is as shown."""
     deadline = time.monotonic() + SHOWN_WITHIN
     while True:
         try:

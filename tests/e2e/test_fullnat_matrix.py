@@ -61,7 +61,7 @@ UNREACHABLE4: Final = 3
 TOO_BIG: Final = {socket.AF_INET: (UNREACHABLE4, 4), socket.AF_INET6: (2, 0)}
 """Type and code of the ICMP errors for packets over the MTU (RFC 1191, RFC 8201)."""
 NO_PORT: Final = {socket.AF_INET: (UNREACHABLE4, 3), socket.AF_INET6: (1, 4)}
-"""The same for a port that nobody listens on (RFC 792, RFC 4443)."""
+"""The same for a closed port (RFC 792, RFC 4443)."""
 
 both_families = pytest.mark.parametrize("family", [0, 1], ids=["v4", "v6"])
 
@@ -143,7 +143,7 @@ class Site:
 
     @contextlib.contextmanager
     def small_mtu(self, namespace: Namespace, *devices: str) -> Iterator[None]:
-        """Let *devices* carry small packets only, and nobody know of it before or after."""
+        """Let *devices* carry only small packets; no host knows the MTU before or afterwards."""
         namespace.ip(*(f"link set {device} mtu {SMALL_MTU}" for device in devices))
         try:
             yield
@@ -252,7 +252,7 @@ def test_datagrams_in_fragments_pass_both_ways(site: Site, family: int) -> None:
 
 
 @both_families
-def test_a_closed_udp_port_is_told_to_the_client(site: Site, family: int) -> None:
+def test_a_closed_udp_port_is_reported_to_the_client(site: Site, family: int) -> None:
     vip = site.vip(family)
     with icmp_witness(site.lab.client, family_of(vip)) as witness:
         with pytest.raises(ConnectionRefusedError):

@@ -196,7 +196,9 @@ def idle(site: Site) -> Iterator[Idle]:
         made.reset()
 
 
-def test_a_flushed_ruleset_is_told_with_who_did_it_and_nobody_loses(site: Site, idle: Idle) -> None:
+def test_a_flushed_ruleset_is_reported_with_its_cause_and_no_connection_is_lost(
+    site: Site, idle: Idle
+) -> None:
     mark = time.monotonic()
     site.lab.director.run(["nft", "flush", "ruleset"])
     told = site.daemon.wait_for("ruleset_repaired", since=mark)
@@ -228,7 +230,7 @@ def test_connections_outlive_a_flush_of_the_ipvs_table(site: Site, idle: Idle) -
     site.new_connections_work()
 
 
-def test_a_full_conntrack_table_is_told_and_costs_new_connections_only(
+def test_a_full_conntrack_table_is_reported_and_costs_new_connections_only(
     site: Site, idle: Idle
 ) -> None:
     site.lab.director.run(["conntrack", "-F"])
@@ -252,7 +254,7 @@ def test_a_full_conntrack_table_is_told_and_costs_new_connections_only(
     assert relieved.fields["was"] == "full"
 
 
-def test_the_rules_of_firewalld_and_docker_beside_ours_work_and_stay(
+def test_the_rules_of_firewalld_and_docker_work_and_stay_beside_the_daemons_table(
     site: Site, idle: Idle
 ) -> None:
     director, rules = site.lab.director, FIREWALLD + DOCKER
@@ -273,7 +275,7 @@ def test_the_rules_of_firewalld_and_docker_beside_ours_work_and_stay(
     site.new_connections_work()
 
 
-def test_a_pool_warns_before_its_first_failure_and_tells_its_end(site: Site) -> None:
+def test_a_pool_warns_before_its_first_failure_and_reports_its_exhaustion(site: Site) -> None:
     vip, mark = VIPS4[1], time.monotonic()
     idle = Idle()
     try:

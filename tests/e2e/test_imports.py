@@ -12,7 +12,7 @@ HEAVY = {
     "pydantic", "pygments", "pyroute2", "rich", "scapy", "smtplib", "textual", "yaml",
     "lvskeeper.cli", "lvskeeper.config", "lvskeeper.lab",
 }  # fmt: skip
-"""Nobody's; what is in the packages of these names is not there either."""
+"""No role imports these packages, or any module in them."""
 UNNEEDED = {
     "supervisor": {
         "lvskeeper.fullnat",

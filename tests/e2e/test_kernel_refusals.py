@@ -1,6 +1,6 @@
 """What the kernel refuses is absent in every answer of a daemon.
 
-All is real but the IPVS table, which is one in memory that can be told to refuse.
+Everything is real except the IPVS table, which is in memory and refuses on request.
 """
 
 import errno
@@ -31,7 +31,7 @@ SERVER: Final = "10.0.0.1:80"
 
 
 class Unwilling(FakeIpvs):
-    """A kernel that refuses new real servers if it is told to."""
+    """A kernel that refuses new real servers on request."""
 
     refuses = False
 

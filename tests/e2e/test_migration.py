@@ -160,7 +160,7 @@ def test_connections_of_all_kinds_of_services_continue(site: Site) -> None:
         limit=GAP,
     )
     assert [client.error for client in site.clients.values()] == [""] * len(SERVICES)
-    # Checks of some rounds later the ports are still those of keepalived
+    # Some rounds of checks later, the ports are still keepalived's
     assert entries(site.theirs.table()) == entries(table)
     assert site.daemon.stop() == 0
     assert NAT not in site.theirs.table()

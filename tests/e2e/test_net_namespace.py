@@ -68,7 +68,7 @@ virtual_server {VIP} 81 {{
 
 
 class Machine:
-    """The namespace in which everything is started, and the one that the file names."""
+    """The namespace in which everything starts, and the namespace that the file names."""
 
     def __init__(self, outside: Namespace, inside: Namespace, folder: Path) -> None:
         self.outside, self.inside = outside, inside

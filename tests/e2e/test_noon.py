@@ -48,7 +48,7 @@ ASKED: Final = ServiceKey(Family.INET, Protocol.TCP, parse_address(PLACE.vip), 8
 
 
 class Watched(FakeIpvs):
-    """A table that looks after every command whether the virtual server that is asked goes on."""
+    """A table that checks after every command that the clients' virtual server still serves."""
 
     def __init__(self) -> None:
         super().__init__(MAINLINE)
@@ -172,7 +172,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
 
 @pytest.fixture(autouse=True)
 def unnoticed(site: Site) -> Iterator[None]:
-    """Nobody who asks may find nobody, at any time of a test."""
+    """Check that clients find a real server at every moment of a test."""
     yield
     assert isinstance(site.kernel, Watched)
     assert site.kernel.complaints == []

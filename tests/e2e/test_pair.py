@@ -34,7 +34,7 @@ SLACK: Final = 1.5
 RATE: Final = 4.0
 """Requests a second to each VIP."""
 PATIENCE: Final = 5.0
-"""Seconds that a client waits: an answer that an emulated machine delays is none that is lost."""
+"""Seconds that a client waits: an answer that an emulated machine delays is not lost."""
 BEAT: Final = 1.0
 SECOND_LOOK: Final = 0.5
 """A role beats once a second, and its silence is believed at the second look."""
@@ -160,7 +160,7 @@ def test_a_director_role_that_stands_still_gives_the_vips_away(site: Site) -> No
     # Its kernel served all the while: only the move itself costs.
     site.judge(seen, mark, takes=skew(taker), lost_at_most=skew(taker) + SLACK)
     assert site.active == taker, "who comes back does not take back"
-    # It keeps the VIPs until it hears the new master, who has them before its first advert.
+    # It keeps the VIPs until the first advert of the new master, which has them already.
     assert site.times.both(VIP4, day) < ADVERT_INTERVAL
 
 
@@ -196,8 +196,8 @@ def test_a_director_without_links_is_replaced_and_heals_as_backup(site: Site) ->
 
 
 @pytest.mark.long
-def test_two_masters_that_could_not_hear_each_other_become_one(site: Site) -> None:
-    """A cut that no link shows: both hold the VIPs, and who wins tells the neighbours again."""
+def test_two_masters_that_could_not_reach_each_other_become_one(site: Site) -> None:
+    """A cut that no link shows: both hold the VIPs, and the winner announces them again."""
     active = site.active
     seen = site.pair.take_over(
         3 - active, site.traffic[VIP4], lambda: site.pair.lab.cut(active, seen=False)

@@ -106,7 +106,7 @@ def test_a_reload_that_would_remove_all_virtual_servers_is_announced(
     assert note not in capsys.readouterr().out
 
 
-def test_no_secret_is_told(capsys: pytest.CaptureFixture[str]) -> None:
+def test_no_secret_is_printed(capsys: pytest.CaptureFixture[str]) -> None:
     main(plan("vrrp"))
     assert "secret" not in capsys.readouterr().out
 

@@ -99,7 +99,7 @@ class Player(ABC):
         return self._outcomes(index)
 
     def _prepare(self, index: int) -> None:
-        """Let those be well that are to be well, and put addresses where they are to be."""
+        """Make the servers healthy or not, and place the addresses, as the step requires."""
         ports = []
         for number, case in enumerate(q.CASES):
             step = q.step_of(case, index) or case.steps[-1]
@@ -238,7 +238,7 @@ def player(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Player]:
         space.reap()
 
 
-def test_outcomes_are_those_of_the_table(player: Player) -> None:
+def test_outcomes_match_the_table(player: Player) -> None:
     seen = player.play()
     wrong = [
         f"{case.title}, step {index}: {was!r}, in the table {wanted!r}"

@@ -37,7 +37,7 @@ SECOND: Final = "192.0.2.101"
 MOVING: Final = "192.0.2.102"
 
 NEWS: Final = 8_000
-"""Twice as many changes are more than a router that stands still can be told of."""
+"""Twice as many changes overflow the notifications of a frozen router."""
 _ETH_P_ARP: Final = 0x0806
 
 
@@ -157,7 +157,7 @@ def owner(folder: Path) -> None:
 
 
 def renamed(folder: Path) -> None:
-    """Nothing of ours is left on an interface that got another name, nor do adverts leave there."""
+    """The daemon leaves nothing on a renamed interface, and sends no adverts there."""
     with machine(
         folder, f"global_defs {{\n dynamic_interfaces\n}}\n{instance('one', 1, (VIP,))}"
     ) as it:
@@ -284,7 +284,7 @@ def vmac_given_up(folder: Path) -> None:
 
 
 def no_room(folder: Path) -> None:
-    """A full runtime directory is told; it keeps no master from its addresses."""
+    """A full runtime directory is reported; a master still gets its addresses."""
     run_dir = folder / "run"
     run_dir.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=64k", "none", run_dir], check=True)
@@ -318,7 +318,7 @@ def untracked(folder: Path) -> None:
 
 
 def there_with_another_prefix(folder: Path) -> None:
-    """Of IPv6 the kernel has no address twice on a device: the one that is there will do."""
+    """A device cannot have an IPv6 address twice, so the existing address is used."""
     vip, there = parse_address(VIP), "2001:db8:1::6"
     more = f"virtual_ipaddress_excluded {{\n {there}/64\n}}"
     once = ("garp_master_repeat 1", "garp_master_delay 0")
@@ -340,7 +340,7 @@ def there_with_another_prefix(folder: Path) -> None:
 
 
 def too_small_for_ipv6(folder: Path) -> None:
-    """An interface that had no IPv6 for a while hears the adverts of IPv6 again afterwards."""
+    """An interface that had no IPv6 for a while receives IPv6 adverts again afterwards."""
     shown = ["ip", "-6", "maddress", "show", "dev", DEVICE]
     with machine(folder, instance("six", 6, ("fe80::7",))) as it:
         it.daemon.wait_for("vrrp_state_changed", new="MASTER")
@@ -394,7 +394,7 @@ def route_refused(folder: Path) -> None:
 
 
 def removed_unheard(folder: Path) -> None:
-    """A rule that goes while more happens than the kernel can tell of is put back."""
+    """A rule that disappears while the kernel's notifications overflow is put back."""
     rule = "virtual_rules {\n from 203.0.113.0/24 lookup 7 priority 77\n}"
     text = instance("one", 1, (VIP,), rule)
     with machine(folder, text) as it:

@@ -214,7 +214,7 @@ def test_only_tracking_scripts_have_capabilities(unit: Unit) -> None:
     assert found == {"tracked 0000000000002020", "INSTANCE 0000000000000000"}
 
 
-def test_systemd_hears_of_state_and_life_and_of_a_reload(unit: Unit) -> None:
+def test_systemd_receives_state_and_keepalives_and_learns_of_a_reload(unit: Unit) -> None:
     unit.systemd.wait_for("WATCHDOG=1")
     os.kill(unit.daemon.process.pid, signal.SIGHUP)
     unit.systemd.wait_for("RELOADING=1")
@@ -341,7 +341,7 @@ def test_a_test_of_the_configuration_says_nothing_of_a_good_one(
 
 
 @pytest.mark.parametrize("command", [[], ["run"]], ids=["lvskeeper", "lvskeeper run"])
-def test_signal_numbers_are_those_of_keepalived(
+def test_signal_numbers_match_keepalived(
     command: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     numbers = {}
@@ -428,7 +428,7 @@ def test_the_dumps_have_the_form_of_keepalived(host: Namespace, tmp_path: Path) 
     mine, yours = ours[0]["data"], theirs[0]["data"]
     assert mine.keys() == yours.keys()
     assert ours[0]["stats"].keys() == theirs[0]["stats"].keys()
-    # Ours sends the last advert of a master that yields unless the file forbids it.
+    # lvskeeper sends the last advert of a master that yields unless the file forbids it.
     passing = ("last_transition", "higher_prio_send_advert")
     assert {k: v for k, v in mine.items() if k not in passing} == {
         k: v for k, v in yours.items() if k not in passing

@@ -32,7 +32,7 @@ CHECKS: Final = {
     ),
     UDP_PORT: (("UDP_CHECK {\npayload 3f0a\nrequire_reply\n}",),) * SERVERS,
 }
-"""By port of the VIP, those of each real server."""
+"""The checks of each real server, by port of the VIP."""
 
 
 def checked(port: int) -> str:
@@ -92,7 +92,7 @@ class Site:
         return scrape(self.socket(number), "?names=keepalived,node")
 
     def comes_to_its_senses(self, director: Director) -> None:
-        """Wait until nothing is wrong with what a director tells; some is looked at now and then.
+        """Wait until a director's metrics are plausible; some are updated only now and then.
 
         What is wrong still is shown.
         """

@@ -37,7 +37,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SyncedPair]:
 def test_talking_connections_outlive_planned_moves_and_all_timeouts_of_ipvs(
     site: SyncedPair,
 ) -> None:
-    """Who gave up forgets them in IPVS, and its conntrack with that: who serves is not told so."""
+    """The former master forgets them in IPVS and conntrack, but must not pass that on."""
     active = site.active
     expected = dict.fromkeys(TALKING, EACH)
     with site.ipvs_timeouts(SHORT), site.open_connections(TALKING, EACH) as crowd:

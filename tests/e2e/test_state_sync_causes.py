@@ -1,7 +1,7 @@
-"""One crowd of connections of all kinds, and one way after the other to lose the director it uses.
+"""Many connections of all kinds, and one way after the other to lose their director.
 
-Each take-over is the way back of the one before. All timeouts are short, and at the end the crowd
-is watched for longer than the longest of them.
+Each take-over is the way back of the one before. All timeouts are short, and at the end the
+connections are watched for longer than the longest of them.
 """
 
 import time

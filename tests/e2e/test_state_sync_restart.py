@@ -26,7 +26,7 @@ def test_both_directors_are_restarted_in_turn_and_no_connection_is_lost(tmp_path
             site.pair.traffic(rate=RATE, patience=PATIENCE) as traffic,
             site.open_connections(list(KINDS), EACH) as crowd,
         ):
-            # The backup first, as one would; then the one that serves, which stays backup.
+            # The backup first, as an operator would; then the active director, which stays backup.
             for number in (3 - active, active):
                 site.knows(3 - number, crowd)
                 site.stop(number)

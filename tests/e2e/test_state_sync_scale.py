@@ -64,7 +64,7 @@ def test_news_that_come_after_the_addresses_have_moved_are_early_enough(site: Sy
             site.pair.lab.cut(active)
             site.taken_by(taker)
             assert site.tracked(taker) < crowd.streams
-            # Servers speak meanwhile, and hear nothing: no more than held are their packets.
+            # Servers send meanwhile, and get no answer: their packets are only held.
             assert sum(crowd.survivors(LATE).values()) < len(crowd)
             os.kill(conntrackd, signal.SIGCONT)
             assert crowd.survivors() == dict.fromkeys(SILENT, 10)

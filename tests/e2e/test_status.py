@@ -105,7 +105,7 @@ def test_a_stuck_router_is_no_master(pair: Site) -> None:
     )
 
 
-def test_watch_tells_a_daemon_that_died_and_shows_no_state_of_it(tmp_path: Path) -> None:
+def test_watch_reports_a_daemon_that_died_and_shows_no_state_of_it(tmp_path: Path) -> None:
     with site(tmp_path, instance()) as made:
         made.daemon.start()
         made.wait("MASTER")

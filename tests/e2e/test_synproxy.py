@@ -41,7 +41,7 @@ MORTAL: Final = 81
 SMTP: Final = 25
 SSH: Final = 22
 LOUD: Final = 3000
-"""SYNs that make a flood of which the daemon tells, in the time that they take."""
+"""Enough SYNs for the daemon to report a flood, in the time that they take."""
 RATE: Final = 500
 """SYNs a second; as many as an emulated machine can take beside others."""
 QUICK: Final = 1.0
@@ -284,7 +284,7 @@ def handshakes(site: Site, vip: str) -> list[tuple[str, int]]:
 
 
 @pytest.mark.parametrize("vip", [PROXIED4, PROXIED6, NAT4, NAT6])
-def test_a_server_hears_of_a_client_after_its_handshake(site: Site, vip: str) -> None:
+def test_a_server_learns_of_a_client_after_its_handshake(site: Site, vip: str) -> None:
     assert handshakes(site, vip)[:6] == [
         (FRONT, SYN), (FRONT, SYN | ACK), (FRONT, ACK), (BACK, SYN), (BACK, SYN | ACK), (BACK, ACK),
     ]  # fmt: skip
@@ -302,7 +302,9 @@ def test_both_sides_have_all_options(site: Site, vip: str) -> None:
 
 
 @pytest.mark.parametrize(("vip", "plain"), [(PROXIED4, PLAIN4), (PROXIED6, PLAIN6)])
-def test_a_server_that_speaks_first_is_heard_at_once(site: Site, vip: str, plain: str) -> None:
+def test_a_server_that_speaks_first_reaches_the_client_at_once(
+    site: Site, vip: str, plain: str
+) -> None:
     def fastest(address: str) -> float:
         times = []
         for _ in range(4):
@@ -344,7 +346,7 @@ def serves(site: Site, vip: str, port: int) -> bool:
     return False
 
 
-def test_one_message_tells_the_start_of_a_flood_and_one_its_end(site: Site) -> None:
+def test_one_message_reports_the_start_of_a_flood_and_one_its_end(site: Site) -> None:
     ended = site.daemon.wait_for("syn_flood_ended", timeout=PATIENCE)
     (started,) = site.daemon.events("syn_flood_started")
     assert site.daemon.events("syn_flood_ended") == [ended]
@@ -354,7 +356,7 @@ def test_one_message_tells_the_start_of_a_flood_and_one_its_end(site: Site) -> N
     assert ended.fields["handshakes"] < 100
 
 
-def test_connections_outlive_a_reload_that_ends_cookies_and_one_that_brings_them(
+def test_connections_outlive_reloads_that_turn_cookies_off_and_on(
     site: Site,
 ) -> None:
     before = site.syns_at_servers()
@@ -375,7 +377,7 @@ def test_connections_outlive_a_reload_that_ends_cookies_and_one_that_brings_them
         assert plain.alive, "a connection without a cookie outlives the coming of cookies"
 
 
-def test_connections_outlive_a_foreign_flush(site: Site) -> None:
+def test_connections_outlive_a_flush_by_another_program(site: Site) -> None:
     mark = time.monotonic()
     site.lab.director.run(["nft", "flush", "ruleset"])
     site.daemon.wait_for("ruleset_repaired", since=mark)

@@ -80,7 +80,7 @@ def test_the_plan_is_empty_beside_keepalived(site: Site) -> None:
     assert "nothing to do" in plan.stdout
 
 
-def test_doctor_tells_of_keepalived(site: Site) -> None:
+def test_doctor_reports_keepalived(site: Site) -> None:
     done = site.lvskeeper("doctor", "-f", str(site.file), "--run-dir", str(site.run_dir))
     assert "keepalived also runs here" in done.stdout, done.stdout + done.stderr
     assert "mainline, FULLNAT with nftables" in done.stdout

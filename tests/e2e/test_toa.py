@@ -195,7 +195,7 @@ def test_no_address_is_wrong_while_both_sides_are_replaced(site: Site, vip: str,
 @pytest.mark.parametrize("site", [IPVS], indirect=True)
 @pytest.mark.parametrize("vip", [VIPS4[0], VIPS6[0]])
 def test_no_address_is_wrong_while_the_daemon_stops_and_starts(site: Site, vip: str) -> None:
-    """Nobody is served in between; the stand-in would go on."""
+    """No client is served in between; the stand-in would go on."""
     with Traffic(site.lab.client, url(vip, PLAIN), rate=200, concurrency=16, timeout=2) as traffic:
         traffic.wait_for(lambda counts: answered(counts) >= 100, 200)
         site.restart()

@@ -1,4 +1,4 @@
-"""A master that dies: its peer hears a resignation before the addresses go, and need not wait."""
+"""A master dies: its peer receives a resignation before the addresses go, and need not wait."""
 
 import os
 import signal
@@ -18,7 +18,7 @@ from lvskeeper.vrrp.validate import Received
 pytestmark = pytest.mark.root
 
 INTERVAL: Final = 2.0
-"""Seconds; a silence that is told from a resignation on a busy machine, too."""
+"""Seconds; long enough to distinguish silence from a resignation on a busy machine."""
 HMAC: Final = ("auth_hmac {", f"  key 1 hex:{'a' * 64}", "}")
 
 
@@ -71,7 +71,7 @@ def router_killed(folder: Path) -> None:
 
 
 def router_with_keys_killed(folder: Path) -> None:
-    """The resignation is signed as the adverts were, and the keys are nobody else's to read."""
+    """The resignation is signed as the adverts were, and no other user can read the keys."""
     _router_killed(folder, *HMAC)
 
 

@@ -36,7 +36,7 @@ def test_a_stuck_director_costs_the_mastership_until_it_answers(tmp_path: Path) 
         now, since = time.time(), time.monotonic()
         frozen = it.daemon.freeze(it.daemon.role("director"))
         fault = it.impairments(FAULT, since=since)
-        # It was heard a beat ago at most, and is believed silent at the second look
+        # Its last heartbeat is at most a beat old, and it counts as silent at the second look
         least, most = TIMEOUT - BEAT_INTERVAL + SECOND_LOOK, TIMEOUT + SECOND_LOOK
         assert least - TURN < fault.at - now < most + TURN
         assert it.wait("MASTER", who=THEIRS, since=since).fields["cause"] == "the master resigned"

@@ -19,7 +19,7 @@ LATE: Final = "late0"
 
 
 def interface_comes_and_goes(folder: Path) -> None:
-    """Missing at the start it appears, is deleted, and is made anew."""
+    """The interface is missing at the start, appears, is deleted, and is created again."""
     text = f"global_defs {{\n dynamic_interfaces\n}}\n{instance(device=LATE)}"
     with site(folder, text) as it:
         it.daemon.start()

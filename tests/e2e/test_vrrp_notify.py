@@ -1,4 +1,4 @@
-"""Who is told of transitions: scripts of another user in order, a pipe, and a mailbox."""
+"""Notifications of transitions: scripts of another user in order, a pipe, and a mailbox."""
 
 import os
 import shutil
@@ -81,7 +81,7 @@ def test_a_pipe_gets_a_line_a_transition(tmp_path: Path) -> None:
 
 
 def group(folder: Path, *members: str, name: str = "G") -> str:
-    """Return a sync group of *members*, and the pipe and the script that hear of it."""
+    """Return a sync group of *members*, and the pipe and the script that it notifies."""
     inside = " ".join(members)
     return (
         f"global_defs {{\n notify_fifo {folder}/pipe\n}}\n"

@@ -1,4 +1,4 @@
-"""Two daemons of ours as a pair: what stands still, dies alone, hears one way, or signs."""
+"""Two lvskeeper daemons as a pair: freezes, deaths of one process, one-way links, signatures."""
 
 import re
 import time
@@ -41,7 +41,7 @@ def frozen_as_a_whole(folder: Path) -> None:
         it.wait("BACKUP", who=THEIRS, since=since)
         it.wait_for_holders(OURS)
         wait_until(lambda: len(it.announcements(since=now)) >= 5, "it is not announced")
-        # Each announced once before it had heard the other: what counts is who spoke last
+        # Each announced once before it knew of the other: the last announcement counts
         assert it.announcements(since=now)[-1] > it.announcements(since=0, host=THEIRS)[-1]
         assert it.daemon.events("vrrp_state_changed", "role_died", since=since) == []
 
@@ -68,7 +68,7 @@ def router_dies_alone(folder: Path) -> None:
 
 
 def supervisor_dies_alone(folder: Path) -> None:
-    """Its router has nobody left to obey: it resigns as at a stop."""
+    """The router loses its supervisor, and resigns as at a stop."""
     with site(folder, STRONG, WEAK) as it:
         _start_both(it)
         since = time.monotonic()
@@ -79,7 +79,7 @@ def supervisor_dies_alone(folder: Path) -> None:
 
 
 def heard_one_way(folder: Path) -> None:
-    """The backup is deaf: the master tells who contends, who is to yield, and since when."""
+    """The backup is deaf: the master reports who contends, who must yield, and since when."""
     with site(folder, STRONG, WEAK) as it:
         _start_both(it)
         since = time.monotonic()
@@ -141,7 +141,7 @@ def _start_both_six(it: Site) -> None:
 
 
 def signed_with_hmac(folder: Path) -> None:
-    """Adverts of both versions are signed; who has another key is not heard, and told of once."""
+    """Adverts of both versions are signed; a peer with another key is ignored and reported once."""
     right, wrong = ("hex:" + digit * 64 for digit in "ab")
 
     def both(key: str, priority: int, *more: str) -> str:

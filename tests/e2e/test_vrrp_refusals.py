@@ -46,7 +46,7 @@ def _make_side(it: Site) -> None:
 
 
 def device_of_a_vip_lost(folder: Path) -> None:
-    """Adverts go over eth0, which is well; the VIP goes with its own interface all the same."""
+    """Adverts go over eth0, which is up; the VIP still goes with its own interface."""
     with site(folder, *_both(vips=(VIP, f"{BESIDE}/24 dev {SIDE}"))) as it:
         _make_side(it)
         it.daemon.start()

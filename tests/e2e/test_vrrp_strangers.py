@@ -1,4 +1,4 @@
-"""Routers that do not fit ours: each difference is told once, and counted."""
+"""Routers whose settings differ from lvskeeper's: each difference is logged once, and counted."""
 
 import re
 import time
@@ -11,14 +11,14 @@ from support.vrrp_site import instance, site
 pytestmark = pytest.mark.root
 
 ENOUGH = 20
-"""Adverts of each kind, of which the first alone is told."""
+"""Adverts of each kind; only the first is logged."""
 
 
 def _secret(word: str) -> tuple[str, ...]:
     return "authentication {", "auth_type PASS", f"auth_pass {word}", "}"
 
 
-def test_differences_are_told_once_and_counted(tmp_path: Path) -> None:
+def test_differences_are_logged_once_and_counted(tmp_path: Path) -> None:
     here = (
         "global_defs {\n log_unknown_vrids\n}\n"
         + instance("differs", vrid=5, vips=("192.0.2.100", "192.0.2.101"))

@@ -1,4 +1,4 @@
-"""``vrf``: two daemons of ours exchange unicast adverts in a VRF, without naming an interface."""
+"""``vrf``: two lvskeeper daemons exchange unicast adverts in a VRF, without naming an interface."""
 
 import time
 from pathlib import Path

@@ -81,7 +81,7 @@ def test_metrics_on_both_sockets(running: Site) -> None:
     assert get(page(running), "/metrics?names=snmp")[0] == 400
 
 
-def test_every_metric_that_is_told_is_documented(running: Site) -> None:
+def test_every_exported_metric_is_documented(running: Site) -> None:
     known = {name for metric in METRICS for name in series_of(metric)}
     assert {metric.suite for metric in METRICS} == set(Suite)
     told = {name for name, _ in scrape(page(running), "?names=keepalived,node")}
@@ -140,7 +140,7 @@ def test_it_listens_on_no_network(where: str) -> None:
         open_web(where)
 
 
-def test_a_place_that_is_taken_is_told() -> None:
+def test_an_address_in_use_is_reported() -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         where = f"127.0.0.1:{other.getsockname()[1]}"
         with pytest.raises(OperatorError, match="Address already in use"):

@@ -99,7 +99,7 @@ def test_a_pool_that_goes_while_it_is_exhausted_is_relieved() -> None:
     assert judge.snapshot.pools == ()
 
 
-def test_of_a_kernel_with_fullnat_the_conflicts_tell_who_finds_no_port() -> None:
+def test_on_a_kernel_with_fullnat_the_conflicts_show_which_pool_has_no_free_port() -> None:
     judge = Judge()
     said = [
         states(judge.on_look([load(1_000)], CALM, {"lips": conflicts}))
@@ -129,7 +129,7 @@ def test_the_table_of_connection_tracking_has_the_same_steps() -> None:
     assert judge.snapshot.conntrack == looks[-1]
 
 
-def test_without_connection_tracking_pools_are_judged_all_the_same() -> None:
+def test_without_connection_tracking_pools_are_still_judged() -> None:
     assert states(Judge().on_look([load(250_000)], None)) == [State.NEARLY_FULL]
 
 
@@ -197,7 +197,7 @@ def test_connection_tracking_is_sized_to_the_pools_within_memory() -> None:
     assert conntrack_limit([], 64 << 30) == 0
 
 
-def test_a_flush_of_connection_tracking_is_told_once_until_most_is_tracked_again() -> None:
+def test_a_flush_of_connection_tracking_is_reported_once_until_most_is_tracked_again() -> None:
     judge = Judge()
     said = [
         judge.on_look([load(1_000)], replace(CALM, entries=entries))
@@ -206,7 +206,7 @@ def test_a_flush_of_connection_tracking_is_told_once_until_most_is_tracked_again
     assert said == [[], [ConntrackLost(40, 1_000)], [], [], [], [ConntrackLost(10, 1_000)]]
 
 
-def test_udp_and_a_handful_of_connections_tell_no_flush() -> None:
+def test_udp_and_a_handful_of_connections_do_not_indicate_a_flush() -> None:
     judge = Judge()
     udp = load(1_000, replace(PLACE, protocol=Protocol.UDP))
     nothing = replace(CALM, entries=0)

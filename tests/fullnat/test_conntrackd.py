@@ -77,7 +77,7 @@ def test_the_figures_are_read_from_what_conntrackd_prints() -> None:
     )  # fmt: skip
 
 
-def test_figures_that_are_not_told_are_zero() -> None:
+def test_missing_figures_are_zero() -> None:
     assert parse_figures("") == Figures()
 
 
@@ -141,7 +141,7 @@ def test_a_peer_that_falls_silent_is_lost_once_and_comes_back() -> None:
     assert watch.on_figures(Figures(received=7), 21) is True
 
 
-def test_a_peer_that_never_spoke_is_told_to_be_lost() -> None:
+def test_a_peer_that_never_spoke_is_reported_as_lost() -> None:
     watch = PeerWatch()
     assert watch.on_figures(Figures(), 0) is None
     assert watch.on_figures(Figures(), PEER_PATIENCE) is False

@@ -84,13 +84,13 @@ def mac(network: Network, who: str, device: str) -> bytes:
     return bytes.fromhex(link["address"].replace(":", ""))
 
 
-def test_a_syn_of_ipv4_is_answered_whoever_verifies_it(network: Network) -> None:
+def test_a_syn_of_ipv4_is_answered_wherever_it_is_verified(network: Network) -> None:
     before = answered(network)
     send(network, VIP4)
     assert answered(network) - before == COUNT
 
 
-def test_a_syn_of_ipv6_is_answered_only_if_nobody_has_to_verify_it(network: Network) -> None:
+def test_a_syn_of_ipv6_is_answered_only_if_it_needs_no_verification(network: Network) -> None:
     before = answered(network)
     send(network, VIP6)
     assert answered(network) == before, "this kernel is mended; the reference says otherwise"

@@ -82,7 +82,7 @@ def test_rates_come_from_two_looks() -> None:
     assert snapshot({"syn_received": 50}, 103.0 + MAX_RATE_GAP, second).rates == {}
 
 
-def test_counters_wrap_and_begin_anew() -> None:
+def test_counters_wrap_and_restart() -> None:
     assert growth(5, 9) == 4
     assert growth(2**32 - 1, 9) == 10
     assert growth(2**33 - 2**32, 7) == 7

@@ -273,7 +273,7 @@ def test_both_sides_have_the_options_that_were_promised(
 
 
 @pytest.mark.parametrize("vip", [VIP4, VIP6])
-def test_a_server_that_speaks_first_is_heard_at_once(
+def test_a_server_that_speaks_first_reaches_the_client_at_once(
     director: Director, speaker: Speaker, vip: str, request: pytest.FixtureRequest
 ) -> None:
     emulated = "ipvs" in request.node.callspec.id
@@ -292,7 +292,7 @@ def test_clients_of_a_service_without_server_are_refused_at_once(
     with pytest.raises(ConnectionRefusedError):
         director.network.connect(vip, port=UNSERVED)
     assert time.monotonic() - started < REFUSED
-    # The other way round a client is let in, with nobody to talk to.
+    # The other way round a client is let in, with no server to talk to.
     open_ = replace(COOKIES, serverless=frozenset())
     director.apply(serving_changes(COOKIES, open_))
     assert director.network.connect(vip, port=UNSERVED).stalls()
@@ -314,7 +314,9 @@ def test_live_connections_survive_replacements_and_the_end_of_cookies(director: 
     assert [connection.ask() for connection in connections] == before
 
 
-def test_guard_carries_proxied_connections_through_a_foreign_flush(director: Director) -> None:
+def test_guard_carries_proxied_connections_through_a_flush_by_another_program(
+    director: Director,
+) -> None:
     network = director.network
     connections = [network.connect(vip) for vip in (VIP4, VIP6)]
     before = [connection.ask() for connection in connections]
@@ -382,7 +384,7 @@ def test_stray_segments_to_a_defended_service_are_dropped_unanswered(
 
 
 @RARELY_ON_IPVS
-def test_stray_segments_are_answered_where_nobody_asked(director: Director) -> None:
+def test_stray_segments_are_answered_with_a_reset(director: Director) -> None:
     before = director.resets()
     director.become(Ruleset(POOLS, SERVICES))
     for vip in PROXIED:

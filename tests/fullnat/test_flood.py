@@ -1,4 +1,4 @@
-"""Floods: told once at the start and once at the end, whatever the counters do."""
+"""Floods: reported once at the start and once at the end, whatever the counters do."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -18,14 +18,14 @@ LOUD = int(4 * FLOOD_RATE)
 
 
 def watch(*looks: tuple[int, int], watched: FloodWatch | None = None) -> list[FloodNews]:
-    """Return what is told when each second brings so many SYNs and handshakes."""
+    """Return the reports when each second brings so many SYNs and handshakes."""
     watched = watched or FloodWatch()
     watched.on_growth(0.0, 0, 0)
     found = [watched.on_growth(float(at), *look) for at, look in enumerate(looks, start=1)]
     return [each for each in found if each is not None]
 
 
-def test_a_flood_is_told_twice_with_its_numbers() -> None:
+def test_a_flood_is_reported_twice_with_its_numbers() -> None:
     looks = [(10, 10), *[(LOUD, 5)] * 10, *[(10, 10)] * 20]
 
     assert watch(*looks) == [

@@ -231,7 +231,7 @@ def test_chain_names_are_short_identifiers(name: str) -> None:
     assert not set(chain) & set(' "{};\n')
 
 
-def test_chain_names_tell_pools_apart() -> None:
+def test_chain_names_distinguish_pools() -> None:
     names = ["a b", "a.b", "a_b", "a/b", "x" * 500, "x" * 501, "a_b.5000-6000"]
     sources = [Source(name, ports) for name in names for ports in (None, (5000, 6000))]
     assert len({source.chain(Family.INET) for source in sources}) == len(sources)

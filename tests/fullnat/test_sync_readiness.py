@@ -20,13 +20,13 @@ def doubts(*looks: Facts) -> tuple[Doubt, ...] | None:
     return outlook.doubts
 
 
-def test_nothing_is_told_before_the_peer_is_known() -> None:
+def test_nothing_is_reported_before_the_peer_is_known() -> None:
     outlook = Outlook()
     assert not outlook.on_look(replace(FINE, peer=None), 0.0)
     assert outlook.doubts is None
 
 
-def test_every_change_is_told_once() -> None:
+def test_every_change_is_reported_once() -> None:
     outlook = Outlook()
     assert outlook.on_look(FINE, 0.0)
     assert not outlook.on_look(FINE, 1.0)
@@ -59,7 +59,7 @@ def test_what_was_counted_before_the_first_look_is_past() -> None:
     assert doubts(old, old) == ()
 
 
-def test_a_conntrackd_that_counts_anew_has_not_failed() -> None:
+def test_a_conntrackd_whose_counters_restart_has_not_failed() -> None:
     assert doubts(replace(FINE, figures=replace(CALM, errors=5)), FINE) == ()
 
 

@@ -122,7 +122,7 @@ class Site:
         return sum(one["counter"]["packets"] for one in listing["nftables"] if "counter" in one)
 
     def held(self) -> tuple[int, int]:
-        """Return the packets of servers and those of clients, as the daemon reads them."""
+        """Return the packets of servers and of clients, as the daemon reads them."""
         with self.network.inside(DIRECTOR):
             nft = Nft()
         servers, clients = nft.counted("held_servers"), nft.counted("held_clients")
@@ -216,7 +216,7 @@ def test_connections_begin_and_go_on_during_a_hold(site: Site, vip: str) -> None
 
 
 @RARELY_ON_IPVS
-def test_a_second_hold_begins_anew(site: Site) -> None:
+def test_a_second_hold_starts_afresh(site: Site) -> None:
     site.hold(SHORT)
     site.hold(LONG)
     time.sleep(1.5 * SHORT)

@@ -170,7 +170,7 @@ def test_a_plain_port_of_a_fullnat_address_keeps_the_client(director: Director) 
     "way", ["routed", pytest.param("ipvs", marks=[pytest.mark.ipvs, pytest.mark.long])]
 )
 def test_a_server_by_dr_in_a_fullnat_service_sees_the_client(director: Director, way: str) -> None:
-    """Of a service with servers of both kinds our map cannot tell which one a packet goes to."""
+    """With servers of both kinds, lvskeeper's map cannot know which kind a packet goes to."""
     network, vip = director.network, "198.51.100.9"
     mixed = replace(
         RULESET,
@@ -230,7 +230,7 @@ def flushable(director: Director) -> Iterator[Director]:
         run("nft -f -", data=text)
 
 
-def test_guard_carries_connections_through_a_foreign_flush(flushable: Director) -> None:
+def test_guard_carries_connections_through_a_flush_by_another_program(flushable: Director) -> None:
     director = flushable
     connections = [director.network.connect(vip) for vip in (VIP4, VIP6)]
     before = [connection.ask() for connection in connections]

@@ -1,8 +1,8 @@
 """A million inputs for lexer, directives and builder: ``make fuzz``.
 
-Inputs are made by chance of those that :mod:`fuzz.seeds` gathers. One that is told something that
-no other was is kept, and made more of; so the inputs find their way by what they come to. An input
-that raises or takes too long ends the run and is written to a file, and so does memory that grows.
+Inputs are random mutations of the files that :mod:`fuzz.seeds` gathers. An input with a new
+diagnostic is kept and mutated further, so the results guide the search. An input that raises or
+takes too long ends the run and is written to a file, and so does memory that grows.
 """
 
 import argparse

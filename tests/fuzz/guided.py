@@ -1,8 +1,8 @@
 """The same target for atheris, which looks at what code an input reaches.
 
-``pip install atheris``, then ``PYTHONPATH=tests python -m fuzz.guided FOLDER [-runs=N]``; the
-options are those of libFuzzer. FOLDER gets what it begins with, and what it finds. It is some ten
-times slower than ``python -m fuzz``, and finds what chance does not.
+``pip install atheris``, then ``PYTHONPATH=tests python -m fuzz.guided FOLDER [-runs=N]``; it takes
+libFuzzer's options. FOLDER gets what it begins with, and what it finds. It is some ten times slower
+than ``python -m fuzz``, and finds what chance does not.
 """
 
 import importlib

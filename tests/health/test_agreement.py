@@ -21,7 +21,7 @@ def test_nodes_that_agree_say_nothing() -> None:
         assert nodes.update(now, {"a": report(web=False), "b": report(web=False)}) == []
 
 
-def test_a_difference_counts_when_it_lasts_and_is_told_once_at_each_end() -> None:
+def test_a_difference_counts_when_it_lasts_and_its_start_and_end_are_reported_once() -> None:
     nodes = Agreement()
     differ = {"a": report(), "b": report(web=False), "c": report()}
     assert nodes.update(0, differ) == []
@@ -45,7 +45,7 @@ def test_a_failure_that_nodes_notice_one_after_the_other_is_none() -> None:
         assert nodes.update(start + LASTING - 1, {"a": both, "b": both}) == []
 
 
-def test_servers_that_the_same_nodes_see_alike_are_told_together() -> None:
+def test_servers_that_the_same_nodes_see_alike_are_reported_together() -> None:
     nodes = Agreement()
     differ = {"a": report(), "b": report(web=False, mail=False)}
     nodes.update(0, differ)

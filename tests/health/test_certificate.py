@@ -44,7 +44,7 @@ def test_it_is_what_openssl_says(tmp_path: Path, days: str, kind: str) -> None:
     assert abs(end - time.time() - int(days) * 86_400) < 600
 
 
-def test_one_that_breaks_off_has_no_end(der: bytes) -> None:
+def test_a_truncated_certificate_has_no_expiry_date(der: bytes) -> None:
     assert not_after(der) is not None
     assert {not_after(der[:end]) for end in range(len(der))} == {None}
 

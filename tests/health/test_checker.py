@@ -68,14 +68,14 @@ def play(checker: Checker, results: str) -> list[str]:
         (False, None, 0, "+-", [".", "down after 1"]),
         # down: silent failures, one success brings it back, then retries as before
         (False, None, 2, "---+-", ["down after 1", ".", ".", "up", "1 of 3"]),
-        # alpha: the first failure tells why it is not let in
+        # alpha: the first failure explains why the server stays out
         (True, None, 2, "--+", ["1 of 1", ".", "up"]),
         (True, None, 2, "+-+", ["up", "1 of 3", "."]),
         # a prior holds until a result decides
         (False, True, 2, "---", ["1 of 3", "2 of 3", "down after 3"]),
         (True, True, 2, "-+-", ["1 of 3", ".", "1 of 3"]),
         (False, False, 2, "-+", ["1 of 1", "up"]),
-        # the director's own trouble judges nobody
+        # the director's own trouble counts against no server
         (False, None, 2, "!-", ["broken", "down after 1"]),
         (False, None, 2, "+-!-!-", [".", "1 of 3", "broken", "2 of 3", "broken", "down after 3"]),
         # a probe that found out nothing keeps the state and the count of failures
@@ -87,7 +87,7 @@ def play(checker: Checker, results: str) -> list[str]:
         # a server that has never answered anything is up again when the errors end
         (False, None, 0, "?-??-??????-", [".", "down after 1", ".", ".", ".", ".", ".", "up", ".",
                                           ".", ".", "down after 1"]),
-        # the same trouble is told once
+        # the same trouble is reported once
         (True, None, 2, "!!+!", ["broken", ".", "up", "broken"]),
     ],
 )  # fmt: skip
@@ -160,7 +160,7 @@ def test_a_late_start_does_not_make_up_for_lost_time() -> None:
     [
         # 2 downs within 100 s: well for 100 s, from the first good answer on
         ("+---+---" + "+" * 12, ["down after 3", "up", "down after 3", "held for 100", "up"]),
-        # a failure meanwhile begins it anew
+        # a failure meanwhile restarts it
         ("+---+---++-" + "+" * 12,
          ["down after 3", "up", "down after 3", "held for 100", "held for 100", "up"]),
         # far enough apart they are no flapping
@@ -220,7 +220,7 @@ def test_silence_is_unknown_in_the_end_where_there_were_answers() -> None:
         assert checker.up
 
 
-def test_a_check_that_never_ran_is_told_of() -> None:
+def test_a_check_that_never_ran_is_reported() -> None:
     checker = Checker(SPEC, 5)
     assert checker.on_silence(35) == []
     assert checker.on_silence(36) == [CheckSilent(31)]

@@ -181,7 +181,7 @@ def test_all_weights_zero_is_no_quorum_and_heals_by_reload() -> None:
     assert reloaded.carry(pool) == [QuorumGained(4, 3)]
 
 
-def test_alpha_starts_down_and_the_first_gain_is_told() -> None:
+def test_alpha_starts_down_and_the_first_gain_is_reported() -> None:
     pool = Pool(farm(1, 1, alpha=True), ONE, 0, alpha=True, sorry=True)
     assert pool.start() == [QuorumMissing(0, 1)]
     assert live(pool) == "sorry"
@@ -199,7 +199,7 @@ def test_alpha_with_servers_that_are_up_gains_at_once() -> None:
     assert pool.start() == [QuorumGained(1, 1)]
 
 
-def test_initial_lack_of_quorum_without_alpha_is_told_as_such() -> None:
+def test_initial_lack_of_quorum_without_alpha_is_reported_as_such() -> None:
     pool = Pool(farm(1, alpha=True), ONE, 0)
     assert pool.start() == [QuorumMissing(0, 1)]
     assert play(pool, "a+") == ["a up", "gained 1<=1"]
@@ -213,7 +213,7 @@ def test_a_server_needs_all_its_checks() -> None:
     assert probe(pool, "a", OK, 81) == [ServerUp("a", check(1, 81), OK), QuorumGained(1, 1)]
 
 
-def test_failures_that_do_not_decide_are_told() -> None:
+def test_failures_that_do_not_decide_are_reported() -> None:
     pool = Pool(farm(1, retry=1), ONE, 0)
     pool.start()
     spec = check(1, retry=1)
@@ -223,7 +223,7 @@ def test_failures_that_do_not_decide_are_told() -> None:
     assert probe(pool, "a", BAD) == [ServerDown("a", spec, BAD, 2), QuorumLost(0, 1)]
 
 
-def test_adoption_takes_priors_and_tells_nothing() -> None:
+def test_adoption_takes_priors_and_reports_nothing() -> None:
     pool = Pool(
         farm(1, 1, retry=1, alpha=True), ONE, 0, alpha=True, sorry=True,
         priors={"a": True, "b": False}, had_quorum=True,
@@ -233,7 +233,7 @@ def test_adoption_takes_priors_and_tells_nothing() -> None:
     assert play(pool, "a- b+ a-") == ["a 1/2", "b up", "a down"]
 
 
-def test_adopted_quorum_that_is_no_longer_true_is_told() -> None:
+def test_adopted_quorum_that_is_no_longer_true_is_reported() -> None:
     pool = Pool(farm(1), ONE, 0, priors={"a": False}, had_quorum=True)
     assert pool.start() == [QuorumLost(0, 1)]
 

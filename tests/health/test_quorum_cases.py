@@ -112,7 +112,7 @@ def play(number: int, case: q.Case, folder: Path) -> Iterator[str]:
 @pytest.mark.parametrize(
     ("number", "case"), [*enumerate(q.CASES)], ids=[case.title for case in q.CASES]
 )
-def test_outcomes_are_those_of_the_table(number: int, case: q.Case, tmp_path: Path) -> None:
+def test_outcomes_match_the_table(number: int, case: q.Case, tmp_path: Path) -> None:
     assert tuple(play(number, case, tmp_path)) == case.expected
 
 

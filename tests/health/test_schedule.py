@@ -116,7 +116,7 @@ def test_agrees_with_a_dictionary(steps: list[tuple[str, int, int]]) -> None:
         (0, 60, False, FIRST_SPAN),
         (0, 0.5, True, 0.5),
         (20, 60, True, 20),
-        (20, 60, False, FIRST_SPAN),  # nobody is served until this probe: no waiting
+        (20, 60, False, FIRST_SPAN),  # no client is served before this probe: no waiting
         (100, 60, True, 60),
     ],
 )

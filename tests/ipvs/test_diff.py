@@ -81,7 +81,7 @@ def test_a_second_diff_is_empty(traits: Traits, data: st.DataObject) -> None:
 
 @DIALECTS
 @given(data=st.data())
-def test_what_is_not_ours_is_not_touched(traits: Traits, data: st.DataObject) -> None:
+def test_entries_of_other_programs_are_not_touched(traits: Traits, data: st.DataObject) -> None:
     desired, actual = data.draw(tables(traits)), data.draw(tables(traits))
     owned = data.draw(OWNED)
 
@@ -290,7 +290,7 @@ def test_operations_in_words(operation: Operation, impact: Impact, text: str) ->
 
 
 @given(data=st.data())
-def test_every_generated_diff_can_be_told(data: st.DataObject) -> None:
+def test_every_generated_diff_can_be_described(data: st.DataObject) -> None:
     operations = diff(data.draw(tables(V3)), data.draw(tables(V3)), frozenset(KEYS))
     assume(operations)
 
@@ -353,7 +353,7 @@ def test_an_ordered_entry_gets_its_order_whatever_happened_before(
     assert diff({WEB: wanted}, again, frozenset(), reorder=True) == []
 
 
-def test_only_servers_behind_the_one_that_returns_move() -> None:
+def test_only_servers_behind_the_returning_server_move() -> None:
     wanted = replace(entry(*SERVERS, scheduler="mh"), ordered=True)
     present = entry(*(one for one in SERVERS[::-1] if one is not SERVERS[2]), scheduler="mh")
     assert diff({WEB: wanted}, {WEB: present}, frozenset(), reorder=True) == [

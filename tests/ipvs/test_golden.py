@@ -183,7 +183,7 @@ def test_dumps_read_with_and_without_the_fast_path(monkeypatch: pytest.MonkeyPat
 
 
 def dumped_destinations(name: str) -> Iterator[tuple[Recorded, ServiceKey]]:
-    """Return each destination that a kernel told, with the service that was asked for."""
+    """Return each destination that a kernel dumped, with the service that was asked for."""
     key = None
     for message in recorded(name):
         if not message.is_ipvs:
@@ -304,7 +304,7 @@ def families(name: str) -> list[FamilyReply]:
 
 
 @NAMES
-def test_the_probe_tells_the_dialects(name: str) -> None:
+def test_the_probe_distinguishes_the_dialects(name: str) -> None:
     reply = families(name)[0]
     v3 = CAPTURES[name] is FORK_V3
 

@@ -155,7 +155,7 @@ def test_synproxy_is_switched_on_and_off(name: str) -> None:
 
 
 @NAMES
-def test_timeouts_are_ours_byte_for_byte_and_zero_keeps_one(name: str) -> None:
+def test_timeouts_are_encoded_byte_for_byte_and_zero_keeps_one(name: str) -> None:
     sets = list(exchanges(name, Command.SET_CONFIG))
     wanted = [Timeouts(100, 20, 30), Timeouts(0, 0, 0)]
     assert [read_timeouts(*whole(each.request)) for each in sets] == wanted

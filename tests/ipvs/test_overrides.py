@@ -91,7 +91,7 @@ def test_flows_of_udp_are_not_waited_for_where_the_kernel_moves_them() -> None:
     assert look(it, Left(7), Service(moves=True)) == [Drained(VS, A, DRAIN, Left(7), overdue=False)]
 
 
-def test_flows_of_udp_that_the_kernel_leaves_to_a_server_are_told() -> None:
+def test_flows_of_udp_that_the_kernel_leaves_to_a_server_are_reported() -> None:
     sticky = Service(sticks=True)
     assert "expire_nodest_conn is 0" in sticky.note(Left(1))
     assert sticky.note(Left(0)) == ""

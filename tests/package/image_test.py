@@ -45,7 +45,7 @@ LIMITS: Final = [
     for name, number in (("nofile", RLIMIT_NOFILE), ("nproc", RLIMIT_NPROC))
     for most in (getrlimit(number)[1],)
 ]
-"""Those of this process: since version 1.39, buildah asks for more than some machines allow."""
+"""This process's limits: since version 1.39, buildah asks for more than some machines allow."""
 PROCESS_1: Final = """
 set -e
 root=$1 names=$2
@@ -59,7 +59,7 @@ exec chroot "$root" setpriv --bounding-set="$names" "$@"
 
 
 class Image:
-    """A store of images with ours in it."""
+    """A store of images that holds lvskeeper's image."""
 
     def __init__(self, folder: Path, package: Path) -> None:
         self._store = ["--root", str(folder / "store"), "--runroot", str(folder / "run")]
@@ -224,7 +224,7 @@ def test_with_two_capabilities_it_serves_and_a_signal_ends_it_in_order(
     ended_in_order(site)
 
 
-def test_as_process_1_it_hears_the_signal_as_well(image: Image, site: Site) -> None:
+def test_as_process_1_it_receives_the_signal_as_well(image: Image, site: Site) -> None:
     root = Path(image.buildah("mount", image.container()))
     (root / "etc/lvskeeper/lvskeeper.conf").write_text(PLAIN)
     names = ",".join(["-all", *(f"+{name.lower()}" for name in CAPABILITIES)])

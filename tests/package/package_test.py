@@ -64,7 +64,7 @@ def test_its_libraries_are_its_own(machine: Machine) -> None:
     outside = [name for name in names if "site-packages" in name
                and not name.startswith("/usr/lib/lvskeeper/")]  # fmt: skip
     assert not outside
-    # Nothing tells of the place where it was built, and nothing is compiled when it runs
+    # Nothing reveals the place where it was built, and nothing is compiled when it runs
     assert not machine.chroot(
         "grep", "-rl", str(ROOT), "/usr/lib/lvskeeper/bin", check=False
     ).stdout
@@ -219,7 +219,7 @@ def test_a_daemon_that_is_killed_leaves_no_address_and_comes_back(booted: Machin
     becomes_master(booted)
 
 
-def test_one_that_stands_still_is_ended_by_the_watchdog(booted: Machine) -> None:
+def test_a_frozen_daemon_is_ended_by_the_watchdog(booted: Machine) -> None:
     folder = booted.root / "etc/systemd/system/lvskeeper.service.d"
     folder.mkdir()
     (folder / "watchdog.conf").write_text("[Service]\nWatchdogSec=6\n")

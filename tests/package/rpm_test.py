@@ -1,7 +1,7 @@
 """The rpm: built, looked at, and installed, upgraded and erased in a machine that systemd boots.
 
-The machine is a Debian with the rpm command: its Python is the one that the package was built for,
-and nothing there satisfies dependencies by the names that systems with rpm have for them.
+The machine is a Debian with the rpm command: the package was built for its Python, and nothing
+there satisfies dependencies by the names that systems with rpm have for them.
 """
 
 import re
@@ -161,7 +161,7 @@ def test_it_needs_what_it_uses_and_names_no_library_of_its_own(first: Release) -
     assert {one.split("(")[0] for one in provided - account} == {"config", "lvskeeper"}
 
 
-def test_its_files_are_those_of_the_debian_package(first: Release, package: Path) -> None:
+def test_its_files_match_the_debian_package(first: Release, package: Path) -> None:
     archive = subprocess.run(
         ["dpkg-deb", "--fsys-tarfile", package], check=True, capture_output=True
     )
@@ -189,7 +189,7 @@ def test_configuration_is_marked_so_and_only_the_daemons_own_is_not_roots(first:
     assert not open_to_others
 
 
-def test_nothing_tells_of_the_place_where_it_was_built(first: Release) -> None:
+def test_nothing_reveals_the_place_where_it_was_built(first: Release) -> None:
     for place in (first.folder, f"file://{ROOT}"):
         done = subprocess.run(
             ["grep", "-rlF", str(place), first.tree], check=False, capture_output=True, text=True
@@ -232,7 +232,7 @@ def test_its_commands_work_there(installed: Machine) -> None:
     doctor = installed.run(*command, check=False)
     assert doctor.returncode in {0, 1}, doctor.stdout
     assert "0 problems" in doctor.stdout
-    # Nothing was compiled anew: what the package brings is for this very Python
+    # Nothing was compiled again: what the package brings is for this very Python
     assert changes(installed) == []
 
 

@@ -32,7 +32,7 @@ class Handler(socketserver.StreamRequestHandler):
             self.wfile.write("{{}} {{}}\\n".format(*self.connection.getpeername()).encode())
 socketserver.ThreadingTCPServer(("", {PORT}), Handler).serve_forever()
 """
-"""An application that tells its clients who they are."""
+"""An application that answers each client with the client's address."""
 
 
 @dataclass

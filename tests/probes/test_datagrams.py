@@ -65,7 +65,7 @@ def dns(port: int, asked: Dns, *, host: str = "127.0.0.1", limit: float = 5.0) -
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
-async def test_a_closed_port_is_told_by_icmp(host: str) -> None:
+async def test_a_closed_port_is_detected_by_icmp(host: str) -> None:
     for result in (
         await probed(udp(free_port(), Udp(), host=host)),
         await probed(dns(free_port(), Dns(), host=host)),
@@ -128,7 +128,7 @@ async def test_datagrams_come_from_the_address_and_port_that_are_given() -> None
 
 
 def answering(code: int = 0, name: str = "www.example.com.", kind: int = 1) -> Answers:
-    """Answer as scapy's DNS does, where the question is the one that is given."""
+    """Answer as scapy's DNS does, if the question matches the arguments."""
 
     def answers(data: bytes) -> Iterable[bytes]:
         asked = DNS(data)
@@ -249,7 +249,7 @@ async def test_no_socket_is_left() -> None:
 
 
 @pytest.mark.root
-async def test_a_host_that_is_not_there_is_told_before_the_time_is_over() -> None:
+async def test_a_missing_host_is_reported_before_the_time_is_over() -> None:
     with empty_namespace():
         run("ip link add near0 type veth peer name far0; ip link set near0 up; ip link set far0 up")
         run("ip addr add 192.0.2.1/24 dev near0; ip -6 addr add 2001:db8::1/64 dev near0 nodad")

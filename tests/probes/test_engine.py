@@ -1,4 +1,4 @@
-"""The engine: whom it wakes, whose time is over, and in what order ends are told."""
+"""The engine: which flows it wakes, which time out, and in what order it reports their ends."""
 
 import asyncio
 import os
@@ -86,8 +86,8 @@ async def test_who_has_ended_is_not_late_afterwards() -> None:
     two.close()
 
 
-async def test_an_end_is_told_after_all_that_are_ready_are_woken() -> None:
-    """The one who is told may open a socket with a number that has an event still."""
+async def test_an_end_is_reported_after_all_ready_flows_are_woken() -> None:
+    """The callback may open a socket whose number still has a pending event."""
     order: list[str] = []
     engine = Engine(lambda flow: order.append(f"end {flow.key}"))
     others = []
@@ -137,7 +137,7 @@ async def test_those_that_come_one_after_the_other_are_left_to_gather(
         two.close()
 
 
-async def test_a_thousand_that_never_answer_hold_up_nobody() -> None:
+async def test_a_thousand_that_never_answer_delay_no_other_flow() -> None:
     results: dict[str, ProbeResult] = {}
     runner = ProbeRunner[str](results.__setitem__)
 
@@ -187,7 +187,7 @@ async def test_a_server_that_reads_slowly_gets_the_whole_request() -> None:
     await runner.close()
 
 
-async def test_what_came_while_we_stood_still_counts_and_nobody_is_late_by_our_fault() -> None:
+async def test_answers_that_came_during_a_freeze_count_and_no_probe_times_out_for_it() -> None:
     def connected(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.close()
 
@@ -318,7 +318,7 @@ async def test_only_who_is_not_ready_in_the_next_turn_is_in_epoll() -> None:
     assert [flow.in_epoll for flow in flows] == [False, True, False]
     others[1].send(b"x")
     await until(lambda: len(ended) == 2)
-    assert [flow.granted for flow in ended] == [0, 0]  # nobody had to wait for the end of its time
+    assert [flow.granted for flow in ended] == [0, 0]  # no flow had to wait for the end of its time
     engine.close()
     for sock in others:
         sock.close()

@@ -172,6 +172,8 @@ async def test_every_fault_has_its_phase(  # noqa: PLR0917 - fixtures
 
 
 @pytest.mark.parametrize("kind", [CheckKind.TCP, CheckKind.HTTP, CheckKind.SSL, CheckKind.SMTP])
-async def test_nobody_listens(kind: CheckKind, pem: Path, prober: Prober) -> None:
+async def test_a_closed_port_fails_with_connection_refused(
+    kind: CheckKind, pem: Path, prober: Prober
+) -> None:
     result = await prober.probe(check(kind, free_port(), pem))
     assert (result.phase, result.detail) == (Phase.CONNECT, "connection refused")

@@ -105,8 +105,9 @@ def answers(draw: st.DrawFn) -> bytes:
 def differs(data: bytes, mine: Seen, other: Seen) -> bool:
     """Return whether the two differ where they may.
 
-    Ours is for servers as they are: it takes what h11 is too strict for (bytes in headers, an
-    answer of an odd form), as long as there is no doubt where the body is. Never the other way.
+    lvskeeper's parser is for servers as they are: it takes what h11 is too strict for (bytes in
+    headers, an answer of an odd form), as long as there is no doubt where the body is. Never the
+    other way.
     """
     if other.body is None:
         return mine.body is not None

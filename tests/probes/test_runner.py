@@ -132,7 +132,7 @@ async def test_a_bug_in_a_probe_becomes_a_result_of_its_own_kind() -> None:
 
 
 @pytest.mark.parametrize("fate", ["stuck", "cancelled"])
-async def test_a_probe_that_is_stuck_or_cancelled_by_others_is_told(
+async def test_a_probe_that_is_stuck_or_cancelled_by_others_is_reported(
     monkeypatch: pytest.MonkeyPatch, fate: str
 ) -> None:
     async def odd(_spec: CheckSpec) -> ProbeResult:

@@ -40,7 +40,7 @@ async def test_it_is_what_the_server_announced(mss: int, buffer: int) -> None:
         assert read_offer(client) == TcpOffer(mss, announced_wscale(server))
 
 
-async def test_a_closed_socket_tells_nothing() -> None:
+async def test_a_closed_socket_yields_nothing() -> None:
     with connection(mss=600, buffer=65_536) as (client, _):
         client.close()
         assert read_offer(client) is None

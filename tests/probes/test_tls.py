@@ -74,7 +74,7 @@ async def test_nginx(web: int, prober: Prober, host: str) -> None:
     assert result.offer is not None
 
 
-async def test_the_server_is_told_the_name_that_is_asked_for(web: int, prober: Prober) -> None:
+async def test_the_server_receives_the_requested_name(web: int, prober: Prober) -> None:
     urls = (
         saying("/name", f",127.0.0.1:{web},HTTP/1.0"),
         saying("/name", ",www.example.com,HTTP/1.0", host="www.example.com"),
@@ -288,7 +288,7 @@ async def test_the_end_of_the_certificate_is_found_where_it_is_wanted(
     assert (await prober.probe(check(web, replace(tls, expiry=0)))).expires is None
 
 
-async def test_of_the_certificates_of_several_urls_the_one_that_ends_first_counts(
+async def test_of_the_certificates_of_several_urls_the_first_to_expire_counts(
     prober: Prober, pem: Path
 ) -> None:
     def context(name: str) -> ssl.SSLContext:
@@ -339,7 +339,7 @@ async def test_an_old_version_that_is_asked_for_will_do_where_the_certificate_is
 
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
-async def test_a_server_that_wants_a_certificate_of_ours_refuses_in_tls(
+async def test_a_server_that_wants_a_client_certificate_refuses_in_tls(
     prober: Prober, pem: Path, version: ssl.TLSVersion
 ) -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -57,7 +57,7 @@ class Watch:
         await self._runner.close()
 
 
-async def test_a_server_that_stops_leaves_and_one_that_starts_returns() -> None:
+async def test_a_server_leaves_when_it_stops_and_returns_when_it_starts() -> None:
     page = answer(b"HTTP/1.0 200 OK\r\n\r\n")
     async with contextlib.AsyncExitStack() as second, serving(page) as first_port:
         port = await second.enter_async_context(serving(page))

@@ -81,7 +81,7 @@ def specs(
         Address(bytes([192, 0, 2, number])),
         version=version,
         priority=priority,
-        # Version 2 demands the same interval of all; validation sees to it
+        # Version 2 demands the same interval of all; validation ensures that
         interval=draw(st.sampled_from([0.5, 1.0])) if version == 3 else 1.0,
         start=Start.MASTER if owner else draw(st.sampled_from(Start)),
         preempt=draw(st.booleans()),
@@ -89,7 +89,7 @@ def specs(
         lower_prio_no_advert=draw(st.booleans()),
         higher_prio_send_advert=draw(st.sampled_from([True, True, False])),
         timer_expired_backup=draw(st.sampled_from([0, 0, 254])),
-        # Without a last advert the winner may never hear that somebody else announced
+        # Without a last advert the winner may never learn that another router announced
         announce=AnnounceSpec(refresh=4.0, delay=draw(st.sampled_from([0.0, 2.0]))),
         fast_failover=fast,
     )

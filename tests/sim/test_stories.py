@@ -1,4 +1,4 @@
-"""Stories that operators told, played by two routers."""
+"""Incidents that operators reported, played by two routers."""
 
 from itertools import pairwise
 
@@ -95,7 +95,7 @@ def test_the_loser_of_a_split_lets_the_winner_know_by_a_last_advert() -> None:
     assert world.caches[FIRST] == "n1"
 
 
-def test_a_winner_that_never_heard_the_loser_is_helped_by_a_refresh_only() -> None:
+def test_only_a_refresh_helps_a_winner_that_never_received_the_losers_advert() -> None:
     world = running()
     split(world)
     assert world.caches[FIRST] == "n2"
@@ -106,7 +106,7 @@ def test_a_winner_that_never_heard_the_loser_is_helped_by_a_refresh_only() -> No
 
 
 @pytest.mark.parametrize("seconds", [0.7, 2.9, 4.2, 60.0])
-def test_a_backup_whose_machine_stood_still_waits_for_the_master_to_be_heard(
+def test_a_backup_whose_machine_stood_still_waits_for_an_advert_of_the_master(
     seconds: float,
 ) -> None:
     world = running()

@@ -392,7 +392,7 @@ class World:
         self.deliver(sender.name, key, put)
 
     def say(self, name: str, key: InstanceKey) -> None:
-        """Let the neighbour and the other nodes hear that *name* has the addresses of *key*."""
+        """Announce to the neighbour and the other nodes that *name* has the addresses of *key*."""
         if (name, key.interface) not in self.closed:
             self.moves += self.caches.get(key, name) != name
             self.caches[key] = name
@@ -432,7 +432,7 @@ class World:
         )
 
     def _is_strained(self, node: Node) -> bool:
-        """Whether *node* stands still, or hears the others on some of its interfaces only."""
+        """Whether *node* stands still, or receives adverts on only some of its interfaces."""
         hears = {(node.name, key.interface) not in self.closed for key in self.keys}
         return node.frozen or len(hears) > 1
 
@@ -455,7 +455,7 @@ class World:
                     self._watch_link(key, [node], now)
 
     def _watch_link(self, key: InstanceKey, nodes: list[Node], now: float) -> None:
-        """Hold that one of *nodes*, which hear each other, has the addresses."""
+        """Check that one of *nodes*, which reach each other, has the addresses."""
         holders = [node.name for node in nodes if key in node.holds]
         able = [n.name for n in nodes if n.able and key in n.router.instances]
         part = key, " ".join(node.name for node in nodes)
@@ -484,11 +484,11 @@ class World:
             masters = {member.state is State.MASTER for member in group.members}
             held = {member.key in node.holds for member in group.members}
             assert len(masters) == 1, f"{node.name}: group split"
-            # One that stands still does not know yet what its kernel refuses
+            # A frozen node does not know yet what its kernel refuses
             assert node.frozen or masters == held, f"{node.name}: addresses do not follow the state"
 
     def _watch_cache(self, key: InstanceKey, holder: str, now: float) -> None:
-        if self.caches.get(key, holder) == holder:  # who has heard nothing asks
+        if self.caches.get(key, holder) == holder:  # with an empty cache it asks
             self._stale.pop(key, None)
             return
         lasted = now - self._stale.setdefault(key, now)
@@ -505,7 +505,7 @@ class World:
             waits = max(spec.interval for spec in specs) + ECHO + LOOP_LAG
             echo = self._echoes.get(key, -inf) - self._stale[key]
             return echo + waits if echo >= 0 else CACHE_LATE
-        # A winner that never heard the other one announces again only when it is time
+        # A winner that never knew of its rival announces again only when it is time
         return max(spec.announce.delay + spec.announce.refresh for spec in specs) + LOOP_LAG
 
     def masters(self, key: InstanceKey) -> list[str]:

@@ -5,7 +5,7 @@ from random import Random
 from typing import Final, TypeAlias
 
 SIDE: Final = 20
-"""Virtual servers beside the one that is asked, of which some come and go."""
+"""Virtual servers beside the clients' virtual server; some of them come and go."""
 SCHEDULERS: Final = ("rr", "wrr", "lc", "wlc", "sh")
 
 Weights: TypeAlias = dict[str, int]
@@ -61,7 +61,7 @@ class Model:
     """The virtual server that clients ask; its servers stay."""
     side: dict[int, Virtual] = field(default_factory=dict)
     drained: set[int] = field(default_factory=set)
-    """Servers of the one that is asked which a drain took out of the table."""
+    """Real servers of the clients' virtual server that a drain took out of the table."""
     ordered: dict[int, int] = field(default_factory=dict)
 
     def __post_init__(self) -> None:

@@ -108,7 +108,7 @@ class Shell:
     def run(self, command: str, limit: float) -> list[str]:
         """Return the lines that *command* prints, on whichever stream."""
         assert self._process.stdin is not None
-        # What follows must not be read by it, and $? is to be its status for the next one.
+        # It must not read what follows, and the next command must find its status in $?.
         self._process.stdin.write(
             f"{{\n{command}\n}} </dev/null\nlast=$?\nprintf '\\n{MARK}\\n'\n(exit $last)\n".encode()
         )

@@ -65,7 +65,7 @@ class Site:
         self.folder = folder
         self.role = role
         self.forwarding = forwarding
-        """What is told goes over the channel, too."""
+        """Events go over the channel, too."""
         self.forwarded: list[ForwardedEvent] = []
         self.events: list[Event] = []
         self.mails: list[Mail] = []

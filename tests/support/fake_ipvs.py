@@ -95,7 +95,7 @@ class FakeIpvs:
         self.locals_counted: dict[Address, tuple[int, int]] = {}
         """Conflicts and connections of local addresses."""
         self.family = FAMILY
-        """Number of the family; another one after the module was loaded anew."""
+        """Number of the family; it changes when the module is loaded again."""
         self.loaded = True
         """Whether the module is there."""
         self.permitted = True
@@ -264,7 +264,7 @@ class FakeIpvs:
             return [_error(sequence, 0, request)]
         if state in self.newborn:
             self.newborn.remove(state)
-            return []  # its thread ends with EINTR, which netlink_rcv_skb() does not tell
+            return []  # its thread ends with EINTR, which netlink_rcv_skb() does not report
         if self.daemons.pop(state, None) is None:
             return [_error(sequence, errno.ESRCH, request)]
         return []

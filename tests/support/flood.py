@@ -1,12 +1,11 @@
 """A flood of SYNs, or of ACKs with made-up cookies, with forged sources: bounded and at home.
 
 Packets leave only from a namespace of a laboratory, toward the laboratory's own virtual addresses.
-Their sources are those of the clients' network that nobody has, so every answer ends where nobody
-hears it.
+Their sources are unused addresses of the clients' network, so no host receives an answer.
 
-Those of IPv6 leave their checksums to a network card, which a veth pair does not have, and the
+IPv6 packets leave their checksums to a network card, which a veth pair does not have, and the
 receiver takes them as verified. It has to: the kernel's ``synproxy`` verifies by the rules of IPv4
-what nobody has verified before, and no segment of IPv6 passes that.
+what is still unverified, and no segment of IPv6 passes that.
 """
 
 import json
@@ -91,7 +90,7 @@ def packets(kind: Kind, address: str, port: int, sources: tuple[Address, ...]) -
 
 
 def forged_sources(version: int) -> tuple[Address, ...]:
-    """Return addresses of the clients' network that nobody has; *version* is 4 or 6."""
+    """Return unused addresses of the clients' network; *version* is 4 or 6."""
     first = int(CLIENT_NETWORKS[version == 6].network_address) + FIRST_SOURCE
     return tuple(
         IPv6Address(first + n) if version == 6 else IPv4Address(first + n) for n in range(SOURCES)

@@ -21,7 +21,7 @@ from lvskeeper.lab.netns import Namespace
 PATIENCE: Final = 15.0
 """Seconds that anything may take."""
 USER: Final = "frr"
-"""Whom the daemons become, and who owns their folder."""
+"""The user that runs the daemons and owns their folder."""
 VMAC: Final = "frr-vmac"
 LINK_LOCAL: Final = "fe80::5"
 """Of the macvlan: source of IPv6 adverts."""

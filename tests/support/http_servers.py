@@ -67,7 +67,7 @@ def http(port: int, *urls: Url, host: str = "127.0.0.1", limit: float = 5.0) -> 
 
 
 def free_port() -> int:
-    """Return a port of 127.0.0.1 on which nobody listens."""
+    """Return a closed port of 127.0.0.1."""
     with socket.socket() as sock:
         sock.bind(("127.0.0.1", 0))
         port: int = sock.getsockname()[1]

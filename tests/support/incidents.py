@@ -119,7 +119,7 @@ class Incident:
     capacity: Capacity = field(default_factory=Capacity)
     state_sync: StateSyncView | None = None
     devices: dict[str, str] | None = None
-    """Where the kernel has addresses, unless it has those of a master on eth0."""
+    """Where the kernel has addresses; by default a master's addresses are on eth0."""
 
     def __post_init__(self) -> None:
         loaded = load("site.conf", MemoryFiles({"site.conf": self.text}))
@@ -182,7 +182,7 @@ class Incident:
         self.now = end
 
     def hear(self, priority: int, source: str = "192.0.2.3", name: str = "one") -> None:
-        """Hear an advert for an instance."""
+        """Receive an advert for an instance."""
         runtime = next(runtime for runtime in self.driver.runtimes.values() if runtime.name == name)
         address = parse_address(source)
         advert = Advert(3, runtime.key.vrid, priority, 1.0, runtime.config.spec.addresses)
@@ -214,7 +214,7 @@ class Incident:
                 self.announcer.report(virtual.spec, effects)
 
     async def snapshot(self) -> Snapshot:
-        """Return what the control socket would tell now."""
+        """Return what the control socket would answer now."""
         director = await view_director(
             self.virtual_servers,
             self.now,

@@ -2,9 +2,9 @@
 
 ``python tests/support/load.py --target 198.51.100.1 80 --hold 200 --rate 50`` keeps 200
 connections, each of which asks again after a pause, and opens 50 a second for one request each. It
-tells the score as a line of JSON each half second. :class:`Load` runs that in a namespace.
+prints the score as a line of JSON each half second. :class:`Load` runs that in a namespace.
 
-:mod:`lvskeeper.lab.traffic` tells more about each request; this one is for an emulated machine,
+:mod:`lvskeeper.lab.traffic` records more about each request; this one is for an emulated machine,
 where its loop of plain sockets carries several times as many.
 """
 
@@ -51,7 +51,7 @@ class Score:
     opened: int = 0
     """Connections for one request that have ended, well or not."""
     failed: int = 0
-    """Those of them without an answer."""
+    """How many of them got no answer."""
     slowest: float = 0.0
     """Longest time for one answer, in seconds."""
     words: list[str] = field(default_factory=list)
@@ -99,7 +99,7 @@ class Generator:
         self._stopping = True
 
     def run(self) -> None:
-        """Work until :meth:`stop`, and tell the score."""
+        """Work until :meth:`stop`, and print the score."""
         # Those that live begin one after the other too: a burst of them would be a load of its own
         for number in range(self._hold):
             self._at(number / max(self._rate, 10.0), lambda: self._open(stays=True))

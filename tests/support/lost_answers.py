@@ -9,7 +9,7 @@ from lvskeeper.kernel.nft.client import Generation
 
 
 class LostAnswers:
-    """Counts the answers to this process, and loses those that it is told to."""
+    """Counts the answers to this process, and loses the answers that the test chooses."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.seen = 0

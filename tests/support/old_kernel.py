@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Final
 
 SUPPORTED: Final = platform.machine() == "x86_64"
-"""The numbers of system calls below are those of this processor."""
+"""The numbers of system calls below fit this processor."""
 
 FIRST_NEW: Final = 314
 """The first system call that came after Linux 3.10."""

@@ -1,4 +1,4 @@
-"""keepalived's own verdict on a configuration, and ours."""
+"""keepalived's verdict on a configuration, and lvskeeper's."""
 
 import re
 import subprocess
@@ -49,12 +49,12 @@ def theirs(path: Path, patience: float = 20.0) -> Verdict:
         if match is None:
             continue
         if match["file"] == str(path):
-            break  # the second pass tells all again
+            break  # the second pass repeats everything
         words.append((0 if match["file"] else int(match["line"]), match["word"]))
     return Verdict(done.returncode == 0, tuple(words))
 
 
 def taken(path: Path) -> bool:
-    """Tell whether lvskeeper takes the same file."""
+    """Return whether lvskeeper accepts the same file."""
     around = local_surroundings(CONFIG_ID)
     return load(str(path), LocalFiles(), around, allow_empty=True).config is not None

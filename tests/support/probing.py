@@ -31,7 +31,7 @@ class Prober:
             self._runner.cancel(number)
 
     def forget_files(self) -> None:
-        """Let the runner read its files anew."""
+        """Let the runner read its files again."""
         self._runner.forget_files()
 
     @property

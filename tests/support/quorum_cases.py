@@ -4,9 +4,9 @@ Real keepalived and lvskeeper play them side by side (``tests/e2e/test_quorum_ca
 machine plays them alone (``tests/health/test_quorum_cases.py``), and the manual shows them. All
 cases stand in one configuration: each is a virtual server with an address of its own.
 
-An outcome is who is in the kernel's table, then what was told since the step before. ``a b:0`` is
-the real server *a* with weight 1 and *b* with weight 0, ``S`` the sorry server; ``-a`` tells that
-*a* went down, ``+VS`` that the quorum was gained.
+An outcome is who is in the kernel's table, then what was reported since the step before. ``a b:0``
+is the real server *a* with weight 1 and *b* with weight 0, ``S`` the sorry server; ``-a`` means
+that *a* went down, ``+VS`` that the quorum was gained.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -54,7 +54,7 @@ class Step:
 @final
 @dataclass(frozen=True, slots=True)
 class Case:
-    """One virtual server, and what becomes of it; *ours* where it differs, with the reason."""
+    """One virtual server and its outcomes; the last fields say where and why lvskeeper differs."""
 
     title: str
     servers: tuple[Real, ...]
@@ -313,7 +313,7 @@ def configuration(index: int, folder: Path, cases: Iterable[Case] = CASES) -> st
 
 
 def outcome(table: Mapping[str, str], told: Iterable[str]) -> str:
-    """Return a table, from names to what follows them, and what was told, as one text."""
+    """Return a table, from names to what follows them, and the notifications, as one text."""
     members = " ".join(f"{name}{table[name]}" for name in "abcS" if name in table)
     # Servers first: between them the order is that of probes.
     news = sorted(told, key=lambda word: (word[1:] == "VS", word[1:]))

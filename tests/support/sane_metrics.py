@@ -38,7 +38,7 @@ LIFE = 3600.0
 @final
 @dataclass(frozen=True)
 class Director:
-    """One that was scraped, and what it is known to do."""
+    """A scraped director, and what it is known to do."""
 
     number: int
     file: Path
@@ -234,13 +234,13 @@ _EACH_0 = each(2, 0)
 _COUNTER = each(1, 0, 1e6)
 _SENT = by_state(each(2, 1, 1e6), each(2, 0, 100))
 _HEARD = by_state(each(2, 0, 100), each(2, 1, 1e6), alone=each(2, 1, 1e6))
-# Two that start together may both be master until they hear each other
+# Two that start together may both be master until they exchange adverts
 _BECAME_MASTER = by_state(each(2, 1, 3), each(2, 0, 2))
 _RELEASED_MASTER = each(2, 0, 2)
 
 
 def _of_peer(judge: Judge, alone: Judge | None = None) -> Judge:
-    """Of the peer that a backup hears, or a master has heard; else there is nothing."""
+    """Judge a metric of the peer whose adverts have arrived; without a peer it has no sample."""
 
     def master(it: Director, samples: Samples) -> bool:
         return not samples or judge(it, samples)
@@ -255,7 +255,7 @@ SANE: Mapping[str, Judge] = {
     "lvskeeper_uptime_seconds": each(1, 1, LIFE),
     "lvskeeper_configuration_generation": each(1, 2, 10),
     "lvskeeper_configuration_age_seconds": each(1, 0, LIFE),
-    # Nobody reloads here.
+    # These tests never reload.
     "lvskeeper_last_reload_successful": each(0, 0),
     "lvskeeper_last_reload_age_seconds": each(0, 0),
     "lvskeeper_role_answers": each(2, 1),

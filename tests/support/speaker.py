@@ -1,4 +1,4 @@
-"""A server that speaks first, as those of SSH and SMTP do, and shows its sockets."""
+"""A server that speaks first, as SSH and SMTP servers do, and shows its sockets."""
 
 import contextlib
 import socket
@@ -21,7 +21,7 @@ TIMESTAMPS, SACK, WSCALE = 1, 2, 4
 @final
 @dataclass(frozen=True, slots=True)
 class Agreed:
-    """What a side of a connection has agreed to, as its kernel tells."""
+    """What a side of a connection has agreed to, as its kernel reports."""
 
     options: int
     sends_scaled: int

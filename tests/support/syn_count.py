@@ -54,7 +54,7 @@ class SynCounter:
     def total(self) -> int:
         """Return how many there were."""
         for sock in self._sockets:
-            # The kernel's own count starts anew whenever it is read.
+            # Reading resets the kernel's own count.
             told = sock.getsockopt(SOL_PACKET, PACKET_STATISTICS, STATISTICS.size)
             self._total += STATISTICS.unpack(told)[0]
         return self._total

@@ -131,7 +131,7 @@ class Pair:
             run(f"ip -n {name} addr add {address} dev br0 {nodad(address)}")
 
     def make(self, side: str) -> None:
-        """Make the director *side* anew, empty."""
+        """Create the director *side*, empty."""
         name = self.name(side)
         run(f"ip netns add {name}; ip -n {name} link set lo up")
         for device, peer, *addresses in (
@@ -158,7 +158,7 @@ class Pair:
         run(f"ip -n {server} route replace 10.9.0.0/24 via {BACK[side]}")
         run(f"ip -n {client} -6 route replace 2001:db8:f::/64 via {FRONT6[side]}")
         run(f"ip -n {server} -6 route replace fd09::/64 via {BACK6[side]}")
-        # A director made anew has other link addresses, which a real one would announce
+        # A new director has other link addresses, which a real one would announce
         for name in (client, server):
             run(f"ip -n {name} neigh flush dev br0")
 
@@ -169,7 +169,7 @@ class Pair:
         self.kill(side)
 
     def replace(self, side: str) -> None:
-        """Remove the director *side* and make it anew, as a machine that was started again."""
+        """Remove the director *side* and create it again, like a rebooted machine."""
         self.kill(side)
         run(f"ip netns del {self.name(side)}")
         for device, peer in (("front", CLIENT), ("back", SERVER), (SYNC_DEVICE, WIRE)):
@@ -318,7 +318,7 @@ class Servers:
 
 
 class Flow:
-    """One connection of the client, which can tell whether it still works."""
+    """One connection of the client, which can check whether it still works."""
 
     def __init__(
         self, pair: Pair, servers: Servers, port: int, number: int, vip: str = VIP

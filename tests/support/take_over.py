@@ -1,4 +1,4 @@
-"""The commands of docs/take-over.md, for other folders than those of the machine."""
+"""The commands of docs/take-over.md, with test folders in place of the machine's."""
 
 import os
 import re

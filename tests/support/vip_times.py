@@ -1,4 +1,4 @@
-"""When which director had an address, as the kernels tell it."""
+"""When which director had an address, as the kernels report it."""
 
 import re
 import subprocess

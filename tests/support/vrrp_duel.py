@@ -77,7 +77,7 @@ class Duel:
 
     @property
     def vip(self) -> Address:
-        """The one that the third host talks to."""
+        """The address that the third host talks to."""
         return self.vips[-1]
 
     @property
@@ -197,7 +197,7 @@ class Match:
     def events(
         self, duel: Duel, *names: str, since: float = 0.0, **fields: object
     ) -> list[LoggedEvent]:
-        """Return what our present daemon told of *duel* since the monotonic time *since*."""
+        """Return what the current daemon logged about *duel* since the monotonic time *since*."""
         return self.daemon.events(*names, since=since, instance=duel.name, **fields)
 
     def states(self, duel: Duel, *, since: float = 0.0) -> list[tuple[State, str]]:
@@ -210,7 +210,7 @@ class Match:
     def await_event(
         self, duel: Duel, name: str, *, since: float = 0.0, **fields: object
     ) -> LoggedEvent:
-        """Wait until our present daemon tells of *duel*."""
+        """Wait until the current daemon logs an event about *duel*."""
         return self.daemon.wait_for(
             name, since=since, timeout=PATIENCE, instance=duel.name, **fields
         )
@@ -224,7 +224,7 @@ class Match:
         ]  # fmt: skip
 
     def announcements(self, vip: Address) -> list[Frame]:
-        """Return who told neighbours when that it has *vip*."""
+        """Return who announced *vip* to the neighbours, and when."""
         return [
             frame for frame in self._frames()
             if isinstance(frame.what, Announced) and frame.what.address == vip
@@ -241,7 +241,7 @@ class Match:
         self.expect_addresses(host, *duels)
 
     def expect_their_start(self) -> None:
-        """Wait until keepalived is master of all, as there is nobody else yet."""
+        """Wait until keepalived is master of all, as it has no peer yet."""
         self._expect_theirs("MASTER", self.duels)
         self.expect_addresses(THEIRS)
 
@@ -258,7 +258,7 @@ class Match:
         """Wait until keepalived is in *state*."""
         states: list[list[str]] = [[state]]
         if state == "BACKUP" and duel.theirs == 255:
-            states.append([])  # an owner that heard another one before it became master
+            states.append([])  # an owner that met another owner before it became master
         wait_until(
             lambda: self.keepalived.entries(duel.name)[-1:] in states,
             lambda: f"{duel.name} is not {state}\n{self.keepalived.log()}",
@@ -293,7 +293,7 @@ class Match:
         )
 
     def _expect_neighbour(self, host: str, duel: Duel) -> None:
-        # A third host that knows of no master yet asks; afterwards it is told
+        # A third host that knows of no master yet asks; afterwards it gets announcements
         if not self.lan.neighbour(duel.vip):
             self.lan.get_to_know(duel.vip)
         wait_until(
@@ -381,7 +381,7 @@ class Match:
             assert self.daemon.stop() == 0
 
     def story(self) -> str:
-        """Return what our daemons and keepalived told, for who wonders why it went otherwise."""
+        """Return the logs of lvskeeper and keepalived, to explain a failure."""
         ours = "\n".join(
             " ".join([told.name, *(f"{k}={v}" for k, v in told.fields.items())])
             for run in self._runs

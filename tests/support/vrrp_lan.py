@@ -178,7 +178,7 @@ class Lan:
         return ""
 
     def deafen(self, host: Namespace) -> None:
-        """Let *host* hear no adverts; what it sends gets through."""
+        """Let *host* receive no adverts; what it sends gets through."""
         host.run(["nft", _DEAF])
 
     def heal(self, host: Namespace) -> None:

@@ -1,4 +1,4 @@
-"""Our daemon on the link of :mod:`support.vrrp_lan`, and perhaps a second one of ours."""
+"""One or two lvskeeper daemons on the link of :mod:`support.vrrp_lan`."""
 
 import json
 import time
@@ -53,20 +53,20 @@ class Site:
     def wait(
         self, state: str, *, since: float = float("-inf"), name: str = "one", who: str = OURS
     ) -> LoggedEvent:
-        """Wait until an instance of ours, or of the peer, enters *state*."""
+        """Wait until an instance of the daemon, or of the peer, enters *state*."""
         daemon = self.daemon if who == OURS else self.peer
         return daemon.wait_for(
             "vrrp_state_changed", since=since, timeout=PATIENCE, instance=name, new=state
         )
 
     def faults(self, text: str, *, since: float = float("-inf"), name: str = "one") -> LoggedEvent:
-        """Wait until the faults of an instance of ours are *text*."""
+        """Wait until the faults of an instance of the daemon are *text*."""
         return self.daemon.wait_for(
             "vrrp_faults_changed", since=since, timeout=PATIENCE, instance=name, faults=text
         )
 
     def impairments(self, text: str, *, since: float = float("-inf")) -> LoggedEvent:
-        """Wait until the impairments of the instance "one" of ours are *text*."""
+        """Wait until the impairments of the daemon's instance "one" are *text*."""
         return self.daemon.wait_for(
             "vrrp_impaired", since=since, timeout=PATIENCE, instance="one", impairments=text
         )
@@ -86,7 +86,7 @@ class Site:
         return {info["local"]: info for info in json.loads(shown)[0]["addr_info"]}
 
     def announcements(self, *, since: float, vip: str = VIP, host: str = OURS) -> list[float]:
-        """Return when since a time of day *host* told neighbours that it has *vip*."""
+        """Return when *host* announced *vip* to the neighbours, from the time of day *since* on."""
         address = parse_address(vip)
         return [
             frame.at for frame in self.lan.wire.settled()
@@ -103,7 +103,7 @@ class Site:
         ]  # fmt: skip
 
     def story(self) -> str:
-        """Return what our daemons told."""
+        """Return the logs of the daemons."""
         return "\n".join(
             " ".join([told.name, *(f"{k}={v}" for k, v in told.fields.items())])
             for told in [*self.daemon.logged, *self.peer.logged]

@@ -20,8 +20,8 @@ def check_frames(
     """Have every frame checked that differs from those before it in more than its IP id.
 
     *expected* says from which MAC and with which TTL a host's adverts of a VRID come. Without
-    tshark there is nobody to ask. What it says of checksums does not count with *trailers*: it
-    takes them for a part of the message.
+    tshark nothing is checked. What it says of checksums does not count with *trailers*: it takes
+    them for a part of the message.
     """
     if not HAS_TSHARK:
         return

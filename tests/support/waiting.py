@@ -1,4 +1,4 @@
-"""Waiting for what tells nobody that it happened: other processes, and the kernel."""
+"""Waiting for changes that send no notification: in other processes, and in the kernel."""
 
 import asyncio
 import time

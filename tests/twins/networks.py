@@ -23,7 +23,7 @@ from lvskeeper.units import format_address
 from twins.files import Case, Item
 
 ORIGINAL: Final = "keepalived"
-"""The program of both directors of the first pair; the case chooses those of the second one."""
+"""The program of both directors of the first pair; the case chooses the second pair's."""
 PRIORITY: Final = re.compile(r"\(([^)]+)\) Changing effective priority from \d+ to (\d+)")
 STATE: Final = re.compile(r"\(([^)]+)\):? [Ee]ntering (\w+) (?:STATE|state)")
 START_LIMIT: Final = 20.0

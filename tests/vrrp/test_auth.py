@@ -99,7 +99,7 @@ def test_a_recorded_conversation_passes_once() -> None:
         assert refused(received, item.rules(), sequence) is RejectKind.REPLAY
 
 
-def test_a_wrong_signature_is_told_before_a_replay() -> None:
+def test_a_wrong_signature_is_reported_before_a_replay() -> None:
     assert refused(signed(1, b"other"), sequence=9) is RejectKind.AUTH_FAILURE
 
 

@@ -262,7 +262,7 @@ def test_each_fault_of_a_trailer_has_a_kind(offset: int, value: bytes, kind: Rej
     assert why(judge(changed(wire(), offset, value))) is kind
 
 
-def test_keepalived_s_order_decides_which_fault_is_told() -> None:
+def test_keepalived_s_order_decides_which_fault_is_reported() -> None:
     guard = ReplayGuard()
     good = wire()
     assert why(judge(good, guard=guard)) is None

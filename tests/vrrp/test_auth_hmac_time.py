@@ -13,7 +13,7 @@ from lvskeeper.vrrp.auth_hmac import MAX_SENDERS, ReplayGuard, next_sequence
 from lvskeeper.vrrp.validate import Accepted, NoteKind, Peer, RejectKind, Rules, validate
 
 
-def test_what_was_heard_is_not_heard_again() -> None:
+def test_a_received_advert_is_not_accepted_again() -> None:
     guard = ReplayGuard()
     data = [wire(sequence=(int(WALL) << 32) + n) for n in range(3)]
     got = [why(judge(data[n], guard=guard)) for n in (1, 1, 0, 2, 1, 2)]
@@ -84,7 +84,7 @@ def test_the_counter_carries_into_the_time() -> None:
     assert next_sequence(MONOTONIC, 2**64 - 1, 2**32 - 1.0) == 0
 
 
-def test_a_sender_whose_clock_is_put_back_by_more_than_the_window_begins_anew() -> None:
+def test_a_sender_whose_clock_is_put_back_by_more_than_the_window_starts_afresh() -> None:
     ahead = next_sequence(AUTH, None, WALL + 3600)
     assert next_sequence(AUTH, ahead, WALL) == next_sequence(AUTH, None, WALL)
     near = next_sequence(AUTH, None, WALL + 5)
@@ -92,7 +92,7 @@ def test_a_sender_whose_clock_is_put_back_by_more_than_the_window_begins_anew() 
     assert next_sequence(MONOTONIC, ahead, WALL) == ahead + 1
 
 
-def test_all_clocks_put_back_together_silence_nobody() -> None:
+def test_all_clocks_put_back_together_silence_no_sender() -> None:
     guard = ReplayGuard()
     assert why(judge(wire(sent=WALL + 3600), guard=guard, wall=WALL + 3600)) is None
     back = wire(sent=WALL)
@@ -107,7 +107,7 @@ def test_without_a_window_a_clock_put_back_silences_its_sender_after_a_restart()
     assert why(judge(restarted, auth=MONOTONIC, guard=guard)) is RejectKind.AUTH_EXT_REPLAY
 
 
-def test_a_restarted_sender_is_heard_when_its_clock_has_gone_on() -> None:
+def test_a_restarted_sender_is_accepted_when_its_clock_has_gone_on() -> None:
     guard = ReplayGuard()
     last = None
     for _ in range(3):

@@ -1,4 +1,4 @@
-"""Another machine says that it has our address: when we answer, and when we tell of it."""
+"""Another machine claims a virtual address: when the master answers, and when it logs that."""
 
 from itertools import pairwise
 from math import inf
@@ -44,7 +44,7 @@ def test_a_new_master_that_announces_before_its_advert_is_not_answered() -> None
     assert claims.deadline() == inf
 
 
-def test_the_last_word_of_a_row_is_ours() -> None:
+def test_the_master_has_the_last_word_after_a_row_of_claims() -> None:
     claims = Claims()
     claims.hear(PLACE, MAC, 100.0)
     assert claims.on_timer(100.2) == [PLACE]

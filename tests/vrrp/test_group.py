@@ -53,7 +53,7 @@ def test_all_members_are_master_when_all_want_it() -> None:
     assert fx.GroupChanged("G", State.BACKUP, State.MASTER) in told
 
 
-def test_members_that_take_over_together_tell_of_a_resignation() -> None:
+def test_members_that_take_over_together_report_a_resignation() -> None:
     made = router()
     for key in (KEY, OTHER):
         made.on_advert(key, advert(200), HIGH, 102.0)
@@ -64,7 +64,7 @@ def test_members_that_take_over_together_tell_of_a_resignation() -> None:
     assert [e.cause for e in changes] == [Cause.PRIORITY_ZERO, Cause.PRIORITY_ZERO]
 
 
-def test_a_master_heard_while_others_are_awaited_is_followed() -> None:
+def test_a_master_whose_advert_arrives_while_others_are_awaited_is_followed() -> None:
     made = router()
     made.on_advert(OTHER, advert(200), HIGH, 102.0)
     run(made, 104.0)
@@ -74,7 +74,7 @@ def test_a_master_heard_while_others_are_awaited_is_followed() -> None:
     assert not made.instances[KEY].wants
 
 
-def test_one_that_yields_takes_the_others_along_without_a_resignation() -> None:
+def test_a_member_that_yields_takes_the_others_along_without_a_resignation() -> None:
     made = router()
     run(made, 104.0)
     told = made.on_advert(KEY, advert(200), HIGH, 104.5)
@@ -209,7 +209,7 @@ def test_a_reload_stops_what_is_gone_and_starts_what_is_new() -> None:
     assert made.instances[new].state is State.MASTER
 
 
-def test_a_member_set_free_waits_for_nobody() -> None:
+def test_a_member_set_free_waits_for_no_other() -> None:
     made = router()
     made.on_advert(OTHER, advert(200), HIGH, 102.0)
     run(made, 104.0)
@@ -307,7 +307,7 @@ def test_a_new_member_whose_result_is_bad_takes_the_masters_along() -> None:
     assert group_changes(told) == [fx.GroupChanged("G", State.MASTER, State.FAULT)]
 
 
-def test_a_new_member_that_hears_a_master_takes_the_others_along() -> None:
+def test_a_new_member_that_finds_a_master_takes_the_others_along() -> None:
     made = joined()
     told = made.on_advert(NEW, advert(200), HIGH, 104.5)
     assert group_changes(told) == [fx.GroupChanged("G", State.MASTER, State.BACKUP)]

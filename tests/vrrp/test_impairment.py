@@ -121,7 +121,7 @@ def test_a_group_is_impaired_as_a_whole() -> None:
     assert [made.instances[key].priority for key in (KEY, OTHER)] == [100, 100]
 
 
-def test_a_member_without_addresses_does_not_take_those_of_the_others() -> None:
+def test_a_member_without_addresses_leaves_the_others_their_addresses() -> None:
     made = group((OTHER, NOTHING))
     assert {one.state for one in made.instances.values()} == {State.BACKUP}
     made.on(KEY, ev.Faulted(NOTHING), 101.0)

@@ -45,7 +45,7 @@ def test_a_backup_that_was_late_says_so_and_waits_once_more() -> None:
     )
 
 
-def test_a_backup_that_was_deaf_waits_until_the_master_can_have_been_heard() -> None:
+def test_a_backup_that_was_deaf_waits_until_an_advert_of_the_master_can_have_arrived() -> None:
     vi = backup(spec())
     vi.on_advert(advert(200), HIGH, 100.0)
     assert vi.on(ev.LoopStalled(2.9), 103.0) == [
@@ -116,7 +116,7 @@ def test_timer_expired_backup() -> None:
     assert vi.deadline() == pytest.approx(at + 3.609375)
 
 
-def test_a_suspended_backup_starts_its_patience_anew() -> None:
+def test_a_suspended_backup_restarts_its_timeout() -> None:
     vi = backup(spec())
     vi.on(ev.Resumed(), 103.0)
     assert vi.deadline() == pytest.approx(106.609375)
@@ -139,7 +139,7 @@ def test_a_master_shows_who_claims_its_addresses_and_who_is_to_yield() -> None:
     )
 
 
-def test_contention_is_told_once_and_ends_with_silence() -> None:
+def test_contention_is_reported_once_and_ends_with_silence() -> None:
     vi = master(spec())
     vi.on_advert(advert(100), LOW, 110.0)
     assert fx.ContentionBegan not in kinds(vi.on_advert(advert(100), LOW, 111.0))
@@ -337,7 +337,7 @@ def test_a_reload_keeps_a_learned_interval() -> None:
     assert vi.master_interval == 3.0
 
 
-def test_a_reloaded_master_tells_its_peers_at_once() -> None:
+def test_a_reloaded_master_informs_its_peers_at_once() -> None:
     vi = master(spec())
     now = vi.since + 0.5
     told = vi.on(ev.Reconfigured(spec(priority=150), judge(150, (), {})), now)

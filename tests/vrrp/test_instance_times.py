@@ -121,7 +121,7 @@ def test_preempt_delay_counts_from_the_first_lower_advert() -> None:
     assert vi.deadline() == pytest.approx(106.609375)
 
 
-def test_preempt_delay_ends_with_an_equal_master_and_begins_anew() -> None:
+def test_preempt_delay_ends_with_an_equal_master_and_starts_again() -> None:
     vi = backup(spec(preempt_delay=10))
     vi.on_advert(advert(50), LOW, 101.0)
     assert fx.PreemptDelayEnded(KEY) in vi.on_advert(advert(100), HIGH, 102.0)

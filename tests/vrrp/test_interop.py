@@ -24,7 +24,7 @@ pytestmark = [
 ]
 
 HIGHER4: Final = parse_address("192.0.2.11")
-"""An address of ours that is higher than keepalived's."""
+"""An address for lvskeeper that is higher than keepalived's."""
 
 B, M = State.BACKUP, State.MASTER
 PREEMPTED: Final = [(B, "START"), (M, "SILENCE")]
@@ -79,7 +79,7 @@ def _stand_still(pair: Match) -> None:
         assert pair.states(duel, since=since) == []
         told = {event.name for event in pair.events(duel, since=since)}
         assert {"vrrp_late", "vrrp_contention_began"} <= told, duel.name
-        # told once a transition: an advert may have crossed our first one
+        # logged once per transition: an advert may have crossed lvskeeper's first
         assert pair.events(duel, "vrrp_lower_heard", state="MASTER"), duel.name
         assert pair.adverts(duel, THEIRS, since=now)[0][0] < thawed
         pair.expect_gap(duel, OURS, after=now, expected=duel.down(100))
@@ -135,7 +135,7 @@ def _they_are_killed(pair: Match) -> None:
 
 
 def preemption(folder: Path) -> None:
-    """Each side with ``nopreempt`` and with ``preempt_delay``, as the one that comes later."""
+    """Each side with ``nopreempt`` and with ``preempt_delay``, when it starts second."""
     delay = "preempt_delay 0.5"
     we_wait = Duel("we_wait", 1, 200, 100, here=("nopreempt",))
     they_wait = Duel("they_wait", 2, 100, 200, there=("nopreempt",))
@@ -199,7 +199,7 @@ def owners(folder: Path) -> None:
 
 
 def _expect_words(pair: Match, duel: Duel, count: int) -> None:
-    """Expect *count* adverts of ours after the first one of the stronger router."""
+    """Expect *count* adverts of lvskeeper after the first advert of the stronger router."""
     first, _ = pair.adverts(duel, THEIRS)[0]
     assert len(pair.adverts(duel, OURS, since=first)) == count
 
@@ -207,9 +207,9 @@ def _expect_words(pair: Match, duel: Duel, count: int) -> None:
 def two_owners(folder: Path) -> None:
     """Two routers of priority 255: the lower address yields; if it is deaf, the other one does.
 
-    An owner that hears another one before it is master stays backup, on either side; so which of
-    the two is first must not decide what is expected here. And who is deaf does not learn that it
-    has to announce its addresses after a rival's last word, so both refresh them.
+    An owner that receives another owner's advert before it is master stays backup, on either side;
+    so which of the two is first must not decide what is expected here. And a deaf router does not
+    learn that it has to announce its addresses after a rival's last word, so both refresh them.
     """
     mine = ("state MASTER", "garp_master_refresh 1")
     duels = [

@@ -51,7 +51,7 @@ def we_are_killed(folder: Path) -> None:
 
 
 def links_go_down(folder: Path) -> None:
-    """First the link of ours, then that of theirs; what comes back gets back what it had."""
+    """First lvskeeper's link, then keepalived's; a router that returns gets back what it had."""
     stronger, weaker = Duel("stronger", 1, 200, 100), Duel("weaker", 2, 100, 200)
     second = Duel("second", 3, 200, 100, **SECOND_VERSION)
     mine = (stronger, second)

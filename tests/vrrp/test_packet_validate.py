@@ -192,7 +192,7 @@ REFUSED: list[tuple[Received, Rules, RejectKind, str]] = [
 
 
 @pytest.mark.parametrize(("received", "rules", "kind", "detail"), REFUSED)
-def test_a_packet_is_refused_and_told_why(
+def test_a_packet_is_refused_with_a_reason(
     received: Received, rules: Rules, kind: RejectKind, detail: str
 ) -> None:
     got = validate(received, rules)
@@ -207,7 +207,7 @@ def test_every_kind_of_reject_has_its_case() -> None:
     assert {kind for _, _, kind, _ in REFUSED} == set(RejectKind) - elsewhere
 
 
-def test_keepalived_s_order_decides_which_reason_is_told() -> None:
+def test_keepalived_s_order_decides_which_reason_is_reported() -> None:
     received = replace(
         altered(arrived(replace(ADVERT2, interval=3.0), PEER, ttl=9, auth=PASS), 0, 0x22),
         total_length=3,

@@ -193,7 +193,7 @@ def test_a_script_gets_the_time_in_which_we_stood_still_but_once() -> None:
     assert tracker.deadline() == 203.0
 
 
-def test_a_script_that_obeys_sigterm_with_success_has_failed_all_the_same() -> None:
+def test_a_script_that_obeys_sigterm_with_success_has_still_failed() -> None:
     tracker = ScriptTracker(ScriptSpec(), 100.0)
     tracker.on_timer(100.0)
     assert tracker.on_timer(101.0) == [ScriptAction.TERMINATE, ScriptAction.SKIP]

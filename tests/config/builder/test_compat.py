@@ -144,7 +144,7 @@ def test_what_would_do_harm_stays_an_error(text: str, code: Code) -> None:
     assert [one.code for one in lenient.errors] == [code]
 
 
-def test_check_tells_how_to_relax_and_what_it_came_to(
+def test_check_suggests_compat_and_then_reports_warnings(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     path = tmp_path / "a.conf"

@@ -120,12 +120,12 @@ def rendered(name, text):
 
 
 @given(text=mangled(CONF))
-def test_a_broken_file_tells_no_secret(text):
+def test_a_broken_file_reveals_no_secret(text):
     tells_no_secret("a.conf", text)
 
 
 @given(text=mangled(YAML))
-def test_a_broken_yaml_file_tells_no_secret(text):
+def test_a_broken_yaml_file_reveals_no_secret(text):
     tells_no_secret("a.yaml", text)
 
 

@@ -80,7 +80,7 @@ def _is_told(one: Diagnostic) -> bool:
 
 
 @pytest.mark.parametrize("block", BLOCKS)
-def test_good_values_are_taken_and_bad_ones_are_told(block: str) -> None:
+def test_good_values_are_accepted_and_bad_values_are_reported(block: str) -> None:
     for keyword in BLOCKS[block].values():
         for line, good in lines(block, keyword):
             found = told(block, line)

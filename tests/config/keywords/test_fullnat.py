@@ -46,7 +46,7 @@ def syn_proxy(body: str, shared: str = "") -> SynProxySpec | None:
     return one.syn_proxy
 
 
-def test_syn_proxy_follows_the_real_servers_unless_told() -> None:
+def test_syn_proxy_follows_the_real_servers_unless_configured() -> None:
     assert syn_proxy("") is None
     assert syn_proxy("syn_proxy") == SynProxySpec(None, None, timestamp=True, sack=True)
     own = "syn_proxy\nsyn_proxy_mss 1400\nsyn_proxy_wscale 9\nsyn_proxy_sack no"
@@ -66,7 +66,7 @@ def test_the_rate_of_a_flood_is_for_all() -> None:
     assert compiled(defs("syn_flood_rate 50") + server("syn_proxy")).syn_flood_rate == 50
 
 
-def test_ports_are_those_of_fullnat() -> None:
+def test_laddr_ports_apply_only_to_fullnat() -> None:
     (one,) = compiled(POOL + server(FNAT + "laddr_ports 20000-29999")).virtual_servers
     assert one.ports == (20_000, 29_999)
     (other,) = compiled(POOL + server("laddr_ports 20000-29999")).virtual_servers
@@ -176,7 +176,7 @@ def test_segments_of_ipv6(mss: int, hint: str) -> None:
     assert [one.hint.startswith(hint) for one in found] == [True] * bool(hint)
 
 
-def test_a_default_that_does_not_fit_is_told_once_at_its_own_place() -> None:
+def test_a_default_that_does_not_fit_is_reported_once_at_its_own_place() -> None:
     shared = defs("syn_proxy_mss 1500\nsyn_proxy_timestamp no\nsyn_proxy_sack")
     servers = "".join(server("syn_proxy", f"192.0.2.{n} 80") for n in range(1, 4))
     assert told(shared + servers) == [
@@ -266,7 +266,7 @@ def test_settings_that_do_not_fit(settings: str, body: str, found: Told) -> None
     assert told(defs(f"ipvs_sysctls {{\n{settings}\n}}") + pool + server(body)) == found
 
 
-def test_a_setting_outside_its_block_is_told_where_it_belongs() -> None:
+def test_the_error_for_a_setting_outside_its_block_names_the_right_block() -> None:
     (found,) = read(defs("conntrack 1") + server("")).errors
     assert (found.code, found.hint) == (Code.MISPLACED, "Move it to 'ipvs_sysctls'.")
 

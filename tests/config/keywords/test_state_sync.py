@@ -85,7 +85,7 @@ def test_yaml_says_the_same() -> None:
 @pytest.mark.parametrize(
     ("body", "followed"), [(LINK + PEER, "A"), (LINK + PEER + "follows B", "B")]
 )
-def test_the_router_tells_of_the_instance_that_is_followed(body: str, followed: str) -> None:
+def test_the_router_reports_the_state_of_the_followed_instance(body: str, followed: str) -> None:
     loaded = read(block(body) + instance("A") + instance("B"))
     assert loaded.config is not None
     router = compile_router(loaded.config)
@@ -128,16 +128,16 @@ def test_an_instance_that_the_ipvs_daemon_follows_comes_first() -> None:
         ("external\ninterface eth2", "interface"),
     ],
 )
-def test_what_does_not_fit_is_told_at_its_place(body: str, place: str) -> None:
+def test_a_setting_that_does_not_fit_is_reported_at_its_place(body: str, place: str) -> None:
     assert told(block(body)) == [(Code.STATE_SYNC, place)]
 
 
-def test_a_link_that_carries_vips_is_told() -> None:
+def test_a_link_that_carries_vips_is_reported() -> None:
     body = "interface eth0\naddress 10.255.0.1\n" + PEER
     assert told(block(body) + instance("A")) == [(Code.STATE_SYNC_LOSES, "eth0")]
 
 
-def test_a_pool_that_stays_with_its_node_is_told() -> None:
+def test_a_pool_that_stays_with_its_node_is_reported() -> None:
     text = block(LINK + PEER) + instance("A", "10.9.0.10") + SERVED
     assert told(text) == [(Code.STATE_SYNC_LOSES, "lips")]
 

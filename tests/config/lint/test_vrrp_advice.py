@@ -131,7 +131,7 @@ def test_one_result_moves_the_addresses_only_if_it_can(weight: str, line: str, v
     assert said == [f"one failure of 'S' {verb}"] * bool(verb)
 
 
-def test_a_secret_is_told_where_others_can_read_it() -> None:
+def test_a_secret_that_others_can_read_is_reported() -> None:
     assert Code.CLEAR_PASSWORD in codes(PASS, exposed="a.conf")
     assert codes(PASS) == []
     hmac = instance("A", 1, f"auth_hmac {{\nkey 1 {'k' * 40}\n}}")
@@ -141,7 +141,7 @@ def test_a_secret_is_told_where_others_can_read_it() -> None:
     assert Code.CLEAR_PASSWORD not in codes(instance("A", 1), exposed="a.conf")
 
 
-def test_many_adverts_are_told_of_a_router_and_of_a_slow_link() -> None:
+def test_too_many_adverts_are_reported_for_a_router_and_for_a_slow_link() -> None:
     assert codes(MANY % ("0.01", "0.01"), HOST) == [Code.MANY_ADVERTS]
     assert codes(MANY % ("0.01", "0.1"), HOST) == []
     lots = "".join(
@@ -160,7 +160,7 @@ def test_an_interface_that_is_missing_refuses_the_file_unless_they_are_dynamic()
     lenient = read("global_defs {\ndynamic_interfaces\n}\n" + text, HOST)
     assert [one.code for one in lenient.warnings] == [Code.NO_DEVICE]
     assert lenient.config is not None
-    assert read(text).config is not None  # nobody looks
+    assert read(text).config is not None  # not checked
 
 
 @pytest.mark.parametrize(

@@ -173,7 +173,7 @@ def test_a_diagnostic_names_the_place_as_written_and_the_definition() -> None:
     assert as_json(found)["definitions"] == {"$ALGO": "a.conf:1:1"}
 
 
-def test_what_a_sequence_repeats_is_told_once() -> None:
+def test_an_error_that_a_sequence_repeats_is_reported_once() -> None:
     text = "~SEQ(i, 1, 50) frobnicate $i\n~SEQ(i, 1, 50) frobnicate\n"
     told = load("a.conf", MemoryFiles({"a.conf": text})).errors
     assert [(one.code, one.span.line) for one in told] == [(Code.UNKNOWN, 1), (Code.UNKNOWN, 2)]
@@ -205,7 +205,7 @@ SPREADS = "$A0=a\\\nb\n" + "".join(f"$A{i + 1}=${{A{i}}}\\\n${{A{i}}}\n" for i i
         ("frobnicate\n" * 2000, "more than 1000 errors"),
     ],
 )  # fmt: skip
-def test_limits_are_told_and_end_it(text: str, message: str) -> None:
+def test_an_exceeded_limit_is_reported_and_ends_the_expansion(text: str, message: str) -> None:
     started = time.process_time()
     found = [one for one in load("a.conf", MemoryFiles({"a.conf": text}), AROUND).errors
              if one.code is Code.LIMIT]  # fmt: skip

@@ -81,9 +81,7 @@ def test_a_command_that_needs_a_shell_is_an_error_with_the_form_that_works(
 
 
 @pytest.mark.parametrize(("keyword", "command", "part"), DOUBTFUL)
-def test_a_command_that_does_its_work_all_the_same_stays(
-    keyword: str, command: str, part: str
-) -> None:
+def test_a_command_that_still_does_its_work_stays(keyword: str, command: str, part: str) -> None:
     loaded = read(keyword, command)
     (found,) = loaded.diagnostics
     assert found.severity is Severity.WARNING

@@ -193,7 +193,7 @@ def test_a_route_has_its_options(line: str, fields: dict[str, Any]) -> None:
         ("2001:db8::1/32 dev a", parse_address("2001:db8::"), 32),
     ],
 )
-def test_the_other_addresses_tell_the_family_of_a_default_route(
+def test_the_other_addresses_decide_the_family_of_a_default_route(
     line: str, destination: Address, prefix: int
 ) -> None:
     values = route_entry(line.split())

@@ -384,7 +384,7 @@ def test_file_check() -> None:
     assert (third.retry, third.delay_loop, str(third)) == (0, 7.0, "FILE_CHECK /run/b")
 
 
-def test_scripts_run_as_whom_they_name_or_as_the_script_user() -> None:
+def test_scripts_run_as_their_own_user_or_as_the_script_user() -> None:
     (one,) = compiled(
         "global_defs {\nscript_user nobody nogroup\n}\n"
         + server('quorum 2\nhysteresis 1\nweight 3\nquorum_up "/bin/x a" operator\n'
@@ -433,7 +433,7 @@ def test_two_names_that_lint_should_have_refused_are_no_specification() -> None:
         compile_director(config)
 
 
-def test_who_is_told_of_real_and_virtual_servers() -> None:
+def test_who_is_notified_of_real_and_virtual_servers() -> None:
     head = (
         "global_defs {\nscript_user root\nnotify_fifo /run/all\nnotify_fifo_script /bin/a\n"
         "lvs_notify_fifo /run/lvs bin\nvrrp_notify_fifo /run/vrrp\nrs_init_notifies\n"
@@ -465,7 +465,7 @@ def test_virtual_addresses_on_this_host() -> None:
     assert compiled(server(f"ha_suspend{REAL}")).virtual_servers[0].suspends
 
 
-def test_an_announced_server_serves_nobody_before_its_checks_have_succeeded() -> None:
+def test_an_announced_server_serves_no_client_before_its_checks_have_succeeded() -> None:
     real = "\nreal_server 192.0.2.9 80 {\nalpha no\nTCP_CHECK {\nalpha no\n}\n}"
     one = compiled(server(f"announce\nha_suspend{real}")).virtual_servers[0]
     assert (one.announce, one.vip_device, one.suspends) == (True, "lo", False)

@@ -1,4 +1,4 @@
-"""What the VRRP half of a file comes to, as the router role is told."""
+"""The spec that the router role gets from the VRRP half of a file."""
 
 from pathlib import Path
 
@@ -557,7 +557,7 @@ def test_virtual_devices() -> None:
         "vrrp_instance B {\ninterface eth1\nvirtual_router_id 9\nuse_vmac\n"
         "virtual_ipaddress {\n2001:db8::2/64\n}\n}\n"
     ).instances
-    # The names are those of keepalived 2.2.7.
+    # keepalived 2.2.7 uses the same names.
     assert one.vmac == VmacSpec("vrrp.9", mac=bytes.fromhex("00005e000209"))
     assert other.vmac == VmacSpec("vrrp6.9", mac=bytes.fromhex("00005e000209"))
 
@@ -670,7 +670,7 @@ def test_files_without_vrrp_have_nothing_for_the_router(tmp_path: Path) -> None:
     assert [str(one) for one in spec.static_routes] == ["198.51.100.0/24 via 192.0.2.1"]
 
 
-def test_without_an_interface_a_source_tells_where() -> None:
+def test_a_source_address_can_replace_the_interface() -> None:
     text = (
         "vrrp_instance A {{\nvirtual_router_id 9\nunicast_src_ip 192.0.2.1\n"
         "unicast_peer {{ 192.0.2.2 }}\nvirtual_ipaddress {{\n192.0.2.10{}\n}}\n}}\n"

@@ -86,7 +86,7 @@ def test_flags_are_the_kernels(words: str, flags: int) -> None:
     assert address_of(f"fd00::1/64 {words}").flags == flags
 
 
-def test_a_route_is_ours_in_the_main_table_and_its_hop_decides_the_scope() -> None:
+def test_a_route_has_the_daemons_protocol_and_the_main_table_and_no_fixed_scope() -> None:
     expected = Route(parse_address("10.1.0.0"), 16, device="eth1")
     assert route_of("10.1.0.0/16 dev eth1") == expected
     assert (expected.protocol, expected.table, expected.scope) == (18, 254, None)
@@ -113,7 +113,7 @@ def test_a_route_has_all_that_was_said_of_it() -> None:
     )
 
 
-def test_a_watched_route_is_marked_as_ours_whatever_it_says() -> None:
+def test_a_watched_route_gets_the_daemons_protocol_whatever_it_says() -> None:
     assert route_of("10.1.0.0/16 dev a protocol static").protocol == 18
     assert route_of("10.1.0.0/16 dev a protocol static no_track").protocol == 4
 

@@ -80,7 +80,7 @@ async def snapshot(client: Client) -> Snapshot:
     return await asyncio.to_thread(client.snapshot)
 
 
-async def test_a_snapshot_tells_of_the_supervisor_and_of_each_role(tmp_path: Path) -> None:
+async def test_a_snapshot_describes_the_supervisor_and_each_role(tmp_path: Path) -> None:
     async with running(tmp_path, GOOD, answering()) as daemon:
         client = await opened(daemon)
         seen = await snapshot(client)
@@ -191,7 +191,7 @@ async def test_mode_and_group_follow_the_configuration_and_its_reloads(tmp_path:
 async def test_a_group_that_is_missing_at_the_start_keeps_the_socket_for_root(
     tmp_path: Path,
 ) -> None:
-    """A directory service may come up after the daemon, which has to serve all the same."""
+    """A directory service may come up after the daemon, which must serve meanwhile."""
     text = "global_defs {\n    control_socket 0660 no-such-group\n}\n" + GOOD
     async with running(tmp_path, text, answering()) as daemon:
         failed = await daemon.until("upkeep_failed")
@@ -225,7 +225,7 @@ asyncio.run(main())
 
 
 @pytest.mark.root
-async def test_questions_are_taken_while_nobody_knows_who_the_group_is(tmp_path: Path) -> None:
+async def test_requests_are_accepted_while_the_group_is_unknown(tmp_path: Path) -> None:
     async with hung("/etc/group", tmp_path / "group", HUNG, str(tmp_path)) as process:
         told, _ = await asyncio.wait_for(process.communicate(), PATIENCE)
     question, _, mode = told.decode().strip().rpartition("\n")
@@ -246,7 +246,7 @@ async def test_questions_are_taken_while_nobody_knows_who_the_group_is(tmp_path:
         ("GET", "/overrides/1", b"", 404, "there is no /v1/overrides/1"),
     ],
 )
-async def test_wrong_requests_are_told_what_is_wrong(
+async def test_the_answer_to_a_wrong_request_says_what_is_wrong(
     tmp_path: Path, *, method: str, path: str, body: bytes, status: int, words: str
 ) -> None:
     async with running(tmp_path, GOOD, answering()) as daemon:
@@ -255,7 +255,7 @@ async def test_wrong_requests_are_told_what_is_wrong(
         assert (told[0], words in told[1].decode()) == (status, True), told
 
 
-async def test_a_process_of_the_socket_that_talks_nonsense_is_started_anew(
+async def test_a_control_process_that_sends_nonsense_is_restarted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def nonsense(sock: socket.socket, *_: object) -> int:
@@ -289,7 +289,7 @@ async def test_no_other_process_keeps_the_socket_open(tmp_path: Path) -> None:
         assert not await asyncio.to_thread(is_answered, client)
 
 
-async def test_who_may_not_use_the_socket_is_told_so(tmp_path: Path) -> None:
+async def test_a_user_who_may_not_use_the_socket_learns_why(tmp_path: Path) -> None:
     async with running(tmp_path, GOOD, answering()) as daemon:
         client = await opened(daemon)
         os.seteuid(65534)
@@ -301,7 +301,7 @@ async def test_who_may_not_use_the_socket_is_told_so(tmp_path: Path) -> None:
         assert caught.value.status is ExitStatus.PERMISSION
 
 
-async def test_idle_connections_hold_nobody_up(tmp_path: Path) -> None:
+async def test_idle_connections_delay_no_other_client(tmp_path: Path) -> None:
     async with running(tmp_path, GOOD, answering()) as daemon:
         client = await opened(daemon)
         await snapshot(client)

@@ -1,4 +1,4 @@
-"""What is told of certificates that expire, and how often."""
+"""What is logged about expiring certificates, and how often."""
 
 import time
 
@@ -19,7 +19,7 @@ SPEC = CheckSpec(CheckKind.SSL, ADDRESS, 443, tls=Tls(expiry=30))
 NOW = 1_800_000_000.0
 
 
-def test_it_is_told_once_a_day_and_of_each_other_certificate(
+def test_each_expiring_certificate_is_reported_once_a_day(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     told: list[Event] = []
@@ -44,7 +44,7 @@ def test_it_is_told_once_a_day_and_of_each_other_certificate(
     assert len(told) == 6
 
 
-def test_a_server_that_shows_two_certificates_in_turn_is_told_of_once_a_day_each(
+def test_two_certificates_that_a_server_shows_in_turn_are_each_reported_once_a_day(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(time, "time", lambda: NOW)

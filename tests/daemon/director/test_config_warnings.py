@@ -42,7 +42,7 @@ def spec_of(*lips: str, virtual: VirtualServerSpec = WEB) -> DirectorSpec:
     return DirectorSpec(virtual_servers=(virtual,), pools=(pool,))
 
 
-def test_cpus_without_a_lip_are_told_on_the_third_generation(tmp_path: Path) -> None:
+def test_cpus_without_a_lip_are_reported_on_the_third_generation(tmp_path: Path) -> None:
     spec = spec_of("203.0.113.4", "203.0.113.5")
 
     assert config_warnings(spec, Dialect.FORK_V3, 4, tmp_path) == [
@@ -66,7 +66,7 @@ def test_reserved_cpus_need_no_lip(tmp_path: Path) -> None:
     ]
 
 
-def test_a_service_without_a_lip_of_its_family_is_told_on_both(tmp_path: Path) -> None:
+def test_a_service_without_a_lip_of_its_family_is_reported_on_both(tmp_path: Path) -> None:
     spec = spec_of("203.0.113.4", virtual=replace(WEB, keys=(KEY4, KEY6)))
 
     for dialect in (Dialect.FORK_V2, Dialect.FORK_V3):
@@ -82,12 +82,12 @@ def test_nat_needs_no_lip(tmp_path: Path) -> None:
     assert online_cpus() >= 1
 
 
-def test_defaults_are_not_told() -> None:
+def test_defaults_are_not_reported() -> None:
     spec = DirectorSpec(virtual_servers=(PLAIN, replace(PLAIN, syn_proxy=None)))
     assert unsupported_options(spec) == []
 
 
-def test_each_option_is_told_once_with_its_virtual_servers() -> None:
+def test_each_option_is_reported_once_with_its_virtual_servers() -> None:
     several = tuple(replace(PLAIN, name=str(number), ports=(1024, 2048)) for number in range(7))
     told = unsupported_options(DirectorSpec(virtual_servers=(*several, PLAIN)))
     assert told == [

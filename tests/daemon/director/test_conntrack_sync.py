@@ -206,7 +206,7 @@ def test_connections_of_all_kinds_survive_a_fail_over_and_the_fail_back(
                 sides["b"].keeper.follow(active=True)
             (took_over,) = sides["b"].told(fullnat_events.StateSyncTookOver)
             assert (took_over.own, took_over.hold, took_over.doubts) == (0, "3.0 s", "")
-            # Those of the sync link are among them.
+            # The connections of the sync link count too.
             assert len(flows) <= took_over.known <= len(flows) + 3
             assert await survivors() == len(flows)
             await until(lambda: sides["b"].told(fullnat_events.StateSyncHoldEnded))
@@ -270,7 +270,7 @@ def test_one_with_another_configuration_is_replaced(pair: Pair) -> None:
     run(work())
 
 
-def test_a_killed_conntrackd_is_started_again_and_its_peer_is_told_everything(pair: Pair) -> None:
+def test_a_killed_conntrackd_is_restarted_and_sends_everything_to_its_peer(pair: Pair) -> None:
     async def work() -> None:
         async with serving(pair) as servers, both(pair) as sides:
             os.kill(sides["a"].process(), signal.SIGKILL)
@@ -377,7 +377,7 @@ def test_a_backup_counts_as_the_peers_what_conntrackd_takes_for_its_own(
     run(work())
 
 
-def test_an_entry_that_runs_out_where_nobody_serves_any_more_lives_on_at_the_peer(
+def test_an_entry_that_expires_on_a_former_master_lives_on_at_the_peer(
     pair: Pair,
 ) -> None:
     async def work() -> None:
@@ -387,7 +387,7 @@ def test_an_entry_that_runs_out_where_nobody_serves_any_more_lives_on_at_the_pee
                 await flow.open()
             await until(lambda: pair.entries("b") == len(flows))
             ports = [line.partition("sport=")[2].split()[0] for line in entries_of(pair, "a")]
-            # The control: who serves tells the peer what ended.
+            # For comparison: the active director sends the end of a connection to its peer.
             pair.run("a", f"conntrack -D -p tcp --sport {ports[0]}")
             await until(lambda: pair.entries("b") == 1)
             await until(lambda: sides["a"].view.own == 1)
@@ -467,7 +467,7 @@ def test_no_connection_is_missed_where_the_link_loses_packets(pair: Pair) -> Non
     run(work())
 
 
-def test_it_tells_whether_a_fail_over_would_keep_connections(
+def test_it_reports_whether_a_fail_over_would_keep_connections(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(pure, "PEER_PATIENCE", SILENCE)
@@ -571,7 +571,7 @@ def test_a_configuration_without_it_ends_what_an_earlier_director_left(pair: Pai
     run(work())
 
 
-def test_an_absent_program_is_told_once(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_missing_program_is_reported_once(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(kernel, "PROGRAM", "no-such-program")
 
     async def work() -> None:
@@ -588,7 +588,7 @@ def test_an_absent_program_is_told_once(pair: Pair, monkeypatch: pytest.MonkeyPa
     run(work())
 
 
-def test_what_conntrackd_says_of_a_wrong_interface_is_told(pair: Pair) -> None:
+def test_the_message_of_conntrackd_about_a_wrong_interface_is_reported(pair: Pair) -> None:
     async def work() -> None:
         side = Side(pair, "a")
         side.keeper.configure(replace(spec("a"), interface="nosuch0"))

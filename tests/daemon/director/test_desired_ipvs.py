@@ -148,7 +148,7 @@ def test_port_zero_follows_the_service() -> None:
     assert [next(iter(entry.destinations)).port for entry in found.values()] == [80, 443]
 
 
-def test_local_addresses_are_those_of_the_family() -> None:
+def test_local_addresses_have_the_family_of_the_service() -> None:
     v6 = parse_address("fd00::10")
     spec = DirectorSpec(
         pools=(PoolSpec("lips", (LocalAddressSpec(SERVERS[0]), LocalAddressSpec(v6))),)
@@ -239,7 +239,7 @@ def test_a_weight_that_a_check_gave_is_adopted_from_the_table(weight: int) -> No
     assert [dest.weight for dest in entry.destinations.values()] == [weight, 9]
 
 
-def test_the_weight_of_one_that_is_down_and_stays_in_the_table_is_not_adopted() -> None:
+def test_the_weight_of_a_down_server_that_stays_in_the_table_is_not_adopted() -> None:
     script = ScriptRun(("/bin/true",), dynamic=True)
     check = CheckSpec(CheckKind.MISC, SERVERS[0], 80, script=script)
     spec = virtual(replace(real(0), weight=9, checks=(check,), inhibit_on_failure=True))

@@ -37,7 +37,7 @@ def test_what_numbers_mean() -> None:
 
 
 @pytest.mark.asyncio
-async def test_a_change_is_told_at_once_and_the_probe_knows_it(tmp_path: Path) -> None:
+async def test_a_change_is_reported_at_once_and_the_probe_knows_it(tmp_path: Path) -> None:
     changed: asyncio.Queue[str] = asyncio.Queue()
     told: list[object] = []
     prober = FileProber(changed.put_nowait, told.append)
@@ -56,7 +56,7 @@ async def test_a_change_is_told_at_once_and_the_probe_knows_it(tmp_path: Path) -
 
 
 @pytest.mark.asyncio
-async def test_a_probe_sees_what_no_news_tell(tmp_path: Path) -> None:
+async def test_a_probe_sees_a_change_that_causes_no_notification(tmp_path: Path) -> None:
     changed: asyncio.Queue[str] = asyncio.Queue()
     prober = FileProber(changed.put_nowait, lambda _: None)
     file = FileNumber(str(tmp_path / "site" / "state" / "load"))
@@ -76,7 +76,7 @@ async def test_a_probe_sees_what_no_news_tell(tmp_path: Path) -> None:
 
 
 @pytest.mark.asyncio
-async def test_a_file_that_cannot_be_watched_is_told_and_stands_for_0(tmp_path: Path) -> None:
+async def test_a_file_that_cannot_be_watched_is_reported_and_counts_as_0(tmp_path: Path) -> None:
     told: list[object] = []
     prober = FileProber(lambda _: None, told.append)
     file = FileNumber(str(tmp_path / "none" / "load"))

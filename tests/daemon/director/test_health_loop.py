@@ -71,7 +71,7 @@ def carried(old: Pool[DestKey], *checks: CheckSpec) -> Pool[DestKey]:
 
 @asynccontextmanager
 async def running() -> AsyncIterator[tuple[HealthLoop, Told]]:
-    """Run a loop; yield it, and what it tells."""
+    """Run a loop; yield it and its reports."""
     told: Told = []
     loop = HealthLoop(
         lambda name, effects: told.extend((name, effect) for effect in effects),
@@ -248,10 +248,10 @@ async def test_after_a_stall_no_turn_starts_more_than_its_share(
     assert max(turns.values()) <= 3
 
 
-async def test_a_check_that_finds_out_nothing_is_told_of(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_check_without_a_result_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(health, "LOOK_INTERVAL", 0.05)
     async with running() as (loop, told):
-        # Nobody makes the probe: the file is not watched any more.
+        # The probe never runs: the file is not watched any more.
         file = FileNumber("/proc/self/none")
         spec = CheckSpec(
             CheckKind.FILE, ADDRESS, 80, delay_loop=0.1, connect_timeout=0.1, file=file
@@ -284,7 +284,7 @@ async def test_a_look_at_checks_that_share_a_probe_is_short_and_passes_over_none
     pools = {str(number): pool_of(spec) for number in range(30)}
     await loop.replace(pools)
     assert loop._files is not None
-    loop._files.follow([])  # nobody makes the probe
+    loop._files.follow([])  # the probe never runs
     await until(lambda: names == pools.keys())
     await loop.close()
     assert max(looks.values()) == 4
@@ -350,7 +350,7 @@ async def test_a_file_that_changes_amid_the_close_is_nobodys_business(
     assert bugs == []
 
 
-async def test_checks_rest_where_nobody_else_asks_and_go_on_afterwards() -> None:
+async def test_checks_pause_unless_another_pool_needs_them_and_resume_afterwards() -> None:
     times, handle = counting()
     async with serving(handle) as port, running() as (loop, told):
         check = replace(http(port), delay_loop=0.1)
@@ -537,7 +537,7 @@ async def test_tcp_options_are_read_only_if_they_are_wanted() -> None:
 
 async def test_results_wait_until_new_pools_have_taken_over() -> None:
     async with running() as (loop, told):
-        check = replace(tcp(1), delay_loop=60, retry=0)  # nobody listens there
+        check = replace(tcp(1), delay_loop=60, retry=0)  # a closed port
         first = pool_of(check)
         await loop.replace({"a": first})
         async with loop.hold():

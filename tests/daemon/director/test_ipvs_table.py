@@ -119,7 +119,7 @@ async def test_the_cost_of_a_change_does_not_follow_the_size_of_the_table() -> N
     assert site.kernel.table == {**table, first: changed[first]}
 
 
-async def test_a_service_that_a_dump_lacks_is_removed_all_the_same() -> None:
+async def test_a_service_that_a_dump_lacks_is_still_removed() -> None:
     site = Site()
     site.keeper.want(WANTED)
     await site.keeper.sync()
@@ -185,7 +185,7 @@ async def test_all_of_a_flushed_table_is_repaired_at_once(dumps: int) -> None:
     assert not site.named("service_added")
 
 
-async def test_a_foreign_change_is_repaired_at_once_beside_a_refused_one() -> None:
+async def test_a_change_by_another_program_is_repaired_at_once_beside_a_refused_change() -> None:
     site = Site()
     other = Destination(DestKey(parse_address("198.51.100.2"), 8080), Forward.NAT, 1, 1, 2)
     entry = Entry(SERVICES[0], {KEY: SERVER, other.key: other})
@@ -200,7 +200,7 @@ async def test_a_foreign_change_is_repaired_at_once_beside_a_refused_one() -> No
     assert site.keeper.repairs == 1
 
 
-async def test_a_foreign_service_that_a_dump_lacks_is_taken_over() -> None:
+async def test_a_service_of_another_program_that_a_dump_lacks_is_taken_over() -> None:
     site = Site()
     site.kernel.apply([AddService(SERVICES[0])])
     site.kernel.left_out = {KEYS[0]}

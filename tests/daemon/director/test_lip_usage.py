@@ -78,8 +78,8 @@ class Site:
         self.kernel.active = {FIRST: active["first"], SECOND: active["second"]}
         self.events.clear()
         asyncio.run(self.watch.look(self.spec, self.client))
-        self.watch.close()  # the next look opens it anew
-        # Nobody tracks the connections of a kernel in memory.
+        self.watch.close()  # the next look opens it again
+        # conntrack does not know the connections of a kernel in memory.
         return [event for event in self.events if not isinstance(event, events.ConntrackLost)]
 
 
@@ -92,7 +92,7 @@ def _inside() -> Iterator[None]:
 pytestmark = [pytest.mark.root, pytest.mark.usefixtures("_inside")]
 
 
-def test_connections_that_nobody_tracks_are_told_once() -> None:
+def test_untracked_connections_are_reported_once() -> None:
     site = Site(spec(virtual(80)))
     site.look(first=600, second=10)
     assert site.events == [events.ConntrackLost(0, 600 + 10 + 2 * 8)]
@@ -100,7 +100,7 @@ def test_connections_that_nobody_tracks_are_told_once() -> None:
     assert site.events == []
 
 
-def test_connections_that_a_peer_tells_of_are_no_loss_of_ours() -> None:
+def test_connections_that_a_peer_has_sent_do_not_count_as_lost() -> None:
     """IPVS's sync daemon counts them, and connection tracking of a backup never had them."""
     site = Site(spec(virtual(80)))
     site.client.start_daemon(SyncDaemon(SyncState.BACKUP, "eth0"))
@@ -143,7 +143,7 @@ def test_the_snapshot_has_connection_tracking() -> None:
 
 
 def test_what_was_found_is_forgotten_with_the_last_fullnat_service() -> None:
-    """Nobody looks any more, and the figures would stay for ever."""
+    """No further look would update the figures, so they would stay for ever."""
     site = Site(spec(virtual(80)))
     site.look(first=1, second=1)
     site.spec = spec(virtual(80, forward=Forward.NAT))
@@ -158,7 +158,7 @@ def test_without_fullnat_nothing_is_looked_at() -> None:
     assert site.watch.snapshot == Snapshot()
 
 
-def test_a_kernel_with_fullnat_tells_by_its_local_addresses() -> None:
+def test_a_kernel_with_fullnat_is_judged_by_its_local_addresses() -> None:
     site = Site(spec(virtual(80)), FORK_V2)
     site.kernel.locals_counted = {LIPS[0]: (0, 600), LIPS[1]: (0, 200)}
     assert site.look(first=792, second=0) == []

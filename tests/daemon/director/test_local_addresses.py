@@ -114,7 +114,7 @@ def test_a_lip_that_leaves_stays_until_its_last_connection_has_ended(site: Site)
     site.look()
 
     assert site.told() == [added(LIP), added(SPARE), leaving(LIP, "1")]
-    run(f"ip -n {site.net.name('server')} neigh flush all")  # it has to ask for the LIP anew
+    run(f"ip -n {site.net.name('server')} neigh flush all")  # it has to ask for the LIP again
     assert connection.ask() == LIP
     connection.close()
     while site.has(LIP):

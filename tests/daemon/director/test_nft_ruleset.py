@@ -66,7 +66,7 @@ def director(
 
 
 class Stage:
-    """A keeper and what it tells; another one may come after it."""
+    """A keeper and its events; another keeper may follow it."""
 
     def __init__(self) -> None:
         self.told: list[Event] = []
@@ -143,7 +143,7 @@ async def test_health_moves_elements_and_leaves_the_table(stage: Stage) -> None:
 
 
 @pytest.mark.asyncio
-async def test_health_is_kept_through_foreign_changes(stage: Stage) -> None:
+async def test_health_is_kept_through_changes_by_other_programs(stage: Stage) -> None:
     await stage.start(director(WEB, TLS), WEB)
     run("nft flush ruleset")
     await stage.keeper.check_drift()
@@ -314,7 +314,7 @@ async def test_the_guard_keeps_the_hooks_of_cookies_too(stage: Stage) -> None:
 
 
 @pytest.mark.asyncio
-async def test_without_reset_of_options_the_timestamp_stays_and_that_is_told_once(
+async def test_without_reset_of_options_the_timestamp_stays_and_that_is_reported_once(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     original = Nft.check
@@ -333,7 +333,7 @@ async def test_without_reset_of_options_the_timestamp_stays_and_that_is_told_onc
 
 
 @pytest.mark.asyncio
-async def test_what_the_kernel_lacks_altogether_is_told_before_anything_changes(
+async def test_what_the_kernel_lacks_altogether_is_reported_before_anything_changes(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await stage.start(director(WEB, cookies=False))

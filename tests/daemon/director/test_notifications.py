@@ -1,4 +1,4 @@
-"""What a director tells of real and virtual servers: lines of pipes, mails, scripts."""
+"""A director's notifications about real and virtual servers: lines of pipes, mails, scripts."""
 
 import contextlib
 import os
@@ -72,7 +72,7 @@ async def mails(here: Site, number: int) -> list[Mail]:
 
 
 @pytest.mark.parametrize("keyword", ["lvs_notify_fifo", "notify_fifo"])
-async def test_lines_of_a_pipe_are_those_of_keepalived(
+async def test_lines_of_a_pipe_match_keepalived(
     kernel: FakeIpvs, tmp_path: Path, pipe: Reader, keyword: str
 ) -> None:
     text = configuration(PORT, head=head(pipe, keyword=keyword), extra="  omega")
@@ -114,7 +114,7 @@ async def test_groups_and_marks_have_the_names_that_keepalived_gives_them(
     }
 
 
-async def test_a_quorum_that_was_lost_before_a_restart_is_not_told_again(
+async def test_a_quorum_that_was_lost_before_a_restart_is_not_reported_again(
     kernel: FakeIpvs, tmp_path: Path, pipe: Reader
 ) -> None:
     text = configuration(PORT, head=head(pipe), extra="  alpha\n  sorry_server 127.0.0.1 8099")
@@ -131,7 +131,7 @@ async def test_a_quorum_that_was_lost_before_a_restart_is_not_told_again(
     assert pipe.lines()[1:] == [f"RS {RS} {VS} UP", f"VS {VS} UP"]
 
 
-async def test_servers_that_are_up_from_the_start_are_told_of_where_that_is_asked_for(
+async def test_servers_that_are_up_from_the_start_are_reported_if_configured(
     kernel: FakeIpvs, tmp_path: Path, pipe: Reader
 ) -> None:
     text = configuration(PORT, head=head(pipe, "  rs_init_notifies\n"))
@@ -164,7 +164,7 @@ async def test_what_a_reload_takes_out_is_down_without_omega_too(
     assert len(pipe.lines()) == 5
 
 
-async def test_mails_are_those_of_keepalived(kernel: FakeIpvs, tmp_path: Path) -> None:
+async def test_mails_match_keepalived(kernel: FakeIpvs, tmp_path: Path) -> None:
     text = configuration(
         PORT, head=f"global_defs {{\n{MAILS}}}", extra="  smtp_alert\n  quorum 5\n  omega"
     )

@@ -104,7 +104,7 @@ async def test_a_drained_server_has_weight_0_until_its_connections_are_gone(
     ]
 
 
-async def test_a_hash_of_the_source_leads_nobody_to_a_server_that_drains(
+async def test_a_hash_of_the_source_leads_no_client_to_a_server_that_drains(
     here: Site, kernel: FakeIpvs
 ) -> None:
     def flags() -> ServiceFlag:
@@ -141,7 +141,7 @@ async def test_no_drain_is_over_because_the_kernel_does_not_answer(
     await here.until(lambda: here.named("drain_ended"))
 
 
-async def test_templates_of_persistence_hold_a_drain_up_and_are_told(
+async def test_templates_of_persistence_delay_a_drain_and_are_reported(
     kernel: FakeIpvs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("lvskeeper.daemon.director.overrides.read_number", lambda _: 0)
@@ -319,7 +319,7 @@ async def test_a_drain_that_takes_others_out_with_the_quorum_is_done_by_force_on
         ("disable", {"virtual_servers": [VS, "web"]}, "not_found: there is no virtual server web"),
     ],
 )  # fmt: skip
-async def test_what_cannot_be_done_is_told(
+async def test_an_impossible_override_is_reported(
     here: Site, action: str, fields: dict[str, object], problem: str
 ) -> None:
     assert (await refused(here, action, **fields)).startswith(problem)

@@ -1,7 +1,7 @@
 """The director role with everything real but the IPVS table, which is one in memory.
 
-It speaks the kernel's bytes, and can be told to refuse. nft, sysctls and addresses are those of a
-network namespace made for the test.
+It speaks the kernel's bytes, and refuses on request. nft, sysctls and addresses belong to a network
+namespace made for the test.
 """
 
 import asyncio
@@ -146,7 +146,7 @@ async def test_a_successor_with_a_new_server_lets_it_in_at_once(
 
 
 @pytest.mark.asyncio
-async def test_what_the_file_drops_while_nobody_runs_is_removed_at_the_start(
+async def test_what_the_file_drops_while_no_daemon_runs_is_removed_at_the_start(
     kernel: FakeIpvs, tmp_path: Path
 ) -> None:
     async with site(kernel, tmp_path) as first:
@@ -157,7 +157,7 @@ async def test_what_the_file_drops_while_nobody_runs_is_removed_at_the_start(
 
 
 @pytest.mark.asyncio
-async def test_a_result_amid_the_first_configuration_forgets_nothing_that_is_ours(
+async def test_a_result_amid_the_first_configuration_forgets_no_owned_entry(
     kernel: FakeIpvs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with site(kernel, tmp_path) as here:
@@ -179,7 +179,7 @@ async def test_a_result_amid_the_first_configuration_forgets_nothing_that_is_our
 
 
 @pytest.mark.asyncio
-async def test_a_flush_is_repaired_and_told(kernel: FakeIpvs, tmp_path: Path) -> None:
+async def test_a_flush_is_repaired_and_reported(kernel: FakeIpvs, tmp_path: Path) -> None:
     async with listening(*PORTS), site(kernel, tmp_path) as here:
         await here.applied(configuration(*PORTS))
         for key in list(kernel.table):
@@ -190,7 +190,7 @@ async def test_a_flush_is_repaired_and_told(kernel: FakeIpvs, tmp_path: Path) ->
 
 
 @pytest.mark.asyncio
-async def test_a_refusal_is_told_with_its_cause_alone_and_again_where_its_service_was_gone(
+async def test_only_the_cause_of_a_refusal_is_reported_and_again_after_its_service_was_gone(
     tmp_path: Path,
 ) -> None:
     kernel = FakeIpvs(MAINLINE, schedulers=frozenset({"rr"}))
@@ -231,7 +231,7 @@ async def test_a_look_that_stood_still_does_not_put_the_next_one_off_for_long(
 
 
 @pytest.mark.asyncio
-async def test_a_stop_removes_ours_only(kernel: FakeIpvs, tmp_path: Path) -> None:
+async def test_a_stop_removes_only_owned_entries(kernel: FakeIpvs, tmp_path: Path) -> None:
     async with site(kernel, tmp_path) as here:
         await here.applied(configuration(*PORTS))
         (entry,) = kernel.table.values()
@@ -253,7 +253,7 @@ async def test_keep_on_stop_keeps(kernel: FakeIpvs, tmp_path: Path) -> None:
 
 
 @pytest.mark.asyncio
-async def test_a_refused_delete_stays_ours_and_is_tried_again(
+async def test_an_entry_whose_removal_is_refused_stays_owned_and_is_tried_again(
     kernel: FakeIpvs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     unwilling = True
@@ -309,7 +309,7 @@ async def test_local_addresses_and_sysctls_are_brought_back(
 
 
 @pytest.mark.asyncio
-async def test_a_foreign_flush_of_the_ruleset_is_repaired_at_the_news_of_it(
+async def test_a_flush_of_the_ruleset_by_another_program_is_repaired_on_its_notification(
     kernel: FakeIpvs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("lvskeeper.daemon.director.reconciler.DRIFT_INTERVAL", 3600)
@@ -323,7 +323,7 @@ async def test_a_foreign_flush_of_the_ruleset_is_repaired_at_the_news_of_it(
 
 
 @pytest.mark.asyncio
-async def test_a_guard_that_was_refused_is_tried_again_and_told_once(
+async def test_a_guard_that_was_refused_is_tried_again_and_reported_once(
     kernel: FakeIpvs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("lvskeeper.daemon.director.reconciler.SLOW_TURN", 0.05)
@@ -427,7 +427,7 @@ async def test_fullnat_without_nft_changes_nothing(
 
 
 @pytest.mark.asyncio
-async def test_a_refused_first_configuration_does_not_forget_what_is_ours(
+async def test_a_refused_first_configuration_forgets_no_owned_entry(
     kernel: FakeIpvs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with site(kernel, tmp_path) as first:
@@ -463,7 +463,7 @@ async def test_a_lost_quorum_is_noted(kernel: FakeIpvs, tmp_path: Path) -> None:
 
 
 @pytest.mark.asyncio
-async def test_state_that_cannot_be_saved_is_told_once_and_ends_nothing(
+async def test_state_that_cannot_be_saved_is_reported_once_and_ends_nothing(
     kernel: FakeIpvs, tmp_path: Path
 ) -> None:
     stays = tmp_path / f".director.json.{os.getpid()}"
@@ -480,7 +480,7 @@ async def test_state_that_cannot_be_saved_is_told_once_and_ends_nothing(
 
 
 @pytest.mark.asyncio
-async def test_what_is_told_on_the_way_comes_before_the_answer(
+async def test_the_events_of_a_request_come_before_its_answer(
     kernel: FakeIpvs, tmp_path: Path
 ) -> None:
     text = configuration(*PORTS)
@@ -556,7 +556,7 @@ async def test_scripts_follow_transitions(kernel: FakeIpvs, tmp_path: Path) -> N
             await here.ask(Stop(remove=True))
     rip = f"127.0.0.1:{PORTS[0]}"
     told = log.read_text().splitlines()
-    # Those of one subject are in order.
+    # The lines of one subject are in order.
     servers = [line for line in told if not line.startswith("quorum")]
     assert servers == [f"down {rip} d1", f"up {rip} d1", f"down {rip} d1"]
     quorums = [line.split()[0] for line in told if line.startswith("quorum")]
@@ -564,7 +564,7 @@ async def test_scripts_follow_transitions(kernel: FakeIpvs, tmp_path: Path) -> N
 
 
 @pytest.mark.asyncio
-async def test_a_quorum_is_told_of_when_its_service_is_there(
+async def test_a_quorum_is_reported_when_its_service_is_there(
     kernel: FakeIpvs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     told = tmp_path / "told"
@@ -594,7 +594,7 @@ async def test_a_sorry_server_stands_in(kernel: FakeIpvs, tmp_path: Path) -> Non
 
 
 @pytest.mark.asyncio
-async def test_what_syn_cookies_did_is_told_on_demand(kernel: FakeIpvs, tmp_path: Path) -> None:
+async def test_what_syn_cookies_did_is_reported_on_demand(kernel: FakeIpvs, tmp_path: Path) -> None:
     async with site(kernel, tmp_path) as here:
         await here.applied(configuration(PORTS[0], extra="  syn_proxy"))
 
@@ -613,7 +613,7 @@ async def test_what_syn_cookies_did_is_told_on_demand(kernel: FakeIpvs, tmp_path
 
 
 @pytest.mark.asyncio
-async def test_a_fullnat_kernel_gets_a_timeout_with_each_service_and_what_it_lacks_is_told(
+async def test_a_fullnat_kernel_gets_a_timeout_with_each_service_and_what_it_lacks_is_reported(
     tmp_path: Path,
 ) -> None:
     kernel = FakeIpvs(FORK_V3)
@@ -707,7 +707,7 @@ async def test_arguments_of_scripts_are_for_the_control_socket_alone(
 
 @pytest.fixture
 def without_dnspython() -> Iterator[None]:
-    """Nobody has imported it, and whoever did before has the same again."""
+    """Hide dnspython from imports, and restore the imported modules afterwards."""
 
     def taken() -> dict[str, ModuleType]:
         names = [name for name in sys.modules if name.partition(".")[0] == "dns"]

@@ -242,7 +242,7 @@ async def test_the_host_may_die(prober: ScriptProber, tmp_path: Path) -> None:
     task = asyncio.create_task(prober.probe(sh(text)))
     host = await number_in(own)
     assert host != os.getpid()
-    # One that is not known to have started is given to the next host.
+    # A script that is not known to have started goes to the next host.
     await until(lambda: any(run.pid for run in prober._runs._host._runs.values()))
     os.kill(host, signal.SIGKILL)
     result = await task

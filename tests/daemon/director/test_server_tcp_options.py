@@ -58,7 +58,7 @@ def test_options_are_wanted_only_for_cookies() -> None:
     assert not here.book.wanted
 
 
-def test_the_least_offers_are_promised_and_the_difference_is_told_once() -> None:
+def test_the_least_offers_are_promised_and_the_difference_is_reported_once() -> None:
     here = Book(spec())
     here.note(ONE, 1460, 10)
     here.note(TWO, 1400, 7)
@@ -95,7 +95,7 @@ def test_servers_that_agree_need_no_word() -> None:
         (SynProxySpec(mss=536), "shorter"),
     ],
 )
-def test_a_configured_promise_that_does_not_fit_is_told_with_what_follows(
+def test_a_configured_promise_that_does_not_fit_is_reported_with_its_consequence(
     proxy: SynProxySpec, word: str
 ) -> None:
     here = Book(spec(proxy))

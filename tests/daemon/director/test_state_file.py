@@ -66,7 +66,7 @@ def test_the_file_is_known_to_hold_what_was_saved_last(tmp_path: Path) -> None:
     assert keeper.holds(same)
 
 
-def test_what_another_boot_or_namespace_left_is_not_ours(tmp_path: Path) -> None:
+def test_what_another_boot_or_namespace_left_is_not_adopted(tmp_path: Path) -> None:
     StateFile(tmp_path).save(STATE)
     file = tmp_path / "director.json"
     saved = json.loads(file.read_text())

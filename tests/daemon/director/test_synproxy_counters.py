@@ -38,7 +38,7 @@ OTHER = DirectorSpec(virtual_servers=(PLAIN,))
 
 
 class Counted:
-    """A keeper whose kernel counts as it is told."""
+    """A keeper whose kernel counters the test sets."""
 
     def __init__(self) -> None:
         self.values = {"syn_received": 100, "cookie_valid": 90, "cookie_retrans": 4}
@@ -90,7 +90,7 @@ def test_a_flood_ends_with_the_last_service_that_has_syn_proxy() -> None:
     assert counted.keeper.snapshot is None
 
 
-def test_what_was_counted_is_told_on_demand() -> None:
+def test_counters_are_reported_on_demand() -> None:
     counted = Counted()
     counted.pass_second(30, 20)
 
@@ -103,7 +103,7 @@ def test_what_was_counted_is_told_on_demand() -> None:
     ]
 
 
-def test_nothing_is_read_or_told_without_syn_proxy() -> None:
+def test_nothing_is_read_or_reported_without_syn_proxy() -> None:
     events: list[Event] = []
     keeper = SynproxyCounters(events.append, lambda: pytest.fail("it was read"))
 
@@ -150,7 +150,7 @@ def flooded() -> Iterator[socket.socket]:
 
 
 @pytest.mark.root
-def test_a_real_flood_is_counted_and_told(flooded: socket.socket) -> None:
+def test_a_real_flood_is_counted_and_reported(flooded: socket.socket) -> None:
     events: list[Event] = []
     keeper = SynproxyCounters(events.append)
     keeper.look(SPEC, 0.0)
@@ -161,7 +161,7 @@ def test_a_real_flood_is_counted_and_told(flooded: socket.socket) -> None:
     for number in range(SYNS):
         flooded.sendto(syn(number), ("192.0.2.1", 0))
     wait_for_syns(SYNS)
-    # The clock is ours: the kernel counted them all, in what is said to be two seconds.
+    # The test sets the clock: the kernel seems to have counted them all in two seconds.
     keeper.look(SPEC, 2.0)
     for number in range(SYNS, 2 * SYNS):
         flooded.sendto(syn(number), ("192.0.2.1", 0))

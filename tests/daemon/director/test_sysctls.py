@@ -48,7 +48,7 @@ WELL = {
 
 
 class Tree:
-    """A tree of sysctls, and a keeper of it with what it told."""
+    """A tree of sysctls, its keeper, and the keeper's events."""
 
     def __init__(self, root: Path, **values: int) -> None:
         self.root = root
@@ -68,7 +68,7 @@ class Tree:
         return int((self.root / "net" / name).read_text())
 
     def told(self) -> list[Event]:
-        """Return what was told since the last call."""
+        """Return the events since the last call."""
         found = list(self.events)
         self.events.clear()
         return found
@@ -82,7 +82,7 @@ class Tree:
         return self.told()
 
 
-def test_nothing_is_told_where_all_is_well(tmp_path: Path) -> None:
+def test_nothing_is_reported_where_all_is_well(tmp_path: Path) -> None:
     assert Tree(tmp_path).apply(SPEC) == []
 
 
@@ -155,7 +155,7 @@ def test_fullnat_kernels_compute_ipv6_checksums_themselves(tmp_path: Path) -> No
     assert tree.apply(replace(spec), FORK_V2) == []
 
 
-def test_where_setting_is_not_allowed_it_is_told_once(tmp_path: Path) -> None:
+def test_a_sysctl_that_may_not_be_set_is_reported_once(tmp_path: Path) -> None:
     tree = Tree(tmp_path, conntrack=0)
     spec = replace(SPEC, manage_sysctls=False)
 
@@ -168,7 +168,7 @@ def test_where_setting_is_not_allowed_it_is_told_once(tmp_path: Path) -> None:
     assert tree.apply(spec) == [wrong]
 
 
-def test_a_conntrack_table_that_is_too_small_is_told_with_its_size(tmp_path: Path) -> None:
+def test_a_conntrack_table_that_is_too_small_is_reported_with_its_size(tmp_path: Path) -> None:
     tree = Tree(tmp_path)
 
     tree.keeper.apply(SPEC, MAINLINE, 400_000)
@@ -219,7 +219,7 @@ def test_what_a_service_needs_is_not_set_back(tmp_path: Path) -> None:
     assert tree.read("ipv4/vs/conntrack") == 1
 
 
-def test_a_policy_is_told_once_with_its_price_and_never_set(tmp_path: Path) -> None:
+def test_a_policy_is_reported_once_with_its_price_and_never_set(tmp_path: Path) -> None:
     tree = Tree(tmp_path, expire_nodest_conn=0, conn_reuse_mode=0)
 
     found = tree.apply(SPEC)
@@ -250,7 +250,7 @@ def test_a_look_costs_the_same_with_thousands_of_services(tmp_path: Path) -> Non
     ("value", "route", "strict"),
     [(1, "front0", True), (1, "back0", False), (2, "front0", False), (0, "front0", False)],
 )
-def test_a_strict_device_that_replies_would_not_leave_by_is_told(
+def test_a_strict_device_that_replies_would_not_leave_by_is_reported(
     value: int, route: str, strict: bool
 ) -> None:
     found: list[Event] = []

@@ -1,4 +1,4 @@
-"""What is told of packets that were held after a take-over."""
+"""The report of packets that were held after a take-over."""
 
 from typing import TYPE_CHECKING
 
@@ -16,7 +16,7 @@ class Stage:
         self.log = TakeoverHoldReport(self.told.append, lambda: self.held)
 
     def counted(self) -> list[Held]:
-        """Return the packets of servers and clients that were told."""
+        """Return the reported packets of servers and clients."""
         return [
             (event.servers, event.clients)
             for event in self.told
@@ -24,7 +24,7 @@ class Stage:
         ]
 
 
-def test_what_grew_is_told_once_when_the_time_is_over() -> None:
+def test_counters_that_grew_are_reported_once_when_the_time_is_over() -> None:
     stage = Stage((5, 7))
     stage.log.look(0.0)
     stage.held = (6, 7)  # before the router's message is there
@@ -56,7 +56,7 @@ def test_a_second_take_over_makes_the_hold_longer() -> None:
     assert stage.counted() == [(0, 0)]
 
 
-def test_a_table_that_was_replaced_counts_anew() -> None:
+def test_a_replaced_table_counts_from_zero() -> None:
     stage = Stage((5, 7))
     stage.log.look(0.0)
     stage.log.begin(3.0, 0.0)

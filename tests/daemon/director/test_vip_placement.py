@@ -59,7 +59,7 @@ def second(port: int) -> str:
 
 
 def changes(here: Site) -> list[str]:
-    """What was told of addresses."""
+    """Return the reported changes of addresses."""
     return [event.change for event in here.events if isinstance(event, VipBound)]
 
 
@@ -76,7 +76,7 @@ async def test_the_address_comes_with_the_quorum_and_goes_with_it(
         async with listening(PORTS[0]):
             await here.until(lambda: placed() == [f"{VIP}/32"])
         await here.until(lambda: placed() == [])
-        # It is told after it is so
+        # The event follows the change
         await here.until(lambda: len(changes(here)) == 2)
         assert changes(here) == ["added", "removed"]
 
@@ -194,7 +194,7 @@ async def test_a_reload_moves_it_and_a_successor_keeps_it(kernel: FakeIpvs, tmp_
     assert StateFile(tmp_path).load().vips == ()
 
 
-async def test_one_that_was_put_there_at_the_moment_of_a_kill_is_known_to_the_next(
+async def test_an_address_added_at_the_moment_of_a_kill_is_known_to_the_next_director(
     kernel: FakeIpvs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     text, note = configuration(PORTS[0], extra=BOUND), tmp_path / "director.json"
@@ -238,7 +238,7 @@ async def test_a_change_while_the_addresses_are_read_counts(
     host.close()
 
 
-async def test_a_device_that_is_missing_is_told_once_and_used_when_it_comes(
+async def test_a_missing_device_is_reported_once_and_used_when_it_appears(
     kernel: FakeIpvs, tmp_path: Path
 ) -> None:
     async with site(kernel, tmp_path) as here, listening(PORTS[0]):
@@ -307,7 +307,7 @@ async def test_a_reload_that_no_longer_suspends_lets_checks_go_on(
         await here.until(lambda: here.named("real_server_down"))
 
 
-async def test_a_reload_that_ends_a_long_rest_tells_of_no_check_as_silent(
+async def test_a_reload_that_ends_a_long_pause_reports_no_check_as_silent(
     kernel: FakeIpvs, tmp_path: Path
 ) -> None:
     drop = "tcp dport 8091 drop"  # so that the first probe takes longer than a look at all checks

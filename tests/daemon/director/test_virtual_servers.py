@@ -1,4 +1,4 @@
-"""What is told while virtual servers are taken over from one configuration to the next."""
+"""The events while virtual servers pass from one configuration to the next."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -381,7 +381,7 @@ async def test_user_and_group(
     assert outcome.output == ids
 
 
-async def test_a_user_whom_nobody_knows_in_time_holds_up_no_other_script(
+async def test_a_slow_lookup_of_a_user_delays_no_other_script(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     over = threading.Event()

@@ -1,4 +1,4 @@
-"""A dry run: it checks, reads the kernel and tells what would be done; nothing is written."""
+"""A dry run: it checks, reads the kernel and reports what would be done; nothing is written."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -73,7 +73,7 @@ def would(here: Site) -> list[str]:
     return [event.change for event in here.events if isinstance(event, WouldDo)]
 
 
-async def test_it_tells_what_a_daemon_would_do_and_does_none_of_it(
+async def test_it_reports_what_a_daemon_would_do_and_does_none_of_it(
     kernel: FakeIpvs, tmp_path: Path
 ) -> None:
     before = surroundings()
@@ -100,7 +100,7 @@ async def test_it_tells_what_a_daemon_would_do_and_does_none_of_it(
     assert surroundings() == before
 
 
-async def test_beside_another_director_it_agrees_or_tells_the_difference(
+async def test_beside_another_director_it_agrees_or_reports_the_difference(
     kernel: FakeIpvs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("lvskeeper.daemon.planning.dry_run.LOOK_INTERVAL", 0.1)
@@ -125,7 +125,7 @@ async def test_beside_another_director_it_agrees_or_tells_the_difference(
         await here.until(lambda: theirs.destinations() == [PORTS[1]])
         await here.until(lambda: here.named("real_server_down"))
         assert all(f"127.0.0.1:{PORTS[0]}" in one for one in would(here))
-        # Left alone, the table stays as it is: that is told, and is over when the server is back.
+        # Left alone, the table stays as it is: that is reported until the server is back.
         await theirs.gone()
         writes, table = len(kernel.writes), kernel.table
         agreed = len(here.named(WouldDoNothing.NAME))
@@ -134,7 +134,7 @@ async def test_beside_another_director_it_agrees_or_tells_the_difference(
         await here.until(lambda: gone in would(here))
         async with listening(PORTS[1]):
             await here.until(lambda: len(here.named(WouldDoNothing.NAME)) > agreed)
-        # What somebody else does, and no check of ours, is told when it lasts.
+        # A change by another program, which no check explains, is reported when it lasts.
         kernel.load({})
         await here.until(lambda: any("add service" in one for one in would(here)))
         kernel.load(table)

@@ -69,7 +69,7 @@ def planned(spec: DirectorSpec, served: set[ServiceKey]) -> list[str]:
     return [change.what for change in _ruleset(spec, served)]
 
 
-def test_a_new_ruleset_is_told_by_what_it_is_for() -> None:
+def test_a_new_ruleset_is_described_by_its_purpose() -> None:
     assert planned(director(fragments=True), {WEB}) == [
         "add nftables ruleset: services with SYNPROXY: 1, addresses defended against fragments: 1"
     ]

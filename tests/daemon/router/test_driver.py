@@ -99,7 +99,7 @@ async def test_a_suspended_machine_comes_back_as_backup() -> None:
     ]
 
 
-async def test_no_line_is_told_before_the_last_advert_of_a_take_over() -> None:
+async def test_no_line_is_logged_before_the_last_advert_of_a_take_over() -> None:
     with Receiver(find_interface("lo"), 4, groups=()) as wire:
         sent: list[int] = []
         seen: set[int] = set()
@@ -140,7 +140,7 @@ def _is_late_master(event: Event) -> bool:
     return isinstance(event, VrrpLate) and event.state == "MASTER"
 
 
-async def test_a_stopped_router_has_told_everything() -> None:
+async def test_a_stopped_router_has_logged_everything() -> None:
     events: list[Event] = []
     configs = [config(vrid) for vrid in range(1, 61)]
     async with router(*configs, emit=events.append) as (driver, duties):

@@ -61,7 +61,7 @@ def test_signed_adverts_that_cross_have_the_same_number_and_count_both() -> None
     assert one.sequence == other.sequence == 3
 
 
-def test_a_signed_advert_counts_once_and_the_next_of_ours_goes_on_from_it() -> None:
+def test_a_signed_advert_counts_once_and_the_answer_continues_its_sequence() -> None:
     one, other = signer("192.0.2.1"), signer("192.0.2.2")
     packets = [sent(one) for _ in range(5)]
     assert isinstance(other.judge(packets[4], NO_ADDRESS, 0.0), Accepted)
@@ -74,7 +74,7 @@ def test_a_signed_advert_counts_once_and_the_next_of_ours_goes_on_from_it() -> N
     assert answer.auth_header.sequence == 6
 
 
-def test_of_weaker_masters_so_many_are_told_and_then_that_further_ones_are_not() -> None:
+def test_weaker_masters_are_reported_up_to_a_limit_and_so_is_the_limit() -> None:
     runtime = signer("192.0.2.1")
     forged = [parse_address(f"198.51.100.{last}") for last in range(2 * MAX_COMPLAINTS)]
 

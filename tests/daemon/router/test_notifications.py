@@ -35,7 +35,7 @@ def sh(text: str) -> Script:
 
 
 def open_to_others(folder: Path) -> None:
-    """Let every user in; pytest makes its folders, up to the one of its user, for ours alone."""
+    """Let every user in; pytest makes its folders for the current user alone."""
     for place in (folder, *folder.parents):
         place.chmod(0o755)
         if place.name.startswith("pytest-of-"):
@@ -64,7 +64,7 @@ def alive(pid: int) -> bool:
 
 
 class Bench:
-    """A notifier, and what it told."""
+    """A notifier and its events."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, deadline: float = 5) -> None:
         monkeypatch.setattr(notifications, "script_events", self._keep)
@@ -319,7 +319,7 @@ async def test_close_lets_stop_scripts_run(bench: Bench) -> None:
     assert [outcome.output for outcome in bench.scripts] == ["master", "stop"]
 
 
-async def test_close_drops_what_does_not_fit_and_tells_it(bench: Bench, tmp_path: Path) -> None:
+async def test_close_drops_what_does_not_fit_and_reports_it(bench: Bench, tmp_path: Path) -> None:
     began = tmp_path / "began"
     hang = sh(f"touch {began}; exec sleep 60")
     slow = Notifies(master=hang, stop=sh("echo stop"), any=Script(("/bin/echo",)))
@@ -362,7 +362,7 @@ async def test_security_refuses_what_others_may_write_for_root_only(
     assert (await bench.ran(5))[4].output == "root"
 
 
-async def test_lines_of_a_fifo_are_those_of_keepalived(bench: Bench, pipe: Path) -> None:
+async def test_lines_of_a_fifo_match_keepalived(bench: Bench, pipe: Path) -> None:
     notifier = bench.notifier
     notifier.configure(fifos(Fifo(str(pipe))))
     assert (mode(pipe), owner(pipe)) == ("prw-------", (os.geteuid(), os.getegid()))
@@ -459,7 +459,7 @@ async def test_a_fifo_that_is_there_is_used_and_left(bench: Bench, pipe: Path) -
     assert there(pipe)
 
 
-async def test_another_kind_of_file_is_told_once_and_left_alone(
+async def test_another_kind_of_file_is_reported_once_and_left_alone(
     bench: Bench, precious: Path, tmp_path: Path
 ) -> None:
     pipe = precious
@@ -478,7 +478,7 @@ async def test_another_kind_of_file_is_told_once_and_left_alone(
     assert content(pipe) == "precious"
 
 
-async def test_a_full_pipe_drops_is_told_once_and_ends_with_the_truth(
+async def test_a_full_pipe_drops_lines_is_reported_once_and_ends_with_the_current_state(
     bench: Bench, pipe: Path
 ) -> None:
     notifier = bench.notifier

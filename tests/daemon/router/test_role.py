@@ -77,7 +77,7 @@ class Boss:
         return heard
 
     async def report(self) -> list[VrrpReport]:
-        """Ask how all instances are; return what is told of them."""
+        """Request the state of all instances; return their reports."""
         await self._channel.send(Report())
         await until(lambda: any(isinstance(one, VrrpReport) for one in self.told))
         return [one for one in self.told if isinstance(one, VrrpReport)]
@@ -111,7 +111,7 @@ async def role(run_dir: Path) -> AsyncIterator[Boss]:
         assert task.done()
 
 
-async def test_a_reload_tells_the_state_of_the_instance_that_is_followed_from_then_on(
+async def test_a_reload_sends_the_state_of_the_newly_followed_instance(
     tmp_path: Path,
 ) -> None:
     instances = (config(1), config(2))
@@ -145,7 +145,7 @@ async def test_packets_are_held_from_a_take_over_on_and_not_when_an_address_come
 
 
 def here() -> set[str]:
-    """Return the addresses that are here beside those of the machine."""
+    """Return the addresses that are here in addition to the machine's own."""
     shown = run("ip -o -4 addr show dev lo").splitlines()
     return {line.split()[3] for line in shown} - {"127.0.0.1/8"}
 
@@ -201,7 +201,7 @@ async def test_reloads_do_not_put_off_the_first_start_again_and_again(tmp_path: 
         assert generation > 1
 
 
-async def test_a_director_that_nobody_waits_for_any_more_is_no_fault(tmp_path: Path) -> None:
+async def test_a_director_that_is_no_longer_watched_causes_no_fault(tmp_path: Path) -> None:
     def impairments() -> list[str]:
         return [one.impairments for one in boss.told if isinstance(one, VrrpImpaired)]
 
@@ -215,7 +215,7 @@ async def test_a_director_that_nobody_waits_for_any_more_is_no_fault(tmp_path: P
             await until(lambda: impairments()[1:] == ["none"])
 
 
-async def test_a_director_that_is_heard_in_the_very_turn_of_its_fault_is_none(
+async def test_a_heartbeat_in_the_very_turn_of_the_timeout_prevents_the_fault(
     tmp_path: Path,
 ) -> None:
     with empty_namespace():

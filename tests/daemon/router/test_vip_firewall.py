@@ -78,7 +78,7 @@ async def test_a_reload_does_not_take_a_flushed_table_for_its_own(
         await until(blocked)
 
 
-async def test_a_repair_that_fails_is_told_once_until_one_works(
+async def test_a_repair_that_fails_is_reported_once_until_a_repair_works(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr("lvskeeper.daemon.router.vip_firewall.LOOK_INTERVAL", 0.02)

@@ -9,7 +9,7 @@ from pathlib import Path
 from lvskeeper.daemon.runtime.fork import abort_on_unhandled_error, describe_status, fork_child
 
 
-def test_a_child_talks_over_its_channel_and_its_status_is_told() -> None:
+def test_a_child_talks_over_its_channel_and_its_status_is_reported() -> None:
     def main(sock: socket.socket) -> int:
         sock.sendall(sock.recv(100).upper())
         return 7

@@ -14,7 +14,7 @@ def mode(path: Path) -> int:
     return path.stat().st_mode & 0o777
 
 
-def test_nobody_else_may_write_what_it_makes(tmp_path: Path) -> None:
+def test_no_other_user_may_write_what_it_makes(tmp_path: Path) -> None:
     before = os.umask(0)
     try:
         asyncio.run(take_run_dir(tmp_path / "a" / "run")).close()

@@ -58,7 +58,7 @@ async def test_the_host_does_not_load_what_only_tls_needs(runner: ScriptRunner) 
     assert found.output == "0"
 
 
-async def test_what_a_script_leaves_in_the_background_is_killed_if_it_is_to_be_alone(
+async def test_what_a_script_leaves_in_the_background_is_killed_if_it_must_run_alone(
     runner: ScriptRunner,
 ) -> None:
     result = await runner.run(

@@ -67,7 +67,7 @@ def test_the_weak_place_is_named(place: Path, weaken: Callable[[Path], Path], wh
 def test_the_group_of_root_may_write_but_not_an_access_list(place: Path) -> None:
     place.chmod(0o775)
     assert weak_place(str(place)) == ""
-    # Version 2, then tag, permissions and id of: owner, user nobody, group, mask, others.
+    # Version 2, then tag, permissions and id of: owner, another user, group, mask, others.
     entries = [(1, 7, -1), (2, 7, NOBODY), (4, 5, -1), (16, 7, -1), (32, 5, -1)]
     value = (2).to_bytes(4, "little") + b"".join(
         tag.to_bytes(2, "little")

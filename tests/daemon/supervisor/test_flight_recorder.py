@@ -117,7 +117,7 @@ async def test_only_the_newest_files_are_kept(tmp_path: Path) -> None:
     assert path.stat().st_mode & 0o777 == 0o640
 
 
-async def test_a_full_disk_is_told(tmp_path: Path) -> None:
+async def test_a_full_disk_is_reported(tmp_path: Path) -> None:
     bench = Bench(tmp_path)
     bench.folder.touch()  # no directory
     bench.happen("quorum_lost")

@@ -36,7 +36,7 @@ class Results:
 
 
 class Post:
-    """A handler of the mail server that keeps what it gets, and answers as it is told."""
+    """A handler of the mail server that keeps what it gets, and answers as the test decides."""
 
     def __init__(self) -> None:
         self.mails: list[Envelope] = []
@@ -169,7 +169,7 @@ class NoGoodbye(SMTP):
         ),
     ],
 )  # fmt: skip
-async def test_subjects_and_bodies_are_those_of_keepalived(
+async def test_subjects_and_bodies_match_keepalived(
     kind: str, state: State, subject: str, body: str
 ) -> None:
     assert alert("lb1", "GROUP" if kind == "GROUP" else "INSTANCE", "VI_1", state) == (
@@ -295,7 +295,9 @@ async def test_a_sender_without_a_name_gets_the_full_name_of_the_host(
     assert post.helos == ["lb1.example.net"]
 
 
-async def test_nobody_listens(post: Post, queue: MailQueue, results: Results) -> None:
+async def test_a_refused_connection_is_tried_three_times(
+    post: Post, queue: MailQueue, results: Results
+) -> None:
     async with serve(Silent) as port:
         pass
     queue.put(MailSpec("127.0.0.1", port, recipients=("a@there.test",)), "mail", "text")
@@ -350,7 +352,7 @@ async def test_the_oldest_are_dropped_and_counted(post: Post, results: Results) 
     await queue.close(1)
 
 
-async def test_close_sends_what_it_can_and_tells_what_it_drops(
+async def test_close_sends_what_it_can_and_reports_what_it_drops(
     post: Post, results: Results
 ) -> None:
     queue = MailQueue(results, slack=20, pauses=(), deferrals=())

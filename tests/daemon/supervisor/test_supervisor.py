@@ -431,7 +431,7 @@ async def test_no_role_is_killed_because_the_supervisor_stood_still(
 
 
 @pytest.mark.asyncio
-async def test_what_a_stop_leaves_behind_is_told_by_event_and_status(tmp_path: Path) -> None:
+async def test_what_a_stop_leaves_behind_is_reported_by_event_and_status(tmp_path: Path) -> None:
     async with running(tmp_path, GOOD, leaves_something) as daemon:
         await daemon.until("daemon_ready")
     assert daemon.task is not None
@@ -440,7 +440,7 @@ async def test_what_a_stop_leaves_behind_is_told_by_event_and_status(tmp_path: P
 
 
 @pytest.mark.asyncio
-async def test_what_a_role_leaves_behind_that_a_reload_gives_up_is_told(tmp_path: Path) -> None:
+async def test_the_leftovers_of_a_role_that_a_reload_ends_are_reported(tmp_path: Path) -> None:
     vrrp = "vrrp_instance one {\n interface lo\n virtual_router_id 1\n}\n"
     async with running(tmp_path, GOOD + vrrp, leaves_something) as daemon:
         await daemon.until("daemon_ready")

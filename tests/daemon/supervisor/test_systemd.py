@@ -1,4 +1,4 @@
-"""What systemd hears: from the notifier alone, and from a whole supervisor, on a real socket."""
+"""What systemd receives: from the notifier alone, and from a whole supervisor, on a real socket."""
 
 import asyncio
 import os
@@ -69,7 +69,7 @@ def systemd(tmp_path: Path) -> Iterator[Systemd]:
     made.close()
 
 
-def test_nothing_is_told_where_nobody_asks() -> None:
+def test_nothing_is_sent_without_a_socket_of_systemd() -> None:
     notifier = SystemdNotifier({})
     notifier.ready("well")
     notifier.stopping("TERM")
@@ -133,12 +133,12 @@ async def test_a_busy_systemd_gets_every_message_later(systemd: Systemd) -> None
 
 
 @pytest.mark.asyncio
-async def test_a_systemd_that_begins_anew_is_found_again(systemd: Systemd) -> None:
+async def test_a_restarted_systemd_is_found_again(systemd: Systemd) -> None:
     notifier = SystemdNotifier(systemd.environment())
     notifier.ready("well")
     await systemd.until("READY=1")
     systemd.close()
-    notifier.alive()  # to nobody
+    notifier.alive()  # without a receiver
     await asyncio.sleep(0.05)
     systemd.path.unlink()
     again = Systemd(systemd.path)
@@ -159,7 +159,7 @@ def test_children_do_not_find_the_way() -> None:
     notifier.close()
 
 
-def test_a_watchdog_of_somebody_else_is_not_ours() -> None:
+def test_the_watchdog_of_another_process_is_ignored() -> None:
     assert SystemdNotifier({"WATCHDOG_USEC": "2000000", "WATCHDOG_PID": "1"}).watchdog_limit == 0.0
 
 
@@ -173,7 +173,7 @@ def test_rounds_and_not_beats_are_motion() -> None:
     assert motion.all_move(["director"], 20.0, 10.0)
 
 
-def test_a_role_that_was_never_heard_counts_from_the_first_question() -> None:
+def test_a_role_without_any_heartbeat_counts_from_the_first_question() -> None:
     motion = ProgressWatch()
     motion.on_beat("director", 1, 100.0)
     assert motion.all_move(["director", "router"], 100.0, 10.0)
@@ -182,7 +182,7 @@ def test_a_role_that_was_never_heard_counts_from_the_first_question() -> None:
 
 
 @pytest.mark.asyncio
-async def test_the_watchdog_hears_only_of_roles_that_get_on(systemd: Systemd) -> None:
+async def test_the_watchdog_is_fed_only_while_all_roles_make_progress(systemd: Systemd) -> None:
     now = 0.0
     notifier = SystemdNotifier(systemd.environment(WATCHDOG_USEC="20000000"))
     standing = SystemdStatus(notifier, lambda: now)
@@ -219,7 +219,7 @@ async def test_the_status_line_has_the_numbers(systemd: Systemd) -> None:
 
 
 @pytest.mark.asyncio
-async def test_the_supervisor_tells_its_whole_life(
+async def test_the_supervisor_reports_its_whole_life(
     tmp_path: Path, systemd: Systemd, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("NOTIFY_SOCKET", str(systemd.path))

@@ -47,7 +47,7 @@ FAST = ScriptSpec(interval=0.1, timeout=5)
 
 
 class World:
-    """Trackers, and what they told."""
+    """Trackers and their reports."""
 
     def __init__(self) -> None:
         self.news: list[TrackNews] = []
@@ -172,7 +172,7 @@ async def test_init_fail_is_failed_until_it_has_risen(world: World) -> None:
     assert world.changes == [(TrackId(TrackKind.SCRIPT, "s"), WELL)]
 
 
-async def test_a_signal_that_ends_it_is_told(world: World) -> None:
+async def test_a_signal_that_ends_it_is_reported(world: World) -> None:
     await world.trackers.replace([sh("kill -USR1 $$")], [], [])
     await world.until(lambda: world.script() == FAILED)
     end = world.of(ScriptTurned)[0].end
@@ -222,7 +222,7 @@ async def test_a_script_that_obeys_sigterm_runs_again_at_its_interval(
     assert not world.of(ScriptSkipped)
 
 
-async def test_a_script_that_still_runs_is_not_started_again_and_that_is_told_once(
+async def test_a_script_that_still_runs_is_not_started_again_and_that_is_reported_once(
     world: World, tmp_path: Path
 ) -> None:
     log = tmp_path / "log"
@@ -254,7 +254,7 @@ async def test_a_script_that_cannot_be_started_has_failed_and_says_why_once(
     [unstarted] = world.of(ScriptUnstarted)
     assert reason in unstarted.reason
     assert [news.end for news in world.of(ScriptTurned)] == [ScriptEnd(error=unstarted.reason)]
-    # A busy machine may be late with a start, and that is told
+    # A busy machine may be late with a start, and that is reported
     assert len(world.news) - len(world.of(ScriptSkipped)) == 2
 
 
@@ -536,7 +536,7 @@ async def test_a_loop_of_links_is_no_file(world: World, tmp_path: Path) -> None:
     await world.until(lambda: world.file() == 4, 2)
 
 
-async def test_a_missing_directory_is_told_and_found_when_it_comes(
+async def test_a_missing_directory_is_reported_and_found_when_it_appears(
     world: World, tmp_path: Path
 ) -> None:
     path = tmp_path / "later" / "f"
@@ -804,7 +804,7 @@ async def test_after_lost_events_all_are_counted(world: World, program: Path) ->
 
 
 @pytest.mark.root
-async def test_where_the_kernel_tells_nothing_processes_are_polled(tmp_path: Path) -> None:
+async def test_without_notifications_of_the_kernel_processes_are_polled(tmp_path: Path) -> None:
     log = tmp_path / "log"
     code = (
         "import asyncio, sys\n"

@@ -42,7 +42,7 @@ class Scenario:
     name: str
     tool: str
     facts: dict[str, object]
-    """What we would have to be told to send the same: the keys of a line in the capture."""
+    """The settings with which lvskeeper sends the same: the keys of a line in the capture."""
     lines: str
     adverts: int = 2
 

@@ -99,7 +99,7 @@ def test_a_missing_module_is_loaded_once() -> None:
     assert client.services() == {}
 
 
-def test_no_module_at_all_is_told() -> None:
+def test_a_missing_module_is_reported() -> None:
     kernel = FakeIpvs()
     kernel.loaded = False
 
@@ -110,7 +110,7 @@ def test_no_module_at_all_is_told() -> None:
     assert "modprobe ip_vs" in error.hint
 
 
-def test_a_missing_privilege_is_told() -> None:
+def test_a_missing_privilege_is_reported() -> None:
     kernel = FakeIpvs()
     kernel.permitted = False
     client = client_of(kernel)
@@ -284,7 +284,7 @@ def test_a_sync_daemon_that_is_stopped_without_an_answer() -> None:
 
 
 class Scripted:
-    """A socket that says what it was told to; an exception in the script is raised."""
+    """A socket that answers from a script; an exception in the script is raised."""
 
     def __init__(self, *script: bytes | OSError) -> None:
         self.script = deque(script)
@@ -311,7 +311,7 @@ def answer(sequence: int, code: int = 0) -> bytes:
 DONE = message(3, 2, 1, pack("=i", 0))
 
 
-def test_lost_answers_of_a_batch_are_told() -> None:
+def test_lost_answers_of_a_batch_are_reported() -> None:
     script = Scripted(OSError(errno.ENOBUFS, "No buffer space available"))
     channel = NetlinkChannel(lambda: script)
 
@@ -348,7 +348,7 @@ def test_answers_to_older_requests_are_passed_over() -> None:
     assert channel.call(b"request", 2) == []
 
 
-def test_a_socket_that_cannot_be_made_is_told() -> None:
+def test_a_socket_that_cannot_be_made_is_reported() -> None:
     def factory() -> FakeSocket:
         raise OSError(errno.EMFILE, "Too many open files")
 
@@ -358,7 +358,7 @@ def test_a_socket_that_cannot_be_made_is_told() -> None:
     assert "Too many open files" in error.message
 
 
-def test_a_module_that_was_loaded_anew_is_found_again() -> None:
+def test_a_reloaded_module_is_found_again() -> None:
     kernel = FakeIpvs()
     client = client_of(kernel)
     kernel.family = FAMILY + 1

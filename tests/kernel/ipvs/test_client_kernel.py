@@ -251,7 +251,7 @@ REFUSED: list[tuple[Operation, int, str]] = [
 ]
 
 
-def test_refusals_are_told_in_words_and_are_those_of_the_kernel_in_memory(
+def test_refusals_are_explained_in_words_and_match_the_kernel_in_memory(
     client: IpvsClient,
 ) -> None:
     start: list[Operation] = [AddService(Service(WEB, "wlc")), AddDest(WEB, SERVER)]

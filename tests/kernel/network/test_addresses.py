@@ -104,7 +104,7 @@ async def test_refusals_name_address_and_device_and_do_not_stop_the_rest() -> No
     assert "IPv6 is switched off" in outcome.refused[1].hint
 
 
-async def test_interfaces_tell_whether_they_are_up_and_have_a_carrier() -> None:
+async def test_interfaces_show_whether_they_are_up_and_have_a_carrier() -> None:
     run("ip link set back1 down")
     links = (await read_network()).links
     assert [(links[name].up, links[name].running) for name in ("lo", "back0", "back1")] == [
@@ -133,8 +133,8 @@ async def test_no_address_is_missing_while_others_go(
 ) -> None:
     """The kernel lists addresses by number, so one is skipped when an earlier one goes.
 
-    It lists some hundred at a time. The worst case is that the rest holds the skipped one alone:
-    then only the end of the list tells.
+    It lists some hundred at a time. In the worst case the rest holds only the skipped address: then
+    only the end of the list shows the gap.
     """
     dump = pyroute2.AsyncIPRoute.addr
     names = [f"10.1.{number // 250}.{number % 250 + 1}" for number in range(1000)]

@@ -23,7 +23,7 @@ class Ends:
         self.receiver, self.announcer, self.mac = receiver, announcer, mac
 
     def heard(self, *addresses: Address) -> list[Claim]:
-        """Let the other host announce *addresses*; return what is heard until the last one."""
+        """Let the other host announce *addresses*; return the claims received up to the last."""
         assert self.announcer.announce(addresses) == ()
         found: list[Claim] = []
         until = time.monotonic() + 5
@@ -46,7 +46,7 @@ def ends(request: pytest.FixtureRequest) -> Iterator[tuple[int, Ends]]:
         yield request.param, Ends(receiver, announcer, bytes.fromhex(shown.replace(":", "")))
 
 
-def test_a_claim_of_a_watched_address_is_heard_alone(ends: tuple[int, Ends]) -> None:
+def test_only_claims_of_a_watched_address_are_received(ends: tuple[int, Ends]) -> None:
     family, it = ends
     vip, other = VIPS[family], OTHERS[family]
     it.receiver.watch([vip])

@@ -118,7 +118,7 @@ def test_it_speaks_with_the_mac_of_the_moment(
     assert frames(wire, 1) == [gratuitous_arp(HERE4, bytes.fromhex("020000000007"))]
 
 
-def test_a_full_queue_is_told_and_does_not_block(
+def test_a_full_queue_is_reported_and_does_not_block(
     hosts: tuple[Namespace, Namespace], announcer: NeighbourAnnouncer
 ) -> None:
     hosts[0].run(["tc", "qdisc", "add", "dev", DEVICE, "root", "tbf", "rate", "8kbit",
@@ -132,7 +132,7 @@ def test_a_full_queue_is_told_and_does_not_block(
     assert str(unsent[-1]) == "192.0.3.231 not announced: Resource temporarily unavailable"
 
 
-def test_an_interface_that_is_down_is_told_and_recovers(
+def test_an_interface_that_is_down_is_reported_and_recovers(
     hosts: tuple[Namespace, Namespace], announcer: NeighbourAnnouncer, wire: socket.socket
 ) -> None:
     hosts[0].ip(f"link set {DEVICE} down")

@@ -203,7 +203,9 @@ def test_each_option_of_an_address_is_as_ip_shows_it(
 
 @pytest.mark.parametrize("held", [HELD4, HELD6])
 @pytest.mark.usefixtures("here")
-def test_other_programs_can_tell_our_addresses(client: RouteClient, held: HeldAddress) -> None:
+def test_other_programs_can_recognise_the_daemons_addresses(
+    client: RouteClient, held: HeldAddress
+) -> None:
     """``ip address show proto keepalived`` lists them, since Linux 5.18."""
     done(client, AddAddress(held))
     with pyroute2.IPRoute() as routes:
@@ -224,7 +226,7 @@ def test_a_lifetime_is_rounded_up_and_the_address_goes_with_it(
 
 
 @pytest.mark.parametrize("held", [HELD4, HELD6])
-def test_an_address_that_is_there_gets_its_lifetime_anew(
+def test_an_existing_address_gets_a_new_lifetime(
     here: Namespace, client: RouteClient, held: HeldAddress
 ) -> None:
     done(client, AddAddress(held))
@@ -356,7 +358,9 @@ def _mtu(entry: dict[str, Any]) -> dict[str, object]:
     }
 
 
-def test_a_foreign_route_to_the_same_place_is_let_be(here: Namespace, client: RouteClient) -> None:
+def test_another_programs_route_to_the_same_place_is_left_alone(
+    here: Namespace, client: RouteClient
+) -> None:
     here.ip(f"route add 198.51.100.0/24 via 192.0.2.3 dev {DEVICE} proto static")
     ours = Route(NET4, 24, gateway=GATE4, device=DEVICE)
     done(client, AddRoute(ours))
@@ -379,7 +383,9 @@ def gates6(here: Namespace) -> list[tuple[object, object, list[object]]]:
     ]
 
 
-def test_an_ipv6_route_goes_before_a_foreign_one(here: Namespace, client: RouteClient) -> None:
+def test_an_ipv6_route_goes_before_the_route_of_another_program(
+    here: Namespace, client: RouteClient
+) -> None:
     here.ip(f"route add 2001:db8:1::/64 via 2001:db8::3 dev {DEVICE} proto static")
     foreign = (1024, "static", ["2001:db8::3"])
     ours = Route(NET6, 64, gateway=GATE6, device=DEVICE)
@@ -392,7 +398,7 @@ def test_an_ipv6_route_goes_before_a_foreign_one(here: Namespace, client: RouteC
     assert gates6(here) == [foreign]
 
 
-def test_an_ipv6_route_in_the_place_of_a_foreign_one_is_refused(
+def test_an_ipv6_route_in_the_place_of_another_programs_route_is_refused(
     here: Namespace, client: RouteClient
 ) -> None:
     here.ip(f"route add 2001:db8:1::/64 via 2001:db8::3 dev {DEVICE} proto static metric 5")
@@ -401,11 +407,11 @@ def test_an_ipv6_route_in_the_place_of_a_foreign_one_is_refused(
     assert (refusal.change, refusal.number) == (ours, errno.EEXIST)
     assert "a different metric" in refusal.hint
     assert gates6(here) == [(5, "static", ["2001:db8::3"])]
-    # What leads the same way does the work of ours
+    # A route through the same gateway serves as lvskeeper's
     done(client, AddRoute(replace(ours.route, gateway=parse_address("2001:db8::3"))))
 
 
-def test_ipv6_routes_of_ours_share_their_place(here: Namespace, client: RouteClient) -> None:
+def test_own_ipv6_routes_share_their_place(here: Namespace, client: RouteClient) -> None:
     here.ip(f"route add 2001:db8:1::/64 via 2001:db8::3 dev {DEVICE} proto static")
     ours = [
         Route(NET6, 64, gateway=parse_address(f"2001:db8::{number}"), device=DEVICE)
@@ -445,7 +451,7 @@ def test_the_way_out_follows_the_routes(here: Namespace, client: RouteClient) ->
     assert client.way_out(parse_address("203.0.113.1")) == 0
 
 
-def test_a_route_is_told_from_others_to_the_same_place() -> None:
+def test_a_route_is_distinguished_from_others_to_the_same_place() -> None:
     route = Route(NET4, 24, gateway=GATE4, device=DEVICE, metric=5)
     found = PresentRoute(NET4, 24, 1, GATE4, 7, table=254, metric=5, protocol=PROTOCOL)
     assert found.is_like(route, 7)
@@ -499,7 +505,7 @@ def test_each_field_of_a_rule_is_as_ip_shows_it(
     assert client.rules() == before
 
 
-def test_a_rule_that_says_more_than_ours_can_is_not_taken_for_one(
+def test_a_rule_with_unsupported_selectors_is_not_taken_for_an_own_rule(
     here: Namespace, client: RouteClient
 ) -> None:
     before = client.rules()

@@ -168,7 +168,7 @@ def test_news_of_our_routes_alone(
     assert went.present.is_like(route, index_of(DEVICE))
 
 
-def test_a_route_that_takes_the_place_of_ours_is_told(
+def test_a_route_that_replaces_an_own_route_is_reported(
     here: Namespace, client: RouteClient, monitor: RouteMonitor
 ) -> None:
     ours = Route(NET4, 24, gateway=GATE4, device=DEVICE)
@@ -195,7 +195,9 @@ def test_news_of_rules(
     assert went == RuleNews(comparable(rule), gone=True)
 
 
-def test_routes_and_rules_are_told_on_request_only(here: Namespace, client: RouteClient) -> None:
+def test_routes_and_rules_are_reported_on_request_only(
+    here: Namespace, client: RouteClient
+) -> None:
     with RouteMonitor() as monitor:
         done(client, AddRoute(Route(NET4, 24, device=DEVICE)), AddRule(Rule(4, 1000)))
         done(client, AddAddress(HELD4))
@@ -203,7 +205,7 @@ def test_routes_and_rules_are_told_on_request_only(here: Namespace, client: Rout
         assert here.name
 
 
-def test_lost_news_are_told_and_what_waited_is_thrown_away(client: RouteClient) -> None:
+def test_lost_notifications_are_reported_and_waiting_ones_are_dropped(client: RouteClient) -> None:
     with RouteMonitor(buffer=4096) as monitor:
         done(client, *(AddAddress(replace(HELD4, prefix=bits)) for bits in range(25, 33)))
         done(client, *(DeleteAddress(replace(HELD4, prefix=bits)) for bits in range(25, 33)))

@@ -132,7 +132,7 @@ def test_connections_do_not_keep_a_device_on_a_fullnat_kernel(
     assert [file.read_text() for file in files] == ["1\n", "1\n"]
 
 
-def test_what_somebody_else_changed_meanwhile_is_let_be(vmacs: Vmacs) -> None:
+def test_what_another_program_changed_meanwhile_is_left_alone(vmacs: Vmacs) -> None:
     vmacs.ensure([VMAC])
     write(DEVICE, "arp_ignore", 3)
     vmacs.remove(["vrrp.51"])
@@ -169,7 +169,7 @@ def test_a_device_that_is_there_is_adopted_with_its_addresses(
     assert next(link.up for link in client.links() if link.index == index)
 
 
-def test_a_device_with_another_mac_is_made_anew(vmacs: Vmacs, client: RouteClient) -> None:
+def test_a_device_with_another_mac_is_created_again(vmacs: Vmacs, client: RouteClient) -> None:
     vmacs.ensure([AddMacvlan("vrrp.51", DEVICE, OTHER_MAC)])
     before = index_of("vrrp.51")
     assert vmacs.ensure([VMAC]).made == ("vrrp.51",)
@@ -177,7 +177,7 @@ def test_a_device_with_another_mac_is_made_anew(vmacs: Vmacs, client: RouteClien
     assert MAC in [link.mac for link in client.links()]
 
 
-def test_devices_that_are_not_ours_stay(
+def test_devices_of_other_programs_stay(
     hosts: tuple[Namespace, Namespace], vmacs: Vmacs, client: RouteClient
 ) -> None:
     hosts[0].ip("link add vrrp.51 type veth peer other0")

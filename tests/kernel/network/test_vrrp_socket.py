@@ -1,4 +1,4 @@
-"""Adverts over real raw sockets: from ours to ours, each test on a link of its own."""
+"""Adverts over real raw sockets: from lvskeeper to lvskeeper, each test on a link of its own."""
 
 import asyncio
 import contextlib
@@ -49,7 +49,7 @@ PASSWORD = Authentication(AuthKind.PASS, b"s3cret")
 SIGNED = Authentication(AuthKind.AH, b"s3cret")
 Ends: TypeAlias = Callable[..., tuple[Sender, Receiver]]
 QUIET = 0.1
-"""Seconds in which nothing is to be heard."""
+"""Seconds in which nothing may arrive."""
 
 
 @pytest.fixture
@@ -190,7 +190,9 @@ def test_the_ttl_of_unicast_is_the_senders_and_seen(
 
 
 @pytest.mark.parametrize("family", [4, 6])
-def test_all_virtual_routers_are_heard_and_a_drain_is_bounded(ends: Ends, family: int) -> None:
+def test_adverts_of_all_virtual_routers_arrive_and_a_drain_is_bounded(
+    ends: Ends, family: int
+) -> None:
     source, group, vip = (HERE4, GROUP4, VIP4) if family == 4 else (HERE_LINK, GROUP6, VIP6)
     sender, receiver = ends(family)
     for vrid in range(1, 256):
@@ -210,7 +212,7 @@ def test_a_burst_of_a_thousand_waits_for_a_slow_reader(ends: Ends) -> None:
     assert len(heard(receiver, 1020, seconds=2)) == 1020
 
 
-def test_only_the_own_groups_are_heard(
+def test_only_the_own_groups_are_received(
     hosts: tuple[Namespace, Namespace], stack: contextlib.ExitStack
 ) -> None:
     here, there = hosts

@@ -140,7 +140,7 @@ class Neighbour:
 
 
 class Speaker:
-    """Sends our adverts of all kinds until it is told to be quiet."""
+    """Sends lvskeeper's adverts of all kinds until the test stops it."""
 
     def __init__(self, host: Namespace, stack: contextlib.ExitStack) -> None:
         with inside(host) as interface:

@@ -233,7 +233,7 @@ def test_changes_lead_from_any_ruleset_to_any_other(nft: Nft, steps: list[Rulese
     ],
 )
 @pytest.mark.asyncio
-async def test_foreign_changes_show_in_generation_and_content(
+async def test_changes_by_other_programs_show_in_generation_and_content(
     nft: Nft, command: str, found: str
 ) -> None:
     known = await nft.apply(render(EVERY_KIND))
@@ -395,7 +395,7 @@ def test_without_libnftables_the_guard_is_refused() -> None:
 
 
 @pytest.mark.asyncio
-async def test_content_of_a_foreign_table_of_our_name_is_all_drift(nft: Nft) -> None:
+async def test_all_content_of_another_programs_table_with_the_same_name_is_drift(nft: Nft) -> None:
     run("nft add table inet lvskeeper")
     assert await nft.read() == Content()
     assert len(await drift(nft, EVERY_KIND)) > len(EVERY_KIND.services)

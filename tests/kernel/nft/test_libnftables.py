@@ -1,4 +1,4 @@
-"""Transactions in this process, against the kernel and beside those of others."""
+"""Transactions in this process, against the kernel and beside other programs' transactions."""
 
 import asyncio
 import os
@@ -185,7 +185,7 @@ async def test_small_texts_start_no_program_and_long_ones_do(
 
 
 @pytest.mark.asyncio
-async def test_the_presence_of_our_table_is_told(nft: Nft) -> None:
+async def test_the_presence_of_the_table_is_reported(nft: Nft) -> None:
     run("nft add table ip lvskeeper; nft add table inet lvskeeperx")
     assert not nft.table_is_there()
     await nft.apply(TABLE)

@@ -1,4 +1,4 @@
-"""What the kernel tells of nftables transactions, each test in a network namespace of its own."""
+"""The kernel's reports of nftables transactions, each test in a network namespace of its own."""
 
 import select
 import socket
@@ -33,7 +33,7 @@ def names(monitor: NftMonitor) -> list[str]:
     return [item.name if isinstance(item, Commit) else "?" for item in monitor.drain()]
 
 
-def test_each_transaction_is_told_with_its_number_and_its_maker(
+def test_each_transaction_is_reported_with_its_number_and_its_maker(
     monitor: NftMonitor, tmp_path: Path
 ) -> None:
     assert monitor.drain() == []
@@ -50,7 +50,7 @@ def test_each_transaction_is_told_with_its_number_and_its_maker(
     generation.close()
 
 
-def test_looks_and_checks_and_refusals_and_other_namespaces_are_not_told(
+def test_looks_and_checks_and_refusals_and_other_namespaces_are_not_reported(
     monitor: NftMonitor,
 ) -> None:
     run("nft list ruleset; nft -c add table inet a; nft delete table inet none", check=False)
@@ -71,7 +71,7 @@ def test_a_load_of_100000_elements_is_one_datagram(monitor: NftMonitor) -> None:
     assert names(monitor) == ["nft"]
 
 
-def test_an_overrun_is_one_piece_of_news_and_the_next_is_heard(
+def test_an_overrun_is_one_notification_and_the_next_arrives(
     monitor: NftMonitor,
 ) -> None:
     monitor._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1)
@@ -96,7 +96,7 @@ def test_messages_of_others_than_the_kernel_are_no_news(monitor: NftMonitor) -> 
     assert monitor.drain() == []
 
 
-def test_a_kernel_without_the_socket_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_kernel_without_the_socket_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(nft_monitor, "NETLINK_NETFILTER", 31)
     with pytest.raises(OperatorError, match="cannot watch nftables") as raised:
         NftMonitor()

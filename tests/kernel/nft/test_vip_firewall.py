@@ -43,7 +43,7 @@ def hosts() -> Iterator[tuple[Namespace, Namespace]]:
 
 
 def connects(there: Namespace, vip: HeldAddress, *, seconds: float = 2.0) -> bool:
-    """Tell whether a TCP connection from *there* to *vip* comes about."""
+    """Return whether *there* can open a TCP connection to *vip*."""
     family = socket.AF_INET6 if len(vip.address) == 16 else socket.AF_INET
     text = format_address(vip.address)
     with socket.socket(family) as server:
@@ -61,7 +61,7 @@ def connects(there: Namespace, vip: HeldAddress, *, seconds: float = 2.0) -> boo
 
 
 def echoes(there: Namespace, vip: HeldAddress, *, seconds: float = 2.0) -> bool:
-    """Tell whether *vip* answers an echo request from *there*."""
+    """Return whether *vip* answers an echo request from *there*."""
     six = len(vip.address) == 16
     family, protocol = (
         (socket.AF_INET6, socket.IPPROTO_ICMPV6) if six else (socket.AF_INET, socket.IPPROTO_ICMP)
@@ -272,7 +272,7 @@ def test_a_flushed_table_is_renewed_and_one_left_behind_swept(
     asyncio.run(scenario())
 
 
-def test_a_machine_without_nft_is_told_what_it_means(
+def test_a_missing_nft_is_reported_with_its_consequence(
     hosts: tuple[Namespace, Namespace], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert hosts

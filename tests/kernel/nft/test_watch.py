@@ -1,4 +1,4 @@
-"""Our table beside those of others, which come and go; each test in a network namespace."""
+"""lvskeeper's table beside other tables, which come and go; each test in a network namespace."""
 
 import asyncio
 import shutil
@@ -149,7 +149,7 @@ def theirs() -> list[str]:
 
 
 @pytest.mark.asyncio
-async def test_a_foreign_flush_is_repaired_at_once_and_its_maker_is_named(
+async def test_a_flush_by_another_program_is_repaired_at_once_and_that_program_is_named(
     spec: DirectorSpec, tmp_path: Path
 ) -> None:
     flusher = tmp_path / "firewall.sh"
@@ -183,7 +183,7 @@ async def test_fifty_flushes_in_a_row_leave_the_table_in_place(spec: DirectorSpe
 
 @pytest.mark.parametrize("loads", [(FIREWALLD,), DOCKER], ids=["firewalld", "docker"])
 @pytest.mark.asyncio
-async def test_rules_of_others_and_ours_leave_one_another_alone(
+async def test_own_rules_and_rules_of_other_programs_leave_one_another_alone(
     spec: DirectorSpec, loads: tuple[str, ...]
 ) -> None:
     for load in loads:
@@ -209,7 +209,7 @@ async def test_rules_of_others_and_ours_leave_one_another_alone(
 
 
 @pytest.mark.asyncio
-async def test_a_foreign_load_of_100000_elements_does_not_stall_the_loop(
+async def test_a_load_of_100000_elements_by_another_program_does_not_stall_the_loop(
     spec: DirectorSpec,
 ) -> None:
     content = ",".join(f"10.{n >> 16}.{n >> 8 & 255}.{n & 255}" for n in range(100_000))
@@ -244,7 +244,7 @@ async def test_the_makers_are_the_others_since_a_generation() -> None:
 
 
 @pytest.mark.asyncio
-async def test_news_that_were_lost_wake_and_name_nobody() -> None:
+async def test_lost_notifications_wake_the_watch_and_name_no_program() -> None:
     watch = RulesetWatch()
     watch.start()
     assert isinstance(watch._monitor, NftMonitor)

@@ -1,4 +1,4 @@
-"""Each eBPF program is accepted by this kernel, and by the oldest one that the tests have."""
+"""This kernel and the oldest kernel of the tests accept each eBPF program."""
 
 import pytest
 from support.paths import ROOT

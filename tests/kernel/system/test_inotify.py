@@ -12,7 +12,7 @@ def told(inotify: Inotify) -> list[tuple[Change, str]]:
     return [(event.change, event.name) for event in inotify.read()]
 
 
-def test_a_written_file_is_told_when_it_is_closed(tmp_path: Path) -> None:
+def test_a_written_file_is_reported_when_it_is_closed(tmp_path: Path) -> None:
     with Inotify() as inotify:
         watch = inotify.watch(str(tmp_path))
         with (tmp_path / "a").open("w") as file:
@@ -23,7 +23,7 @@ def test_a_written_file_is_told_when_it_is_closed(tmp_path: Path) -> None:
         assert told(inotify) == [(Change.CLOSE_WRITE, "a")]
 
 
-def test_a_file_that_replaces_another_and_one_that_goes(tmp_path: Path) -> None:
+def test_a_file_that_replaces_another_and_a_file_that_goes(tmp_path: Path) -> None:
     (tmp_path / "new").touch()
     with Inotify() as inotify:
         inotify.watch(str(tmp_path))
@@ -36,7 +36,7 @@ def test_a_file_that_replaces_another_and_one_that_goes(tmp_path: Path) -> None:
         ]
 
 
-def test_the_end_of_the_directory_is_told(tmp_path: Path) -> None:
+def test_the_end_of_the_directory_is_reported(tmp_path: Path) -> None:
     directory = tmp_path / "d"
     directory.mkdir()
     with Inotify() as inotify:

@@ -51,7 +51,7 @@ def test_a_program_forks_runs_and_ends() -> None:
 
 
 @root
-def test_a_new_name_is_told_and_what_threads_do_is_not() -> None:
+def test_a_new_name_is_reported_and_what_threads_do_is_not() -> None:
     code = (
         "import ctypes, threading, os\n"
         "def f(): ctypes.CDLL(None).prctl(15, b'athread', 0, 0, 0)\n"
@@ -70,7 +70,7 @@ def test_a_new_name_is_told_and_what_threads_do_is_not() -> None:
 
 
 @root
-def test_more_than_the_socket_holds_is_told_as_lost() -> None:
+def test_more_than_the_socket_holds_is_reported_as_lost() -> None:
     with ProcessEvents() as events:
         events._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
         for _ in range(20):
@@ -97,7 +97,9 @@ def test_no_more_is_read_than_asked_for() -> None:
     ("namespace", "reason"),
     [("--net", "first network namespace"), ("--pid", "first PID namespace")],
 )
-def test_another_namespace_is_told_nothing_and_why(namespace: str, reason: str) -> None:
+def test_another_namespace_gets_no_notifications_and_learns_why(
+    namespace: str, reason: str
+) -> None:
     done = subprocess.run(
         ["unshare", namespace, "--fork", sys.executable, "-c", OPEN],
         check=False,

@@ -1,4 +1,4 @@
-"""The ring of what was told: bounded, read by number, and a reader learns what it has missed."""
+"""The ring of events: bounded, read by number, and a reader learns what it has missed."""
 
 import msgspec
 import pytest

@@ -118,7 +118,7 @@ def written(event: Event, log_format: LogFormat, compat: Compat) -> list[str]:
 MASTER = changed("BACKUP", "MASTER", "the master resigned")
 
 
-def test_beside_they_come_after_ours() -> None:
+def test_beside_they_come_after_the_native_line() -> None:
     ours, *theirs = written(MASTER, LogFormat.KEYVALUE, Compat.BESIDE)
     assert ours.startswith("<5>vrrp_state_changed ")
     assert theirs == [

@@ -1,4 +1,4 @@
-"""A role's log: written without waiting, whoever reads or does not."""
+"""A role's log: written without waiting, with or without a reader."""
 
 import asyncio
 import fcntl
@@ -28,7 +28,7 @@ def read_all(number: int) -> bytes:
     return found
 
 
-def test_a_pipe_that_nobody_reads_makes_nobody_wait() -> None:
+def test_a_pipe_without_a_reader_never_blocks() -> None:
     reader, writer = os.pipe()
     stream = RoleStream(writer, limit=10_000)
     emit = make_emit("router", LogFormat.JSON, Level.INFO, stream)

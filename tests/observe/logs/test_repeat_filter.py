@@ -1,4 +1,4 @@
-"""The same again and again: told a few times, then counted."""
+"""Repeated events: logged a few times, then counted."""
 
 import asyncio
 
@@ -16,13 +16,13 @@ def down(server: str = "10.0.0.1:80", took: str = "1 ms") -> Event:
     return RealServerDown("tcp 192.0.2.1:80", server, "TCP_CHECK", 3, "connect", "refused", took)
 
 
-def test_a_few_times_it_is_told() -> None:
+def test_the_first_few_repeats_are_logged() -> None:
     machine = Repeats()
     told = [machine.admit(down(), float(second)) for second in range(MAX_LOGGED)]
     assert told == [[down()]] * MAX_LOGGED
 
 
-def test_beyond_it_is_counted_and_the_count_told_when_the_window_is_over() -> None:
+def test_further_repeats_are_counted_and_the_count_is_logged_when_the_window_is_over() -> None:
     machine = Repeats()
     for number in range(MAX_LOGGED + 7):
         machine.admit(down(took=f"{number} ms"), number * 0.1)
@@ -74,7 +74,7 @@ def test_nothing_is_left_untold_at_the_end() -> None:
 
 
 @pytest.mark.asyncio
-async def test_the_loop_tells_a_count_without_another_event(
+async def test_the_loop_logs_a_count_without_another_event(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(repeats, "WINDOW", 0.2)

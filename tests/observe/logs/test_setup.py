@@ -1,4 +1,4 @@
-"""Where the log goes: syslog and a file that may be moved away, and nobody waits for them."""
+"""Where the log goes: syslog and a file that may be moved away; the daemon waits for neither."""
 
 import contextlib
 import itertools
@@ -67,7 +67,7 @@ def count_waiting(reader: socket.socket) -> int:
     return count
 
 
-def test_a_syslog_that_does_not_read_makes_nobody_wait_and_is_told_of_its_losses(
+def test_a_syslog_that_does_not_read_never_blocks_and_learns_of_its_losses(
     tmp_path: Path,
 ) -> None:
     with syslog(tmp_path / "log") as reader:
@@ -178,7 +178,7 @@ def test_logrotate_needs_no_signal(tmp_path: Path) -> None:
     assert "first" not in file.read_text()
 
 
-def test_a_file_that_nobody_can_write_stops_nothing() -> None:
+def test_an_unwritable_file_stops_nothing() -> None:
     with logging_to(Path("/dev/full")) as log:
         began = time.monotonic()
         for number in range(2000):
@@ -186,7 +186,7 @@ def test_a_file_that_nobody_can_write_stops_nothing() -> None:
         assert time.monotonic() - began < 5
 
 
-def test_a_place_that_does_not_exist_is_told_at_once(tmp_path: Path) -> None:
+def test_a_place_that_does_not_exist_is_reported_at_once(tmp_path: Path) -> None:
     with pytest.raises(OperatorError, match="No such file or directory"):
         LogFile(tmp_path / "none" / "x.log")
 
