@@ -1,7 +1,8 @@
 """Count words that make a sentence hard to read, per package; none may have more than it had.
 
 It compares with `plain_words.txt` beside it; `--write` stores lower numbers there. CONTRIBUTING.md
-says what to write instead.
+says what to write instead. In tests it reads only the names of tests, docstrings and comments,
+because their data has such words for good reasons: the user `nobody`, the messages of keepalived.
 """
 
 import re
@@ -17,16 +18,37 @@ WORDS: Final = (
     "sees to it", "put right", "looks after", "look after", "what is wanted", "foreign",
 )  # fmt: skip
 PATTERN: Final = re.compile(rf"\b({'|'.join(WORDS)})\b".replace(" ", r"\s+"), re.IGNORECASE)
+PARTS: Final = re.compile(
+    r"""
+    (?P<docstring> ^[ ]*r?"{3} .*? "{3} )
+    | "{3} .*? "{3} | '{3} .*? '{3} | "(?:\\.|[^"\\\n])*" | '(?:\\.|[^'\\\n])*'
+    | (?P<comment> \#[^\n]* )
+    | def[ ] (?P<name> test_\w+ )
+    """,
+    re.VERBOSE | re.MULTILINE | re.DOTALL,
+)
+"""The prose of a test file. Other strings match too, so that nothing inside them counts."""
 ROOT: Final = Path(__file__).parent.parent
 LIMITS: Final = Path(__file__).with_suffix(".txt")
+
+
+def prose_of(test: str) -> str:
+    """Return the names of the tests, the docstrings and the comments in the text of a test file."""
+    return "\n".join(
+        docstring or comment.removeprefix("#") or name.replace("_", " ")
+        for docstring, comment, name in PARTS.findall(test)
+    )
 
 
 def count() -> Counter[str]:
     """Return how many of the words each package has."""
     found: Counter[str] = Counter()
-    for file in sorted(ROOT.glob("lvskeeper/**/*.py")):
+    for file in [*ROOT.glob("lvskeeper/**/*.py"), *ROOT.glob("tests/**/*.py")]:
         package = file.parent.relative_to(ROOT).as_posix()
-        found[package] += len(PATTERN.findall(file.read_text(encoding="utf-8")))
+        text = file.read_text(encoding="utf-8")
+        if package.startswith("tests"):
+            text = prose_of(text)
+        found[package] += len(PATTERN.findall(text))
     return found
 
 
