@@ -4,6 +4,7 @@
 #define LVSKEEPER_CONNECTIONS_H
 
 #include "address.h"
+#include "conntrack.h"
 #include "tcp.h"
 
 #define ETHERNET 14
@@ -51,48 +52,6 @@ struct packet {
 	__u32 options; /* length of its options */
 	bool ipv6;
 };
-
-/* What is needed of the kernel's types; libbpf finds the fields in the running kernel. */
-#pragma clang attribute push(__attribute__((preserve_access_index)), apply_to = record)
-union nf_inet_addr {
-	__be32 ip;
-	__be32 ip6[4];
-};
-union nf_conntrack_man_proto {
-	__be16 all;
-};
-struct nf_conntrack_man {
-	union nf_inet_addr u3;
-	union nf_conntrack_man_proto u;
-};
-struct nf_conntrack_tuple {
-	struct nf_conntrack_man src;
-	struct {
-		union nf_inet_addr u3;
-		union {
-			__be16 all;
-		} u;
-	} dst;
-};
-struct nf_conntrack_tuple_hash {
-	struct nf_conntrack_tuple tuple;
-};
-struct nf_conn {
-	struct nf_conntrack_tuple_hash tuplehash[2];
-};
-#pragma clang attribute pop
-
-struct bpf_ct_opts {
-	__s32 netns_id;
-	__s32 error;
-	__u8 l4proto;
-	__u8 dir;
-	__u8 reserved[2];
-};
-
-extern struct nf_conn *bpf_skb_ct_lookup(struct __sk_buff *, struct bpf_sock_tuple *, __u32,
-					 struct bpf_ct_opts *, __u32) __ksym;
-extern void bpf_ct_release(struct nf_conn *) __ksym;
 
 /* Read the IP header at `at` of a TCP packet; return false for all others. */
 static __always_inline bool parse_ip(struct __sk_buff *skb, __u32 at, bool to_server,

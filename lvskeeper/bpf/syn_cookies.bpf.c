@@ -16,6 +16,7 @@
 #include <bpf/bpf_helpers.h>
 
 #include "address.h"
+#include "conntrack.h"
 
 #define TCP 6
 #define FRAGMENT 0x3fff
@@ -153,6 +154,35 @@ static __always_inline bool is_within_budget(struct offer *offer, __u64 now)
 	return true;
 }
 
+/*
+ * A SYN for a connection that conntrack still has must reach it. After a cookie, conntrack would take
+ * the client's ACK for a part of the old connection, and the client would hang.
+ */
+static __always_inline bool is_known(struct xdp_md *ctx, void *ip, struct tcphdr *tcp, bool ipv6)
+{
+	struct bpf_ct_opts options = {.netns_id = BPF_F_CURRENT_NETNS, .l4proto = TCP};
+	struct bpf_sock_tuple tuple = {};
+	struct nf_conn *entry;
+
+	if (ipv6) {
+		__builtin_memcpy(tuple.ipv6.saddr, &((struct ipv6hdr *)ip)->saddr, 16);
+		__builtin_memcpy(tuple.ipv6.daddr, &((struct ipv6hdr *)ip)->daddr, 16);
+		tuple.ipv6.sport = tcp->source;
+		tuple.ipv6.dport = tcp->dest;
+		entry = bpf_xdp_ct_lookup(ctx, &tuple, sizeof(tuple.ipv6), &options, sizeof(options));
+	} else {
+		tuple.ipv4.saddr = ((struct iphdr *)ip)->saddr;
+		tuple.ipv4.daddr = ((struct iphdr *)ip)->daddr;
+		tuple.ipv4.sport = tcp->source;
+		tuple.ipv4.dport = tcp->dest;
+		entry = bpf_xdp_ct_lookup(ctx, &tuple, sizeof(tuple.ipv4), &options, sizeof(options));
+	}
+	if (!entry)
+		return false;
+	bpf_ct_release(entry);
+	return true;
+}
+
 static __always_inline __u16 folded(__u32 sum)
 {
 	sum = (sum & 0xffff) + (sum >> 16);
@@ -231,7 +261,7 @@ static __always_inline int answer(struct xdp_md *ctx, bool ipv6)
 	service.port = tcp->dest;
 	struct offer *offer = offer_of(&service);
 	__u64 now = bpf_ktime_get_coarse_ns();
-	if (!offer || is_within_budget(offer, now))
+	if (!offer || is_within_budget(offer, now) || is_known(ctx, ip4, tcp, ipv6))
 		return XDP_PASS;
 
 	struct syn syn = {.at = BARE, .wscale = NO_WSCALE};

@@ -23,10 +23,7 @@ if TYPE_CHECKING:
     from lvskeeper.ipvs.types import ServiceKey
 
 XDP_AFTER: Final = 4.0
-"""Seconds of cookies until XDP helps.
-
-XDP knows no connections. A client that began before the flood may repeat its SYN after 1 and 3 s.
-"""
+"""Seconds of cookies until XDP helps; some drivers restart their link when they get a program."""
 
 PASSING: Final = 2
 """XDP leaves this many times the rate of a flood to nftables, so that the flood goes on there."""

@@ -38,6 +38,11 @@ class ProgramSet:
     programs: tuple[str, ...]
 
 
+def _load_cookies(_run_dir: Path) -> Programs:
+    director.require_conntrack()
+    return Programs("syn_cookies")
+
+
 TOA: Final = ProgramSet(
     "toa", lambda _: director.load_programs(), director.TABLES, director.PROGRAMS
 )
@@ -45,7 +50,7 @@ VIP_CHECK: Final = ProgramSet(
     "check_vip", lambda _: Programs("vip_check"), vip_checks.TABLES, vip_checks.PROGRAMS
 )
 SYN_COOKIES: Final = ProgramSet(
-    "syn_proxy", lambda _: Programs("syn_cookies"), xdp_cookies.TABLES, xdp_cookies.PROGRAMS
+    "syn_proxy", _load_cookies, xdp_cookies.TABLES, xdp_cookies.PROGRAMS
 )
 PROXY_PROTOCOL: Final = ProgramSet(
     "proxy_protocol", proxy_protocol.load_programs, proxy_protocol.TABLES, proxy_protocol.PROGRAMS

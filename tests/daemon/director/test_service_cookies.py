@@ -314,3 +314,25 @@ async def test_a_client_that_meets_an_old_connection_of_the_server(
             old.setsockopt(socket.IPPROTO_TCP, TCP_REPAIR, 1)  # it closes without a packet
         lab.director.run(["conntrack", "-F"])
         assert ask(lab.client, vip, 80, source_port=port).server == PROXIED
+
+
+@NEEDS_PROGRAMS
+@pytest.mark.parametrize("vip", [VIP4, VIP6])
+async def test_xdp_leaves_the_port_of_a_known_connection_to_conntrack(
+    lab: Laboratory, tmp_path: Path, vip: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The end of a connection was lost, and a later client has the same port."""
+    monkeypatch.setattr(service_cookies, "XDP_AFTER", 0.0)
+    monkeypatch.setattr(service_cookies, "PASSING", 0)
+    async with running(lab, tmp_path, text()) as here:
+        with connect_in(lab.client, vip, 80, 5) as old:
+            old.sendall(b"GET / HTTP/1.1\r\nHost: laboratory\r\n\r\n")
+            assert old.recv(1000)
+            port = old.getsockname()[1]
+            old.setsockopt(socket.IPPROTO_TCP, TCP_REPAIR, 1)  # it closes without a packet
+        burst(lab, vip)
+        await here.until(lambda: here.named("xdp_changed"))
+        assert ask(lab.client, vip, 80, source_port=port).seconds < 5
+        assert here.director._reconciler.cookies.answered_in_xdp() == 0
+        assert ask(lab.client, vip, 80).server == PROXIED
+        assert here.director._reconciler.cookies.answered_in_xdp() == 1
