@@ -1,9 +1,10 @@
 """The virtual servers of a director with their health, and the changes since the last flush."""
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Iterable, Iterator, Mapping
-from typing import NamedTuple, final
+from typing import Final, NamedTuple, final
 
 from msgspec import Struct
 
@@ -15,6 +16,7 @@ from lvskeeper.daemon.director.desired_ipvs import (
     is_served,
     local_pools,
     make_pool,
+    names_in_kernel,
     prior_of,
     server_key,
 )
@@ -23,14 +25,19 @@ from lvskeeper.daemon.director.notifications import DirectorNotifier
 from lvskeeper.daemon.director.state_file import LastKnownHealth
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
+from lvskeeper.errors import OperatorError
 from lvskeeper.health.pool import Pool, PoolEffect, Serving
-from lvskeeper.health.slow_start import STEPS, reduce_weights, steps_of
+from lvskeeper.health.slow_start import STEPS, Load, WlcStart, reduce_weights, steps_of
 from lvskeeper.ipvs.overrides import Book, Orders
 from lvskeeper.ipvs.types import DestKey, ServiceKey
+from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events.health import SlowStartBegan, SlowStartEnded
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
+
+MOST_MEASURED: Final = 16
+"""Services of a group whose connections a slow start looks at."""
 
 
 @final
@@ -39,6 +46,8 @@ class VirtualServerState(Struct, frozen=True):
 
     spec: VirtualServerSpec
     pool: Pool[DestKey]
+    wlc: WlcStart[DestKey] | None = None
+    """Only with ``slow_start`` and ``wlc``."""
 
     def steps(self, now: float) -> dict[DestKey, int]:
         """Return how far each real server is in its ``slow_start``; empty if none is in one."""
@@ -49,7 +58,26 @@ class VirtualServerState(Struct, frozen=True):
 
     def serving(self, now: float) -> Serving[DestKey]:
         """Return which servers serve, with the weights for the kernel."""
-        return reduce_weights(self.pool.serving(), self.steps(now))
+        if self.wlc is not None:
+            return reduce_weights(self.pool.serving(), self.wlc.parts, self.wlc.resolution)
+        parts = {key: step / STEPS for key, step in self.steps(now).items()}
+        return reduce_weights(self.pool.serving(), parts)
+
+    def measure(self, client: IpvsClient, now: float) -> None:
+        """Adjust a slow start with ``wlc`` to the connections that the real servers have now."""
+        if self.wlc is None or not ((steps := self.steps(now)) or self.wlc.parts):
+            return
+        loads: dict[DestKey, Load] = {}
+        for key in self.spec.keys[:MOST_MEASURED]:
+            with contextlib.suppress(OperatorError):  # the service is not in the kernel yet
+                found = {one.key: one for one in client.destination_stats(key)}
+                for server, name in names_in_kernel(self.spec, key, found).items():
+                    own, before = found[name], loads.get(server, Load())
+                    loads[server] = Load(
+                        before.active + own.active, before.inactive + own.inactive,
+                        before.scheduled + own.counters.connections,
+                    )  # fmt: skip
+        self.wlc.look(self.pool.serving().servers, steps, loads)
 
 
 class Adoption(NamedTuple):
@@ -136,9 +164,8 @@ class VirtualServers:
                 made.append(before)  # the usual case in a big reload: its health continues
             else:
                 prior = priors.get(item.name)
-                made.append(
-                    VirtualServerState(item, make_pool(item, now, prior, self._orders(item)))
-                )
+                pool = make_pool(item, now, prior, self._orders(item))
+                made.append(VirtualServerState(item, pool, _wlc_start(item, before)))
             await time_slice.yield_if_used()
         self._notifier.configure(spec)
         for virtual in made:
@@ -238,6 +265,7 @@ class VirtualServers:
         for name in sorted(moved):
             self._report_steps(self._items[name], self._steps.get(name, {}), found.get(name, {}))
         self._steps = found
+        moved |= {name for name, one in self._items.items() if one.wlc and one.wlc.parts}
         if moved and not self._changed:
             self._changed_since = time.monotonic()
         self._changed |= moved
@@ -298,8 +326,17 @@ class VirtualServers:
             if self._items.get(item.spec.name) is item:
                 group = self._groups.get(item.spec.pool)
                 gone = self._orders(item.spec).gone
+                item.measure(table.client, now)
                 table.want(entries(item.spec, item.serving(now), group, gone))
             await time_slice.yield_if_used()
+
+
+def _wlc_start(
+    spec: VirtualServerSpec, before: VirtualServerState | None
+) -> WlcStart[DestKey] | None:
+    if not spec.slow_start or spec.scheduler != "wlc":
+        return None
+    return before.wlc if before and before.wlc else WlcStart()
 
 
 async def served(virtual_servers: Iterable[VirtualServerState]) -> set[ServiceKey]:

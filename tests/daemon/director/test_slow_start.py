@@ -48,7 +48,7 @@ async def test_weights_rise_and_end_as_configured(tmp_path: Path) -> None:
                 (event,) = here.named(name)
                 assert event.real_server.endswith(f":{PORTS[1]}")
     steps = [one[PORTS[1]] for one in seen]
-    assert {one[PORTS[0]] for one in seen[:-1]} == {10}
+    assert {one[PORTS[0]] for one in seen[:-1]} == {1000}
     assert steps[:-1] == sorted(set(steps[:-1]))
     assert len(steps) >= 4
-    assert steps[0] <= 2
+    assert steps[0] <= 200
