@@ -1,0 +1,120 @@
+"""Reads names, counters and elements of a table in the inet family over netlink.
+
+A listing by nft would take a hundred times as long. The numbers are from ``nf_tables.h``.
+"""
+
+import errno
+from collections import Counter
+from collections.abc import Iterator
+from typing import Final, NamedTuple, Self, final
+
+from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError
+from lvskeeper.kernel.nft.nfnetlink import (
+    FIRST,
+    INET,
+    NFTABLES,
+    TABLE_NAME,
+    attributes,
+    open_netfilter_socket,
+    request,
+)
+from lvskeeper.netlink import NLM_F_DUMP, CodecError, attribute, walk
+
+_GET_CHAIN, _GET_RULE, _GET_SET, _GET_ELEMENTS, _GET_OBJECT = 4, 7, 10, 13, 19
+_NAME: Final = 2
+"""Of a set, of an object, and of the chain of a rule."""
+_CHAIN_NAME, _ELEMENTS, _OBJECT_DATA = 3, 3, 4
+_KEY, _EXPIRATION, _EXPRESSION = 1, 5, 7
+_VALUE, _EXPRESSION_DATA, _COUNTER_PACKETS = 1, 2, 2
+
+
+class Element(NamedTuple):
+    """An element of a set."""
+
+    attributes: dict[int, bytes]
+
+    @property
+    def key(self) -> bytes:
+        """Its key; each part of a concatenation is padded to four bytes."""
+        return _inner(self.attributes[_KEY], _VALUE)
+
+    @property
+    def seconds_left(self) -> float:
+        """Seconds until it expires."""
+        return int.from_bytes(self.attributes.get(_EXPIRATION, b"")) / 1000
+
+    @property
+    def packets(self) -> int:
+        """The packets of its counter."""
+        expression = self.attributes.get(_EXPRESSION, b"")
+        return int.from_bytes(_inner(expression, _EXPRESSION_DATA, _COUNTER_PACKETS))
+
+
+@final
+class TableReader:
+    """Reads the table *name*; what does not exist is empty. Raises :class:`OperatorError`."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+        self._channel = NetlinkChannel(open_netfilter_socket)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._channel.close()
+
+    def chains(self) -> frozenset[str]:
+        """Return the names of the chains."""
+        return frozenset(_text(one[_CHAIN_NAME]) for one in self._dump(_GET_CHAIN))
+
+    def sets(self) -> frozenset[str]:
+        """Return the names of the sets and maps, without those inside of rules."""
+        names = (_text(one[_NAME]) for one in self._dump(_GET_SET))
+        return frozenset(name for name in names if not name.startswith("__"))
+
+    def rules(self) -> Counter[str]:
+        """Return the number of rules in each chain."""
+        return Counter(_text(one[_NAME]) for one in self._dump(_GET_RULE))
+
+    def counters(self) -> dict[str, int]:
+        """Return the packets of each named counter."""
+        return {
+            _text(one[_NAME]): int.from_bytes(_inner(one[_OBJECT_DATA], _COUNTER_PACKETS))
+            for one in self._dump(_GET_OBJECT)
+        }
+
+    def elements(self, name: str) -> list[Element]:
+        """Return the elements of the set *name*."""
+        parts = self._dump(_GET_ELEMENTS, attribute(_NAME, name.encode() + b"\0"))
+        return [
+            Element(attributes(found, start, end))
+            for found in filter(None, (one.get(_ELEMENTS) for one in parts))
+            for _, start, end in walk(found, 0, len(found))
+        ]
+
+    def _dump(self, kind: int, more: bytes = b"") -> Iterator[dict[int, bytes]]:
+        table, sequence = self._name.encode() + b"\0", self._channel.sequence()
+        body = attribute(TABLE_NAME, table) + more
+        try:
+            asking = request(NFTABLES << 8 | kind, NLM_F_DUMP, sequence, INET, body)
+            for data, start, end in self._channel.dump(asking, sequence):
+                found = attributes(data, start + FIRST, end)
+                if found.get(TABLE_NAME) == table:  # the kernel sends the chains of all tables
+                    yield found
+        except (NetlinkError, NetlinkLostError, CodecError) as error:
+            if not (isinstance(error, NetlinkError) and error.number == errno.ENOENT):
+                message = f"cannot read the nftables table {self._name}: {error}"
+                raise OperatorError(message, status=ExitStatus.KERNEL) from error
+
+
+def _text(data: bytes) -> str:
+    return data.rstrip(b"\0").decode(errors="replace")
+
+
+def _inner(data: bytes, *kinds: int) -> bytes:
+    """Return the attribute at the path *kinds* in nested attributes."""
+    for kind in kinds:
+        data = attributes(data, 0, len(data)).get(kind, b"")
+    return data
