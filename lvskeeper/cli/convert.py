@@ -24,6 +24,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "-o", "--output", metavar="FILE", help="output file (default: standard output)"
     )
     parser.add_argument("--force", action="store_true", help="overwrite the output if it exists")
+    parser.add_argument(
+        "--dpvs-names", action="store_true",
+        help="write waddr_group_name and daddr_group_name for an allow or deny with one group "
+        "(default: the other way round)",
+    )  # fmt: skip
     add_reading(parser)
     parser.epilog = (
         "It reads the result again and makes sure that the configuration is the same. Comments "
@@ -57,7 +62,9 @@ def run(args: argparse.Namespace) -> int:
     if loaded.config is None:
         return ExitStatus.CONFIG
     try:
-        text = convert(args.file, tree.directives, form, snapshot.restore())
+        text = convert(
+            args.file, tree.directives, form, snapshot.restore(), dpvs_names=args.dpvs_names
+        )
     except WriteError as bad:
         print(render_text(*without_secrets([bad.diagnostic])), file=sys.stderr)
         return ExitStatus.CONFIG

@@ -32,6 +32,8 @@ COMMANDS: Final = {
     "weight": "change the weight of a real server at runtime",
     "disable": "take a virtual server out of service without cutting its connections",
     "enable": "put a disabled virtual server back into service",
+    "deny": "refuse an address at all virtual servers, here and on the other nodes",
+    "undeny": "serve a denied address again",
     "handover": "send the clients of this director to other nodes, before a reboot",
     "explain": "explain why something is in its state, or what a code of check means",
     "plan": "show what a configuration would change in this kernel",

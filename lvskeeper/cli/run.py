@@ -121,12 +121,19 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _event_store(args: argparse.Namespace) -> "Writable | None":
-    """Return where events are kept; the default directory is used only if it can be."""
+    """Return where events are kept."""
+    if (folder := _state_dir(args)) is None:
+        return None
+    from lvskeeper.observe.logs.event_store import EventStore
+
+    return EventStore(folder)
+
+
+def _state_dir(args: argparse.Namespace) -> Path | None:
+    """Return the state directory; the default one is used only if it can be."""
     folder = state_dir_of(args)
     if folder is not None and folder.is_dir() and os.access(folder, os.W_OK | os.X_OK):
-        from lvskeeper.observe.logs.event_store import EventStore
-
-        return EventStore(folder)
+        return folder
     if args.state_dir is not None:
         raise OperatorError(
             f"cannot write to the state directory {folder}",
@@ -149,6 +156,7 @@ def _serve(args: argparse.Namespace, writer: int, event_pipe: int) -> int:
 
     return_large_blocks()
     settings = _log_settings(args, writer)
+    state_dir = None if args.dry_run else _state_dir(args)
     # Each role inherits its ends whenever it starts, so no restart cuts the connections.
     bfd_pairs = {name: packet_pair() for name in (RoleName.DIRECTOR, RoleName.ROUTER)}
 
@@ -157,7 +165,7 @@ def _serve(args: argparse.Namespace, writer: int, event_pipe: int) -> int:
             from lvskeeper.daemon.director.role import director_main
 
         return _play("director", settings, args.checkers_pid, lambda log: director_main(
-            sock, args.run_dir, log.emit, bfd_pairs[RoleName.DIRECTOR][1]
+            sock, args.run_dir, log.emit, bfd_pairs[RoleName.DIRECTOR][1], state_dir
         ))  # fmt: skip
 
     def dry_run(sock: socket.socket) -> int:

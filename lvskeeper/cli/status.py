@@ -14,7 +14,9 @@ if TYPE_CHECKING:
     from lvskeeper.observe.status.nodes import ClusterView
     from lvskeeper.observe.status.snapshot import Snapshot
 
-PARTS: Final = ("vs", "rs", "vrrp", "bfd", "checks", "overrides", "drains", "lips", "sync")
+PARTS: Final = (
+    "vs", "rs", "vrrp", "bfd", "checks", "overrides", "drains", "access", "denials", "lips", "sync",
+)  # fmt: skip
 CLEAR: Final = "\x1b[H\x1b[2J"
 """Clears a terminal."""
 PERIOD: Final = 2.0
@@ -26,7 +28,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "part", nargs="?", choices=PARTS,
         help="show only virtual servers, real servers, VRRP, BFD, checks, overrides (drains is "
-        "another name for them), local addresses, or state sync",
+        "another name for them), refused packets, denied clients, local addresses, or state sync",
     )  # fmt: skip
     parser.add_argument(
         "-o", "--output", choices=("table", "wide", "json"), default="table",

@@ -10,15 +10,18 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Final, final
 
 from lvskeeper.config.diagnostics.source import Files, Source
+from lvskeeper.config.keywords.access import GROUPS
 from lvskeeper.config.load import Loaded, load
 from lvskeeper.config.model.config import Config
 from lvskeeper.config.syntax.comments import MADE, remarks_of
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.syntax.write_text import write_text
+from lvskeeper.config.values.access import DPVS_NAMES
 
 FORMS: Final = ("keepalived", "yaml")
 SUFFIXES: Final = (".yaml", ".yml")
 
+_OF_DPVS: Final = {"allow": "waddr_group_name", "deny": "daddr_group_name"}
 _OF_NODE: Final = re.compile(r"\$\{_(?:NODE|INSTANCE)\}")
 _RESOLVED: Final = re.compile(r"\s*(?:\$[A-Za-z_]\w*=|@\S|~SEQ|~LST)")
 
@@ -61,16 +64,20 @@ def convert(
     directives: Sequence[Directive],
     form: str,
     left_out: Collection[int] = (),
+    *,
+    dpvs_names: bool = False,
 ) -> str:
     """Return the configuration from *path* in the other format *form*.
 
-    Directives with an identity in *left_out* become comments. Raises
+    Directives with an identity in *left_out* become comments. With *dpvs_names*, access lists get
+    DPVS's keywords where it has one, otherwise lvskeeper's. Raises
     :class:`lvskeeper.config.syntax.write_text.WriteError` if the format cannot express a value.
     """
     remarks = remarks_of(directives)
     remarks.left_out.update(left_out)
     sources = _sources(directives)
     _move_key_files(directives, posixpath.dirname(path))
+    _rename_lists(directives, dpvs=dpvs_names)
     if form == "yaml":
         from lvskeeper.config.syntax.write_yaml import write_yaml
 
@@ -155,3 +162,16 @@ def _move_key_files(directives: Iterable[Directive], folder: str) -> None:
                     whole = posixpath.join(place, name)
                     short = whole.removeprefix(f"{folder}/") if folder else whole
                     one.words = [*one.words[:2], f"file:{short}"]
+
+
+def _rename_lists(directives: Sequence[Directive], *, dpvs: bool) -> None:
+    """Give the lines that name one address group the keyword of DPVS, or that of lvskeeper."""
+    groups = {tuple(one.words[:2]) for one in directives if one.words[0] in GROUPS.values()}
+    for block in (one for one in directives if one.words[0] == "virtual_server"):
+        for line in block.children or ():
+            if line.words[0] in DPVS_NAMES and line.words[1:2] != ["file"]:
+                line.words = [DPVS_NAMES[line.words[0]], *line.words[1:2]]
+        for own, other in _OF_DPVS.items() if dpvs else ():
+            lines = [line for line in block.children or () if line.words[0] == own]
+            if len(lines) == 1 and (GROUPS[own], *lines[0].words[1:]) in groups:
+                lines[0].words = [other, lines[0].words[1]]

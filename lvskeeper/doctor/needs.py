@@ -7,14 +7,13 @@ from pathlib import Path
 from typing import Final
 
 from lvskeeper.bfd.packet import MULTIHOP_PORT, SINGLE_HOP_PORT
-from lvskeeper.daemon.director.desired_ipvs import uses_fullnat
-from lvskeeper.daemon.director.desired_ruleset import returns_through_director
+from lvskeeper.daemon.director.desired_ruleset import needs_conntrack
 from lvskeeper.daemon.director.lip_usage import wanted_entries
 from lvskeeper.daemon.director.sysctls import servers_behind
 from lvskeeper.daemon.router.vip_firewall import blocked_by
 from lvskeeper.daemon.specs.bfd import BfdSpec
 from lvskeeper.daemon.specs.common import Script
-from lvskeeper.daemon.specs.director import DirectorSpec, TcpDefence, VirtualServerSpec
+from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.daemon.supervisor.cleanup import left_behind
 from lvskeeper.doctor import bfd as doctor_bfd
@@ -44,7 +43,7 @@ def needs_of(
 ) -> Needs:
     """Return what the compiled configuration needs from the machine."""
     virtuals = director.virtual_servers
-    translated = [one for one in virtuals if _translated(one)]
+    translated = [one for one in virtuals if needs_conntrack(one)]
     instances = router.instances if router else ()
     schedules = router.scheduling if router else None
     return Needs(
@@ -131,11 +130,6 @@ def _left_alone(
             for address in virtual.addresses:
                 if address not in managed:
                     yield virtual.name, address
-
-
-def _translated(virtual: VirtualServerSpec) -> bool:
-    defended = virtual.defence.tcp is not TcpDefence.NO and returns_through_director(virtual)
-    return bool(virtual.syn_proxy) or uses_fullnat(virtual) or defended or virtual.sends_headers
 
 
 def _forwards(virtual: VirtualServerSpec) -> bool:

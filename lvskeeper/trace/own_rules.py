@@ -5,7 +5,14 @@ from typing import Final
 from lvskeeper.trace.steps import Verdict
 
 _HOLD: Final = "connections of before a take-over wait for the state of the other director"
+_SPARE: Final = "(raise the limit, or add the client to `no_track`)"
 _REASONS: Final = (
+    ("refused_allow", "`allow` does not list this client", "(add the client to the list)"),
+    ("refused_deny", "`deny` lists this client", "(remove the client from the list)"),
+    ("refused_command", "`lvskeeper deny` refuses this client",
+     "(`lvskeeper status denials` shows the order, and `lvskeeper undeny` ends it)"),
+    ("refused_client_connections", "this client has reached `client_connections`", _SPARE),
+    ("refused_client_rate", "this client connects faster than `client_rate`", _SPARE),
     ("dropped_unserved", "`defence_tcp_drop vip` closes all ports without a service",
      "(remove `vip` from defence_tcp_drop, or add a virtual server for this port)"),
     ("dropped_stray", "`defence_tcp_drop` drops packets that belong to no connection",

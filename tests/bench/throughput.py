@@ -15,10 +15,13 @@ from collections.abc import Iterator
 from dataclasses import astuple, dataclass
 from ipaddress import ip_network
 from pathlib import Path
+from random import Random
 from typing import final
 
 from bench.measure import Row
 
+from lvskeeper.access.rules import Gate, Policy, Present, Table
+from lvskeeper.access.spec import Access, Networks, Rate
 from lvskeeper.fullnat.pools import Pool
 from lvskeeper.fullnat.ruleset import Ruleset, Source, guard_text, render
 from lvskeeper.fullnat.synproxy import Cookies, SynProxy
@@ -67,6 +70,8 @@ VIP_CHECKS_AIM = 1.02
 RATED, RATED_AIM = "syn_proxy above, no flood", 1.02
 PROXIED, PROXIED_AIMS = "proxy_protocol", (1.15, 1.02)
 """For new and for kept connections."""
+LISTED, LISTED_AIM = "deny, 100,000 networks", 1.03
+LIMITED = "client_rate, client_connections"
 PROXY_PORT = 8180
 CLIENTS = "192.0.2.0/24"
 FIREWALL = """
@@ -138,6 +143,24 @@ def fullnat(services: int, *, syn_proxy: bool = False, toa: bool = False, above:
     return render(Ruleset((pool,), sources, cookies, disarm=toa))
 
 
+def access(rules: Access) -> str:
+    """Return the table with *rules* for a FULLNAT service; the list is named ``long``."""
+    gate = Gate("bench", (service(0),), rules, tracked=True)
+    return Table(Policy((gate,), lists={"long": long_list()})).transaction(Present())
+
+
+def long_list(count: int = 100_000) -> Networks:
+    """Return networks outside the laboratory, with each prefix length from 8 to 32."""
+    chance = Random(1)
+    lengths = [*range(8, 33), *(chance.randint(20, 32) for _ in range(2 * count))]
+    found: dict[tuple[bytes, int], None] = {}
+    while len(found) < count:
+        length = lengths.pop(0 if len(found) < 25 else -1)
+        number = chance.randrange(11 << 24, 127 << 24) >> 32 - length << 32 - length
+        found[number.to_bytes(4), length] = None
+    return Networks.of(found)
+
+
 def ours(services: int, *, syn_proxy: bool = False, toa: bool = False) -> Mode:
     """Return the mode of our rulesets, the guard's among them."""
     name = f"FULLNAT, {SYNPROXY}" if syn_proxy else f"FULLNAT, {TOA}" if toa else "FULLNAT"
@@ -149,6 +172,7 @@ def ours(services: int, *, syn_proxy: bool = False, toa: bool = False) -> Mode:
 
 def modes() -> list[Mode]:
     """Return what is compared: what the rows need comes first, then what tells parts apart."""
+    limits = Access(connections=1000, rate=Rate(1_000_000, "second"))
     return [
         Mode("router", services=0, conntrack=False),
         Mode(VIP_CHECKS, services=0, conntrack=False, vip_checks=True),
@@ -158,6 +182,8 @@ def modes() -> list[Mode]:
         ours(1, syn_proxy=True),
         Mode(RATED, nft=NAT_HOOK + fullnat(1, above=1_000_000)),
         Mode(PROXIED, nft=NAT_HOOK + fullnat(1), headers=True),
+        Mode(LISTED, nft=NAT_HOOK + fullnat(1) + access(Access(deny=("long",)))),
+        Mode(LIMITED, nft=NAT_HOOK + fullnat(1) + access(limits)),
         Mode("NAT, conntrack", nft=FIREWALL),
         Mode("NAT, conntrack, nat hook", nft=NAT_HOOK),
         ours(MANY),
@@ -294,6 +320,8 @@ def main() -> None:
             print_pair(name, cost, costs["router"], VIP_CHECKS_AIM, VIP_CHECKS_AIM)
         if name == RATED:
             print_pair(name, cost, costs["FULLNAT"], RATED_AIM, RATED_AIM)
+        if name == LISTED:
+            print_pair(name, cost, costs["FULLNAT"], LISTED_AIM, LISTED_AIM)
         if name == PROXIED:
             base = costs["FULLNAT"]
             for what, spent, anchor, aim in zip(
@@ -321,7 +349,9 @@ def print_rows(name: str, cost: Cost, nat: Cost) -> None:
 
 def print_pair(name: str, cost: Cost, other: Cost, floor: float, aim: float) -> None:
     """Print the rows of a mode for new and for kept connections."""
-    against = {VIP_CHECKS: "a router", RATED: "FULLNAT"}.get(name, "IPVS NAT, 1,000 times")
+    against = {VIP_CHECKS: "a router", RATED: "FULLNAT", LISTED: "FULLNAT"}.get(
+        name, "IPVS NAT, 1,000 times"
+    )
     for what, spent, anchor in (("new", cost.fresh, other.fresh), ("kept", cost.kept, other.kept)):
         print(Row("D1", f"{what}: {name}", spent, against, anchor, floor, aim), flush=True)
 

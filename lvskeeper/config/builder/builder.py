@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Any, Final, final
 
 from msgspec import Struct, convert
 
+from lvskeeper.config.builder.address_lists import read_lists
 from lvskeeper.config.builder.blocks import BlockReader, RegexCompiler, any_regex
 from lvskeeper.config.builder.checks import read_check
 from lvskeeper.config.builder.findings import Script
@@ -111,33 +112,28 @@ class Builder(BlockReader):
         values: dict[str, object] = {}
         given: dict[str, object] = {}
         lists: dict[str, list[object]] = {}
+        address_groups: list[Directive] = []
         vrrp: VrrpBuilder | None = None
         for directive, keyword in self.block(ROOT, directives, values):
             if keyword.name in ROOT_NAMES:
                 vrrp = vrrp or self.vrrp()
                 vrrp.add(directive, keyword)
-                continue
-            if keyword.name == "global_defs":
+            elif keyword.name == "global_defs":
                 self.global_defs(directive, given)
-                continue
-            if keyword.name == "SSL":
-                files = values.setdefault("ssl", {})
-                assert isinstance(files, dict)
-                self.block("SSL", directive.children or (), files)
-                for line in directive.children or ():
-                    if line.words[0] == "password":
-                        self.clear_text(line)
-                continue
-            if keyword.name in {"state_sync", "cluster"}:
+            elif keyword.name == "SSL":
+                self.ssl(directive, values)
+            elif keyword.name in {"state_sync", "cluster"}:
                 self.merged(directive, keyword.name, values)
-                continue
-            item = (
-                self.virtual_server(directive)
-                if keyword.name == "virtual_server"
-                else self.group(directive, keyword.name)
-            )
-            if item is not None:
-                lists.setdefault(keyword.key, []).append(item)
+            elif keyword.entries is not None:
+                address_groups += [directive] if self.head(directive, keyword) else []
+            else:
+                item = (
+                    self.virtual_server(directive)
+                    if keyword.name == "virtual_server"
+                    else self.group(directive, keyword.name)
+                )
+                if item is not None:
+                    lists.setdefault(keyword.key, []).append(item)
         of_vrrp = {key: given.pop(key) for key in GLOBAL_KEYS & given.keys()}
         if vrrp is not None or of_vrrp:
             blocks, broken = vrrp.finish() if vrrp is not None else ({}, [])
@@ -145,8 +141,18 @@ class Builder(BlockReader):
             self.broken += broken
             self.origin.vrrp = vrrp.origin if vrrp is not None else VrrpOrigin(self.origin.globals)
         values["global_defs"] = given
+        values["address_lists"] = read_lists(self, address_groups)
         values.update({name: tuple(items) for name, items in lists.items()})
         return values
+
+    def ssl(self, directive: Directive, values: dict[str, object]) -> None:
+        """Read an ``SSL`` block."""
+        files = values.setdefault("ssl", {})
+        assert isinstance(files, dict)
+        self.block("SSL", directive.children or (), files)
+        for line in directive.children or ():
+            if line.words[0] == "password":
+                self.clear_text(line)
 
     def merged(self, directive: Directive, name: str, values: dict[str, object]) -> None:
         """Read ``state_sync`` or ``cluster``; like ``global_defs``, several blocks are merged."""

@@ -281,6 +281,12 @@ class Code(Enum):
         "With DR or TUN, the checks do not notice real servers without the virtual address.",
         "Add `check_vip`.",
     )
+    ADDRESS_LIST = (
+        "LK0367",
+        "A list of clients is undefined or unreadable, has an invalid entry, or allows no client.",
+        "Write one address, network or range per line.",
+    )
+    ACCESS = "LK0368", "`allow` has no network of the address family of its virtual server."
 
     EXPOSED_KEY = "LK0401", "Other users can read or write the file of a key."
     HMAC = "LK0402", "The keys of an auth_hmac block are invalid."

@@ -9,7 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from lvskeeper.config.diagnostics.suppressed import codes_off
-from lvskeeper.config.keywords import checks, cluster, fullnat, state_sync, vrrp
+from lvskeeper.config.keywords import access, checks, cluster, fullnat, state_sync, vrrp
 from lvskeeper.config.keywords import keyword as k
 from lvskeeper.config.keywords import unsupported as unserved
 from lvskeeper.config.keywords.control import CONTROL_SOCKET
@@ -17,8 +17,9 @@ from lvskeeper.config.keywords.keyword import Keyword
 from lvskeeper.config.keywords.origin import dated
 from lvskeeper.config.values import checks as c
 from lvskeeper.config.values import readers as v
+from lvskeeper.config.values.access import group_entry
 from lvskeeper.config.values.include_check import include_check
-from lvskeeper.config.values.unsupported import listed_address, name
+from lvskeeper.config.values.unsupported import name
 from lvskeeper.ipvs.types import SCHEDULERS
 
 ROOT: Final = ""
@@ -46,6 +47,7 @@ _ROOT: Final = (
         "A virtual server. Without a port, or with port 0, it accepts all ports.",
         read=v.virtual_server, least=2, most=3, key="virtual_servers",
     ),
+    *access.ROOT_BLOCKS,
     checks.ROOT_BLOCK,
     state_sync.ROOT_BLOCK,
     cluster.ROOT_BLOCK,
@@ -165,6 +167,7 @@ _VIRTUAL: Final = (
         "laddr_group_name", "NAME", "Local-address group, for FNAT.", "TD", v.name, least=2,
     ),
     *fullnat.VIRTUAL,
+    *access.VIRTUAL,
     k.bare("ops", "One-packet scheduling (UDP)."),
     k.bare("sh-port", "Scheduler sh: also hash the source port."),
     k.bare("sh-fallback", "Scheduler sh: use another server if the selected one is down."),
@@ -239,7 +242,9 @@ _VIRTUAL: Final = (
     k.value(
         "slow_start", "SECONDS", "Raise the weight of a real server that comes up in ten steps "
         "over this time, so that it is not flooded. For the schedulers wrr, wlc, sed and nq. "
-        "Weights in the IPVS table may be ten times the configured ones meanwhile.", v.seconds(),
+        "Weights in the IPVS table may be 10 times the configured ones meanwhile, with wlc 1,000 "
+        "times. wlc also counts closed connections, so the weight then stays lower until the "
+        "server has as many of them as the others: for two to ten minutes.", v.seconds(),
         default="all at once", origin="L",
     ),
     Keyword(
@@ -345,8 +350,8 @@ NESTED: Final[dict[str, frozenset[str]]] = {
 ENTRY_BLOCKS: Final = {
     "local_address_group": v.local_address,
     "virtual_server_group": v.group_member,
-    "deny_address_group": listed_address,
-    "allow_address_group": listed_address,
+    "deny_address_group": group_entry,
+    "allow_address_group": group_entry,
 }
 """Blocks with entries instead of keywords."""
 

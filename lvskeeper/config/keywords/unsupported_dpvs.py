@@ -8,12 +8,9 @@ from lvskeeper.config.values import checks as c
 from lvskeeper.config.values import readers as v
 from lvskeeper.config.values import unsupported as u
 
-_LISTS: Final = (
-    "write nftables rules instead, because lvskeeper does not support the address lists of DPVS"
-)
 _TUNNELS: Final = "create the tunnel device with `ip link add`"
 _SNAT: Final = "remove it, because IPVS has no SNAT services like DPVS"
-_RATES: Final = "lvskeeper does not limit rates; use nftables rules"
+_RATES: Final = "lvskeeper limits only the connections of each client: see client_rate"
 _CONHASH: Final = "it belongs to the scheduler conhash of DPVS; use mh"
 _PROXY: Final = "write `proxy_protocol v2` in each virtual_server whose servers expect the header"
 _QUIC: Final = (
@@ -22,23 +19,11 @@ _QUIC: Final = (
 _QUIESCENT: Final = "use expire_quiescent_template and expire_nodest_conn in ipvs_sysctls"
 
 
-def _entries(name: str, doc: str) -> Keyword:
-    return Keyword(
-        name, "NAME", doc, "D", v.text, least=2, most=2, block=True, entries=u.listed_address
-    )
-
-
 def _value(name: str, args: str, doc: str, read: v.Reader) -> Keyword:
     return k.value(name, args, doc, read, origin="D")
 
 
 ROOT: Final = (
-    noted(_entries("deny_address_group", "Addresses to reject; `ADDRESS[-LAST]` or `ipset:SET` "
-                   "per line."),
-          "only daddr_group_name uses it, which is not supported"),
-    noted(_entries("allow_address_group", "Addresses to accept; `ADDRESS[-LAST]` or `ipset:SET` "
-                   "per line."),
-          "only waddr_group_name uses it, which is not supported"),
     refuse(k.block("tunnel_group", "NAME", "Tunnel devices.", "D", read=v.text, least=2, most=2),
            _TUNNELS),
 )  # fmt: skip
@@ -46,8 +31,6 @@ ROOT: Final = (
 PROXY: Final = refuse(k.bare("proxy_protocol", "Send PROXY headers to real servers.", "D"), _PROXY)
 
 VIRTUAL: Final = (
-    refuse(_value("daddr_group_name", "NAME", "The deny_address_group.", v.text), _LISTS),
-    refuse(_value("waddr_group_name", "NAME", "The allow_address_group.", v.text), _LISTS),
     noted(_value("hash_target", "sip|qid", "Value that conhash uses.", v.choice("sip", "qid")),
           _CONHASH),
     noted(k.bare("expire_quiescent_conn", "End connections of servers with weight 0.", "D"),

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from lvskeeper.config.builder.builder import Built
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
+from lvskeeper.config.lint.access import lint_access
 from lvskeeper.config.lint.checks import mail_rules, tracking_checks
 from lvskeeper.config.lint.clients_way import lint_clients_way
 from lvskeeper.config.lint.cluster import lint_cluster
@@ -65,6 +66,7 @@ def lint(built: Built, host: Host | None = None) -> list[Diagnostic]:
     found += lint_fullnat(built, sites, pools)
     found += lint_clients_way(sites)
     found += lint_proxy_protocol(sites)
+    found += lint_access(sites, config.address_lists)
     found += lint_state_sync(built)
     found += lint_cluster(built, host)
     found += lint_scripts(built, host)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, Literal, final
 
 from msgspec import field
 
+from lvskeeper.access.spec import Networks
 from lvskeeper.config.model.base import Command, Model, ScriptUser
 from lvskeeper.config.model.checks import Ssl
 from lvskeeper.config.model.rules import Broken, Refusal
@@ -222,6 +223,13 @@ class VirtualServer(Protection, frozen=True):
     smtp_alert: bool | None = None
     vip_bind_dev: str | None = None
     announce: bool = False
+    allow: tuple[str, ...] = ()
+    """Names in :attr:`Config.address_lists`; ``deny`` and ``no_track`` have such names too."""
+    deny: tuple[str, ...] = ()
+    no_track: tuple[str, ...] = ()
+    client_connections: int = 0
+    client_rate: tuple[int, str] | None = None
+    client_refusal: Literal["reject", "drop"] = "reject"
     real_servers: tuple[RealServer, ...] = ()
 
     def sends_header(self, settings: ServerSettings) -> bool:
@@ -381,6 +389,8 @@ class Config(Model, frozen=True):
     local_address_groups: tuple[LocalAddressGroup, ...] = ()
     virtual_server_groups: tuple[VirtualServerGroup, ...] = ()
     virtual_servers: tuple[VirtualServer, ...] = ()
+    address_lists: dict[str, Networks] = field(default_factory=dict)
+    """The clients on each line with ``allow``, ``deny`` or ``no_track``, by its text."""
     vrrp: VrrpConfig | None = None
     state_sync: StateSync | None = None
     cluster: Cluster | None = None

@@ -135,8 +135,8 @@ def to_port(word: str, index: int) -> int:
         raise
 
 
-def to_range(word: str, index: int, width: int = 1) -> tuple[Address, int]:
-    """Return the first address and the number of addresses in ``A``, ``A-LAST`` or ``A-B``.
+def range_ends(word: str, index: int, width: int = 1) -> tuple[Address, Address]:
+    """Return the first and the last address of ``A``, ``A-LAST`` or ``A-B``.
 
     LAST is the last byte of an IPv4 address in decimal, or the last *width* bytes of an IPv6
     address in hexadecimal. Local addresses of the FULLNAT fork use one byte, keepalived's groups
@@ -145,16 +145,22 @@ def to_range(word: str, index: int, width: int = 1) -> tuple[Address, int]:
     head, dash, tail = word.partition("-")
     first = to_address(head, index)
     if not dash:
-        return first, 1
+        return first, first
     if "." in tail or ":" in tail:
         last = to_address(tail, index)
     else:
         last = _range_end(first, tail, index, 1 if len(first) == 4 else width)
     if len(last) != len(first):
         raise BadValueError(index, "the range begins and ends with different address families")
-    count = int.from_bytes(last) - int.from_bytes(first) + 1
-    if count < 1:
+    if last < first:
         raise BadValueError(index, f"the range ends before it starts: {format_address(last)}")
+    return first, last
+
+
+def to_range(word: str, index: int, width: int = 1) -> tuple[Address, int]:
+    """Return the first address and the number of addresses of a range; see :func:`range_ends`."""
+    first, last = range_ends(word, index, width)
+    count = int.from_bytes(last) - int.from_bytes(first) + 1
     if count > MAX_RANGE:
         raise BadValueError(
             index, f"the range has {count} addresses, but {MAX_RANGE} is the maximum"

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from lvskeeper.config.values import readers as v
-from lvskeeper.config.values.numbers import to_int, to_range
+from lvskeeper.config.values.numbers import to_int
 from lvskeeper.config.values.pattern import pattern
 from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.config.values.value_type import Kind, type_of, typed
@@ -44,18 +44,6 @@ def polled_link(words: Sequence[str]) -> tuple[str, str]:
     from lvskeeper.config.values.vrrp import to_device
 
     return to_device(words[0], 0), _poll(words)
-
-
-@typed(Kind.WORDS)
-def listed_address(words: Sequence[str]) -> str:
-    """Read an entry ``ADDRESS[-LAST]`` or ``ipset:NAME`` of DPVS's address lists."""
-    word = words[0]
-    if word.startswith("ipset:"):
-        if word == "ipset:":
-            raise BadValueError(0, "ipset: needs the name of a set")
-        return word
-    to_range(word, 0)
-    return word
 
 
 @typed(Kind.WORDS)

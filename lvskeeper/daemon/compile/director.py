@@ -32,6 +32,7 @@ from lvskeeper.config.model.config import (
 )
 from lvskeeper.config.model.vrrp_config import VrrpConfig, VrrpGlobals
 from lvskeeper.config.values.numbers import expand
+from lvskeeper.daemon.compile.access import compile_access, peers_of
 from lvskeeper.daemon.compile.checks import Common, compile_check, first
 from lvskeeper.daemon.compile.joined_servers import join_servers
 from lvskeeper.daemon.compile.notify import director_fifos, mail, script
@@ -156,6 +157,8 @@ def compile_message(config: Config, last: LastCompilation | None = None) -> Dire
         init_notifies=settings.rs_init_notifies,
         script_security=secure,
         tracked=_tracked(config, names),
+        address_lists=config.address_lists,
+        peers=peers_of(config),
     )
     return DirectorMessage(spec, tuple(addresses for *_, addresses in last.specs.values()))
 
@@ -326,6 +329,7 @@ def _virtual_server(
         vip_device=device,
         announce=server.announce,
         slow_start=server.slow_start if server.lb_algo in WEIGHING else 0.0,
+        access=compile_access(server),
     )
 
 

@@ -16,6 +16,7 @@ from lvskeeper.daemon.control.http_server import BoundedHttpServer
 from lvskeeper.daemon.control.status_page import Pages
 from lvskeeper.daemon.ipc.requests import (
     Confirm,
+    Deny,
     GetHandover,
     GetSnapshot,
     ListOverrides,
@@ -67,6 +68,7 @@ ROUTES: Final = (
     Route("POST", "/recordings", WriteRecording),
     Route("GET", "/overrides", ListOverrides),
     Route("POST", "/overrides", Override, ORDER_LIMIT),
+    Route("POST", "/denials", Deny, ORDER_LIMIT),
     Route("GET", "/handover", GetHandover, ORDER_LIMIT),
     Route("POST", "/handover", OrderHandover, ORDER_LIMIT),
     Route("POST", "/reload", Reload, RELOAD_LIMIT),

@@ -1,16 +1,25 @@
 """The status of all nodes of a cluster: answers the others, and asks them."""
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeAlias, final
 
 import msgspec
 
+from lvskeeper.access.denials import Denial
 from lvskeeper.daemon.control.node_changes import message_of, reports_of, view_of
 from lvskeeper.daemon.control.node_client import NodeClient
 from lvskeeper.daemon.control.node_credentials import NodeCredentials, expiry_problem
 from lvskeeper.daemon.control.node_listener import open_listener, serve_nodes
-from lvskeeper.daemon.ipc.requests import GetNode, NodesChanged, Question, RequestError, Response
+from lvskeeper.daemon.ipc.requests import (
+    GetNode,
+    MergeDenials,
+    NodesChanged,
+    Question,
+    RequestError,
+    Response,
+)
 from lvskeeper.daemon.specs.cluster import ClusterSpec, NodeSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.health.agreement import Agreement
@@ -63,7 +72,7 @@ class Cluster:
                     credentials = self._credentials.refresh()
                     if serving is None or serving.done():
                         listener = open_listener(self._spec)
-                        work = serve_nodes(listener, self._credentials, self.report)
+                        work = serve_nodes(listener, self._credentials, self.report, self._fetch)
                         serving = asyncio.create_task(work)
                     problem = expiry_problem(credentials, self._spec.certificate)
                     await self._note(problem, "Renew it; a restart is not needed.")
@@ -102,6 +111,37 @@ class Cluster:
         answers = await asyncio.gather(*map(self._answer, self._spec.nodes))
         return ClusterView(self._spec.own, tuple(answers), self._differences())
 
+    async def spread_denials(self) -> dict[str, str]:
+        """Make the other nodes fetch the orders of ``lvskeeper deny``; return their problems."""
+        self._report = None  # it lacks the latest order
+        others = [node for node in self._spec.nodes if node.name != self._spec.own]
+        problems = await asyncio.gather(*map(self._client.make_fetch, others))
+        return {node.name: problem for node, problem in zip(others, problems, strict=True)}
+
+    async def _fetch(self, name: str) -> None:
+        node = next((one for one in self._spec.nodes if one.name == name), None)
+        view = (await self._answer(node)).view if node else None
+        if view is None or view.director is None:
+            raise RequestError("unavailable", f"{name} does not answer")
+        await self._adopt(view.director.denials)
+
+    async def _adopt(self, denials: tuple[Denial, ...]) -> None:
+        reply = await self._ask(MergeDenials(denials), OWN_LIMIT, "")
+        if reply.problem is not None:
+            raise RequestError(reply.problem.code, reply.problem.message, reply.problem.hint)
+
+    async def _catch_up(self, view: ClusterView) -> None:
+        """Adopt the orders that this node has missed."""
+        known = {
+            node.name: node.view.director.denials
+            for node in view.nodes
+            if node.view is not None and node.view.director is not None
+        }
+        own = set(known.get(view.own, ()))
+        if missed := {one for denials in known.values() for one in denials} - own:
+            with contextlib.suppress(RequestError):  # the next comparison tries again
+                await self._adopt(tuple(missed))
+
     def summary(self) -> ClusterSummary | None:
         """Return what the last comparison found; ``None`` before the first one."""
         if self._answers is None:
@@ -121,6 +161,7 @@ class Cluster:
         now = asyncio.get_running_loop().time()
         for change in self._agreement.update(now, reports_of(view)):
             await self._send(message_of(change, now))
+        await self._catch_up(view)
 
     async def _answer(self, node: NodeSpec) -> NodeAnswer:
         if node.name != self._spec.own:

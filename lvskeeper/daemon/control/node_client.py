@@ -3,12 +3,13 @@
 import os
 import ssl
 from typing import Final, final
+from urllib.parse import quote
 
 import aiohttp
 import msgspec
 
 from lvskeeper.daemon.control.node_credentials import NodeCredentials
-from lvskeeper.daemon.control.node_listener import PATH
+from lvskeeper.daemon.control.node_listener import FETCH_PATH, PATH
 from lvskeeper.daemon.specs.cluster import ClusterSpec, NodeSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.status.nodes import NodeAnswer, NodeView
@@ -37,25 +38,39 @@ class NodeClient:
 
     async def ask(self, node: NodeSpec) -> NodeAnswer:
         """Return the state of *node*, or why it is unknown, within :data:`LIMIT` seconds."""
+        body, problem = await self._send(node, "GET", PATH)
         try:
-            return NodeAnswer(*node, await self._get(node))
+            view = None if problem else msgspec.json.decode(body, type=NodeView)
+        except msgspec.DecodeError as error:
+            view = None
+            problem = f"its answer is not understood, perhaps because of its version: {error}"
+        return NodeAnswer(*node, view, problem)
+
+    async def make_fetch(self, node: NodeSpec) -> str:
+        """Make *node* fetch the state of this node; return why that failed, or an empty text."""
+        path = f"{FETCH_PATH}?node={quote(self._spec.own)}"
+        return (await self._send(node, "POST", path))[1]
+
+    async def _send(self, node: NodeSpec, method: str, path: str) -> tuple[bytes, str]:
+        """Return the body of the answer, or the reason why there is none."""
+        try:
+            return await self._exchange(node, method, path), ""
         except TimeoutError:
             problem = f"no answer within {LIMIT:g} s"
         except aiohttp.ClientError as error:
             problem = _describe(error)
-        except msgspec.DecodeError as error:
-            problem = f"its answer is not understood, perhaps because of its version: {error}"
         except OperatorError as error:
             problem = error.message
         except _RefusedError as error:
             problem = str(error)
-        return NodeAnswer(*node, None, problem)
+        return b"", problem
 
-    async def _get(self, node: NodeSpec) -> NodeView:
+    async def _exchange(self, node: NodeSpec, method: str, path: str) -> bytes:
         credentials = self._credentials.refresh()
         host = f"[{node.address}]" if ":" in node.address else node.address
-        async with self._session.get(
-            f"https://{host}:{self._spec.port}{PATH}",
+        async with self._session.request(
+            method,
+            f"https://{host}:{self._spec.port}{path}",
             headers={"Authorization": f"Bearer {credentials.token.decode()}"},
             ssl=credentials.client,
             server_hostname=node.name,
@@ -70,7 +85,7 @@ class NodeClient:
                 body += piece
                 if len(body) > MAX_ANSWER:
                     raise _RefusedError(f"its answer has more than {MAX_ANSWER} bytes")
-        return msgspec.json.decode(body, type=NodeView)
+        return bytes(body)
 
 
 class _RefusedError(Exception):

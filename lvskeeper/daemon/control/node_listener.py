@@ -1,4 +1,8 @@
-"""The read-only HTTPS listener for the other nodes of a cluster."""
+"""The HTTPS listener for the other nodes of a cluster.
+
+It accepts no data. A node can only ask this one to fetch its state, and must then show its
+certificate.
+"""
 
 import hmac
 import socket
@@ -14,12 +18,15 @@ from lvskeeper.daemon.specs.cluster import ClusterSpec
 from lvskeeper.errors import ExitStatus, OperatorError
 
 PATH: Final = "/v1/node"
+FETCH_PATH: Final = "/v1/fetch"
 MAX_CONNECTIONS: Final = 32
 """Connections at the same time: two for each other node of a large cluster."""
 BACKLOG: Final = 32
 
 Report: TypeAlias = Callable[[], Awaitable[bytes]]
 """Returns what this node reports about itself, as JSON."""
+Fetch: TypeAlias = Callable[[str], Awaitable[None]]
+"""Adopts the orders of the node with a name; raises :class:`RequestError`."""
 
 
 def open_listener(spec: ClusterSpec) -> socket.socket:
@@ -43,7 +50,7 @@ def open_listener(spec: ClusterSpec) -> socket.socket:
 
 
 async def serve_nodes(
-    listener: socket.socket, credentials: NodeCredentials, report: Report
+    listener: socket.socket, credentials: NodeCredentials, report: Report, fetch: Fetch
 ) -> None:
     """Answer other nodes on *listener* forever."""
 
@@ -64,8 +71,16 @@ async def serve_nodes(
         except RequestError:
             return _answer(503)
 
+    async def fetch_now(request: web.Request) -> web.Response:
+        try:
+            await fetch(request.query.get("node", ""))
+        except RequestError:
+            return _answer(503)
+        return _answer(200)
+
     app = web.Application(client_max_size=0, middlewares=[admit])
     app.router.add_get(PATH, answer, allow_head=False)
+    app.router.add_post(FETCH_PATH, fetch_now)
     server = BoundedHttpServer(MAX_CONNECTIONS)
     await server.serve(listener, app, tls=lambda: credentials.current.server)
 

@@ -23,6 +23,7 @@ from lvskeeper.daemon.ipc.pending_requests import PendingRequests
 from lvskeeper.daemon.ipc.requests import (
     AccessRules,
     ControlProblem,
+    Deny,
     GetSnapshot,
     NodesChanged,
     Question,
@@ -33,6 +34,7 @@ from lvskeeper.daemon.ipc.requests import (
 from lvskeeper.daemon.runtime.name_lookup import SILENCE, look_up
 from lvskeeper.errors import ExitStatus
 from lvskeeper.kernel.system.namespace import separate_ipvs
+from lvskeeper.observe.status.access_views import DenyResult
 from lvskeeper.observe.status.snapshot import SOCKET_NAME
 
 if TYPE_CHECKING:
@@ -160,8 +162,8 @@ class ControlServer:
     async def ask(self, question: Question, limit: float, by: str) -> Response:
         """Send *question* to the supervisor and return its response.
 
-        A snapshot gets the kernel's data too. Raises :class:`RequestError`, also after *limit*
-        seconds.
+        A snapshot gets the kernel's data too, and a denial reaches the other nodes. Raises
+        :class:`RequestError`, also after *limit* seconds.
         """
         try:
             reply = await self._requests.send(question, limit, by)
@@ -175,6 +177,10 @@ class ControlServer:
             raise RequestError("unavailable", "the daemon is about to stop") from None
         if isinstance(question, GetSnapshot) and question.roles and bytes(reply.body) != b"null":
             return await self._with_kernel(reply)
+        if isinstance(question, Deny) and reply.problem is None and self._cluster is not None:
+            here = msgspec.json.decode(reply.body, type=DenyResult)
+            result = DenyResult(here.denials, await self._cluster.spread_denials())
+            return msgspec.structs.replace(reply, body=msgspec.Raw(msgspec.json.encode(result)))
         return reply
 
     async def _with_kernel(self, reply: Response) -> Response:

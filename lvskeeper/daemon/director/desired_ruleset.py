@@ -68,6 +68,7 @@ def ruleset_of(
     mixed = any(server.forward is Forward.DR for server in servers)
     toa = any(server.toa for server in servers)
     headers = any(virtual.sends_headers for virtual in spec.virtual_servers)
+    tracked = tracked or any(map(counts_by_conntrack, spec.virtual_servers))
     one_way = _one_way(spec, every) if tracked or fullnat or proxied or headers else OneWay()
     return Ruleset(
         pools, services, cookies, defences, _hold(spec, pools), one_way, mixed, toa,
@@ -198,3 +199,16 @@ def returns_through_director(virtual: VirtualServerSpec) -> bool:
     Otherwise conntrack sees only half of each connection, and all segments look stray.
     """
     return all(server.forward in {Forward.NAT, Forward.FULLNAT} for server in virtual.servers)
+
+
+def counts_by_conntrack(virtual: VirtualServerSpec) -> bool:
+    """Return whether ``client_connections`` of *virtual* needs its connections in conntrack."""
+    limited = virtual.access is not None and virtual.access.connections > 0
+    return limited and returns_through_director(virtual)
+
+
+def needs_conntrack(virtual: VirtualServerSpec) -> bool:
+    """Return whether IPVS must keep the connections of *virtual* in conntrack (stock kernels)."""
+    defended = virtual.defence.tcp is not TcpDefence.NO and returns_through_director(virtual)
+    translated = virtual.syn_proxy is not None or uses_fullnat(virtual) or virtual.sends_headers
+    return translated or defended or counts_by_conntrack(virtual)

@@ -14,6 +14,7 @@ from typing import Final, final
 
 from lvskeeper.daemon.director.addresses import HostAddresses
 from lvskeeper.daemon.director.announced_addresses import AnnouncedAddresses
+from lvskeeper.daemon.director.client_access import ClientAccess
 from lvskeeper.daemon.director.client_resets import ClientResets
 from lvskeeper.daemon.director.config_warnings import config_warnings, online_cpus
 from lvskeeper.daemon.director.conntrack_sync import STATE_SYNC_INTERVAL, ConntrackSync
@@ -96,6 +97,7 @@ class Reconciler:
         run_dir: Path,
         client: Callable[[], IpvsClient],
         post: Callable[[Mail], None],
+        state_dir: Path,
     ) -> None:
         """*client* creates the IPVS client when it is first needed, *post* sends a mail."""
         self._emit = emit
@@ -106,6 +108,7 @@ class Reconciler:
         self.table: IpvsTable | None = None
         """None while nothing in the kernel is needed."""
         self.nft_ruleset = NftRuleset(emit)
+        self.access = ClientAccess(emit, state_dir)
         self.toa = ToaPrograms(emit, run_dir)
         self._host = HostAddresses()
         self._addresses = LocalAddresses(emit, self._host, left.addresses, self._note_addresses)
@@ -152,6 +155,7 @@ class Reconciler:
         yield self._watch_table()
         yield self._watch_ruleset()
         yield self._watch_addresses()
+        yield from self.access.tend(self.retrying)
         for interval, look in (
             (SLOW_TURN, self._check_surroundings),
             (LOOK_INTERVAL, self._count),
@@ -173,6 +177,7 @@ class Reconciler:
         await self._notifier.close(SCRIPT_PATIENCE)
         self.cookies.close()
         self.nft_ruleset.close()
+        self.access.close()
         for programs in self._at_devices:
             programs.close()
         self.refusal_reports.close()
@@ -182,8 +187,11 @@ class Reconciler:
 
     async def prepare(self, spec: DirectorSpec, table: IpvsTable) -> None:
         """Prepare nftables for *spec*; :meth:`apply` follows. Raises :class:`OperatorError`."""
-        if table.traits.native_fullnat:
-            return
+        if not table.traits.native_fullnat:
+            await self._prepare_ruleset(spec)
+        await self.access.prepare(spec, self.nft_ruleset.own)
+
+    async def _prepare_ruleset(self, spec: DirectorSpec) -> None:
         direct = {
             server.address
             for virtual in spec.virtual_servers
@@ -250,6 +258,7 @@ class Reconciler:
         outcome = await table.sync()
         await self.retrying.guarded("PROXY protocol", partial(self.proxy_headers.settle, spec))
         self._notifier.release()
+        await self.retrying.guarded("access rules", self.access.settle)
         self._vips.hold(self.virtual_servers, table.unserved(keys))
         await self.retrying.guarded("virtual addresses", self._vips.settle)
         for warning in config_warnings(spec, table.traits.dialect, online_cpus()):
@@ -403,7 +412,7 @@ class Reconciler:
         for work in (
             self._vips.release, self.follow, self._remove_services,
             *(programs.remove for programs in self._at_devices), self.nft_ruleset.remove,
-            self._remove_addresses,
+            self.access.remove, self._remove_addresses,
         ):  # fmt: skip
             try:
                 await work()

@@ -44,11 +44,13 @@ from lvskeeper.daemon.ipc.channel import (
 )
 from lvskeeper.daemon.ipc.event_forwarder import EventForwarder
 from lvskeeper.daemon.ipc.requests import (
+    Deny,
     GetHandover,
     GetNode,
     GetRecording,
     GetServed,
     ListOverrides,
+    MergeDenials,
     OrderHandover,
     Override,
     Request,
@@ -65,6 +67,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.system.namespace import separate_ipvs
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.status.access_views import DenyResult
 from lvskeeper.observe.status.views import DirectorView, HandoverProgressView, OverridesView
 
 if TYPE_CHECKING:
@@ -81,6 +84,7 @@ if TYPE_CHECKING:
         | DirectorHealth
         | DirectorFlight
         | ServedView
+        | DenyResult
         | int
     )
 
@@ -108,10 +112,15 @@ class DirectorRole:
         emit: Emit,
         client: Callable[[], IpvsClient] = IpvsClient,
         bfd: socket.socket | None = None,
+        *,
+        state_dir: Path | None = None,
     ) -> None:
-        """Make it; *bfd* is its end of the connection to the bfd role."""
+        """Make it; *bfd* is its end of the connection to the bfd role.
+
+        *state_dir* keeps what must survive a reboot.
+        """
         self._channel = channel
-        self._reconciler = Reconciler(emit, run_dir, client, self._post)
+        self._reconciler = Reconciler(emit, run_dir, client, self._post, state_dir or run_dir)
         self._bfd = (
             BfdClient(asyncio.get_running_loop(), bfd, self._on_session)
             if bfd is not None
@@ -193,10 +202,13 @@ class DirectorRole:
                 view = await reconciler.overrides.view(None, reconciler.virtual_servers, now)
             case Override():
                 view = await self._override(asked.question, asked.by)
+            case Deny() | MergeDenials():
+                view = DenyResult(await reconciler.access.execute(asked.question, asked.by))
             case GetNode():
                 view = await view_health(
                     reconciler.virtual_servers, reconciler.announced.here, reconciler.table
                 )
+                view = replace(view, denials=tuple(reconciler.access.denials.orders.values()))
             case GetServed():
                 view = await served_services(
                     reconciler.virtual_servers, reconciler.table, reconciler.refusals
@@ -230,6 +242,7 @@ class DirectorRole:
             blocking=self._reconciler.firewalls.blocking,
             refusals=self._reconciler.refusals,
             reset_clients=self._reconciler.client_resets.total,
+            access=self._reconciler.access.view(),
         )
 
     async def _hand_over(self, asked: OrderHandover, by: str) -> HandoverProgressView:
@@ -364,7 +377,11 @@ async def _drop(task: "asyncio.Task[None] | None") -> None:
 
 
 def director_main(
-    sock: socket.socket, run_dir: Path, emit: Emit, bfd: socket.socket | None = None
+    sock: socket.socket,
+    run_dir: Path,
+    emit: Emit,
+    bfd: socket.socket | None = None,
+    state_dir: Path | None = None,
 ) -> int:
     """Run the director role on *sock* until its supervisor stops it or ends."""
     separate_ipvs()
@@ -374,7 +391,7 @@ def director_main(
         asyncio.get_running_loop().set_exception_handler(abort_on_unhandled_error)
         channel = await Channel.connect(sock)
         forwarder = EventForwarder(channel, emit)
-        await DirectorRole(channel, run_dir, forwarder.emit, bfd=bfd).run()
+        await DirectorRole(channel, run_dir, forwarder.emit, bfd=bfd, state_dir=state_dir).run()
 
     asyncio.run(main())
     return ExitStatus.OK

@@ -25,6 +25,7 @@ from lvskeeper.health.slow_start import STEPS
 from lvskeeper.health.tally import ProbeTally
 from lvskeeper.ipvs.types import DestKey, Protocol, ServiceFlag
 from lvskeeper.kernel.system.sysctls import read_number
+from lvskeeper.observe.status.access_views import AccessView
 from lvskeeper.observe.status.nodes import DirectorHealth, ServiceHealth
 from lvskeeper.observe.status.served import Served, ServedView
 from lvskeeper.observe.status.views import (
@@ -63,6 +64,7 @@ async def view_director(
     blocking: tuple[BlockingRule, ...] = (),
     refusals: tuple[RefusalView, ...] = (),
     reset_clients: int = 0,
+    access: AccessView | None = None,
 ) -> DirectorView:
     """Return the state of *virtual_servers* at the time *now*, with pools, cookies and overrides.
 
@@ -96,6 +98,7 @@ async def view_director(
         handover=handover,
         blocking=blocking,
         refusals=refusals,
+        access=access,
     )
 
 

@@ -6,11 +6,10 @@ from typing import Final, final
 
 from msgspec import Struct, field
 
-from lvskeeper.daemon.director.desired_ipvs import uses_fullnat
-from lvskeeper.daemon.director.desired_ruleset import returns_through_director
+from lvskeeper.daemon.director.desired_ruleset import needs_conntrack, returns_through_director
 from lvskeeper.daemon.director.ping_range import PING_RANGE, allow_ping, pings
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
-from lvskeeper.daemon.specs.director import DirectorSpec, TcpDefence, VirtualServerSpec
+from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.dialect import Dialect, Traits
 from lvskeeper.ipvs.types import Family, Forward
@@ -202,18 +201,6 @@ class ManagedSysctls:
             self._emit(new)
 
 
-def _translated(spec: DirectorSpec) -> Iterator[VirtualServerSpec]:
-    """Return the virtual servers that need conntrack on a stock kernel."""
-    return (
-        item
-        for item in spec.virtual_servers
-        if item.syn_proxy
-        or uses_fullnat(item)
-        or item.sends_headers
-        or (item.defence.tcp is not TcpDefence.NO and returns_through_director(item))
-    )
-
-
 def _asked(spec: DirectorSpec) -> Iterator[Requirement]:
     return (Requirement(f"{BELOW}/{name}", value, ASKED_FOR) for name, value in spec.sysctls)
 
@@ -227,7 +214,7 @@ def _needs_of(spec: DirectorSpec, traits: Traits) -> _Needs:
             for key in virtual.keys
         )
         return _Needs(pings=pings(spec), checksums=ipv6 and traits.dialect is Dialect.FORK_V3)
-    translated = list(_translated(spec))
+    translated = list(filter(needs_conntrack, spec.virtual_servers))
     families = {key.family for virtual in translated for key in virtual.keys}
     cookies = any(virtual.syn_proxy for virtual in translated)
     forwards = {
@@ -253,7 +240,7 @@ def _needs_of(spec: DirectorSpec, traits: Traits) -> _Needs:
 def servers_behind(spec: DirectorSpec) -> dict[str, tuple[Address, ...]]:
     """Return by LIP device some of the IPv4 real servers that reply to its LIPs."""
     by_pool: dict[str, dict[Address, None]] = {}
-    for virtual in _translated(spec):
+    for virtual in filter(needs_conntrack, spec.virtual_servers):
         behind = by_pool.setdefault(virtual.pool, {})
         for server in virtual.real_servers if len(behind) < MAX_WAYS else ():
             if Family.of(server.address) is Family.INET:

@@ -9,6 +9,7 @@ from typing import Annotated, Final, Literal, TypeAlias, final
 
 import msgspec
 
+from lvskeeper.access.denials import Denial
 from lvskeeper.daemon.specs.cluster import ClusterSpec
 from lvskeeper.observe.status.nodes import DifferenceView
 from lvskeeper.observe.status.snapshot import Problem
@@ -78,6 +79,25 @@ class Override(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True
 
 
 @final
+class Deny(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
+    """Director: refuse clients at all virtual servers, or with *lift* serve them again."""
+
+    networks: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
+    for_seconds: Annotated[float, msgspec.Meta(gt=0, le=3650 * 86_400)] | None = None
+    reason: str = ""
+    lift: bool = False
+    force: bool = False
+    """Accept a very large network."""
+
+
+@final
+class MergeDenials(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
+    """Director: adopt the orders of another node, as far as they are later than the known ones."""
+
+    denials: tuple[Denial, ...]
+
+
+@final
 class GetHandover(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
     """Director: return the progress of a handover."""
 
@@ -124,6 +144,8 @@ RoleQuestion: TypeAlias = (
     | GetRecording
     | ListOverrides
     | Override
+    | Deny
+    | MergeDenials
     | GetHandover
     | OrderHandover
     | Withdraw

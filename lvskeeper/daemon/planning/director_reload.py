@@ -51,9 +51,12 @@ _SETTINGS: Final[dict[str, Meaning]] = {
     "mail": ("mail of the director", Effect.NOTHING),
     "init_notifies": ("rs_init_notifies", Effect.NOTHING),
     "tracked": ("the virtual servers that VRRP tracks", Effect.NOTHING),
+    "peers": ("the directors that are never refused", Effect.NOTHING),
     "script_security": ("enable_script_security", Effect.NOTHING),
 }
-_SHOWN_ELSEWHERE: Final = frozenset({"virtual_servers", "pools", "sysctls", "sync", "state_sync"})
+_SHOWN_ELSEWHERE: Final = frozenset(
+    {"virtual_servers", "pools", "sysctls", "sync", "state_sync", "address_lists"}
+)
 _VIRTUAL: Final[dict[str, Meaning]] = {
     "quorum": ("quorum, hysteresis", Effect.NOTHING),
     "alpha": ("alpha", Effect.NOTHING),
@@ -72,6 +75,7 @@ _VIRTUAL: Final[dict[str, Meaning]] = {
     "suspends": ("ha_suspend", Effect.NOTHING),
     "announce": ("announce", Effect.NOTHING),
     "slow_start": ("slow_start", Effect.NOTHING),
+    "access": ("access rules", Effect.IN_PLACE),
 }
 _IN_TABLE: Final = frozenset(
     {
@@ -107,6 +111,7 @@ def compare_director(old: DirectorSpec, new: DirectorSpec) -> list[Change]:
         *_sysctls(old, new),
         *_local_addresses(old, new),
         *_ruleset(old, new),
+        *_address_lists(old, new),
         *_services(old, new),
         *_virtual_addresses(old, new),
         *_virtual_servers(old, new),
@@ -159,6 +164,13 @@ def _pool_change(name: str, old: set[LocalAddressSpec], new: set[LocalAddressSpe
     ]
     text = f"local_address_group {name}: {' '.join(parts) or 'other devices'}"
     return Change(text, Effect.IN_PLACE, "addresses")
+
+
+def _address_lists(old: DirectorSpec, new: DirectorSpec) -> Iterator[Change]:
+    for name, networks in new.address_lists.items():
+        if (was := old.address_lists.get(name, networks)) != networks:
+            text = f"`{name}` has other networks: {len(was)} -> {len(networks)}"
+            yield Change(text, Effect.IN_PLACE, "rules")
 
 
 def _ruleset(old: DirectorSpec, new: DirectorSpec) -> Iterator[Change]:

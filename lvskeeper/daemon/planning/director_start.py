@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from msgspec.structs import replace
 
+from lvskeeper.access.rules import OTHERS, Gate, Policy, Table
+from lvskeeper.daemon.director.access_table import policy_of, read_names
 from lvskeeper.daemon.director.desired_ipvs import (
     Prior,
     entries,
@@ -82,6 +84,7 @@ def plan(
     changes = list(_addresses(spec, owned, present))
     if not client.traits.native_fullnat:
         changes += _ruleset(spec, _served(spec, known), own)
+    changes += _access(spec)
     groups = local_pools(spec)
     desired: dict[ServiceKey, Entry] = {}
     for virtual in spec.virtual_servers:
@@ -163,6 +166,20 @@ def _ruleset(
         return [Change(f"add nftables ruleset: {summary(wanted)}", impact, "rules")]
     texts = differences_from(wanted, found)
     return [Change(f"change nftables ruleset: {text}", impact, "rules") for text in texts]
+
+
+def _access(spec: DirectorSpec) -> Iterator[Change]:
+    """Yield the change of the access rules, as far as the names in the kernel's table show it."""
+    wanted = policy_of(spec)
+    found = read_names()
+    for gate in wanted.gates:
+        if not Table(Policy((gate,), lists=wanted.lists)).is_in(found):
+            yield Change(
+                f"set access rules of {gate.name}: {gate.access}", Effect.IN_PLACE, "rules"
+            )
+    names = {gate.named("gate") for gate in (*wanted.gates, Gate(OTHERS, ()))}
+    for chain in sorted(one for one in found.chains - names if one.startswith("gate.")):
+        yield Change(f"remove access rules: chain {chain}", Effect.IN_PLACE, "rules")
 
 
 def _vips(

@@ -42,9 +42,11 @@ from lvskeeper.daemon.ipc.channel import (
 )
 from lvskeeper.daemon.ipc.event_forwarder import EventForwarder
 from lvskeeper.daemon.ipc.requests import (
+    Deny,
     GetRecording,
     GetServed,
     ListOverrides,
+    MergeDenials,
     Override,
     Request,
     Response,
@@ -290,7 +292,7 @@ class DryRun:
             case GetServed():
                 served = await served_services(self._virtual_servers, self._table, ())
                 body = msgspec.Raw(msgspec.json.encode(served))
-            case Override():
+            case Override() | Deny() | MergeDenials():
                 problem = Problem(
                     "refused", "a dry run changes nothing", "Send the request to the real daemon."
                 )

@@ -9,6 +9,7 @@ from typing import Final, TypeAlias, final
 
 from msgspec import Struct
 
+from lvskeeper.access.spec import Access, Networks
 from lvskeeper.daemon.specs.common import Fifo, MailSpec, Script
 from lvskeeper.health.spec import CheckSpec, QuorumSpec
 from lvskeeper.ipvs.kernel_info import SyncDaemon, Timeouts
@@ -169,6 +170,7 @@ class VirtualServerSpec(Struct, frozen=True, omit_defaults=True):
     """Seconds in which a real server that comes up gets its whole share; 0: at once."""
     ordered: bool = False
     """Whether its scheduler must choose the same servers on all nodes of a cluster."""
+    access: Access | None = None
 
     @property
     def addresses(self) -> tuple[Address, ...]:
@@ -256,3 +258,7 @@ class DirectorSpec(Struct, frozen=True, omit_defaults=True):
     """``enable_script_security``: root runs no script that another user could change."""
     tracked: tuple[tuple[str, tuple[str, ...]], ...] = ()
     """Each entry of ``track_virtual_server``, with the names of its virtual servers."""
+    address_lists: dict[str, Networks] = {}
+    """The lists that the access rules name."""
+    peers: tuple[Address, ...] = ()
+    """The addresses of the directors, as far as the file has them; they are never refused."""

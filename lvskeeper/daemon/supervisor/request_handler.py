@@ -12,12 +12,14 @@ from lvskeeper import __version__
 from lvskeeper.daemon.ipc.requests import (
     NOTHING,
     Confirm,
+    Deny,
     GetHandover,
     GetNode,
     GetRecording,
     GetServed,
     GetSnapshot,
     ListOverrides,
+    MergeDenials,
     OrderHandover,
     Override,
     ReadEvents,
@@ -125,7 +127,14 @@ class RequestHandler:
             match asked.question:
                 case GetSnapshot() | GetNode():
                     return await self._state(asked.number, asked.question)
-                case ListOverrides() | Override() | GetHandover() | OrderHandover():
+                case (
+                    ListOverrides()
+                    | Override()
+                    | Deny()
+                    | MergeDenials()
+                    | GetHandover()
+                    | OrderHandover()
+                ):
                     director, limit = self._role_manager.director, ORDER_LIMIT
                     reply = await self.ask_role(director, asked.question, asked.by, limit)
                     return Response(asked.number, reply.body, reply.problem)

@@ -370,6 +370,7 @@ class RepeatsSuppressed(Event, frozen=True):
 def catalogue() -> tuple[type[Event], ...]:
     """Return all event classes, sorted by name."""
     # Their classes register themselves
+    import lvskeeper.observe.events.access
     import lvskeeper.observe.events.bfd
     import lvskeeper.observe.events.cluster
     import lvskeeper.observe.events.dry_run

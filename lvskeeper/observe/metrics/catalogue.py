@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from typing import Final
 
+from lvskeeper.observe.metrics.access import ACCESS_METRICS
 from lvskeeper.observe.metrics.bfd import BFD_METRICS
 from lvskeeper.observe.metrics.cluster import CLUSTER_METRICS
 from lvskeeper.observe.metrics.compat import COMPAT_METRICS
@@ -138,6 +139,7 @@ DAEMON_METRICS: Final = (
 METRICS: Final = (
     *DAEMON_METRICS,
     *VRRP_METRICS,
+    *ACCESS_METRICS,
     *BFD_METRICS,
     *CLUSTER_METRICS,
     *SERVICE_METRICS,

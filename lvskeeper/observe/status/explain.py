@@ -11,6 +11,7 @@ from msgspec import Struct
 from lvskeeper.observe.status.causes import BROKEN, SILENT, causes
 from lvskeeper.observe.status.kernel_state import missing_addresses, placement
 from lvskeeper.observe.status.override_text import in_words
+from lvskeeper.observe.status.text_access import explain_access
 from lvskeeper.observe.status.text_table import count, format_age
 from lvskeeper.observe.status.text_table import in_words as in_names
 from lvskeeper.observe.status.views import (
@@ -75,6 +76,7 @@ def explain_virtual(
     because += _holders(virtual, router)
     because += _pool(virtual, director)
     because += _cookies(virtual, delay)
+    because += map(Reason, explain_access(director.access, virtual.name, delay))
     because += map(Reason, causes(virtual))
     changes = _what_gains(virtual, delay) if virtual.state != "up" else _what_loses(virtual)
     return Explanation(Reason(f"{virtual.name} {how}.", tuple(because)), tuple(changes))

@@ -4,6 +4,8 @@ from typing import final
 
 import msgspec
 
+from lvskeeper.access.denials import Denial
+
 
 @final
 class ServiceHealth(msgspec.Struct, frozen=True):
@@ -22,6 +24,8 @@ class DirectorHealth(msgspec.Struct, frozen=True):
     virtual_servers: dict[str, ServiceHealth]
     announced: tuple[str, ...]
     """Virtual addresses that the node has on a device, where a routing daemon finds them."""
+    denials: tuple[Denial, ...] = ()
+    """The orders of ``lvskeeper deny`` that it knows, also ended ones."""
 
 
 @final

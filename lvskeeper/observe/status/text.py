@@ -12,6 +12,7 @@ from lvskeeper.observe.status.explain_vrrp import priority_text
 from lvskeeper.observe.status.kernel_state import missing_addresses
 from lvskeeper.observe.status.override_text import state_of
 from lvskeeper.observe.status.snapshot import DaemonView, Snapshot
+from lvskeeper.observe.status.text_access import denial_table, refused_table
 from lvskeeper.observe.status.text_bfd import bfd_section
 from lvskeeper.observe.status.text_nodes import cluster_lines
 from lvskeeper.observe.status.text_table import (
@@ -34,7 +35,7 @@ from lvskeeper.observe.status.views import (
 from lvskeeper.observe.status.virtual_names import names_of
 
 MAX_DOWN: Final = 20
-"""Highest number of real servers that the overview lists as down."""
+"""Highest number of failed real servers, or of denied clients, that the overview lists."""
 
 
 def render_status(snapshot: Snapshot, now: float, *, wide: bool = False) -> str:
@@ -53,6 +54,11 @@ def render_status(snapshot: Snapshot, now: float, *, wide: bool = False) -> str:
         parts.append(str(trouble))
     if director is not None and any(map(_has_override, director.virtual_servers)):
         parts.append(str(override_section(snapshot, now, wide=wide)))
+    access = (
+        access_section(snapshot, now, wide=wide),
+        denial_section(snapshot, now, most=MAX_DOWN),
+    )
+    parts += (str(one) for one in access if one.rows)
     if director is not None and director.pools:
         parts.append(str(pool_section(snapshot, now, wide=wide)))
     parts += map(str, client_address_sections(snapshot, now))
@@ -484,6 +490,21 @@ def _plus(seconds: float | None, delay: float) -> float | None:
     return None if seconds is None else seconds + delay
 
 
+def access_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Section:
+    """Return the table of the virtual servers with access rules."""
+    director = snapshot.director
+    return refused_table(director.access if director else None, _age(director, now), wide=wide)
+
+
+def denial_section(
+    snapshot: Snapshot, now: float, *, wide: bool = False, most: int | None = None
+) -> Section:
+    """Return the table of the orders of ``lvskeeper deny``; unless *wide*, *most* of them."""
+    director = snapshot.director
+    view = director.access if director else None
+    return denial_table(view, _age(director, now), None if wide else most)
+
+
 SECTIONS: Final[dict[str, Callable[..., Section]]] = {
     "vs": virtual_section,
     "rs": server_section,
@@ -491,6 +512,8 @@ SECTIONS: Final[dict[str, Callable[..., Section]]] = {
     "bfd": bfd_section,
     "checks": check_section,
     "overrides": override_section,
+    "access": access_section,
+    "denials": denial_section,
     "lips": pool_section,
     "sync": state_sync_section,
 }

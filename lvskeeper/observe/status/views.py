@@ -11,6 +11,7 @@ from typing import Final, final
 from msgspec import Struct
 
 from lvskeeper.firewall.blocked import BlockingRule
+from lvskeeper.observe.status.access_views import AccessView
 
 STALE_AFTER: Final = 5.0
 """Seconds after which a view counts as outdated."""
@@ -390,6 +391,8 @@ class DirectorView(Struct, frozen=True):
     """Rules of firewalls on this machine that stop all clients of a service."""
     refusals: tuple[RefusalView, ...] = ()
     """What the director lacks besides :attr:`VirtualView.refused`."""
+    access: AccessView | None = None
+    """``None`` without access rules and orders of ``lvskeeper deny``."""
 
 
 @final

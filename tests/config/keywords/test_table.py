@@ -170,6 +170,11 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         ("lb_kind", "TUN type gue port 6080 remcsum", GUE),
         ("lvs_method", "DR", Forwarding(method="DR")),
         ("laddr_group_name", "g", "g"),
+        *((name, "10.0.0.0/8", (f"{name} 10.0.0.0/8",)) for name in ("allow", "deny", "no_track")),
+        *((f"{letter}addr_group_name", "g", None) for letter in "wdb"),
+        ("client_connections", "200", 200),
+        ("client_rate", "50/s", (50, "second")),
+        ("client_refusal", "drop", "drop"),
         ("syn_proxy", "off", False),
         ("syn_proxy", "above 1000/s", SynRate(1000)),
         *PROTECTION,
@@ -374,6 +379,8 @@ def test_values(block: str, name: str, good: str, value: object) -> None:
     found = loaded(block, f"{name} {good}")
     if name == "laddr_group_name":  # the group does not exist, and that is all
         assert [one.code for one in found.errors] == [Code.POOL_UNKNOWN]
+    elif name.endswith("addr_group_name"):
+        assert [one.code for one in found.errors] == [Code.ADDRESS_LIST]
     else:
         assert found.config is not None, found.diagnostics
         assert getattr(item(found.config, block), BLOCKS[block][name].key) == value

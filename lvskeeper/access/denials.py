@@ -1,0 +1,118 @@
+"""What ``lvskeeper deny`` has ordered on this director and on the others.
+
+For each network the latest order holds. An ended order is kept for a while, so that a node that
+was away does not bring an older one back. Times are seconds since 1970, because nodes compare them.
+"""
+
+from collections.abc import Iterable
+from heapq import nlargest
+from ipaddress import ip_network
+from math import inf
+from typing import Final, final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from lvskeeper.access.spec import Networks
+from lvskeeper.units import escape_controls
+
+MOST: Final = 10_000
+"""Orders in force, and as many ended ones."""
+KEPT: Final = 30 * 86_400.0
+"""Seconds for which an ended order is kept."""
+MAX_REASON: Final = 200
+"""Characters."""
+
+
+@final
+class Denial(Struct, frozen=True):
+    """An order to refuse a network, or the end of one."""
+
+    network: str
+    given: float
+    until: float | None
+    """``None`` for ever."""
+    by: str = ""
+    node: str = ""
+    """The machine on which it was given."""
+    reason: str = ""
+    lifted: bool = False
+    """Whether it is an ``undeny``, which has ended whatever the clocks say."""
+
+    @property
+    def end(self) -> float:
+        """When it ends."""
+        return inf if self.until is None else self.until
+
+    def holds(self, now: float) -> bool:
+        """Return whether it is in force."""
+        return not self.lifted and now < self.end
+
+
+def network_name(text: str) -> str:
+    """Return the usual form of an address or a network; raise ``ValueError`` with the reason."""
+    try:
+        loose = ip_network(text, strict=False)
+    except ValueError:
+        loose = None
+    if loose is None or "%" in text:
+        raise ValueError(f"'{escape_controls(text)}' is neither an address nor a network")
+    if loose.network_address != ip_network(text.partition("/")[0]).network_address:
+        raise ValueError(f"{text} is an address in the network {loose}: name one of them")
+    if mapped := getattr(loose.network_address, "ipv4_mapped", None):
+        loose = ip_network((mapped, loose.prefixlen - 96))  # as servers log IPv4 clients
+    return str(loose.network_address if loose.num_addresses == 1 else loose)
+
+
+@final
+class Denials(Struct, frozen=True):
+    """The latest order for each network."""
+
+    orders: dict[str, Denial] = {}
+
+    def holding(self, now: float) -> list[Denial]:
+        """Return the orders in force, the oldest first."""
+        found = [one for one in self.orders.values() if one.holds(now)]
+        return sorted(found, key=lambda one: (one.given, one.network))
+
+    def latest(self, order: Denial) -> Denial:
+        """Return *order* so that it replaces the known one, even if another clock is ahead."""
+        known = self.orders.get(order.network)
+        if known is None or known.given < order.given:
+            return order
+        return replace(order, given=known.given + 0.001)
+
+    def merged(self, orders: Iterable[Denial], now: float) -> "Denials":
+        """Return these orders and the later ones of *orders*; invalid ones are left out."""
+        found = dict(self.orders)
+        for one in orders:
+            known = found.get(one.network)
+            if _is_later(one, known) if known else _is_network(one.network):
+                found[one.network] = replace(
+                    one, by=_plain(one.by), node=_plain(one.node), reason=_plain(one.reason)
+                )
+        holding = [one for one in found.values() if one.holds(now)]
+        ended = [one for one in found.values() if not one.holds(now) and one.end > now - KEPT]
+        kept = holding + nlargest(MOST, ended, key=lambda one: (one.end, one.network))
+        return Denials({one.network: one for one in kept})
+
+
+def networks_of(orders: Iterable[Denial]) -> Networks:
+    """Return the networks of *orders* as a list."""
+    found = (ip_network(one.network) for one in orders)
+    return Networks.of((one.network_address.packed, one.prefixlen) for one in found)
+
+
+def _is_later(one: Denial, other: Denial) -> bool:
+    return (one.given, one.node) > (other.given, other.node)
+
+
+def _is_network(text: str) -> bool:
+    try:
+        return network_name(text) == text
+    except ValueError:
+        return False
+
+
+def _plain(text: str) -> str:
+    return escape_controls(text)[:MAX_REASON]

@@ -1,0 +1,92 @@
+"""The access rules of a virtual server, and lists of networks."""
+
+from collections.abc import Iterable, Iterator
+from enum import StrEnum
+from typing import NamedTuple, Self, TypeAlias, final
+
+from msgspec import Struct
+
+from lvskeeper.units import Address
+
+Network: TypeAlias = tuple[bytes, int]
+"""The packed first address, and the prefix length."""
+
+
+class Prefixes(NamedTuple):
+    """Networks of one family and one prefix length."""
+
+    size: int
+    """Bytes of an address: 4 or 16."""
+    length: int
+    packed: bytes
+    """Their first addresses, sorted."""
+
+    def addresses(self) -> Iterator[Address]:
+        """Return the first address of each network."""
+        size, packed = self.size, self.packed
+        return (Address(packed[at : at + size]) for at in range(0, len(packed), size))
+
+
+@final
+class Networks(Struct, frozen=True):
+    """A list of networks. It is packed, because it may have a million of them."""
+
+    parts: tuple[Prefixes, ...] = ()
+
+    @classmethod
+    def of(cls, networks: Iterable[Network]) -> Self:
+        """Return the list of *networks*, without duplicates."""
+        found: dict[tuple[int, int], set[bytes]] = {}
+        for address, length in networks:
+            found.setdefault((len(address), length), set()).add(address)
+        return cls(tuple(Prefixes(*kind, b"".join(sorted(found[kind]))) for kind in sorted(found)))
+
+    def __len__(self) -> int:
+        return sum(len(part.packed) // part.size for part in self.parts)
+
+
+class Rate(NamedTuple):
+    """``client_rate``."""
+
+    connections: int
+    unit: str
+    """``second`` or ``minute``."""
+
+    def __str__(self) -> str:
+        return f"{self.connections}/{self.unit[0]}"
+
+
+@final
+class Access(Struct, frozen=True, omit_defaults=True):
+    """The access rules of a virtual server; the name of a list is its line in the file."""
+
+    allow: tuple[str, ...] = ()
+    deny: tuple[str, ...] = ()
+    no_track: tuple[str, ...] = ()
+    connections: int = 0
+    """Most open connections of a client; 0 for no limit."""
+    rate: Rate | None = None
+    silent: bool = False
+    """Whether refused clients get no answer."""
+
+    @property
+    def lists(self) -> tuple[str, ...]:
+        """The names of all its lists."""
+        return (*self.allow, *self.deny, *self.no_track)
+
+    def __str__(self) -> str:
+        words = [*self.lists]
+        words += [f"client_connections {self.connections}"] if self.connections else []
+        words += [f"client_rate {self.rate}"] if self.rate else []
+        return ", ".join(words + ["client_refusal drop"] * self.silent)
+
+
+@final
+class Cause(StrEnum):
+    """Why a client is refused: the keyword, or the command ``lvskeeper deny``."""
+
+    ALLOW = "allow"
+    DENY = "deny"
+    CONNECTIONS = "client_connections"
+    RATE = "client_rate"
+    COMMAND = "command"

@@ -1,0 +1,81 @@
+"""``lvskeeper deny``: refuse an address at all virtual servers, on all nodes."""
+
+import argparse
+import sys
+
+from lvskeeper.cli import orders
+from lvskeeper.cli.client import Client
+from lvskeeper.cli.output import print_json
+from lvskeeper.errors import ExitStatus
+from lvskeeper.observe.status.access_views import DenyResult
+from lvskeeper.observe.status.text_access import ends_text
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declare the options of ``deny``."""
+    add_networks(parser)
+    parser.add_argument(
+        "--for", dest="lasts", type=_lasting, metavar="TIME",
+        help="serve it again after this time, such as 1h (default: never)",
+    )  # fmt: skip
+    parser.add_argument(
+        "--why", "--reason", default="", metavar="TEXT", help="text that status shows with it"
+    )
+    parser.add_argument(
+        "--force", action="store_true", help="accept a network larger than /8 (IPv6: /16)"
+    )
+    orders.add_daemon(parser)
+    parser.epilog = (
+        "Its open connections end too. Other ports of this machine, such as SSH, stay open. The "
+        "order survives restarts, and reaches the nodes of the block `cluster`. Exit status: 0 all "
+        "nodes have it, 10 this one has it, and another one gets it when it answers again."
+    )
+
+
+def add_networks(parser: argparse.ArgumentParser) -> None:
+    """Declare the clients."""
+    parser.add_argument(
+        "networks", nargs="+", metavar="NETWORK",
+        help="an address, or a network such as 203.0.113.0/24",
+    )  # fmt: skip
+
+
+def _lasting(text: str) -> float:
+    if not (seconds := orders.duration(text)):
+        raise argparse.ArgumentTypeError("the time must be above 0")
+    return seconds
+
+
+def run(args: argparse.Namespace) -> int:
+    """Deny; return the exit status."""
+    return send(args, for_seconds=args.lasts, reason=args.why, force=args.force)
+
+
+def send(args: argparse.Namespace, **fields: object) -> int:
+    """Send the order, and print where it holds; return the exit status."""
+    client = Client(args.run_dir)
+    result = client.post("/denials", {"networks": args.networks, **fields}, DenyResult)
+    if args.output == "json":
+        print_json(result)
+    else:
+        reached = [name for name, problem in result.nodes.items() if not problem]
+        where = f"here and on {', '.join(reached)}" if reached else "on this director"
+        for one in result.denials:
+            if "lift" in fields:
+                print(f"{one.network}: no longer denied {where}")
+            else:
+                print(f"{one.network}: denied {where}, ends {ends_text(one)}")
+    notes = [
+        f"{name} does not have the order yet, and fetches it when it can: {problem}"
+        for name, problem in result.nodes.items()
+        if problem
+    ]
+    status = ExitStatus.TIMED_OUT if notes else ExitStatus.OK
+    if not result.nodes and client.snapshot().router is not None:
+        notes.append(
+            "repeat the command on the other director: orders reach it only through a block "
+            "`cluster` with token_file, certificate and ca"
+        )
+    for note in notes:
+        print(f"lvskeeper: {note}", file=sys.stderr)
+    return status

@@ -1,0 +1,16 @@
+"""``lvskeeper undeny``: end an order of ``lvskeeper deny``."""
+
+import argparse
+
+from lvskeeper.cli import deny, orders
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declare the options of ``undeny``."""
+    deny.add_networks(parser)
+    orders.add_daemon(parser)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Lift the orders; return the exit status."""
+    return deny.send(args, lift=True)

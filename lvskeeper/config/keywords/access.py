@@ -1,0 +1,62 @@
+"""Keywords of access lists and limits per client."""
+
+from typing import Final
+
+from lvskeeper.config.keywords import keyword as k
+from lvskeeper.config.keywords.keyword import Keyword
+from lvskeeper.config.values import access as a
+from lvskeeper.config.values import readers as v
+
+GROUPS: Final = {
+    "allow": "allow_address_group",
+    "deny": "deny_address_group",
+    "no_track": "allow_address_group",
+}
+"""The kind of group that each keyword names."""
+
+
+def _group(name: str, users: str) -> Keyword:
+    doc = f"Clients for {users}; one `ADDRESS`, `ADDRESS/PREFIX` or `ADDRESS-LAST` per line."
+    return Keyword(name, "NAME", doc, "D", v.text, least=2, block=True, entries=a.group_entry)
+
+
+def _clients(name: str, doc: str) -> Keyword:
+    args = "GROUP|NETWORK ... | file PATH"
+    return Keyword(name, args, doc, "L", a.clients, least=2, most=99, many=True)
+
+
+ROOT_BLOCKS: Final = (
+    _group("allow_address_group", "`allow` and `no_track`"),
+    _group("deny_address_group", "`deny`"),
+)
+
+VIRTUAL: Final = (
+    _clients(
+        "allow", "Serve only these clients. GROUP is an `allow_address_group`. A file has one "
+        "network per line, and a reload reads it again. Several lines add up.",
+    ),
+    _clients(
+        "deny", "Refuse these clients, even if `allow` has them. GROUP is a `deny_address_group`."
+    ),
+    _clients(
+        "no_track", "Clients that no list, limit or `lvskeeper deny` refuses, such as monitoring. "
+        "GROUP is an `allow_address_group`.",
+    ),
+    *(
+        Keyword(name, "NAME", f"The same as `{same} NAME`.", "L" if name[0] == "b" else "D",
+                a.group_name, least=2, many=True, key=same)
+        for name, same in a.DPVS_NAMES.items()
+    ),
+    k.value(
+        "client_connections", "N", "Most open connections of one client: an IPv4 address, or an "
+        "IPv6 /64.", v.integer(1, a.MOST), default="no limit", origin="L",
+    ),
+    k.value(
+        "client_rate", "N/s|N/m", "Most new connections of one client in a second or a minute. It "
+        "may open all N at once.", a.rate, default="no limit", origin="L",
+    ),
+    k.value(
+        "client_refusal", "reject|drop", "Refused clients get a TCP reset or an ICMP error, or "
+        "no answer.", v.choice("reject", "drop"), default="reject", origin="L",
+    ),
+)  # fmt: skip

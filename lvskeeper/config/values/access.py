@@ -1,0 +1,109 @@
+"""Readers of address lists and of limits per client."""
+
+import shlex
+from collections.abc import Sequence
+from ipaddress import ip_address, summarize_address_range
+from typing import Final
+
+from lvskeeper.access.spec import Network
+from lvskeeper.config.values import readers as v
+from lvskeeper.config.values.numbers import range_ends, to_address, to_int
+from lvskeeper.config.values.value_error import BadValueError
+from lvskeeper.config.values.value_type import Kind, typed
+from lvskeeper.config.values.vrrp import file_path
+from lvskeeper.units import Address, format_address
+
+MOST: Final = 1_000_000
+"""Highest limit per client."""
+
+DPVS_NAMES: Final = {
+    "waddr_group_name": "allow",
+    "daddr_group_name": "deny",
+    "baddr_group_name": "deny",
+}
+"""Keywords with one group, and the keywords that mean the same."""
+
+_UNITS: Final = {"s": "second", "m": "minute"}
+_LENGTHS: Final = {str(length): length for length in range(129)}
+
+
+def to_networks(word: str, index: int = 0) -> list[Network]:
+    """Return ``ADDRESS``, ``ADDRESS/PREFIX`` or ``ADDRESS-LAST`` as networks."""
+    if "-" in word:
+        first, last = map(ip_address, range_ends(word, index))
+        parts = summarize_address_range(first, last)
+        return [(one.network_address.packed, one.prefixlen) for one in parts]
+    head, slash, tail = word.partition("/")
+    address = to_address(head, index)
+    bits = 8 * len(address)
+    if not slash:
+        return [(address, bits)]
+    length = _LENGTHS.get(tail, bits + 1)
+    if length > bits:
+        raise BadValueError(index, f"'{tail}' is not a prefix length from 0 to {bits}")
+    if rest := int.from_bytes(address) & (1 << bits - length) - 1:
+        network = format_address(Address((int.from_bytes(address) - rest).to_bytes(len(address))))
+        message = f"{word} is an address in a network, not the network itself"
+        raise BadValueError(index, message, f"Write {network}/{length}, or only {head}.")
+    return [(address, length)]
+
+
+@typed(Kind.WORDS)
+def group_entry(words: Sequence[str]) -> list[Network]:
+    """Read an entry of ``allow_address_group`` or ``deny_address_group``."""
+    if words[0].startswith("ipset:"):
+        hint = "Write its networks into a file, and name that with `allow file` or `deny file`."
+        raise BadValueError(0, "the ipsets of DPVS are not supported", hint)
+    if len(words) > 1:
+        raise BadValueError(1, f"'{words[1]}' is a second entry", "Write one entry per line.")
+    return to_networks(words[0])
+
+
+@typed(Kind.WORDS)
+def clients(words: Sequence[str]) -> str:
+    """Read ``file PATH``, or groups and networks; return the name of the list."""
+    try:
+        if names_file(words):
+            _check_path(words)
+        for index in range(len(words) - 1):
+            v.read_from(words, index, v.text)
+    except BadValueError as bad:
+        bad.fatal = True  # without the line, a virtual server might be open to all
+        raise
+    return list_name(words)
+
+
+def _check_path(words: Sequence[str]) -> None:
+    if len(words) != 3:
+        hint = f"Write for example `{words[0]} file /etc/lvskeeper/clients.txt`."
+        raise BadValueError(len(words) - 1, "file needs exactly one path", hint)
+    v.read_from(words, 1, file_path)
+
+
+def names_file(words: Sequence[str]) -> bool:
+    """Return whether a line with these *words* names a file."""
+    return words[1] == "file" and words[0] not in DPVS_NAMES
+
+
+def list_name(words: Sequence[str]) -> str:
+    """Return a line as the name of its list, with lvskeeper's keyword: ``allow office``."""
+    if words[0] in DPVS_NAMES:
+        return shlex.join((DPVS_NAMES[words[0]], words[1]))
+    return shlex.join(words)
+
+
+@typed(Kind.TEXT)
+def group_name(words: Sequence[str]) -> str:
+    """Read the name of one group, as DPVS does; return the name of the list."""
+    v.text(words)
+    return list_name(words)
+
+
+@typed(Kind.TEXT)
+def rate(words: Sequence[str]) -> tuple[int, str]:
+    """Read ``N/s`` or ``N/m``."""
+    number, _, unit = words[1].partition("/")
+    if unit not in _UNITS:
+        hint = "Write for example 50/s for a second, or 600/m for a minute."
+        raise BadValueError(1, f"'{words[1]}' is not a rate", hint)
+    return to_int(number, 1, 1, MOST), _UNITS[unit]
