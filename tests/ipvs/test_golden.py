@@ -27,7 +27,6 @@ from lvskeeper.ipvs.decode_control import (
     read_timeouts,
 )
 from lvskeeper.ipvs.decode_dump import DestinationReader
-from lvskeeper.ipvs.decode_load import LoadReader
 from lvskeeper.ipvs.decode_stats import DestinationStatsReader
 from lvskeeper.ipvs.decode_traffic import TrafficReader, read_name
 from lvskeeper.ipvs.dialect import FORK_V2, FORK_V3, Dialect, probe
@@ -238,10 +237,11 @@ def test_every_answer_has_counters() -> None:
     ]
     assert len(found) > 100
     assert {(each.active, each.inactive, each.persistent) for each in found} == {(0, 0, 0)}
-    reader = LoadReader()
+    reader = DestinationStatsReader()
     for each, stats in zip(answers(Command.NEW_DEST), found, strict=True):
         family = Family.of(stats.key.address)
-        assert reader.read(*whole(each), family) == (stats.key, 0)
+        assert reader.read(*whole(each), family) == stats
+    assert len(reader._forms) == len({len(each.data) for each in answers(Command.NEW_DEST)})
 
 
 def test_counters_are_read_in_one_step_as_they_are_one_by_one() -> None:
@@ -352,7 +352,6 @@ def _read_ipvs(message: Recorded, data: bytes, start: int, end: int) -> None:
             read_destination_stats(data, start, end, Family.INET)
             number = int.from_bytes(data[start + 8 : start + 12], "little")
             DestinationReader(message.traits).read([data[start:end]], number, Family.INET)
-            LoadReader().read(data, start, end, Family.INET)
             DestinationStatsReader().read(data, start, end, Family.INET)
         case Command.NEW_LADDR | Command.DEL_LADDR:
             read_local_address(data, start, end, Family.INET)

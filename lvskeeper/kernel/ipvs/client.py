@@ -25,7 +25,6 @@ from lvskeeper.ipvs.decode_control import (
     read_timeouts,
 )
 from lvskeeper.ipvs.decode_dump import DestinationReader
-from lvskeeper.ipvs.decode_load import LoadReader
 from lvskeeper.ipvs.decode_stats import DestinationStatsReader
 from lvskeeper.ipvs.dialect import MAINLINE, TRAITS, Dialect, Traits, probe
 from lvskeeper.ipvs.encode import DialectError, Encoder
@@ -131,7 +130,6 @@ class IpvsClient:
         self._encoder: Encoder | None = None
         self._services = ServiceReader(MAINLINE)
         self._destinations = DestinationReader(MAINLINE)
-        self._loads: Final = LoadReader()
         self._stats: Final = DestinationStatsReader()
 
     @property
@@ -295,20 +293,17 @@ class IpvsClient:
 
     def destination_stats(self, key: ServiceKey) -> tuple[DestinationStats, ...]:
         """Return connections and counters of the destinations of a service; one dump."""
-        sequence = self._channel.sequence()
-        request = self._ready().dump_destinations(key, sequence)
-        found = self._dump_parts("destinations of", request, sequence, key)
-        return tuple(self._stats.read(*each, key.family) for each in found)
+        return tuple(self._dump_stats(key))
 
     def loads(self, key: ServiceKey) -> Iterator[tuple[DestKey, int]]:
-        """Return the connections of each destination, active and inactive; one dump.
+        """Return the connections of each destination; the iteration decodes a complete dump."""
+        return ((one.key, one.active + one.inactive) for one in self._dump_stats(key))
 
-        The dump is complete on return. The iteration decodes it, at 2 us per destination.
-        """
+    def _dump_stats(self, key: ServiceKey) -> Iterator[DestinationStats]:
         sequence = self._channel.sequence()
         request = self._ready().dump_destinations(key, sequence)
         found = self._dump_parts("destinations of", request, sequence, key)
-        return (self._loads.read(*part, key.family) for part in found)
+        return (self._stats.read(*part, key.family) for part in found)
 
     def start_daemon(self, daemon: SyncDaemon) -> None:
         """Start a connection-synchronisation daemon."""
