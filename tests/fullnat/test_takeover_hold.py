@@ -34,12 +34,14 @@ from support.ipvs_entries import key
 from support.segments import send_segment
 from support.waiting import wait_until
 
+from lvskeeper.fullnat.nft_parts import TABLE
 from lvskeeper.fullnat.pools import Pool
 from lvskeeper.fullnat.ruleset import Ruleset, Source, expected_content, render
 from lvskeeper.fullnat.synproxy import Cookies, SynProxy
 from lvskeeper.fullnat.table_content import differences
 from lvskeeper.fullnat.takeover_hold import Hold
 from lvskeeper.kernel.nft.client import Nft
+from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.takeover_hold import HoldSwitch
 from lvskeeper.units import parse_address
 
@@ -123,13 +125,9 @@ class Site:
 
     def held(self) -> tuple[int, int]:
         """Return the packets of servers and of clients, as the daemon reads them."""
-        with self.network.inside(DIRECTOR):
-            nft = Nft()
-        servers, clients = nft.counted("held_servers"), nft.counted("held_clients")
-        nft.close()
-        assert servers is not None
-        assert clients is not None
-        return servers, clients
+        with self.network.inside(DIRECTOR), TableReader(TABLE) as table:
+            counters = table.counters()
+        return counters["held_servers"], counters["held_clients"]
 
     def stray_of_client(self, family: int, port: int = VPORT, target: str = "") -> None:
         ours, vip = (CLIENT4, VIP4) if family == 4 else (CLIENT6, VIP6)
@@ -240,12 +238,11 @@ def test_a_hold_is_no_change_of_the_table(site: Site) -> None:
 
 
 def test_without_a_table_there_is_no_hold() -> None:
-    with empty_namespace():
-        switch, nft = HoldSwitch(), Nft()
+    with empty_namespace(), TableReader(TABLE) as table:
+        switch = HoldSwitch()
         assert not switch.turn_on(LONG)
-        assert nft.counted("held_servers") is None
+        assert table.counters() == {}
         switch.close()
-        nft.close()
 
 
 def test_nothing_is_there_where_nothing_is_held() -> None:

@@ -20,7 +20,7 @@ from lvskeeper.daemon.director.desired_ruleset import (
 from lvskeeper.daemon.runtime.gc_pause import GC
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.fullnat.nft_parts import COOKIE_LIFE
+from lvskeeper.fullnat.nft_parts import COOKIE_LIFE, TABLE
 from lvskeeper.fullnat.ruleset import (
     REPLACING,
     Ruleset,
@@ -35,6 +35,7 @@ from lvskeeper.fullnat.table_content import Content
 from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.kernel.nft.cookie_sets import read_answered, read_floods
+from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.guard_table import RulesetGuard
 from lvskeeper.kernel.nft.watch import RulesetWatch
 from lvskeeper.observe.events import fullnat as events
@@ -203,8 +204,8 @@ class NftRuleset:
         """
         if self._nft is None or not self._current.hold.used:
             return None
-        with contextlib.suppress(OperatorError):
-            servers, clients = map(self._nft.counted, self._current.hold.counters())
+        with contextlib.suppress(OperatorError), TableReader(TABLE) as table:
+            servers, clients = map(table.counters().get, self._current.hold.counters())
             if servers is not None and clients is not None:
                 return servers, clients
         return None

@@ -46,15 +46,7 @@ SMALL_TEXT: Final = 16 << 10
 _MESSAGE_LIMIT: Final = 400
 
 _GET_GENERATION: Final = NFTABLES << 8 | 16
-_GET_OBJECT: Final = NFTABLES << 8 | 19
-"""Message types from nf_tables.h, like the numbers below."""
-_OBJECT_NAME: Final = 2
-_OBJECT_TYPE: Final = 3
-_OBJECT_DATA: Final = 4
-_COUNTER: Final = 1
-"""``NFT_OBJECT_COUNTER``."""
-_COUNTER_PACKETS: Final = 2
-"""``NFTA_COUNTER_PACKETS``, a big-endian 64-bit number."""
+"""``NFT_MSG_GETGEN``."""
 _GENERATION_ID: Final = 1
 """``NFTA_GEN_ID``, a big-endian 32-bit number."""
 
@@ -108,10 +100,6 @@ class Nft:
     def generation(self) -> int:
         """Return the number of the last transaction in this namespace, by any program."""
         return self._generation.read()
-
-    def counted(self, name: str) -> int | None:
-        """Return the packets of a named counter of lvskeeper's table, ``None`` if it is missing."""
-        return self._generation.counted(TABLE, name)
 
     async def check(self, text: str) -> None:
         """Validate *text* with nft and the kernel, without changing anything.
@@ -254,7 +242,7 @@ def refusal(errors: str, text: str) -> OperatorError:
 
 @final
 class Generation:
-    """Reads the nftables generation, tables and counters of the namespace it was created in."""
+    """Reads the nftables generation and tables of the namespace it was created in."""
 
     _DEADLINE: Final = 1.0
 
@@ -292,23 +280,6 @@ class Generation:
         except OSError as error:
             raise _read_failure("tables", error) from error
         return True
-
-    def counted(self, table: str, name: str) -> int | None:
-        """Return the packets of a named counter, ``None`` if it is missing; does not block."""
-        wanted = (
-            attribute(TABLE_NAME, table.encode() + b"\0")
-            + attribute(_OBJECT_NAME, name.encode() + b"\0")
-            + attribute(_OBJECT_TYPE, _COUNTER.to_bytes(4, "big"))
-        )
-        try:
-            answer = self._ask(_GET_OBJECT, INET, wanted)
-        except FileNotFoundError:
-            return None
-        except OSError as error:
-            raise _read_failure("counters", error) from error
-        data = answer.get(_OBJECT_DATA, b"")
-        packets = attributes(data, 0, len(data)).get(_COUNTER_PACKETS)
-        return None if packets is None else int.from_bytes(packets, "big")
 
     def _ask(self, kind: int, family: int = 0, body: bytes = b"") -> dict[int, bytes]:
         """Return the reply to a request; repeat the request once if the reply was lost."""
