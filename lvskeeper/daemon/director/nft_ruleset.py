@@ -33,7 +33,7 @@ from lvskeeper.fullnat.ruleset import (
 from lvskeeper.fullnat.synproxy import Cookies, Floods
 from lvskeeper.fullnat.table_content import Content
 from lvskeeper.ipvs.types import ServiceKey
-from lvskeeper.kernel.nft.client import Nft
+from lvskeeper.kernel.nft.client import Nft, NftTimeoutError
 from lvskeeper.kernel.nft.cookie_sets import read_answered, read_floods
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.guard_table import RulesetGuard
@@ -332,7 +332,7 @@ class NftRuleset:
         try:
             await nft.check(await asyncio.to_thread(render, self._as_it_is(wanted)))
         except OperatorError as error:
-            if not (wanted.resets and self._strip):
+            if isinstance(error, NftTimeoutError) or not (wanted.resets and self._strip):
                 raise
             cookies = replace(wanted.cookies, strip=False)
             bare = replace(wanted, cookies=cookies, disarm=False)

@@ -207,8 +207,13 @@ async def _run_child(argv: Sequence[str], data: bytes, patience: float) -> tuple
     return status, output, errors.decode(errors="replace")
 
 
+@final
+class NftTimeoutError(OperatorError):
+    """nft or the kernel did not answer, which says nothing about what they support."""
+
+
 def _too_slow(who: str, deadline: float) -> OperatorError:
-    return OperatorError(
+    return NftTimeoutError(
         f"{who} did not answer within {deadline:.0f} seconds",
         status=ExitStatus.KERNEL,
         hint="Find the program that changes nftables constantly.",

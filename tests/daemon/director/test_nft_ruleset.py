@@ -30,7 +30,7 @@ from lvskeeper.daemon.specs.director import (
 )
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.ipvs.types import Family, Forward, Protocol, ServiceKey
-from lvskeeper.kernel.nft.client import Nft
+from lvskeeper.kernel.nft.client import Nft, NftTimeoutError
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.fullnat import (
     FullnatApplied,
@@ -330,6 +330,23 @@ async def test_without_reset_of_options_the_timestamp_stays_and_that_is_reported
     assert elements() == {80, 443}
     assert "reset tcp option" not in run("nft list table inet lvskeeper")
     assert stage.kinds().count(TimestampKept) == 1
+
+
+@pytest.mark.asyncio
+async def test_a_slow_nft_is_not_taken_for_an_old_kernel(
+    stage: Stage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    original = Nft.check
+
+    async def slow_once(_self: Nft, _text: str) -> None:
+        monkeypatch.setattr(Nft, "check", original)
+        raise NftTimeoutError("nft did not answer", status=ExitStatus.KERNEL)
+
+    monkeypatch.setattr(Nft, "check", slow_once)
+    with pytest.raises(NftTimeoutError):
+        await stage.start(director(WEB), WEB)
+    await stage.start(director(WEB), WEB)
+    assert "reset tcp option" in run("nft list table inet lvskeeper")
 
 
 @pytest.mark.asyncio
