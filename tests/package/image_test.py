@@ -40,12 +40,11 @@ USUAL: Final = (
 """What builders give unasked; here ``--cap-drop all`` takes the added ones as well."""
 PLAIN: Final = CONFIG.replace("vrrp_rt_priority 50", "").replace("vrrp_no_swap", "")
 """Real-time priority and locked memory need two capabilities more."""
-LIMITS: Final = [
-    f"--ulimit={name}={most}:{most}"
-    for name, number in (("nofile", RLIMIT_NOFILE), ("nproc", RLIMIT_NPROC))
-    for most in (getrlimit(number)[1],)
-]
-"""This process's limits: since version 1.39, buildah asks for more than some machines allow."""
+_FILES: Final = getrlimit(RLIMIT_NOFILE)[1]
+_PIDS: Final = int(Path("/proc/sys/kernel/pid_max").read_text())
+_PROCESSES: Final = min(one for one in (getrlimit(RLIMIT_NPROC)[1], _PIDS) if one > 0)
+LIMITS: Final = [f"--ulimit=nofile={_FILES}:{_FILES}", f"--ulimit=nproc={_PROCESSES}:{_PROCESSES}"]
+"""Version 1.39 of buildah asks for more than some machines allow, and 1.28 stays below pid_max."""
 PROCESS_1: Final = """
 set -e
 root=$1 names=$2
