@@ -8,14 +8,14 @@ the rules count stay as they are.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from hashlib import sha256
-from re import sub
-from typing import Final, NamedTuple, final
+from typing import Final, final
 
-from msgspec import Struct, field
+from msgspec import Struct
 
-from lvskeeper.access.spec import Access, Cause, Networks, Prefixes
+from lvskeeper.access.policy import FAMILIES, OTHERS, Family, Gate, Policy, size_of
+from lvskeeper.access.spec import Cause, Networks, Prefixes
 from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.units import Address, format_address
 
@@ -25,108 +25,12 @@ REMOVAL: Final = f"add table inet {TABLE}\ndelete table inet {TABLE}\n"
 PRIORITY: Final = 15
 """After firewalls (0 to 10), and before SYN cookies (20) and IPVS (98)."""
 
-OTHERS: Final = "other virtual servers"
-"""Stands for all virtual servers without access rules, which refuse only after a command."""
-
 MOST_REFUSED: Final = 1024
 """Refused addresses that a virtual server remembers, each for a minute after its last packet."""
 MOST_OPEN: Final = 262_144
 """Connections of a virtual server that the rules remember without conntrack."""
 FULL_TIME: Final = 60
 """Seconds for which a client stays at its limit unless the daemon counts again."""
-
-
-class Family(NamedTuple):
-    """How nft names an address family."""
-
-    size: int
-    word: str
-    protocol: str
-    client: str
-    """What limits count by: an address, or a /64."""
-
-    @property
-    def kind(self) -> str:
-        """The type of an address."""
-        return f"{self.protocol}_addr"
-
-
-FAMILIES: Final = {
-    4: Family(4, "ip", "ipv4", "ip saddr"),
-    16: Family(16, "ip6", "ipv6", "ip6 saddr & ffff:ffff:ffff:ffff::"),
-}
-"""By the size of an address."""
-
-
-@final
-class Gate(Struct, frozen=True):
-    """A virtual server as the rules see it."""
-
-    name: str
-    keys: tuple[ServiceKey, ...]
-    access: Access = Access()
-    tracked: bool = False
-    """Whether conntrack sees both directions of its connections."""
-    cookies: bool = False
-    """Whether a connection may begin with the ACK that answers a SYN cookie."""
-
-    @property
-    def families(self) -> list[Family]:
-        """The families of its services."""
-        return [FAMILIES[size] for size in sorted({_size(key) for key in self.keys})]
-
-    @property
-    def polled(self) -> bool:
-        """Whether the daemon must count the connections of its clients."""
-        return bool(self.access.connections) and not self.tracked
-
-    @property
-    def causes(self) -> list[Cause]:
-        """The causes for which it can refuse a client."""
-        it = self.access
-        given = (it.allow, it.deny, it.connections, it.rate, True)
-        return [cause for cause, value in zip(Cause, given, strict=True) if value]
-
-    def named(self, purpose: str, family: Family | None = None) -> str:
-        """Return the name of one of its chains, counters or sets."""
-        plain = sub(r"[^A-Za-z0-9.]+", "_", self.name)[:60]
-        digit = family.protocol[-1] if family else ""
-        return f"{purpose}{digit}.{plain}.{_digest(self.name.encode(), 8)}"
-
-    def counter(self, cause: Cause) -> str:
-        """Return the name of the chain that refuses for *cause*, and of its counter."""
-        return self.named(f"refused_{cause}")
-
-    def full(self, family: Family) -> str:
-        """Return the name of the set of clients at their limit, which the daemon fills."""
-        return self.named(f"full_{self.access.connections}_", family)
-
-
-@final
-class Policy(Struct, frozen=True):
-    """All that decides which clients are refused."""
-
-    gates: tuple[Gate, ...] = ()
-    """The virtual servers with access rules."""
-    others: tuple[ServiceKey, ...] = ()
-    """The services of all others."""
-    lists: Mapping[str, Networks] = field(default_factory=dict)
-    trusted: Networks = Networks()
-    """The other directors, which are never refused."""
-    denied: Networks = Networks()
-    """By ``lvskeeper deny``."""
-    synced: bool = False
-    """Whether conntrackd brings connections of the peer, which bypass IPVS."""
-
-    @property
-    def used(self) -> bool:
-        """Whether the table is needed."""
-        return bool(self.gates or (self.denied and self.others))
-
-    @property
-    def refusing(self) -> tuple[Gate, ...]:
-        """The gates, with one for the other services while a command denies someone."""
-        return (*self.gates, Gate(OTHERS, self.others)) if self.denied else self.gates
 
 
 @final
@@ -198,7 +102,8 @@ class Table:
         for part in (part for one in lists for part in one.parts if part.size in sizes):
             family, bits = FAMILIES[part.size], 8 * part.size
             if part not in self._names:
-                name = f"list{family.protocol[-1]}_{part.length}.{_digest(part.packed, 32)}"
+                digest = sha256(part.packed).hexdigest()[:32]
+                name = f"list{family.protocol[-1]}_{part.length}.{digest}"
                 self._names[part], self._lists[name] = name, part
                 # With its size, the kernel chooses a faster kind of hash table.
                 self._sets[name] = f"type {family.kind}; size {len(part.packed) // part.size}"
@@ -331,7 +236,7 @@ class Table:
         policy, rules = self._policy, []
         keys = [key for gate in policy.refusing for key in gate.keys if not key.fwmark]
         for size, family in FAMILIES.items():
-            vips = Networks.of((key.address, 8 * size) for key in keys if _size(key) == size)
+            vips = Networks.of((key.address, 8 * size) for key in keys if size_of(key) == size)
             for virtual in self._matches([vips], [family]):
                 asked = f"ct original {virtual.replace('saddr', 'daddr')}"
                 denied = self._matches([policy.denied], [family])
@@ -383,15 +288,11 @@ _MAPS: Final = {
 
 def _element(key: ServiceKey) -> tuple[str, str]:
     """Return the map for the service *key*, and its key there."""
-    digit = FAMILIES[_size(key)].protocol[-1]
+    digit = FAMILIES[size_of(key)].protocol[-1]
     if key.fwmark:
         return f"mark{digit}", str(key.fwmark)
     text = f"{key.protocol.value} . {format_address(key.address)}"
     return (f"port{digit}", f"{text} . {key.port}") if key.port else (f"any{digit}", text)
-
-
-def _size(key: ServiceKey) -> int:
-    return key.family.host_prefix // 8
 
 
 def _has(gate: Gate, *, tcp: bool) -> bool:
@@ -402,7 +303,3 @@ def _has(gate: Gate, *, tcp: bool) -> bool:
 def _remembers(gate: Gate) -> bool:
     """Return whether the rules must note connections themselves, because conntrack does not."""
     return gate.polled or bool(gate.access.rate and not gate.tracked and _has(gate, tcp=False))
-
-
-def _digest(data: bytes, digits: int) -> str:
-    return sha256(data).hexdigest()[:digits]

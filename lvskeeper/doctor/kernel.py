@@ -60,6 +60,7 @@ OLDEST_KERNELS: Final = {
     "TUN by GUE": "5.2",
     "TUN by GRE": "5.3",
     COOKIES: "5.3",
+    "access lists and limits per client": "5.4",
     "FULLNAT connections that outlive `nft flush ruleset`": "5.12",
     "`on_server_down reset`; checks that refused clients start": "5.12",
     "SYN cookies for SSH, SMTP and FTP without a delay of 1 s": "5.18",

@@ -17,6 +17,7 @@ import time
 from pathlib import Path
 
 from bench import (
+    access_list,
     bfd_sessions,
     check,
     checks,
@@ -53,6 +54,7 @@ def main() -> int:
     ipvs_tool.start()
     ipvs_tool.connections()
     nft_elements.main()
+    access_list.main()
     loop_waits.main()
     reload.main()
     checks.main()

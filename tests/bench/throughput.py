@@ -20,7 +20,8 @@ from typing import final
 
 from bench.measure import Row
 
-from lvskeeper.access.rules import Gate, Policy, Present, Table
+from lvskeeper.access.policy import Gate, Policy
+from lvskeeper.access.rules import Present, Table
 from lvskeeper.access.spec import Access, Networks, Rate
 from lvskeeper.fullnat.pools import Pool
 from lvskeeper.fullnat.ruleset import Ruleset, Source, guard_text, render

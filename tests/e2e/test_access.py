@@ -24,6 +24,7 @@ pytestmark = [pytest.mark.root, pytest.mark.ipvs]
 GOOD, GREEDY, STRANGER, DENIED = (
     {4: f"192.0.2.{200 + n}", 6: f"2001:db8:c:{n}::1"} for n in (1, 2, 9, 3)
 )
+RECEIVE_ERRORS = {4: (socket.IPPROTO_IP, 11), 6: (socket.IPPROTO_IPV6, 25)}
 FNAT = "lb_kind FNAT\nladdr_group_name lips"
 LISTS = "allow 192.0.2.200/29 2001:db8:c::/61\ndeny 192.0.2.203 2001:db8:c:3::/64"
 MARKING = (
@@ -61,7 +62,7 @@ SERVICES = (
     Service(VIPS6[1], 80, "lb_kind DR"),
     Service(VIPS4[0], 53, FNAT, "UDP"),
     Service(VIPS4[1], 53, "lb_kind DR", "UDP"),
-    Service(VIPS6[0], 53, "lb_kind NAT", "UDP"),
+    Service(VIPS6[1], 53, "lb_kind DR", "UDP"),
 )
 
 
@@ -74,10 +75,15 @@ def add_clients(lab):
 
 def is_served(connection, service):
     try:
-        connection.sendall(b"?" if service.protocol == "UDP" else b"GET / HTTP/1.1\r\n\r\n")
+        if service.protocol == "UDP":
+            connection.sendto(b"?", (service.vip, service.port))
+        else:
+            connection.sendall(b"GET / HTTP/1.1\r\n\r\n")
         return b"rs1" in connection.recv(2000)
     except ConnectionError:
         return False
+    except TimeoutError:
+        pytest.fail(f"no answer from {service}")
 
 
 def visit(stack, lab, service, client):
@@ -85,9 +91,13 @@ def visit(stack, lab, service, client):
     kind = socket.SOCK_STREAM if service.protocol == "TCP" else socket.SOCK_DGRAM
     made = inside(lab.client.name, lambda: socket.socket(family_of(service.vip), kind))
     stack.enter_context(made).settimeout(15)
-    made.bind((client[6 if ":" in service.vip else 4], 0))
+    version = 6 if ":" in service.vip else 4
+    made.bind((client[version], 0))
     with contextlib.suppress(ConnectionError):
-        made.connect((service.vip, service.port))
+        if kind == socket.SOCK_STREAM:
+            made.connect((service.vip, service.port))
+        else:  # with DR, the server answers from its own address
+            made.setsockopt(*RECEIVE_ERRORS[version], 1)
         if is_served(made, service):
             return made
     return None
@@ -132,7 +142,7 @@ def test_each_kind_of_service_refuses_the_same_clients(tmp_path, capsys):
         assert refusing(first) == refusing(second) == []
         listing = ["nft", "list", "table", "inet", "lvskeeper_access"]
         full = re.compile(r"set full[^}]*elements")
-        wait_until(lambda: len(full.findall(lab.director.run(listing).stdout)) == 4, "no count")
+        wait_until(lambda: len(full.findall(lab.director.run(listing).stdout)) == 5, "no count")
         assert refusing(served(GREEDY)) == list(SERVICES)
         good = served(GOOD)
         assert refusing(good) == []

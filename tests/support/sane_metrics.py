@@ -332,6 +332,9 @@ SANE: Mapping[str, Judge] = {
     "lvskeeper_refusal_checks_total": _COUNTER,
     "lvskeeper_reset_clients_total": each(1, 0),
     "lvskeeper_real_server_slow_start_ratio": each(0, 0),
+    "lvskeeper_access_refused_packets_total": each(0, 0),
+    "lvskeeper_access_busiest_client_packets": each(0, 0),
+    "lvskeeper_access_denials": each(1, 0, 0),
     "lvskeeper_vrrp_fast_failover": each(0, 0),
     "lvskeeper_toa_packets_total": _toa,
     "lvskeeper_proxy_headers_total": each(0, 0),  # no service of this pair sends headers

@@ -8,7 +8,8 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from lvskeeper.access.rules import REMOVAL, TABLE, Gate, Policy, Present, Table
+from lvskeeper.access.policy import Gate, Policy
+from lvskeeper.access.rules import REMOVAL, TABLE, Present, Table
 from lvskeeper.access.spec import Networks
 from lvskeeper.daemon.director.desired_ipvs import uses_fullnat
 from lvskeeper.daemon.director.desired_ruleset import counts_by_conntrack, returns_through_director
@@ -23,6 +24,12 @@ from lvskeeper.units import Address, format_duration
 
 WATCH_INTERVAL: Final = 1.0
 """Seconds between two checks of the table while the kernel reports no change."""
+LEAST_PAUSE: Final = 0.01
+"""Seconds between two checks while other programs change their tables constantly."""
+SHARE: Final = 0.1
+"""Largest share of time for each kind of reading; many rules or connections are read less often."""
+MAX_PAUSE: Final = 20.0
+"""Seconds."""
 
 
 def policy_of(spec: DirectorSpec, own: frozenset[Address] = frozenset()) -> Policy:
@@ -73,6 +80,7 @@ class AccessTable:
         self._watch = RulesetWatch()
         self._rules: Counter[str] = Counter()
         self._generation = -1
+        self._next_count = 0.0
         self._examined = False
         """Whether a table of an earlier director was looked for."""
         self.policy = Policy()
@@ -95,6 +103,7 @@ class AccessTable:
 
     async def changed(self) -> None:
         """Wait until the table may have been changed."""
+        await asyncio.sleep(LEAST_PAUSE)
         await self._watch.changed(WATCH_INTERVAL)
 
     async def check_drift(self) -> None:
@@ -103,9 +112,10 @@ class AccessTable:
             if self._nft is None or not self.policy.used:
                 return
             started, generation = time.monotonic(), self._nft.generation()
-            if generation == self._generation:
+            if generation == self._generation or (started < self._next_count and _is_there()):
                 return
             found = await asyncio.to_thread(_count_rules)
+            self._next_count = started + min((time.monotonic() - started) / SHARE, MAX_PAUSE)
             if found == self._rules:
                 self._generation = generation
             elif not found or self._nft.generation() == generation:  # else the dump may lack some

@@ -3,7 +3,7 @@
 import asyncio
 import os
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
+from collections.abc import Coroutine, Iterable, Iterator
 from ipaddress import ip_network
 from math import inf
 from pathlib import Path
@@ -12,8 +12,14 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from lvskeeper.access.denials import MOST, Denial, Denials, network_name, networks_of
-from lvskeeper.access.rules import Policy
-from lvskeeper.daemon.director.access_table import AccessTable, during_change, policy_of
+from lvskeeper.access.policy import Policy
+from lvskeeper.daemon.director.access_table import (
+    MAX_PAUSE,
+    SHARE,
+    AccessTable,
+    during_change,
+    policy_of,
+)
 from lvskeeper.daemon.director.connection_counts import ConnectionCounts
 from lvskeeper.daemon.director.denial_file import load_denials, save_denials
 from lvskeeper.daemon.director.refused_clients import RefusedClients
@@ -31,10 +37,6 @@ LOOK_INTERVAL: Final = 1.0
 """Seconds between two looks at the counters and at the ends of orders."""
 COUNT_INTERVAL: Final = 0.1
 """Seconds between two counts of the connections with DR and TUN."""
-SHARE: Final = 0.1
-"""Largest share of one core for each task; with many rules or connections it runs less often."""
-MAX_PAUSE: Final = 20.0
-"""Seconds."""
 WIDEST: Final = {4: 8, 6: 16}
 """By IP version: a shorter prefix needs ``--force``, because it is probably a typing error."""
 
@@ -63,18 +65,22 @@ class ClientAccess:
     def tend(self, retrying: Retrying) -> Iterator[Coroutine[object, object, None]]:
         """Yield the tasks that run all the time."""
 
-        async def repeat(
-            work: Callable[[], Awaitable[None]], wait: Callable[[], Awaitable[None]]
-        ) -> None:
+        async def watch() -> None:
             while True:
-                await wait()
-                started = time.process_time()
-                await retrying.guarded(work.__qualname__, work)
-                await asyncio.sleep(min((time.process_time() - started) / SHARE, MAX_PAUSE))
+                await self._table.changed()
+                await retrying.guarded("table of access rules", self._table.check_drift)
 
-        yield repeat(self._table.check_drift, self._table.changed)
-        yield repeat(self._look, lambda: asyncio.sleep(LOOK_INTERVAL))
-        yield repeat(self._count, self._next_count)
+        async def count() -> None:
+            while True:
+                started = time.monotonic()
+                await retrying.guarded("connections of clients", self._count)
+                polled = any(gate.polled for gate in self._table.policy.gates)
+                pause = min((time.monotonic() - started) / SHARE, MAX_PAUSE)
+                await asyncio.sleep(max(COUNT_INTERVAL, pause) if polled else LOOK_INTERVAL)
+
+        yield watch()
+        yield count()
+        yield retrying.repeat(LOOK_INTERVAL, self._look_at_refusals)
 
     async def prepare(self, spec: DirectorSpec, own: frozenset[Address]) -> None:
         """Load the rules of *spec* before IPVS has its services. Raises :class:`OperatorError`."""
@@ -172,20 +178,17 @@ class ClientAccess:
         denied = await asyncio.to_thread(networks_of, list(holding))
         await self._table.become(replace(policy, denied=denied))
 
-    async def _look(self) -> None:
+    async def _look_at_refusals(self) -> None:
         async with self._lock:
             if min((one.end for one in self._holding.values()), default=inf) <= time.time():
                 await self._enforce(self.denials, time.time())
             if self._configured:
                 await self._refused.look(self._table.policy.refusing, _now())
 
-    async def _next_count(self) -> None:
-        polled = any(gate.polled for gate in self._table.policy.gates)
-        await asyncio.sleep(COUNT_INTERVAL if polled else LOOK_INTERVAL)
-
     async def _count(self) -> None:
-        async with self._lock:
-            await self._counts.count(_now())
+        if not self._lock.locked():  # the time of a reload must not prolong the pause
+            async with self._lock:
+                await self._counts.count(_now())
 
 
 def _now() -> float:

@@ -8,7 +8,8 @@ import asyncio
 from collections import Counter
 from typing import Final, final
 
-from lvskeeper.access.rules import FULL_TIME, TABLE, Gate, full_clients
+from lvskeeper.access.policy import Gate
+from lvskeeper.access.rules import FULL_TIME, TABLE, full_clients
 from lvskeeper.daemon.director.access_table import AccessTable
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.units import Address

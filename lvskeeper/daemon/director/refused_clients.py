@@ -5,7 +5,8 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final, final
 
-from lvskeeper.access.rules import TABLE, Gate
+from lvskeeper.access.policy import Gate
+from lvskeeper.access.rules import TABLE
 from lvskeeper.access.waves import WINDOW, Began, Ended, Waves
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.observe.events import access as events

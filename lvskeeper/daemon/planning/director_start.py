@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from msgspec.structs import replace
 
-from lvskeeper.access.rules import OTHERS, Gate, Policy, Table
+from lvskeeper.access.policy import OTHERS, Gate, Policy
+from lvskeeper.access.rules import Table
 from lvskeeper.daemon.director.access_table import policy_of, read_names
 from lvskeeper.daemon.director.desired_ipvs import (
     Prior,
