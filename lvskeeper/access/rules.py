@@ -48,6 +48,7 @@ class Table:
 
     def __init__(self, policy: Policy) -> None:
         self._policy = policy
+        self._named = {name: one.with_fewer_lengths() for name, one in policy.lists.items()}
         self._sets: dict[str, str] = {}
         self._lists: dict[str, Prefixes] = {}
         self._names: dict[Prefixes, str] = {}
@@ -112,7 +113,7 @@ class Table:
             yield f"{family.word} saddr{masked} @{self._names[part]}"
 
     def _listed(self, gate: Gate, names: Iterable[str], verdict: str) -> list[str]:
-        lists = [self._policy.lists[name] for name in names]
+        lists = [self._named[name] for name in names]
         return [f"{match} {verdict}" for match in self._matches(lists, gate.families)]
 
     def _set(self, name: str, kind: str, options: str) -> str:
@@ -243,7 +244,7 @@ class Table:
                 rules += [f"{match} ct status dnat {asked} goto adopted" for match in denied]
         spared = [
             policy.trusted,
-            *(policy.lists[n] for g in policy.gates for n in g.access.no_track),
+            *(self._named[n] for g in policy.gates for n in g.access.no_track),
         ]
         self._chains["adopted"] = [
             *(f"{match} accept" for match in self._matches(spared, FAMILIES.values())),

@@ -2,11 +2,15 @@
 
 from collections.abc import Iterable, Iterator
 from enum import StrEnum
-from typing import NamedTuple, Self, TypeAlias, final
+from typing import Final, NamedTuple, Self, TypeAlias, final
 
 from msgspec import Struct
 
 from lvskeeper.units import Address
+
+FEW_LENGTHS: Final = 8
+MOST_PIECES: Final = 8192
+"""Networks that may replace those of one prefix length."""
 
 Network: TypeAlias = tuple[bytes, int]
 """The packed first address, and the prefix length."""
@@ -40,6 +44,29 @@ class Networks(Struct, frozen=True):
         for address, length in networks:
             found.setdefault((len(address), length), set()).add(address)
         return cls(tuple(Prefixes(*kind, b"".join(sorted(found[kind]))) for kind in sorted(found)))
+
+    def with_fewer_lengths(self) -> "Networks":
+        """Return the same addresses; if there are many prefix lengths, rare ones are split up.
+
+        Each length costs a lookup.
+        """
+        if len(self.parts) <= FEW_LENGTHS:
+            return self
+        parts = [self.parts[0]]
+        for part in self.parts[1:]:
+            last = parts[-1]
+            pieces = 1 << part.length - last.length if last.size == part.size else MOST_PIECES + 1
+            if pieces * len(last.packed) // last.size > MOST_PIECES:
+                parts.append(part)
+                continue
+            step = 1 << 8 * part.size - part.length
+            split = {
+                (int.from_bytes(address) + number * step).to_bytes(part.size)
+                for address in last.addresses()
+                for number in range(pieces)
+            }
+            parts[-1] = part._replace(packed=b"".join(sorted(split.union(part.addresses()))))
+        return Networks(tuple(parts))
 
     def __len__(self) -> int:
         return sum(len(part.packed) // part.size for part in self.parts)

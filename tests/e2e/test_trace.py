@@ -12,9 +12,14 @@ from pathlib import Path
 from typing import Final
 
 import pytest
+from msgspec.structs import replace
 from support.tracing import NEEDS_PROGRAM, Sentence, Trace, connection
 from support.waiting import wait_until
 
+from lvskeeper.access.policy import Gate, Policy
+from lvskeeper.access.rules import REMOVAL, Present, Table
+from lvskeeper.access.spec import Access, Networks
+from lvskeeper.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.lab.daemon import START_DEADLINE, Daemon
 from lvskeeper.lab.netns import Namespace, inside, set_sysctls
 from lvskeeper.lab.servers import nginx_server
@@ -30,6 +35,7 @@ from lvskeeper.lab.topology import (
     Plan,
     real_server,
 )
+from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(600), NEEDS_PROGRAM]
 
@@ -460,3 +466,22 @@ def test_it_leaves_nothing_behind_when_it_is_killed(site: Site) -> None:
         assert tables() != before
         other.kill()
         wait_until(lambda: tables() == before)
+
+
+@pytest.mark.parametrize("silent", [False, True])
+@pytest.mark.parametrize(
+    ("access", "reason"),
+    [(Access(deny=("own",)), "`deny` lists this"), (Access(allow=("other",)), "`allow` does not")],
+)
+def test_an_access_rule(site: Site, access: Access, reason: str, silent: bool) -> None:
+    key = ServiceKey(Family.INET, Protocol.TCP, parse_address(FULLNAT), IDLE)
+    lists = {
+        name: Networks.of([(parse_address(client), 32)])
+        for name, client in (("own", CLIENT4), ("other", "192.0.2.99"))
+    }
+    table = Table(Policy((Gate(str(key), (key,), replace(access, silent=silent)),), lists=lists))
+    site.director.run(["nft", "-f", "-"], input_text=table.transaction(Present()))
+    try:
+        assert reason in site.ask(FULLNAT, IDLE).text
+    finally:
+        site.director.run(["nft", "-f", "-"], input_text=REMOVAL)

@@ -174,7 +174,8 @@ def _access(spec: DirectorSpec) -> Iterator[Change]:
     wanted = policy_of(spec)
     found = read_names()
     for gate in wanted.gates:
-        if not Table(Policy((gate,), lists=wanted.lists)).is_in(found):
+        lists = {name: wanted.lists[name] for name in gate.access.lists}
+        if not Table(Policy((gate,), lists=lists)).is_in(found):
             yield Change(
                 f"set access rules of {gate.name}: {gate.access}", Effect.IN_PLACE, "rules"
             )
