@@ -56,6 +56,8 @@ PORT, SERVER_PORT = 80, 8080
 MANY = 1_000
 SECONDS = 1
 """Of the guest, for one measurement: the least that wrk takes, and some thousand requests."""
+PRECISE_SECONDS = 3
+"""For rows with an aim of a few per cent: single seconds differ by half a per cent."""
 PATIENCE = 36_000
 """Seconds of the guest for a program: its clock leaps ahead whenever it waits for a disk."""
 CONNECTIONS = 8
@@ -269,9 +271,9 @@ def idle() -> float:
     return int(Path("/proc/stat").read_text().split()[4]) / 100
 
 
-def load(lab: Laboratory, url: str, *, kept: bool) -> float:
+def load(lab: Laboratory, url: str, seconds: int, *, kept: bool) -> float:
     """Return the CPU seconds of a thousand requests of wrk."""
-    words = ["wrk", "-t1", f"-c{CONNECTIONS}", f"-d{SECONDS}s", url]
+    words = ["wrk", "-t1", f"-c{CONNECTIONS}", f"-d{seconds}s", url]
     if not kept:
         words += ["-H", "Connection: close"]
     unused, began = idle(), time.monotonic()
@@ -307,7 +309,9 @@ def measure() -> Iterator[tuple[str, Cost]]:
             program(lab, mode, place)
             asked = (VIPS4[0], PORT) if mode.services else (real_server(1)[0], SERVER_PORT)
             url = "http://{}:{}/".format(*asked)
-            yield mode.name, Cost(load(lab, url, kept=False), load(lab, url, kept=True))
+            seconds = PRECISE_SECONDS if mode.name in {"FULLNAT", RATED, LISTED} else SECONDS
+            fresh = load(lab, url, seconds, kept=False)
+            yield mode.name, Cost(fresh, load(lab, url, seconds, kept=True))
 
 
 def main() -> None:
