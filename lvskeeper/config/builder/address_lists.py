@@ -56,8 +56,9 @@ def read_lists(reader: BlockReader, blocks: Sequence[Directive]) -> dict[str, Ne
             reader.error(Code.ADDRESS_LIST, line, 1, message, hint, logged=_of_dpvs(line))
     for (kind, name), unused in groups.items():
         if (kind, name) not in used:
-            message = f"no virtual server uses the {kind} '{name}'"
-            reader.warn(Code.UNUSED_GROUP, unused[0], 1, message)
+            message = f"'{kind}' {name} is ignored, because no virtual server uses it"
+            hint = f"Write `{kind.partition('_')[0]} {name}` in a virtual server, or remove it."
+            reader.warn(Code.NOTED, unused[0], 0, message, hint)
             reader.idle = True  # its errors are only warnings
             _group(reader, unused)
             reader.idle = False
