@@ -231,7 +231,7 @@ SERVICE_METRICS: Final = (
     ),
     Metric(
         "lvskeeper_virtual_server_refused",
-        "Changes that the kernel currently refuses.",
+        "Changes of its services and real servers that the kernel currently refuses.",
         ("virtual_server",),
         _refused,
     ),
