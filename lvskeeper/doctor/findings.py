@@ -107,6 +107,8 @@ class Needs:
 
     The kernel may remove them together with the first address of that network.
     """
+    routes: bool = False
+    """Whether lvskeeper adds routes or routing rules."""
     probes: tuple[Place, ...] = ()
     """Virtual addresses, each with the interface on which other hosts could have it too."""
     services: tuple[tuple[str, Address], ...] = ()

@@ -71,6 +71,7 @@ OLDEST_KERNELS: Final = {
 """The first version of Linux with each feature; docs/operate.md has the same table."""
 
 _LATE: Final = "with SYN cookies, a client whose first SYN is lost may connect a second late"
+RESET_OPTION: Final = "reset tcp option"
 FEATURES: Final = {
     "source NAT": ("nat", "postrouting", "ip protocol tcp snat to 192.0.2.1", "no FULLNAT"),
     "SYN cookies": (
@@ -78,25 +79,37 @@ FEATURES: Final = {
         "no syn_proxy",
     ),
     "notrack": ("filter", "prerouting", "tcp dport 80 notrack", "no syn_proxy"),
-    "reset tcp option": ("filter", "prerouting", "reset tcp option timestamp", _LATE),
+    RESET_OPTION: ("filter", "prerouting", "reset tcp option timestamp", _LATE),
 }  # fmt: skip
 """Kind and hook of a chain, a rule, and the consequence if the kernel refuses it."""
+_PROOFS: Final = {FULLNAT: "source NAT", COOKIES: "SYN cookies"}
+"""The rule of :data:`FEATURES` that shows whether a distribution added a feature to its kernel."""
+
+_RPM_NAMES: Final = {"conntrackd": "conntrack-tools", "systemd-timesyncd": "chrony"}
+"""Packages that take the place of Debian's on RHEL and its relatives."""
 
 
 def version(needs: Needs, release: str = platform.release()) -> Iterator[Finding]:
-    """Yield the needed features that this kernel version does not have."""
+    """Yield the needed features that this kernel does not have."""
     here = tuple(map(int, re.findall(r"\d+", release)[:2]))
     asked = {
         FULLNAT: bool(needs.fullnat) or not (needs.given or needs.native),
         COOKIES: needs.cookies or not (needs.given or needs.native),
     }
-    lacking = [
-        f"{feature} (Linux {since})"
+    newer = {
+        feature: since
         for feature, since in OLDEST_KERNELS.items()
         if asked.get(feature, False) and here < tuple(map(int, since.split(".")))
+    }
+    refused = _refused() if newer and find_program("nft") and "NET_ADMIN" in effective() else None
+    lacking = [
+        f"{feature} (Linux {since})"
+        for feature, since in newer.items()
+        if refused is None or refused[_PROOFS[feature]]
     ]
     if lacking:
-        hint = "(boot a newer kernel; if the nft check below is ok, this kernel has the feature)"
+        untested = "; if the nft check below is ok, this kernel has the feature"
+        hint = f"(boot a newer kernel{untested if refused is None else ''})"
         yield warning("kernel", f"{release} is too old for {', '.join(lacking)}", hint)
     else:
         yield ok("kernel", release)
@@ -106,18 +119,12 @@ def modules(needs: Needs) -> Iterator[Finding]:
     """Yield whether ip_vs and the needed schedulers are loaded or can be loaded."""
     if not needs.ipvs:
         return
-    if not is_loaded("ip_vs"):
-        if _loadable("ip_vs"):
-            yield warning(
-                "modules", "ip_vs is not loaded; the daemon will load it", "modprobe ip_vs"
-            )
-        else:
-            yield problem(
-                "modules", f"kernel {platform.release()} has no ip_vs",
-                "(boot a kernel with CONFIG_IP_VS: apt-get install "
-                f"linux-image-{_architecture()})",
-            )  # fmt: skip
-            return
+    if not (is_loaded("ip_vs") or _loadable("ip_vs")):
+        yield problem(
+            "modules", f"kernel {platform.release()} has no ip_vs",
+            f"(boot a kernel with CONFIG_IP_VS{_kernel_package()})",
+        )  # fmt: skip
+        return
     names = [f"ip_vs_{name}" for name in needs.schedulers]
     missing = [name for name in names if not (is_loaded(name) or _loadable(name))]
     if missing:
@@ -125,9 +132,9 @@ def modules(needs: Needs) -> Iterator[Finding]:
             "modules", f"this kernel does not have {', '.join(missing)}",
             "(use another lb_algo; see ls /lib/modules/$(uname -r)/kernel/net/netfilter/ipvs)",
         )  # fmt: skip
-    elif is_loaded("ip_vs"):
-        more = f", {', '.join(names)}" if names else ""
-        yield ok("modules", f"ip_vs{more}")
+    else:
+        later = "" if is_loaded("ip_vs") else ": not loaded yet; the daemon's start loads them"
+        yield ok("modules", ", ".join(["ip_vs", *names]) + later)
 
 
 def dialect(needs: Needs) -> Iterator[Finding]:
@@ -187,7 +194,7 @@ def nft_features(needs: Needs) -> Iterator[Finding]:
             if for_fullnat
             else "no_accept and use_vmac do not block packets"
         )
-        yield finding("nft", f"nft is not installed: {what}", "apt-get install nftables")
+        yield finding("nft", f"nft is not installed: {what}", install_command("nftables"))
         return
     version = _output(program, "--version").partition(" (")[0]
     if not for_fullnat:
@@ -197,15 +204,27 @@ def nft_features(needs: Needs) -> Iterator[Finding]:
         yield warning("nft", f"{version}; checking what the kernel supports needs CAP_NET_ADMIN")
         return
     refused = {name: why for name, why in _refused().items() if why}
+    unused = [name for name in refused if not _may_use(name, needs)]
     for name, why in refused.items():
+        if name in unused:
+            continue
         needed = needs.cookies if name != "source NAT" else bool(needs.fullnat)
-        finding = problem if needed and name != "reset tcp option" else warning
+        finding = problem if needed and name != RESET_OPTION else warning
         yield finding(
             "nft", f"no support for {name} ({FEATURES[name][3]}): {why}",
             "(use nft 1.0.2 or newer, and a kernel with NFT_SYNPROXY, 5.18 or newer)",
         )  # fmt: skip
-    if not refused:
-        yield ok("nft", f"{version}: {', '.join(FEATURES)}")
+    if len(unused) == len(refused):
+        works = ", ".join(name for name in FEATURES if name not in refused)
+        lacks = f"; missing, but not needed: {', '.join(unused)}" if unused else ""
+        yield ok("nft", f"{version}: {works}{lacks}")
+
+
+def _may_use(feature: str, needs: Needs) -> bool:
+    """Return whether it matters to *needs* that nft or the kernel lacks *feature*."""
+    if feature == RESET_OPTION:
+        return needs.cookies or needs.toa
+    return feature != "SYN cookies" or needs.cookies or not needs.given
 
 
 def sysctls(needs: Needs, root: Path = ROOT) -> Iterator[Finding]:
@@ -232,8 +251,10 @@ def _sysctl(one: Sysctl, *, needed: bool, kept: bool) -> Finding:
     """Return the finding for a wrong sysctl; *kept*: the daemon sets it by itself."""
     name, value = one.requirement.dotted, one.requirement.wanted
     if one.state is State.MISSING:
-        command = "modprobe ip_vs" if "/vs/" in one.requirement.name else "modprobe nf_conntrack"
-        return warning("sysctls", f"{name} does not exist yet", command)
+        module = "ip_vs" if "/vs/" in one.requirement.name else "nf_conntrack"
+        if kept and not is_loaded(module) and _loadable(module):
+            return ok("sysctls", f"{name} comes with {module}; the daemon will set it to {value}")
+        return warning("sysctls", f"{name} does not exist yet", f"modprobe {module}")
     if kept:
         return ok("sysctls", f"{name} is {one.found}; the daemon will set it to {value}")
     text = f"{name} is {one.found}, not {value}: {one.requirement.consequence}"
@@ -290,7 +311,7 @@ def helpers(needs: Needs) -> Iterator[Finding]:
     if needs.conntrackd:
         if find_program("conntrackd") is None:
             text = "conntrackd is not installed: a fail-over cuts connections"
-            yield problem("state sync", text, f"apt-get install conntrackd && {STOP_SAMPLE}")
+            yield problem("state sync", text, f"{install_command('conntrackd')} && {STOP_SAMPLE}")
         else:
             yield ok("state sync", "conntrackd is installed")
     if _logs_connections():
@@ -332,9 +353,9 @@ def clock(sources: Path = CLOCK) -> Iterator[Finding]:
     elif _unsynchronized():
         yield warning(
             "clock", f"not synchronized (source {source}): log times of two directors will differ",
-            "apt-get install systemd-timesyncd && timedatectl set-ntp true"
+            f"{install_command('systemd-timesyncd')} && timedatectl set-ntp true"
             if find_program("timedatectl")
-            else "install and start an NTP daemon, such as ntpd",
+            else "(install and start an NTP daemon, such as ntpd)",
         )  # fmt: skip
     else:
         yield ok("clock", f"synchronized (source {source})")
@@ -407,5 +428,20 @@ def _output(*command: str) -> str:
     return done.stdout.strip()
 
 
-def _architecture() -> str:
-    return {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
+def install_command(package: str) -> str:
+    """Return the command that installs Debian's *package*, or its counterpart on this system."""
+    if not find_program("apt-get"):
+        for manager in ("dnf", "yum"):
+            if find_program(manager):
+                return f"{manager} install {_RPM_NAMES.get(package, package)}"
+    return f"apt-get install {package}"
+
+
+def _kernel_package() -> str:
+    """Return how to install Debian's kernel; nothing on systems whose package has another name."""
+    with contextlib.suppress(OSError):
+        if platform.freedesktop_os_release()["ID"] == "debian":
+            machine = platform.machine()
+            name = {"x86_64": "amd64", "aarch64": "arm64"}.get(machine, machine)
+            return f": apt-get install linux-image-{name}"
+    return ""

@@ -79,6 +79,8 @@ def needs_of(
             for held in one.addresses
             if len(held.address) == 4 and held.prefix < 32
         ),
+        routes=any(one.routes or one.policies for one in instances)
+        or bool(router and (router.static_routes or router.static_policies)),
         probes=tuple(
             Place(held.address, _link_of(one, held)) for one in instances for held in one.addresses
         ),

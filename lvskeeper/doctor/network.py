@@ -276,7 +276,7 @@ def managers(
             if found is not None:
                 count += 1
                 yield found
-    routes = _foreign_routes(root) if NETWORKD in running else None
+    routes = _foreign_routes(root) if needs.routes and NETWORKD in running else None
     if routes and needs.devices:
         count += 1
         yield routes

@@ -47,6 +47,7 @@ VIP = parse_address("192.0.2.100")
 OTHER = parse_address("192.0.2.101")
 ROUTER = Router("web", DEVICE, 51, 4, frozenset({VIP}))
 NEEDS = Needs(given=True, ipvs=False, routers=(ROUTER,), vips=(Place(VIP, DEVICE),))
+TRANSLATING = Needs(given=True, fullnat=frozenset({Family.INET}))
 CONFIG = f"""
 vrrp_instance web {{
     version 3
@@ -308,6 +309,7 @@ def test_forwarding_is_missing_until_the_command_was_given(here: Namespace) -> N
     assert only(ask(here, sysctls)).verdict is Verdict.OK
 
 
+@pytest.mark.usefixtures("without_nft")
 def test_a_kernel_too_old_for_the_configuration_is_told() -> None:
     translating = Needs(given=True, fullnat=frozenset({Family.INET}))
 
@@ -317,6 +319,21 @@ def test_a_kernel_too_old_for_the_configuration_is_told() -> None:
     (plain,) = doctor_kernel.version(Needs(given=True), "3.10.0-1160.el7.x86_64")
     (new,) = doctor_kernel.version(translating, "5.10.0-8-amd64")
     assert plain.verdict is new.verdict is Verdict.OK
+
+
+def test_an_old_kernel_may_have_newer_features(
+    here: Namespace, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    needs = Needs(given=True, fullnat=frozenset({Family.INET}), cookies=True)
+
+    def version() -> Iterator[Finding]:
+        return doctor_kernel.version(needs, "4.18.0-553.el8_10.x86_64")
+
+    assert only(ask(here, version)).verdict is Verdict.OK
+    monkeypatch.setitem(doctor_kernel.FEATURES, "SYN cookies", ("filter", "input", "please", ""))
+    found = only(ask(here, version))
+    assert found.verdict is Verdict.WARNING
+    assert found.text.endswith("is too old for SYN cookies on a stock kernel (Linux 5.3)")
 
 
 def test_the_manual_has_the_oldest_kernels_that_doctor_knows() -> None:
@@ -342,6 +359,67 @@ def test_a_statement_that_nft_does_not_know_is_named(
     found = only(ask(here, lambda: doctor_kernel.nft_features(needs)))
     assert found.verdict is Verdict.PROBLEM
     assert found.text.startswith("no support for SYN cookies (none): ")
+
+
+@pytest.mark.parametrize(
+    ("feature", "needs", "verdict"),
+    [
+        ("reset tcp option", Needs(), Verdict.OK),
+        ("reset tcp option", TRANSLATING, Verdict.OK),
+        ("reset tcp option", replace(TRANSLATING, cookies=True), Verdict.WARNING),
+        ("reset tcp option", replace(TRANSLATING, toa=True), Verdict.WARNING),
+        ("SYN cookies", Needs(), Verdict.WARNING),
+        ("SYN cookies", TRANSLATING, Verdict.OK),
+        ("notrack", TRANSLATING, Verdict.WARNING),
+        ("source NAT", TRANSLATING, Verdict.PROBLEM),
+    ],
+)
+def test_a_missing_statement_counts_only_where_it_is_used(
+    here: Namespace, monkeypatch: pytest.MonkeyPatch, feature: str, needs: Needs, verdict: Verdict
+) -> None:
+    monkeypatch.setitem(doctor_kernel.FEATURES, feature, ("filter", "input", "please", "none"))
+    found = only(ask(here, lambda: doctor_kernel.nft_features(needs)))
+    assert found.verdict is verdict
+    assert found.text.endswith(f"missing, but not needed: {feature}") == (verdict is Verdict.OK)
+
+
+@pytest.mark.parametrize(
+    ("managers", "command"),
+    [
+        (("apt-get", "dnf"), "apt-get install conntrackd"),
+        (("dnf", "yum"), "dnf install conntrack-tools"),
+        (("yum",), "yum install conntrack-tools"),
+    ],
+)
+@pytest.mark.usefixtures("without_nft")
+def test_the_advice_uses_the_package_manager_of_the_system(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, managers: tuple[str, ...], command: str
+) -> None:
+    for name in managers:
+        (tmp_path / name).touch(mode=0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert next(doctor_kernel.helpers(Needs(conntrackd=True))).command.startswith(f"{command} && ")
+
+
+@pytest.mark.parametrize(
+    ("inner", "outer", "routes"),
+    [
+        ("", "", False),
+        ("virtual_routes {\n 10.9.0.0/16 dev eth0\n}", "", True),
+        ("virtual_rules {\n from 192.0.2.100 table 7\n}", "", True),
+        ("", "static_routes {\n 10.9.0.0/16 dev eth0\n}\n", True),
+        ("", "static_rules {\n from 192.0.2.100 table 7\n}\n", True),
+    ],
+)
+def test_routes_and_rules_of_the_file_are_needs(
+    tmp_path: Path, inner: str, outer: str, routes: bool
+) -> None:
+    file = tmp_path / "conf"
+    file.write_text(CONFIG.replace("version 3", f"version 3\n{inner}") + outer)
+    loaded = load_file(str(file))
+    assert not loaded.errors
+    router = msgspec.json.decode(loaded.router, type=RouterSpec)
+    assert needs_of(DirectorSpec(), router).routes is routes
 
 
 @pytest.fixture
@@ -471,9 +549,10 @@ def test_networkd_is_told_unless_it_keeps_the_addresses(here: Namespace, tmp_pat
     (networks / "10-lan.network").write_text("[Match]\nName=eth0\n[Network]\nDHCP=yes\n")
 
     def found(*running: str) -> list[Finding]:
-        return list(doctor_net.managers(NEEDS, network, running, tmp_path))
+        return list(doctor_net.managers(replace(NEEDS, routes=True), network, running, tmp_path))
 
     address, routes = found("systemd-network")
+    assert [*doctor_net.managers(NEEDS, network, ["systemd-network"], tmp_path)] == [address]
     assert "systemd-networkd manages eth0 (10-lan.network)" in address.text
     assert "ManageForeignRoutes=no" in routes.command
     for one in (address, routes):
