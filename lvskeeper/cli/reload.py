@@ -12,7 +12,7 @@ from lvskeeper.cli.client import Client, add_run_dir, problem_of
 from lvskeeper.cli.orders import duration
 from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.observe.status.snapshot import ReloadView
+from lvskeeper.observe.status.snapshot import MAX_LINES, ReloadView
 from lvskeeper.units import format_count, format_duration
 
 LIMIT: Final = 320.0
@@ -43,7 +43,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.epilog = (
         "A file that `lvskeeper check` refuses changes nothing (status 2), and neither does a file "
         "without virtual servers while there are some. The command waits for elections and first "
-        "checks, and lists what became of VRRP instances and virtual servers. "
+        "checks. It lists what became of VRRP instances and virtual servers, and new real servers "
+        "that fail their first check. "
         "Status 11: the file is in force, but something in it is no longer served. If the kernel "
         "refuses a part of the file, the rest is in force, and lvskeeper tries that part again "
         "(status 5). If you reload again before `lvskeeper confirm`, a rollback undoes those "
@@ -85,7 +86,8 @@ def _print(view: ReloadView, *, refused: bool, waits: bool) -> None:
     for change in view.served[:SHOWN]:
         print(change)
     if len(view.served) > SHOWN:
-        print(f"and {len(view.served) - SHOWN} more: lvskeeper status")
+        least = "at least " if len(view.served) >= MAX_LINES else ""
+        print(f"and {least}{len(view.served) - SHOWN} more: lvskeeper status")
     if view.confirm_within is not None:
         within = format_duration(view.confirm_within)
         print(f"rolled back in {within} unless confirmed: lvskeeper confirm")

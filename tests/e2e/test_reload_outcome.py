@@ -1,5 +1,7 @@
 """A reload is judged by its outcome: what the machine lacks is refused, what was lost is named."""
 
+import json
+import socket
 import subprocess
 import sys
 import time
@@ -13,6 +15,9 @@ from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, Site, instance, site
 
 from lvskeeper.errors import ExitStatus
+from lvskeeper.lab.daemon import Daemon
+from lvskeeper.lab.netns import inside
+from lvskeeper.lab.topology import VIPS4, Laboratory, Plan, real_server
 
 pytestmark = pytest.mark.root
 
@@ -153,3 +158,50 @@ STORIES: Final[tuple[Story, ...]] = (
 )  # fmt: skip
 
 ends, test_story = side_by_side(STORIES)
+
+
+def _service(port: int, *ports: int, extra: str = "") -> str:
+    servers = "".join(
+        f" real_server {real_server(1)[0]} {one} {{\n  TCP_CHECK {{\n  }}\n }}\n" for one in ports
+    )
+    head = f"virtual_server {VIPS4[0]} {port} {{\n protocol TCP\n lb_algo rr\n lb_kind NAT\n"
+    return f"{head} delay_loop 60\n{extra}{servers}}}\n"
+
+
+@pytest.mark.ipvs
+def test_a_new_real_server_that_fails_its_first_check_is_named(tmp_path: Path) -> None:
+    """Only the ports 8080 and 8081 are open. The service works, so the exit status is 0."""
+    file = tmp_path / "it.conf"
+    file.write_text(_service(80, 8080, 9000))
+    with (
+        Laboratory(Plan(servers=1)) as lab,
+        inside(lab.servers[0].name, lambda: socket.create_server(("", 8080))),
+        inside(lab.servers[0].name, lambda: socket.create_server(("", 8081))),
+        Daemon(lab.director, file, tmp_path / "run") as daemon,
+    ):
+
+        def reload(text: str, *options: str) -> str:
+            file.write_text(text)
+            words = ["-m", "lvskeeper", "reload", "--run-dir", str(daemon.run_dir), *options]
+            return lab.director.run([sys.executable, *words], timeout=180).stdout
+
+        daemon.start()
+        daemon.wait_for("real_server_down")
+        # With warmup, the first check comes well after the kernel has the server.
+        first = _service(80, 8080, 9000, 8081, 9001, extra=" warmup 5\n")
+        refused = "TCP_CHECK 10.1.1.2:{}: connect: connection refused".format
+        assert reload(first).splitlines()[2:] == [
+            f"real server 10.1.1.2:9001 of tcp 198.51.100.1:80: added, down: {refused(9001)}"
+        ]
+        assert reload(first).splitlines()[2:] == []
+        second = first + _service(81, 8080, 9000, extra=" alpha\n")
+        result = json.loads(reload(second, "-o", "json"))
+        assert result["result"] == "applied"
+        assert [(one["name"], one["after"], one["why"]) for one in result["served"]] == [
+            ("real server 10.1.1.2:9000 of tcp 198.51.100.1:81", "down", refused(9000)),
+            ("tcp 198.51.100.1:81", "up", ""),
+        ]
+        many = "".join(_service(port, 8080) for port in range(100, 201))
+        lines = reload(second + many + _service(300, 8080, 9002)).splitlines()
+        assert lines[2].startswith("real server 10.1.1.2:9002 of tcp 198.51.100.1:300: added, down")
+        assert lines[-1] == "and at least 80 more: lvskeeper status"

@@ -181,6 +181,13 @@ def _served(
         else _why_down(virtual, table),
         decided=any(results) if serving else all(results),
         limit=FIRST_RESULTS,
+        servers=tuple(pool.servers),
+        unchecked=tuple(key for key, checker in pool.checkers if checker.last is None),
+        failing=tuple(
+            (key, f"{checker.spec}: {last.phase.value}: {last.detail}")
+            for key, checker in pool.checkers
+            if (last := checker.last) is not None and not last.ok and not checker.up
+        ),
     )
 
 

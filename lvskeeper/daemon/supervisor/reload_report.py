@@ -1,4 +1,4 @@
-"""Reports what a reload did to VRRP instances and virtual servers."""
+"""Reports what a reload did to VRRP instances, virtual servers and new real servers."""
 
 import asyncio
 import contextlib
@@ -13,7 +13,9 @@ from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.supervisor.reloads import APPLIED, APPLIED_IN_PART
 from lvskeeper.daemon.supervisor.request_handler import RequestHandler
 from lvskeeper.daemon.supervisor.role_manager import RoleSlot
+from lvskeeper.ipvs.types import DestKey
 from lvskeeper.observe.status.served import (
+    Served,
     ServedView,
     served_changes,
     served_instances,
@@ -71,7 +73,10 @@ class ReloadReporter:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(POLL):
                     await self._hurry.wait()
-        changes = sorted(_changes(before, after, now - began), key=lambda one: not one.lost)
+        # Long lists are cut, so losses come first, and then what has another trouble.
+        changes = sorted(
+            _changes(before, after, now - began), key=lambda one: (not one.lost, not one.why)
+        )
         message = view.message
         if lost := [one.name for one in changes if one.lost]:
             message = f"applied, but no longer served: {', '.join(lost[:SHOWN])}"
@@ -106,6 +111,11 @@ def _time_to_decide(before: State, after: State) -> float:
         time_to_decide(state.served, after[role].served) if role in after else ROLE_PATIENCE
         for role, state in before.items()
     ]
+    times += [
+        virtual.limit
+        for virtual, known in _with_known_servers(before, after)
+        if not known.issuperset(virtual.unchecked)
+    ]
     return min(LONGEST, max(times, default=0.0))
 
 
@@ -116,3 +126,17 @@ def _changes(before: State, after: State, took: float) -> Iterator[ServedChange]
         else:
             why = "what it serves is unknown"
             yield ServedChange(f"the {role} role", "running", "silent", why)
+    for virtual, known in _with_known_servers(before, after):
+        for key, why in dict(virtual.failing).items():
+            if key not in known:
+                yield ServedChange(f"real server {key} of {virtual.name}", "", "down", why)
+
+
+def _with_known_servers(before: State, after: State) -> Iterator[tuple[Served, set[DestKey]]]:
+    """Yield virtual servers with unchecked or failing real servers, and their servers *before*."""
+    if RoleName.DIRECTOR not in before or RoleName.DIRECTOR not in after:
+        return
+    known = {one.name: one.servers for one in before[RoleName.DIRECTOR].served}
+    for virtual in after[RoleName.DIRECTOR].served:
+        if virtual.unchecked or virtual.failing:
+            yield virtual, set(known.get(virtual.name, ()))

@@ -5,6 +5,7 @@ from typing import Final, final
 
 import msgspec
 
+from lvskeeper.ipvs.types import DestKey
 from lvskeeper.observe.status.snapshot import ServedChange
 from lvskeeper.observe.status.views import InstanceView, RefusalView, RouterView
 
@@ -34,6 +35,12 @@ class Served(msgspec.Struct, frozen=True):
     """Priority of an instance."""
     age: float | None = None
     """Seconds that an instance has been in its state."""
+    servers: tuple[DestKey, ...] = ()
+    """Real servers of a virtual server."""
+    unchecked: tuple[DestKey, ...] = ()
+    """Real servers with a check that has no result yet."""
+    failing: tuple[tuple[DestKey, str], ...] = ()
+    """Real servers that a check keeps down, each with the result of that check."""
 
 
 @final
