@@ -9,14 +9,15 @@ import argparse
 import asyncio
 import contextlib
 import json
+import os
 import signal
 import socket
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
-from itertools import pairwise
+from itertools import cycle, pairwise
 from typing import Any, Final, Self, final
 from urllib.parse import SplitResult, urlsplit
 
@@ -25,6 +26,10 @@ from lvskeeper.lab.program import Program
 
 STOP_DEADLINE: Final = 30.0
 PAGE_LIMIT: Final = 1 << 20
+SLOW_RATE: Final = 0.5
+"""Requests per second from SIGUSR1 until SIGUSR2."""
+OWN_PORTS: Final = range(10000, 32768)
+"""Client ports for ``--fresh-ports``; the kernel gives other programs higher ones."""
 
 
 @final
@@ -93,9 +98,12 @@ class _Trace:
     """Address and port of the client; the port is 0 until the server has answered the SYN."""
 
 
-async def _http(url: SplitResult, trace: _Trace) -> dict[str, Any]:
+async def _http(url: SplitResult, trace: _Trace, port: int) -> dict[str, Any]:
     host = url.hostname or ""
-    reader, writer = await asyncio.open_connection(host, url.port or 80, limit=PAGE_LIMIT)
+    local = ("::" if ":" in host else "0.0.0.0", port) if port else None  # noqa: S104 - a client
+    reader, writer = await asyncio.open_connection(
+        host, url.port or 80, limit=PAGE_LIMIT, local_addr=local
+    )
     trace.own = writer.get_extra_info("sockname")[:2]
     try:
         request = (
@@ -123,14 +131,16 @@ async def _udp(url: SplitResult) -> dict[str, Any]:
         return dict(json.loads((await loop.sock_recv(sock, PAGE_LIMIT)).partition(b"\n")[0]))
 
 
-async def _one(url: SplitResult, timeout: float) -> None:  # noqa: ASYNC109 - part of the result
+async def _one(url: SplitResult, timeout: float, port: int, pending: list[float]) -> None:  # noqa: ASYNC109 - part of the result
+    """Send a request from *port*, or any for 0. *pending* has the starts of the open requests."""
     started = time.monotonic()
+    pending.append(started)
     page: dict[str, Any] = {}
     error = ""
     trace = _Trace()
     try:
         async with asyncio.timeout(timeout):
-            page = await (_udp(url) if url.scheme == "udp" else _http(url, trace))
+            page = await (_udp(url) if url.scheme == "udp" else _http(url, trace, port))
     except TimeoutError:
         # A time well above the limit shows that this program itself was stalled
         took = time.monotonic() - started
@@ -139,6 +149,7 @@ async def _one(url: SplitResult, timeout: float) -> None:  # noqa: ASYNC109 - pa
         error = f"{where}no answer within {timeout:g} s{late}"
     except (OSError, ValueError) as problem:
         error = str(problem) or type(problem).__name__
+    pending.remove(started)
     answer = {
         "started": started,
         "ok": not error,
@@ -147,12 +158,21 @@ async def _one(url: SplitResult, timeout: float) -> None:  # noqa: ASYNC109 - pa
         "own": (page.get("peer"), page.get("port")) == trace.own,
         "ms": round((time.monotonic() - started) * 1000, 1),
         "error": error,
+        "pid": os.getpid(),
+        "complete": pending[0] if pending else time.monotonic(),
     }
     sys.stdout.write(json.dumps(answer) + "\n")
     sys.stdout.flush()
 
 
-async def generate(url: str, rate: float, concurrency: int, timeout: float) -> None:  # noqa: ASYNC109 - one request's, see _one
+async def generate(
+    url: str,
+    rate: float,
+    concurrency: int,
+    timeout: float,  # noqa: ASYNC109 - one request's, see _one
+    *,
+    fresh_ports: bool = False,
+) -> None:
     """Send requests until SIGTERM or SIGINT, then wait for the pending ones.
 
     At most *concurrency* requests are pending. A request that has to wait for that is sent late,
@@ -162,9 +182,14 @@ async def generate(url: str, rate: float, concurrency: int, timeout: float) -> N
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
+    slow = asyncio.Event()
+    loop.add_signal_handler(signal.SIGUSR1, slow.set)
+    loop.add_signal_handler(signal.SIGUSR2, slow.clear)
     parts = urlsplit(url)
     slots = asyncio.Semaphore(concurrency)
     tasks: set[asyncio.Task[None]] = set()
+    ports = cycle(OWN_PORTS if fresh_ports else [0])
+    pending: list[float] = []
 
     def done(task: asyncio.Task[None]) -> None:
         tasks.discard(task)
@@ -175,10 +200,10 @@ async def generate(url: str, rate: float, concurrency: int, timeout: float) -> N
     due = loop.time()
     while not stop.is_set():
         await slots.acquire()
-        task = asyncio.create_task(_one(parts, timeout))
+        task = asyncio.create_task(_one(parts, timeout, next(ports), pending))
         tasks.add(task)
         task.add_done_callback(done)
-        due = max(due + 1 / rate, loop.time())
+        due = max(due + 1 / (SLOW_RATE if slow.is_set() else rate), loop.time())
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout_at(due):
                 await stop.wait()
@@ -197,12 +222,17 @@ class Traffic:
         rate: float = 20.0,
         concurrency: int = 8,
         timeout: float = 5.0,
+        fresh_ports: bool = False,
     ) -> None:
+        """With *fresh_ports*, a TCP request does not use the port of a recent request."""
         self.timeout: Final = timeout
         arguments = ["-m", "lvskeeper.lab.traffic", "--url", url]
         arguments += ["--rate", str(rate), "--concurrency", str(concurrency)]
-        arguments += ["--timeout", str(timeout)]
+        arguments += ["--timeout", str(timeout), *(["--fresh-ports"] if fresh_ports else [])]
         self._answers: list[Answer] = []
+        self._pid: int | None = None
+        self._complete = float("-inf")
+        """All requests that started before this time have ended."""
         self._program = Program(namespace, arguments, self._take, patience=STOP_DEADLINE)
 
     def __enter__(self) -> Self:
@@ -215,7 +245,20 @@ class Traffic:
     def stop(self) -> Counts:
         """Stop sending, wait for pending requests, and return the counts of all."""
         self._program.stop()
+        self._complete = float("inf")
         return self.counts
+
+    @contextlib.contextmanager
+    def slowed(self) -> Iterator[None]:
+        """Send only few requests during the block, and return when the usual rate is back."""
+        self.wait_for(lambda seen: seen.sent >= 1)
+        assert self._pid is not None
+        os.kill(self._pid, signal.SIGUSR1)
+        try:
+            yield
+        finally:
+            os.kill(self._pid, signal.SIGUSR2)
+        self.wait_for(lambda seen: seen.sent >= 3, since=self.mark())
 
     @property
     def counts(self) -> Counts:
@@ -242,6 +285,16 @@ class Traffic:
         """Return the counts of requests that started at *mark* or later and have ended."""
         with self._program.changed:
             return count([answer for answer in self._answers if answer.started >= mark])
+
+    def begun(self, begin: float, end: float) -> list[Answer]:
+        """Return the requests that started from *begin* to *end*, when all of them have ended.
+
+        Raises ``TimeoutError``.
+        """
+        limit = self.timeout + STOP_DEADLINE
+        self._program.wait_for(lambda: self._complete, lambda complete: complete >= end, limit)
+        with self._program.changed:
+            return [one for one in self._answers if begin <= one.started < end]
 
     def between(self, begin: float, end: float) -> Counts:
         """Return the counts of ended requests that were pending between *begin* and *end*."""
@@ -285,7 +338,9 @@ class Traffic:
         return self._program.wait_for(lambda: self.since(since), predicate, timeout)
 
     def _take(self, line: str) -> None:
-        self._answers.append(Answer(**json.loads(line)))
+        fields = json.loads(line)
+        self._pid, self._complete = fields.pop("pid"), fields.pop("complete")
+        self._answers.append(Answer(**fields))
 
 
 def main() -> None:
@@ -297,8 +352,10 @@ def main() -> None:
     parser.add_argument("--rate", type=float, default=20.0, help="requests a second")
     parser.add_argument("--concurrency", type=int, default=8, help="requests under way at most")
     parser.add_argument("--timeout", type=float, default=5.0, help="seconds for one request")
+    parser.add_argument("--fresh-ports", action="store_true", help="use the client ports in turn")
     options = parser.parse_args()
-    asyncio.run(generate(options.url, options.rate, options.concurrency, options.timeout))
+    limits = options.rate, options.concurrency, options.timeout
+    asyncio.run(generate(options.url, *limits, fresh_ports=options.fresh_ports))
 
 
 if __name__ == "__main__":

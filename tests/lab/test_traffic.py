@@ -51,6 +51,39 @@ def test_a_server_tells_who_it_is_and_whom_it_saw(
 
 
 @pytest.mark.usefixtures("servers")
+def test_a_request_counts_in_the_time_in_which_it_began(laboratory: Laboratory) -> None:
+    """The lost requests end after later ones, which succeed."""
+    director = laboratory.director
+    target = url("http", real_server(1)[0], 8080)
+    rule = "type filter hook output priority 0; tcp sport { 10000, 10002 } drop;"
+    director.run(["nft", f"table inet lose {{ chain out {{ {rule} }}; }}"])
+    try:
+        with Traffic(director, target, rate=50, timeout=3, fresh_ports=True) as traffic:
+            traffic.wait_for(lambda counts: counts.sent >= 5)
+            mark = traffic.mark()
+            before = traffic.begun(0, mark)
+            later = traffic.begun(mark, traffic.mark())
+    finally:
+        director.run(["nft", "delete table inet lose"])
+    assert [one.ok for one in sorted(before, key=lambda one: one.started)[:4]] == [
+        False, True, False, True,
+    ]  # fmt: skip
+    assert count(later).failed == 0
+    assert len(traffic.begun(0, traffic.mark())) == traffic.counts.sent
+
+
+@pytest.mark.usefixtures("servers")
+def test_requests_are_rare_while_they_are_slowed(laboratory: Laboratory) -> None:
+    with Traffic(laboratory.director, url("http", real_server(1)[0], 8080), rate=50) as traffic:
+        with traffic.slowed():
+            mark = traffic.mark()
+            traffic.wait_for(lambda counts: counts.sent >= 1, since=mark + 1)
+            before, after = traffic.longest_gap(mark)
+        assert after.started - before.started > 1.5
+        traffic.wait_for(lambda counts: counts.sent >= 50, since=traffic.mark())
+
+
+@pytest.mark.usefixtures("servers")
 def test_the_client_gets_no_answer_without_fullnat(laboratory: Laboratory) -> None:
     laboratory.client.ip("route replace 10.1.0.0/16 via 192.0.2.1")
     target = url("http", real_server(1)[0], 8080)
