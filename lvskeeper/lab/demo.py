@@ -6,6 +6,7 @@
 import contextlib
 import platform
 import re
+import subprocess
 import sys
 import tempfile
 import time
@@ -18,7 +19,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.system.libbpf import Programs
 from lvskeeper.kernel.toa.server import enable
-from lvskeeper.lab.daemon import Daemon
+from lvskeeper.lab.daemon import START_DEADLINE, Daemon
 from lvskeeper.lab.demo_cluster import third_act
 from lvskeeper.lab.demo_pair import second_act
 from lvskeeper.lab.kernels import inside_vm
@@ -27,12 +28,13 @@ from lvskeeper.lab.servers import Server, start_servers
 from lvskeeper.lab.stage import Stage
 from lvskeeper.lab.toa import Place, toa_place
 from lvskeeper.lab.topology import BACK, CLIENT4, VIPS4, Laboratory, Plan, real_server
-from lvskeeper.lab.traffic import Counts, Traffic
+from lvskeeper.lab.traffic import Counts, Traffic, count
+from lvskeeper.units import format_count
 
 VIP: Final = VIPS4[0]
 LIPS: Final = tuple(f"10.0.0.{number}" for number in range(10, 14))
-RATE: Final = 20.0
-"""Requests per second; each uses a new connection."""
+RATE: Final = 10.0
+"""Requests per second, each on a new connection. More slow down an emulated machine's daemon."""
 PATIENCE: Final = 6.0
 """Seconds. Time limit of a request.
 
@@ -42,6 +44,12 @@ again twice.
 """
 RELOAD_LIMIT: Final = 120.0
 """Seconds. Python's imports are slow under emulation."""
+MODULES: Final = (
+    "veth", "bridge", "nf_tables", "nft_chain_nat", "nft_ct", "nft_nat", "nft_hash", "nft_fib_inet",
+    "nft_log", "nfnetlink_log", "nf_conntrack_netlink", "sch_ingress", "cls_bpf", "ip_vs_wrr",
+    "tcp_diag",
+)  # fmt: skip
+"""Kernel modules that the demonstration uses."""
 
 CONFIGURATION: Final = """\
 local_address_group lips {
@@ -63,7 +71,7 @@ REAL_SERVER: Final = """\
     real_server %s 8080 {
         weight %d
         TCP_CHECK {
-            connect_timeout 1
+            connect_timeout 3
         }
     }
 """
@@ -93,21 +101,21 @@ class Demonstration:
             Server(space, f"rs{number}", http=[8080]) for number, space in enumerate(lab.servers, 1)
         ]
         self.daemon = Daemon(lab.director, self.file, folder / "run")
+        # A connection that began while the rules were flushed has a conntrack entry without a LIP.
+        # For two minutes, that entry would also stop a request of a later step with the same port.
+        self.traffic = Traffic(
+            lab.client, f"http://{VIP}/", rate=RATE, timeout=PATIENCE, fresh_ports=True
+        )
+        self._counted = 0.0
+        """Requests that began before this time belong to earlier steps."""
 
     def run(self) -> bool:
         """Run all steps; return whether every failure is explained and the connection survived."""
         self._introduce()
         self.file.write_text(configuration(1, 1, 1))
-        with self._place():
-            start_servers(self.servers)
-        self.stage.say("three real servers are up")
         with self.daemon:
             self._start()
-            with (
-                Traffic(self.lab.client, f"http://{VIP}/", rate=RATE, timeout=PATIENCE) as traffic,
-                LongLived(self.lab.client, VIP, 80) as survivor,
-            ):
-                self.traffic = traffic
+            with self.traffic, LongLived(self.lab.client, VIP, 80) as survivor:
                 self._fullnat()
                 if self.place is not None:
                     self._toa(self.place)
@@ -117,9 +125,8 @@ class Demonstration:
                 self._flush_table()
                 self._flush_ruleset()
                 self._kill()
-                total = traffic.stop()
             self._stop()
-        return self.stage.summary(total, survivor)
+        return self.stage.summary(self.traffic.counts, survivor)
 
     def _introduce(self) -> None:
         where = "a VM with " if inside_vm() else ""
@@ -138,8 +145,13 @@ class Demonstration:
             "the director starts",
             "it reads the file, fills the kernel's tables and reads them back",
         )
-        ready = self.daemon.start()
-        assert ready is not None
+        self.daemon.start(wait=False)
+        with self._place():
+            start_servers(self.servers)
+        self.stage.say("   three real servers are up")
+        ready = self.daemon.wait_for("daemon_ready", timeout=START_DEADLINE)
+        # A first check may have come before its server was up.
+        self._until(lambda: len(self._destinations()) == 3)
         self.stage.quote(ready, "operations", "took")
         held = ready.fields["operations"] == 4 and ready.fields["refused"] == 0
         self.stage.close(held=held)
@@ -149,13 +161,17 @@ class Demonstration:
             "FULLNAT on a stock kernel",
             "IPVS translates the destination, nftables the source to a LIP",
         )
-        with self._watching() as judge:
-            counts = self.traffic.wait_for(lambda seen: len(seen.servers) == 3 and seen.sent >= 60)
-            last = self.traffic.last
-            assert last is not None
-            self.stage.say(f"   an answer: server {last.server} saw the client as {last.peer}")
-            self.stage.say(f"   LIPs seen: {', '.join(sorted(counts.peers))}")
-            judge(set(counts.peers) <= set(LIPS))
+        counts = self.traffic.wait_for(
+            lambda seen: len(seen.servers) == 3 and seen.sent >= 20, timeout=START_DEADLINE
+        )
+        self._show_answer()
+        self.stage.say(f"   LIPs seen: {', '.join(sorted(counts.peers))}")
+        self._close(held=set(counts.peers) <= set(LIPS))
+
+    def _show_answer(self) -> None:
+        last = self.traffic.last
+        assert last is not None
+        self.stage.say(f"   an answer: server {last.server} saw the client as {last.peer}")
 
     def _place(self) -> contextlib.AbstractContextManager[None]:
         """Start real servers in this block."""
@@ -166,14 +182,11 @@ class Demonstration:
             "the real servers see their client",
             "the director sends its address as a TCP option, and eBPF gives it to the servers",
         )
-        with self._watching() as judge:
-            enable([ip_network(lip) for lip in LIPS], place.cgroup, place.pins)
-            self.seen = {CLIENT4}
-            counts = self._more(40)
-            last = self.traffic.last
-            assert last is not None
-            self.stage.say(f"   an answer: server {last.server} saw the client as {last.peer}")
-            judge(set(counts.peers) == self.seen)
+        enable([ip_network(lip) for lip in LIPS], place.cgroup, place.pins)
+        self.seen = {CLIENT4}
+        counts = self._more(10)
+        self._show_answer()
+        self._close(held=set(counts.peers) == self.seen)
 
     def _server_dies_and_returns(self) -> None:
         self.stage.open(
@@ -188,49 +201,44 @@ class Demonstration:
         self.stage.quote(applied, "operations", "took")
         gone = self._until(lambda: len(self._destinations()) == 2)
         self.stage.say(f"   out of the kernel's table {gone - mark:.2f} s after the kill")
-        refused = self._settled_failures(mark, gone)
-        with self._watching(explained=refused) as judge:
-            counts = self._more(40)
-            judge("rs2" not in counts.servers)
+        counts = self._more(15)
+        self._close(held="rs2" not in counts.servers, outage=(mark, gone))
 
         self.stage.open("it comes back", "one good check is enough")
-        with self._watching() as judge:
-            mark = self.traffic.mark()
-            with self._place():
-                self.servers[1].start()
-            up = self.daemon.wait_for("real_server_up", since=mark)
-            self.stage.quote(up, "real_server", "reason")
-            self.traffic.wait_for(lambda seen: "rs2" in seen.servers, since=mark)
-            judge(True)
+        mark = self.traffic.mark()
+        with self._place():
+            self.servers[1].start()
+        up = self.daemon.wait_for("real_server_up", since=mark)
+        self.stage.quote(up, "real_server", "reason")
+        self.traffic.wait_for(lambda seen: "rs2" in seen.servers, since=mark)
+        self._close(held=True)
 
     def _reload(self) -> None:
         self.stage.open(
             "a reload changes weights", "edited in place; nothing is deleted and added again"
         )
-        with self._watching() as judge:
-            self.file.write_text(configuration(4, 1, 1))
-            mark = self.daemon.reload()
-            applied = self.daemon.wait_for("reload_applied", since=mark, timeout=RELOAD_LIMIT)
-            self.stage.quote(applied, "operations", "took")
-            counts = self._more(60)
-            self.stage.say(f"   {counts}")
-            most = max(counts.servers, key=lambda name: counts.servers[name])
-            judge(applied.fields["operations"] == 1 and most == "rs1")
+        self.file.write_text(configuration(4, 1, 1))
+        mark = self.daemon.reload()
+        applied = self.daemon.wait_for("reload_applied", since=mark, timeout=RELOAD_LIMIT)
+        self.stage.quote(applied, "operations", "took")
+        counts = self._more(24)
+        self.stage.say(f"   {counts}")
+        most = max(counts.servers, key=lambda name: counts.servers[name])
+        self._close(held=applied.fields["operations"] == 1 and most == "rs1")
 
     def _broken_file(self) -> None:
         self.stage.open(
             "a broken file is refused", "a reload is a transaction: with errors, nothing changes"
         )
-        with self._watching() as judge:
-            good = self.file.read_text()
-            self.file.write_text(good.replace("lb_algo wrr", "lb_algo fastest"))
-            mark = self.daemon.reload()
-            refused = self.daemon.wait_for("reload_refused", since=mark, timeout=RELOAD_LIMIT)
-            for line in self.daemon.noise.splitlines()[-5:]:
-                self.stage.say(f"   | {re.sub(r'^.*/', '', line)}")
-            self.file.write_text(good)
-            self._more(20)
-            judge(refused.fields["errors"] == 1 and len(self._destinations()) == 3)
+        good = self.file.read_text()
+        self.file.write_text(good.replace("lb_algo wrr", "lb_algo fastest"))
+        mark = self.daemon.reload()
+        refused = self.daemon.wait_for("reload_refused", since=mark, timeout=RELOAD_LIMIT)
+        for line in self.daemon.noise.splitlines()[-5:]:
+            self.stage.say(f"   | {re.sub(r'^.*/', '', line)}")
+        self.file.write_text(good)
+        self._more(10)
+        self._close(held=refused.fields["errors"] == 1 and len(self._destinations()) == 3)
 
     def _flush_table(self) -> None:
         self.stage.open("ipvsadm -C by hand", "a flushed table is repaired within a second")
@@ -239,10 +247,8 @@ class Demonstration:
         repaired = self.daemon.wait_for("drift_repaired", since=mark)
         self.stage.quote(repaired, "differences", "took")
         self.stage.say(f"   repaired {repaired.seen - mark:.2f} s after the command was given")
-        missed = self._settled_failures(mark, repaired.seen)
-        with self._watching(explained=missed) as judge:
-            self._more(20)
-            judge(len(self._destinations()) == 3)
+        self._more(10)
+        self._close(held=len(self._destinations()) == 3, outage=(mark, repaired.seen))
 
     def _flush_ruleset(self) -> None:
         self.stage.open(
@@ -254,27 +260,25 @@ class Demonstration:
         repaired = self.daemon.wait_for("ruleset_repaired", since=mark)
         self.stage.quote(repaired, "difference", "took")
         self.stage.say(f"   repaired {repaired.seen - mark:.2f} s after the command was given")
-        missed = self._settled_failures(mark, repaired.seen)
-        with self._watching(explained=missed) as judge:
-            counts = self._more(20)
-            judge(set(counts.peers) <= self.seen)
+        counts = self._more(10)
+        self._close(held=set(counts.peers) <= self.seen, outage=(mark, repaired.seen))
 
     def _kill(self) -> None:
         self.stage.open(
             "kill -9, and a new start",
             "the kernel forwards without a daemon; the new daemon adopts its tables",
         )
-        with self._watching() as judge:
-            self.daemon.kill()
-            self._more(20)
-            mark = time.monotonic()
-            ready = self.daemon.start()
-            assert ready is not None
-            adopted = self.daemon.wait_for("table_adopted", since=mark)
-            self.stage.quote(adopted, "services", "destinations")
-            self.stage.quote(ready, "operations", "took")
-            self._more(20)
-            judge(ready.fields["operations"] == 0)
+        self.daemon.kill()
+        self._more(10)
+        mark = time.monotonic()
+        ready = self.daemon.start()
+        assert ready is not None
+        adopted = self.daemon.wait_for("table_adopted", since=mark)
+        self.stage.quote(adopted, "services", "destinations")
+        self.stage.quote(ready, "operations", "took")
+        self._more(10)
+        self.traffic.stop()
+        self._close(held=ready.fields["operations"] == 0)
 
     def _stop(self) -> None:
         self.stage.open(
@@ -297,30 +301,29 @@ class Demonstration:
         self.stage.say(f"   left behind: {', '.join(left) or 'nothing'}")
         self.stage.close(held=status == 0 and not left)
 
-    @contextlib.contextmanager
-    def _watching(self, *, explained: int = 0) -> Iterator[Callable[[bool], None]]:
-        """Count the requests of the block, which must all succeed; the block adds a result."""
-        mark = self.traffic.mark()
-        verdicts: list[bool] = []
-        yield verdicts.append
-        counts = self.traffic.since(mark)
-        if counts.failed:
+    def _close(self, *, held: bool, outage: tuple[float, float] | None = None) -> None:
+        """End a step when all requests that began in it have ended.
+
+        They must succeed, unless they were open between the two times of *outage*.
+        """
+        begin, self._counted = self._counted, self.traffic.mark()
+        answers = self.traffic.begun(begin, self._counted)
+        counts, explained = count(answers), 0
+        if outage is not None:
+            explained = count(
+                [one for one in answers if one.started < outage[1] and one.ended >= outage[0]]
+            ).failed
+            failed = format_count(explained, "request")
+            self.stage.say(f"   {failed} failed until then, {RATE:g} a second were sent")
+        if counts.failed > explained:
             self.stage.say(f"   {counts}")
-        held = counts.failed == 0 and all(verdicts)
+        held = held and counts.failed == explained
         self.stage.close(held=held, counts=counts, explained=explained)
 
     def _more(self, number: int) -> Counts:
         """Wait for *number* more requests and return their counts."""
         mark = self.traffic.mark()
         return self.traffic.wait_for(lambda seen: seen.sent >= number, since=mark)
-
-    def _settled_failures(self, mark: float, until: float) -> int:
-        """Return how many requests between two moments failed, after all of them have ended."""
-        self.traffic.wait_for(lambda seen: seen.sent >= 1, since=time.monotonic() + PATIENCE)
-        failed = self.traffic.between(mark, until).failed
-        requests = "request" if failed == 1 else "requests"
-        self.stage.say(f"   {failed} {requests} failed until then, {RATE:g} a second were sent")
-        return failed
 
     def _until(self, condition: Callable[[], bool]) -> float:
         deadline = time.monotonic() + 10
@@ -371,6 +374,9 @@ def main(names: Sequence[str]) -> int:
     """Run the acts *names* of the demonstration on this kernel."""
     IpvsClient().open()
     stage = Stage()
+    if inside_vm():
+        # The VM's kernel would start modprobe for each module, from a file system without a cache.
+        subprocess.run(["modprobe", "--all", "--quiet", *MODULES], check=False)
     acts = [ACTS[name](stage) for name in names]
     return ExitStatus.OK if stage.ended(held=all(acts)) else ExitStatus.ATTENTION
 
