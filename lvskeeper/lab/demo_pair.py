@@ -1,5 +1,7 @@
 """The second part of the demonstration: a pair of directors, and the cost of losing one."""
 
+import contextlib
+import re
 import shutil
 import tempfile
 from collections.abc import Callable
@@ -7,11 +9,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, final
 
+from lvskeeper.lab.demo_priority import higher_priority
 from lvskeeper.lab.demo_survivors import what_survives
 from lvskeeper.lab.pair import (
     BFD,
     CONF,
     PRIORITIES,
+    START_LIMIT,
     VIP4,
     Pair,
     TakeOver,
@@ -20,11 +24,14 @@ from lvskeeper.lab.pair import (
     skew,
 )
 from lvskeeper.lab.stage import Stage
+from lvskeeper.lab.synced import SyncedPair
+from lvskeeper.lab.traffic import count
 
 SLACK: Final = 1.5
 """Seconds that a busy or emulated machine may add."""
 ANNOUNCE_LIMIT: Final = 0.5
 """Seconds from the first advert of a new master to its first announcement."""
+_SCRIPTS: Final = re.compile(r"^ *(?:(?:track|vrrp)_script\b[^}]*\}|notify .*)\n", re.MULTILINE)
 
 
 @final
@@ -50,16 +57,16 @@ class PairDemonstration:
         """Run all steps; return whether none was left out."""
         active = self._start()
         other = 3 - active
-        with self.pair.traffic() as traffic:
-            self.traffic = traffic
-            traffic.wait_for(lambda seen: seen.sent >= 3)
+        with contextlib.ExitStack() as stack:
+            with higher_priority():
+                self.traffic = stack.enter_context(self.pair.traffic())
+            self.traffic.wait_for(lambda seen: seen.sent >= 3, START_LIMIT)
             self._fullnat(active)
             self._kill(active, other)
             self._revive(active, other)
             self._cut(other, active)
             self._stop(active, other)
             self._fast(other, active)
-            traffic.stop()
         return self._summary()
 
     def _start(self) -> int:
@@ -79,7 +86,8 @@ class PairDemonstration:
             "FULLNAT through the pair", "each director has its own LIPs, which the real servers see"
         )
         mark = self.traffic.mark()
-        counts = self.traffic.wait_for(lambda seen: seen.sent >= 20, since=mark)
+        self.traffic.wait_for(lambda seen: seen.sent >= 12, since=mark)
+        counts = count(self.traffic.begun(mark, self.traffic.mark()))
         self.stage.say(f"   {counts}")
         self.stage.say(f"   LIPs seen: {', '.join(sorted(counts.peers))}")
         through = {self.pair.director_of(peer) for peer in counts.peers}
@@ -105,7 +113,9 @@ class PairDemonstration:
             f"director{number} comes back",
             "with nopreempt it stays backup: a move costs connections",
         )
-        self.pair.revive(number)
+        # On an emulated machine, the requests would leave little CPU time for the start.
+        with self.traffic.slowed():
+            self.pair.revive(number)
         holders = self.pair.holders()
         self.stage.say(f"   {VIP4} is on {_names(holders)}, director{number} follows it")
         self.stage.close(held=holders == [active])
@@ -129,7 +139,7 @@ class PairDemonstration:
         self.pair.lab.mend(active)
         self.pair.follows(active, mark)
         self.traffic.wait_for(lambda seen: seen.sent >= 10, since=mark)
-        counts, holders = self.traffic.since(mark), self.pair.holders()
+        counts, holders = count(self.traffic.begun(mark, self.traffic.mark())), self.pair.holders()
         self.stage.say(f"   {VIP4} is on {_names(holders)}; {counts}")
         self.stage.close(held=holders == [other] and not counts.failed, counts=counts)
 
@@ -155,7 +165,8 @@ class PairDemonstration:
             f"the backup takes over when {multiplier} BFD packets are missing, one each "
             f"{interval * 1000:g} ms",
         )
-        self.pair.use_bfd(other, active)
+        with self.traffic.slowed():
+            self.pair.use_bfd(other, active)
         self.stage.say(f"   director{other} is backup, and watches director{active} by BFD")
         self._take_over(
             f"the same with BFD, {interval * multiplier:g} s",
@@ -165,6 +176,7 @@ class PairDemonstration:
             takes=bfd_down(other),
             lost_at_most=bfd_down(other) + SLACK,
             cause="no BFD packet from the master",
+            bfd=True,
         )
 
     def _take_over(
@@ -177,14 +189,24 @@ class PairDemonstration:
         takes: float,
         lost_at_most: float,
         cause: str,
+        bfd: bool = False,
     ) -> None:
         """Run *act*, print what followed in order of time, and check it."""
         mark = self.traffic.mark()
-        seen = self.pair.take_over(taker, self.traffic, act)
+        acted = mark
+
+        def timed() -> None:
+            nonlocal acted
+            act()
+            acted = self.traffic.mark()
+
+        seen = self.pair.take_over(taker, self.traffic, timed)
+        # BFD packets go on until the cut, which may come a second after the last advert.
+        silent_for = seen.first.at - acted if bfd else seen.took
         logged = seen.log(self.pair.daemons[taker])
         causes = {str(event.fields["cause"]) for event in logged}
         old, new, last = f"director{3 - taker}", f"director{taker}", seen.last.priority
-        later = f"{seen.took:.2f} s later; expected {expected}"
+        later = f"{silent_for:.2f} s {'after the cut' if bfd else 'later'}; expected {expected}"
         lines = [
             (0.0, title),
             (seen.last.at - mark, f"last advert of {old}, priority {last}"),
@@ -203,7 +225,8 @@ class PairDemonstration:
         self.rows.append(Row(title, seen, lost_at_most))
         self.stage.close(
             counts=seen.counts,
-            held=-0.1 < seen.took - takes < SLACK
+            held=seen.took > takes - 0.1
+            and silent_for < takes + SLACK
             and 0 <= seen.announced.at - seen.first.at < ANNOUNCE_LIMIT
             and seen.lost < lost_at_most
             and cause in causes
@@ -233,10 +256,24 @@ def _names(numbers: list[int]) -> str:
     return " and ".join(f"director{number}" for number in numbers) or "neither"
 
 
+def copy_files(folder: Path) -> None:
+    """Copy conf/pair to *folder*, without its scripts and with slower checks.
+
+    No step shows them. On an emulated machine they take a large part of the CPU time, and a check
+    that times out there would take a healthy server down.
+    """
+    shutil.copytree(CONF, folder, dirs_exist_ok=True)
+    common = folder / "common.conf"
+    text = _SCRIPTS.sub("", common.read_text())
+    text = re.sub(r"\b(delay_loop|connect_timeout) \d+", r"\1 10", text)
+    common.write_text(text)
+
+
 def second_act(stage: Stage) -> bool:
     """Show the pair; return whether no step was left out."""
     print(
-        "\n\nThe second part: a pair of directors, with the files of conf/pair.\n\n"
+        "\n\nThe second part: a pair of directors, with the files of conf/pair, but without their"
+        " scripts and with slower checks.\n\n"
         "  client 192.0.2.10 --+-- director1, LIPs 10.0.0.10-13 --+-- router --- rs1, rs2, rs3\n"
         "                      +-- director2, LIPs 10.0.0.20-23 --+\n"
         f"                  VIP {VIP4} on one of them\n",
@@ -245,8 +282,11 @@ def second_act(stage: Stage) -> bool:
     if not CONF.is_dir():
         stage.say("skipped: it needs conf/pair, which is in a clone of the repository")
         return True
-    with tempfile.TemporaryDirectory(prefix="lvskeeper-demo-") as folder:
-        conf = shutil.copytree(CONF, Path(folder, "conf"))
-        with Pair(Path(folder), conf) as pair:
-            complete = PairDemonstration(pair, stage).run()
-    return what_survives(stage) and complete
+    # The same daemons serve both halves, because their start takes long on an emulated machine.
+    with contextlib.ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="lvskeeper-demo-")))
+        with higher_priority():
+            site = stack.enter_context(SyncedPair(folder, synced=False))
+        copy_files(folder)
+        complete = PairDemonstration(site.pair, stage).run()
+        return what_survives(site, stage) and complete

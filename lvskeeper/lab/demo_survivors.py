@@ -3,13 +3,12 @@
 One run is without ``state_sync``, one with it.
 """
 
-import tempfile
+import re
 import time
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Final, final
 
-from lvskeeper.lab.pair import VIP4
+from lvskeeper.lab.pair import START_LIMIT, VIP4
 from lvskeeper.lab.stage import Stage
 from lvskeeper.lab.survivors import PATIENCE
 from lvskeeper.lab.synced import COOKIES, OpenConnections, SyncedPair
@@ -41,23 +40,44 @@ class Survivors:
             "a pair without state sync, and its active director dies",
             "VIPs and LIPs move; IPVS sends its peer the connections, but not their translations",
         )
-        active = self.site.pair.start()
+        active = self._reconfigure()
         other = 3 - active
         with self.site.open_connections(KINDS, EACH) as connections:
             self._die(active, connections)
             # The restart takes some time; meanwhile the surviving connections are counted.
-            self.site.write(synced=True)
+            self._write(synced=True)
             mark = time.monotonic()
             self.site.clear(active)
             self.site.mend(active)
             self.site.pair.daemons[active].start(wait=False)
             survivors = self._count(connections)
+            # Otherwise, closing a lost connection waits for the time limit of its last request.
+            self.site.pair.lab.client.run(["ss", "--kill", "--tcp", "dst", VIP4], check=False)
         self.stage.close(held=not any(survivors[use + COOKIES] for use in USES))
         mark_other = self.site.pair.daemons[other].reload()
         self.site.pair.daemons[other].wait_for("reload_applied", since=mark_other, timeout=PATIENCE)
         self.site.pair.ready(active, mark)
         self.site.pair.follows(active, mark)
         return survivors
+
+    def _reconfigure(self) -> int:
+        """Reload both directors, and connect the cut-off director; return the active one."""
+        pair, active = self.site.pair, self.site.active
+        self._write(synced=False)
+        marks = {daemon: daemon.reload() for daemon in pair.daemons.values()}
+        for daemon, mark in marks.items():
+            daemon.wait_for("reload_applied", since=mark, timeout=START_LIMIT)
+        self.site.served_by(active)
+        mark = time.monotonic()
+        self.site.mend(3 - active)
+        pair.follows(3 - active, mark)
+        return active
+
+    def _write(self, *, synced: bool) -> None:
+        """Write both files. With a rate, SYN cookies would leave out slowly opened connections."""
+        self.site.write(synced=synced)
+        for daemon in self.site.pair.daemons.values():
+            daemon.file.write_text(re.sub(r"syn_proxy .*", "syn_proxy", daemon.file.read_text()))
 
     def _with(self) -> Mapping[str, int]:
         self.stage.open(
@@ -103,15 +123,14 @@ class Survivors:
         print(f"{'all':36} {total:8} {kept:6}", flush=True)
 
 
-def what_survives(stage: Stage) -> bool:
-    """Show state sync; return whether it kept all connections."""
+def what_survives(site: SyncedPair, stage: Stage) -> bool:
+    """Show state sync; return whether it kept all connections.
+
+    Both daemons of *site* run, and one director is cut off.
+    """
     print(
         "\n\nThe second part continues: which open connections survive, through FULLNAT alone and"
         " behind SYN cookies.\n",
         flush=True,
     )
-    with (
-        tempfile.TemporaryDirectory(prefix="lvskeeper-demo-") as folder,
-        SyncedPair(Path(folder), synced=False) as site,
-    ):
-        return Survivors(site, stage).run()
+    return Survivors(site, stage).run()
