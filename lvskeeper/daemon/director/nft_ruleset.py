@@ -22,6 +22,7 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.fullnat.nft_parts import COOKIE_LIFE, TABLE
 from lvskeeper.fullnat.ruleset import (
+    KEEP,
     REPLACING,
     Ruleset,
     adopting,
@@ -33,6 +34,7 @@ from lvskeeper.fullnat.ruleset import (
 from lvskeeper.fullnat.synproxy import Cookies, Floods
 from lvskeeper.fullnat.table_content import Content
 from lvskeeper.ipvs.types import ServiceKey
+from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.nft.client import Nft, NftTimeoutError
 from lvskeeper.kernel.nft.cookie_sets import read_answered, read_floods
 from lvskeeper.kernel.nft.dumps import TableReader
@@ -268,6 +270,9 @@ class NftRuleset:
             self._known_generation = await self._apply(nft, text, self._current)
         took = format_duration(time.monotonic() - started)
         self._emit(events.RulesetRepaired("; ".join(found[:SHOWN]), makers, took))
+        if translated := {key for key, source in self._current.services.items() if source != KEEP}:
+            # It takes a second for a million connections, and nothing needs to wait for it.
+            _ = asyncio.get_running_loop().run_in_executor(None, _forget, translated)
 
     async def guard(self) -> None:
         """Retry a refused guard; an earlier director may have owned it until now."""
@@ -432,6 +437,15 @@ class NftRuleset:
             self._unguarded = True
         else:
             self._unguarded = False
+
+
+def _forget(services: AbstractSet[ServiceKey]) -> None:
+    """Let connections that began without the table get their LIP with their next packet.
+
+    Only a first packet is translated, so they would otherwise fail for two minutes.
+    """
+    with contextlib.suppress(OperatorError), contextlib.closing(ConntrackClient()) as conntrack:
+        conntrack.forget_untranslated(services)
 
 
 def _serving(found: Content) -> frozenset[ServiceKey]:

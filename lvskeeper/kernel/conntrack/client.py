@@ -6,12 +6,13 @@ entries belong to the network namespace of the thread that makes the first call.
 
 import errno
 from collections.abc import Iterator, Mapping
+from collections.abc import Set as AbstractSet
 from struct import pack
 from typing import Final, NoReturn, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.capacity import ConntrackStats
-from lvskeeper.ipvs.types import DestKey, Family, Protocol
+from lvskeeper.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.kernel.network.netlink import (
     NetlinkChannel,
     NetlinkError,
@@ -45,6 +46,9 @@ CT_GET_STATS: Final = 0x105
 
 TUPLE_ORIGINAL: Final = 1
 TUPLE_REPLY: Final = 2
+ENTRY_STATUS, STATUS_MASK = 3, 26
+SEEN_REPLY, SOURCE_NAT = 1 << 1, 1 << 4
+"""``IPS_SEEN_REPLY`` and ``IPS_SRC_NAT``."""
 ENTRY_ID: Final = 12
 ENTRY_ZONE: Final = 18
 TUPLE_IP: Final = 1
@@ -139,6 +143,29 @@ class ConntrackClient:
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             _refuse("connections", error)
 
+    def forget_untranslated(self, services: AbstractSet[ServiceKey]) -> int:
+        """Delete the unanswered entries of *services* without source NAT; return how many.
+
+        Services with a firewall mark match none. Call it in a thread.
+        """
+        unset = SEEN_REPLY | SOURCE_NAT
+        # Before Linux 5.15 the kernel ignores this filter.
+        only = attribute(ENTRY_STATUS, bytes(4)) + attribute(STATUS_MASK, unset.to_bytes(4))
+        deleted = 0
+        try:
+            for family in {key.family for key in services}:
+                sequence, stale = self._channel.sequence(), []
+                for found in self._entries(
+                    request(CT_GET, NLM_F_DUMP, sequence, family, only), sequence
+                ):
+                    status = int.from_bytes(found.get(ENTRY_STATUS, b""))
+                    if not status & unset and _is_forwarded(found, family, services):
+                        stale.append(_identity_of(found))
+                deleted += sum(self._delete(body, family) for body in stale)
+        except (NetlinkError, NetlinkLostError, CodecError) as error:
+            _refuse("connections", error)
+        return deleted
+
     def clients_of(self, protocol: Protocol, service: DestKey, server: DestKey) -> list[DestKey]:
         """Return the clients of *service* that *server* serves; see :meth:`forget`."""
         family = Family.of(server.address)
@@ -157,14 +184,18 @@ class ConntrackClient:
         sequence = self._channel.sequence()
         family = Family.of(server.address)
         asked = _search_source(server.address, family, sequence)
+        for found in self._entries(asked, sequence, server.address):
+            if _leads_to(found, family, protocol, service, server):
+                yield found
+
+    def _entries(
+        self, asked: bytes, sequence: int, part: bytes = b""
+    ) -> Iterator[dict[int, bytes]]:
+        """Yield the attributes of the entries of a dump; skip datagrams without *part*."""
         for data in self._channel.stream(asked, sequence):
-            if bytes(server.address) not in data:
-                continue
-            for kind, number, start, end in messages(data):
+            for kind, number, start, end in messages(data) if part in data else ():
                 if number == sequence and kind not in (NLMSG_DONE, NLMSG_ERROR):
-                    found = attributes(data, start + FIRST, end)
-                    if _leads_to(found, family, protocol, service, server):
-                        yield found
+                    yield attributes(data, start + FIRST, end)
 
     def _delete(self, body: bytes, family: Family) -> bool:
         """Delete one entry; return false if it has ended in the meantime."""
@@ -196,6 +227,17 @@ def _leads_to(
         and service.address in (NO_ADDRESS, asked.address)
         and service.port in (0, asked.port)
     )
+
+
+def _is_forwarded(
+    found: Mapping[int, bytes], family: Family, services: AbstractSet[ServiceKey]
+) -> bool:
+    """Return whether an entry belongs to one of *services*, and has the address of a server."""
+    _, asked, number = ends_of(found.get(TUPLE_ORIGINAL, b""), family)
+    if number not in set(Protocol) or ends_of(found.get(TUPLE_REPLY, b""), family)[0] == asked:
+        return False
+    keys = (ServiceKey(family, Protocol(number), asked.address, port) for port in (asked.port, 0))
+    return not services.isdisjoint(keys)
 
 
 def ends_of(data: bytes, family: Family) -> tuple[DestKey, DestKey, int]:
