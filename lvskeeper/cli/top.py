@@ -53,7 +53,9 @@ def run(args: argparse.Namespace) -> int:
 def install_command(prefix: Path = Path(sys.prefix)) -> str:
     """Return the command that adds textual to the Python environment at *prefix*."""
     if "pipx" in prefix.parts:
-        return "pipx inject lvskeeper textual"
+        home = prefix.parents[1]  # of PIPX_HOME/venvs/lvskeeper
+        own = "" if ".local" in home.parts else f"sudo PIPX_HOME={home} "
+        return f"{own}pipx inject lvskeeper textual"
     if (prefix / "uv-receipt.toml").exists():  # the environments of `uv tool` have no pip
         return f"uv pip install --python {prefix}/bin/python3 textual"
     return f"{prefix}/bin/python3 -m pip install textual"

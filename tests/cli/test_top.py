@@ -174,6 +174,7 @@ async def test_an_environment_of_uv_has_no_pip(tmp_path: Path) -> None:
     ("prefix", "command"),
     [
         ("/home/a/.local/share/pipx/venvs/lvskeeper", "pipx inject lvskeeper textual"),
+        ("/opt/pipx/venvs/lvskeeper", "sudo PIPX_HOME=/opt/pipx pipx inject lvskeeper textual"),
         ("/opt/lvskeeper", "/opt/lvskeeper/bin/python3 -m pip install textual"),
     ],
 )
