@@ -51,7 +51,7 @@ def last_drop(values: Sequence[float]) -> Drop | None:
 
 def graph(title: str, values: Sequence[float], now: float | None, unit: str) -> Element:
     """Return the graph of *values* from 0 to their peak, below the value of *now*."""
-    top = max((one for one in values if not isnan(one)), default=0.0)
+    top = max(one for one in (*values, now or 0.0) if not isnan(one))
     peak = f"peak {number(top, unit)}"
     picture = tag(
         "svg", tag("path", d=_path(values, lambda one: HEIGHT * (1 - one / (top or 1)))),

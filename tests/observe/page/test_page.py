@@ -11,7 +11,7 @@ from support.busy_site import DROPPED, BusySite
 from support.incidents import Incident
 
 from lvskeeper.observe.page import history as module
-from lvskeeper.observe.page.graphs import last_drop, number
+from lvskeeper.observe.page.graphs import graph, last_drop, number
 from lvskeeper.observe.page.history import DAY, HOUR, History, Reading
 from lvskeeper.observe.page.page import render_page
 from lvskeeper.observe.page.services import Choice
@@ -119,3 +119,7 @@ def test_the_number_of_services_is_limited(monkeypatch):
     for now in (0.0, 30.0):
         history.add(dict.fromkeys("abc", Reading(1, 0, 0)), now)
     assert history.series("abc", HOUR, 30.0).connections[-1] == 2
+
+
+def test_the_peak_of_a_graph_is_not_below_its_present_value() -> None:
+    assert "peak 7" in graph("open", [float("nan")] * 3, 7.0, "").itertext()
