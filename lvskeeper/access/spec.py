@@ -10,7 +10,7 @@ from lvskeeper.units import Address
 
 FEW_LENGTHS: Final = 8
 MOST_PIECES: Final = 8192
-"""Networks that may replace those of one prefix length."""
+"""Most networks into which the networks of one prefix length are split."""
 
 Network: TypeAlias = tuple[bytes, int]
 """The packed first address, and the prefix length."""

@@ -1,4 +1,4 @@
-"""A machine that has just booted has not loaded ip_vs yet, and is healthy all the same."""
+"""A machine that has just booted has not loaded ip_vs yet, but is healthy."""
 
 from dataclasses import replace
 from pathlib import Path
