@@ -123,7 +123,7 @@ class ClientAccess:
                 for name in names
             ]
             await self._adopt(orders, now)
-            return tuple(_view(self.denials.orders[name], now) for name in names)
+            return tuple(_view(self.denials.orders.get(one.network, one), now) for one in orders)
 
     def view(self) -> AccessView | None:
         """Return the rules, the refusals and the orders; ``None`` if there are none."""

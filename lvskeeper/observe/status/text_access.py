@@ -58,7 +58,7 @@ def explain_access(view: AccessView | None, name: str, delay: float) -> list[str
         text = f"they have refused {count(total, 'packet')}{causes}"
         if one.last_age is not None:
             text += f", the last {format_age(one.last_age + delay)} ago"
-        lines.append(f"{text}; most of {busiest_text(one.busiest)}" if one.busiest else text)
+        lines.append(f"{text}; most from {busiest_text(one.busiest)}" if one.busiest else text)
     if view.denials:
         denied = count(len(view.denials), "network")
         lines.append(f"`lvskeeper deny` refuses {denied}: see `lvskeeper status denials`")

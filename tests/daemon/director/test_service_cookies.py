@@ -336,3 +336,17 @@ async def test_xdp_leaves_the_port_of_a_known_connection_to_conntrack(
         assert here.director._reconciler.cookies.answered_in_xdp() == 0
         assert ask(lab.client, vip, 80).server == PROXIED
         assert here.director._reconciler.cookies.answered_in_xdp() == 1
+
+
+@NEEDS_PROGRAMS
+async def test_a_cookie_of_xdp_does_not_get_a_client_past_the_access_rules(
+    lab: Laboratory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(service_cookies, "XDP_AFTER", 0.0)
+    monkeypatch.setattr(service_cookies, "PASSING", 0)
+    async with running(lab, tmp_path, text(more=f"deny {CLIENT4}")) as here:
+        burst(lab, VIP4)
+        await here.until(lambda: here.named("xdp_changed"))
+        with pytest.raises(ConnectionResetError):
+            ask(lab.client, VIP4, 80)
+        assert here.director._reconciler.cookies.answered_in_xdp() == 1
