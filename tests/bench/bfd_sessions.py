@@ -1,4 +1,4 @@
-"""CPU time of 255 BFD sessions at 50 ms: ours, keepalived's and FRR's bfdd, one after the other.
+"""CPU time of 255 BFD sessions at 50 ms in lvskeeper, keepalived and FRR's bfdd, in turn.
 
 Each has the same neighbour: the bfd role with 255 addresses, in a namespace of its own. So each
 sends and receives the same number of packets, about 5,800 a second in each direction.
@@ -40,7 +40,7 @@ def _specs(*, there: bool) -> Iterator[SessionSpec]:
         )
 
 
-def _ours(host: Namespace, folder: Path) -> contextlib.AbstractContextManager[Any]:
+def _lvskeeper(host: Namespace, folder: Path) -> contextlib.AbstractContextManager[Any]:
     return ending(Role(host, folder, *_specs(there=False)))
 
 
@@ -107,12 +107,12 @@ def _packets(host: Namespace) -> int:
 
 def main() -> None:
     """Print the CPU time for 10 seconds beside keepalived's and bfdd's."""
-    ours = _measure(_ours)
+    own = _measure(_lvskeeper)
     what = f"{SESSIONS} BFD sessions at 50 ms for {SECONDS:g} s"
     if HAS_KEEPALIVED:
-        print(Row("BFD", what, ours, "keepalived", _measure(_keepalived), 1.5, 1), flush=True)
+        print(Row("BFD", what, own, "keepalived", _measure(_keepalived), 1.5, 1), flush=True)
     if HAS_BFDD:
-        print(Row("BFD", what, ours, "FRR bfdd", _measure(_bfdd), 0.5, 0.2), flush=True)
+        print(Row("BFD", what, own, "FRR bfdd", _measure(_bfdd), 0.5, 0.2), flush=True)
 
 
 if __name__ == "__main__":

@@ -17,14 +17,14 @@ def compare(goal: str, real_servers: int, *, aim: float, floor: float) -> Row:
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder, "big.conf")
         file.write_text(generate(real_servers))
-        ours, anchor = alternately(
+        own, anchor = alternately(
             5,
             lambda: cpu_of([*LVSKEEPER, "check", str(file)]),
             # keepalived calls warnings of all kinds 5; the file would run.
             lambda: cpu_of(["keepalived", "-t", "-G", "-f", str(file)], statuses=(0, 5)),
         )
     what = f"check of {real_servers:,} real servers"
-    return Row(goal, what, ours, "keepalived -t", anchor, floor, aim)
+    return Row(goal, what, own, "keepalived -t", anchor, floor, aim)
 
 
 def linear(real_servers: int, times: int, *, limit: float) -> Bound:
@@ -41,9 +41,9 @@ def linear(real_servers: int, times: int, *, limit: float) -> Bound:
             )
             return (many - none) / (few - none)
 
-        ours, theirs = growth([*LVSKEEPER, "check"]), growth(["keepalived", "-t", "-G", "-f"])
+        own, theirs = growth([*LVSKEEPER, "check"]), growth(["keepalived", "-t", "-G", "-f"])
     what = f"{real_servers * times:,} real servers, times {real_servers:,}"
-    return Bound("P6", what, ours, theirs, limit)
+    return Bound("P6", what, own, theirs, limit)
 
 
 def main() -> None:

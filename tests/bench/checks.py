@@ -1,9 +1,9 @@
 """Benchmark of checks: CPU time of each at 10,000 real servers, against keepalived's checker.
 
 It runs on this host in a network namespace whose loopback has all the servers, one nginx. There
-need be no IPVS: ours runs the director's loop of checks alone, and keepalived, which will not start
-without, is made to believe in one (``no_ipvs.c``; without a C compiler it is left out). Both run in
-SCHED_RR, in turn; then both without it, beside processes that take all the CPU they get.
+need be no IPVS: lvskeeper runs the director's loop of checks alone, and keepalived, which will not
+start without, is made to believe in one (``no_ipvs.c``; without a C compiler it is left out). Both
+run in SCHED_RR, in turn; then both without it, beside processes that take all the CPU they get.
 """
 
 import contextlib
@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, final
 
-from bench.checks_ours import PER_SERVICE, PORT, address
+from bench.checks_lvskeeper import PER_SERVICE, PORT, address
 from bench.measure import Bound, Row
 from support.keepalived_program import pid_files
 
@@ -129,9 +129,9 @@ def accepted() -> int:
     return int(found[1])
 
 
-def ours(kind: CheckKind, rank: tuple[str, ...]) -> Found:
+def run_lvskeeper(kind: CheckKind, rank: tuple[str, ...]) -> Found:
     """Measure our checks."""
-    words = [*rank, sys.executable, "-m", "bench.checks_ours",
+    words = [*rank, sys.executable, "-m", "bench.checks_lvskeeper",
              kind.value, str(SERVERS), str(DELAY_LOOP), str(SECONDS)]  # fmt: skip
     done = subprocess.run(
         ["ip", "netns", "exec", SPACE, *words], capture_output=True, text=True, check=False
@@ -215,7 +215,7 @@ def build_stub(folder: Path) -> bool:
 def compare(kind: CheckKind, goal: str, folder: Path, *, anchor: bool) -> None:
     """Print the rows of a kind, in SCHED_RR."""
     what = f"µs a {kind.value}, {SERVERS:,} servers"
-    mine = ours(kind, REAL_TIME)
+    mine = run_lvskeeper(kind, REAL_TIME)
     theirs = keepalived(kind, REAL_TIME, folder) if anchor else Found(0, 0, 0)
     if anchor and min(mine.rate, theirs.rate) < ENOUGH * SERVERS / DELAY_LOOP:
         print(f"{goal:4} {what}: no ratio, because one of the two made too few checks")
@@ -230,7 +230,7 @@ def compare(kind: CheckKind, goal: str, folder: Path, *, anchor: bool) -> None:
 def beside_load(kind: CheckKind, folder: Path, *, anchor: bool) -> None:
     """Print the rows of a kind without SCHED_RR, beside other load."""
     with load():
-        mine = ours(kind, ())
+        mine = run_lvskeeper(kind, ())
         theirs = keepalived(kind, (), folder) if anchor else Found(0, 0, 0)
     print(Row("P10", f"µs a {kind.value}, beside load", mine.micro, "keepalived", theirs.micro,
               1.5, 1.1))  # fmt: skip

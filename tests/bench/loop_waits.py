@@ -38,7 +38,7 @@ LIMIT: Final = 0.02
 """Seconds; the aim of the house is half of it."""
 TURN: Final = 0.001
 SHARE: Final = 0.995
-"""Of the turns that are to be within the limit; a virtual machine stands still now and then."""
+"""The share of turns that must be within the limit; a virtual machine stalls now and then."""
 
 
 def key(number: int) -> ServiceKey:

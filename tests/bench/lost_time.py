@@ -1,7 +1,7 @@
-"""Benchmark of what a fail-over costs connections: ours against keepalived with conntrackd.
+"""Benchmark of what a fail-over costs connections: lvskeeper against keepalived with conntrackd.
 
-Both serve the same laboratory with the same rules, VRRP timers and addresses, in SCHED_RR. Theirs
-is conntrackd in FTFW mode with the script primary-backup.sh that comes with it, as a notify script.
+Both serve the same laboratory with the same rules, VRRP timers and addresses, in SCHED_RR.
+conntrackd runs in FTFW mode, with its own script primary-backup.sh as a notify script.
 Both directors' links are cut in turn, at the same moments of the advert interval with either, while
 downloads and datagrams run, and idle connections begin to speak one after the other.
 
@@ -53,7 +53,7 @@ SPEAKING: Final = 6.0
 """Seconds in which the idle ones begin to speak, one after the other, from the cut on."""
 PATIENCE: Final = 60.0
 FLOOR: Final = 1.1
-"""A busy machine cuts links, and hears adverts, a tenth of a second sooner or later."""
+"""A busy machine cuts links, and receives adverts, a tenth of a second sooner or later."""
 AIM: Final = 1.0
 QUESTION: Final = b"GET / HTTP/1.1\r\nHost: laboratory\r\n\r\n"
 COUNTER: Final = """
@@ -101,7 +101,7 @@ class Side(ABC):
 
 
 @final
-class Ours(Side):
+class Lvskeeper(Side):
     """lvskeeper with ``state_sync``."""
 
     def start(self) -> None:
@@ -229,13 +229,13 @@ class Watch:
                 for key, _ in ready:
                     sock = key.fileobj
                     assert isinstance(sock, socket.socket)
-                    if not self._heard(sock, now):
+                    if not self._receive(sock, now):
                         selector.unregister(sock)
                 if now >= due:
                     due = now + PACE
                     self._speak(now)
 
-    def _heard(self, sock: socket.socket, now: float) -> bool:
+    def _receive(self, sock: socket.socket, now: float) -> bool:
         """Take what came; return whether more may come."""
         try:
             if not sock.recv(1 << 16):
@@ -313,18 +313,18 @@ def main(phases: Sequence[float] = PHASES) -> None:
         sys.exit(f"the script of conntrackd is not there: {SCRIPT}")
     with tempfile.TemporaryDirectory() as name:
         theirs = measure(Theirs, Path(name, "theirs"), phases)
-        ours = measure(Ours, Path(name, "ours"), phases)
+        own = measure(Lvskeeper, Path(name, "ours"), phases)
     anchor = "keepalived, conntrackd"
     for what, mine, other in (
-        ("a download is without a byte", ours.downloads, theirs.downloads),
-        ("datagrams get no answer", ours.datagrams, theirs.datagrams),
+        ("a download is without a byte", own.downloads, theirs.downloads),
+        ("datagrams get no answer", own.datagrams, theirs.datagrams),
     ):
         for word, of in (("median", statistics.median), ("longest", max)):
             row = Row("S1", f"cut: {what}, {word}", of(mine), anchor, of(other), FLOOR, AIM)
             print(row, flush=True)
     for what, count, their_count in (
-        ("RSTs that clients see", ours.resets, theirs.resets),
-        ("connections that do not go on", ours.died, theirs.died),
+        ("RSTs that clients see", own.resets, theirs.resets),
+        ("connections that do not go on", own.died, theirs.died),
     ):
         of_all = f"{len(phases)} cuts: {what}"
         print(Bound("S1", of_all, count, their_count, 0, anchor), flush=True)

@@ -20,11 +20,11 @@ CONSOLE: Final = "BENCH_CONSOLE"
 @final
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One comparison: ours and the anchor's, in seconds of CPU if nothing is said."""
+    """One comparison: lvskeeper's value and the anchor's, by default in seconds of CPU."""
 
     goal: str
     what: str
-    ours: float
+    own: float
     anchor_name: str
     anchor: float
     floor: float
@@ -34,10 +34,10 @@ class Row:
     def __str__(self) -> str:
         if logged := console_text():
             return f"{self.goal:4} {self.what}: no ratio, a program logs to the console: {logged}"
-        ratio = self.ours / self.anchor if self.anchor else float("nan")
+        ratio = self.own / self.anchor if self.anchor else float("nan")
         verdict = "aim met" if ratio <= self.aim else "ok" if ratio <= self.floor else "ABOVE"
         return (
-            f"{self.goal:4} {self.what:40} {self.ours:8.3f}  {self.anchor_name:22}"
+            f"{self.goal:4} {self.what:40} {self.own:8.3f}  {self.anchor_name:22}"
             f" {self.anchor:8.3f}  {ratio:5.3f}  {self.aim:4g}  {self.floor:5g}  {verdict}"
         )
 
@@ -45,19 +45,19 @@ class Row:
 @final
 @dataclass(frozen=True, slots=True)
 class Bound:
-    """A value of ours that must not exceed a limit of its own; the anchor's is for comparison."""
+    """A value of lvskeeper that must not exceed its own limit; the anchor's is for comparison."""
 
     goal: str
     what: str
-    ours: float
+    own: float
     anchor: float
     limit: float
     anchor_name: str = "keepalived"
 
     def __str__(self) -> str:
-        verdict = "ok" if self.ours <= self.limit else "ABOVE"
+        verdict = "ok" if self.own <= self.limit else "ABOVE"
         return (
-            f"{self.goal:4} {self.what:40} {self.ours:8.4f}  {self.anchor_name:22}"
+            f"{self.goal:4} {self.what:40} {self.own:8.4f}  {self.anchor_name:22}"
             f" {self.anchor:8.4f}  limit {self.limit:g}  {verdict}"
         )
 

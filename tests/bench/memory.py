@@ -1,8 +1,8 @@
 """Benchmark of memory: the proportional share (PSS) of all processes of a daemon, in MB.
 
-With one VRRP instance; and with 10,000 real servers that are checked. For the latter ours has a
-table in memory behind a socket, and keepalived is made to believe in one (``no_ipvs.c``; without a
-C compiler it is left out).
+With one VRRP instance; and with 10,000 real servers that are checked. For the latter lvskeeper has
+a table in memory behind a socket, and keepalived is made to believe in one (``no_ipvs.c``; without
+a C compiler it is left out).
 """
 
 import re
@@ -37,7 +37,7 @@ def pss(pids: Iterable[int]) -> float:
 
 def with_vrrp() -> Row:
     """Compare both with one instance."""
-    kinds = (Kind.OURS, Kind.KEEPALIVED)
+    kinds = (Kind.LVSKEEPER, Kind.KEEPALIVED)
     with tempfile.TemporaryDirectory() as name, link(kinds, Path(name), [1], 1.0) as pair:
         pair.first.start()
         pair.second.start()
@@ -52,7 +52,7 @@ def with_checks(folder: Path) -> Row:
     config = folder / "both.conf"
     write_config(CheckKind.TCP, config)
     with farm(folder), TableServer(FakeIpvs(MAINLINE), folder / "table"):
-        ours = share([sys.executable, "-m", "support.on_table", str(folder / "table"), "run",
+        own = share([sys.executable, "-m", "support.on_table", str(folder / "table"), "run",
                       "-f", str(config), "--run-dir", str(folder / "run")], folder)  # fmt: skip
         theirs = 0.0
         if build_stub(folder):
@@ -60,7 +60,7 @@ def with_checks(folder: Path) -> Row:
                             *pid_files(folder), "-l"],
                            folder, LD_PRELOAD=str(folder / "no_ipvs.so"))  # fmt: skip
     what = f"memory, {SERVERS:,} real servers, PSS in MB"
-    return Row("P16", what, ours, "keepalived", theirs, 7, 4)
+    return Row("P16", what, own, "keepalived", theirs, 7, 4)
 
 
 def share(words: list[str], folder: Path, **environment: str) -> float:

@@ -54,12 +54,12 @@ def main() -> None:
         library, program = Nft(), Nft(library=None)
         asyncio.run(program.apply(table()))
         asyncio.run(library.apply("add table inet warm\n"))
-        ours, anchor = alternately(5, lambda: measure(library), lambda: measure(program))
+        own, anchor = alternately(5, lambda: measure(library), lambda: measure(program))
         assert library.in_process
         library.close()
         program.close()
     what = f"1,000 changes of one of {ELEMENTS:,} elements"
-    print(Row("N1", what, ours, "nft program", anchor, floor=0.25, aim=0.15), flush=True)
+    print(Row("N1", what, own, "nft program", anchor, floor=0.25, aim=0.15), flush=True)
 
 
 if __name__ == "__main__":

@@ -19,7 +19,7 @@ from support.keepalived_program import pid_files
 from support.paths import TESTS
 
 SERVICES, DESTINATIONS = 1_000, 20
-OURS = "bench.program_ours"
+OWN_MODULE = "bench.program_lvskeeper"
 
 
 @contextmanager
@@ -33,11 +33,11 @@ def namespace(name: str) -> Iterator[list[str]]:
         subprocess.run(["ip", "netns", "delete", name], check=True)
 
 
-def ours(inside: Sequence[str], *, what: str) -> list[float]:
+def run_lvskeeper(inside: Sequence[str], *, what: str) -> list[float]:
     """Return the CPU seconds of each round of one of our phases, which has its own process."""
     environment = {**os.environ, "PYTHONPATH": str(TESTS)}
     done = subprocess.run(
-        [*inside, sys.executable, "-m", OURS, what, str(SERVICES), str(DESTINATIONS)],
+        [*inside, sys.executable, "-m", OWN_MODULE, what, str(SERVICES), str(DESTINATIONS)],
         capture_output=True,
         check=False,
         env=environment,
@@ -111,8 +111,8 @@ def main() -> None:
         file = folder / "big.conf"
         file.write_text(generate(SERVICES * DESTINATIONS, calm=True))
         with namespace("bench-ours") as inside:
-            (programmed,) = ours(inside, what="program")
-            first, later = ours(inside, what="noop")
+            (programmed,) = run_lvskeeper(inside, what="program")
+            first, later = run_lvskeeper(inside, what="noop")
             saving = cpu_of([*inside, "ipvsadm", "-Sn"])
             rules = saved_rules(inside)
         with namespace("bench-ipvsadm") as inside:

@@ -1,9 +1,9 @@
 """Benchmark of a reload of 1,000 virtual servers of which one has changed, against keepalived's.
 
-It runs on this host, without IPVS: ours has a table in memory behind a socket, which answers in
-another process, and keepalived is made to believe in one (``no_ipvs.c``; without a C compiler it is
-left out). So neither has the kernel's part in its CPU time, which is that of all its processes,
-those that loaded the file included.
+It runs on this host, without IPVS: lvskeeper has a table in memory behind a socket, which answers
+in another process, and keepalived is made to believe in one (``no_ipvs.c``; without a C compiler it
+is left out). So neither has the kernel's part in its CPU time, which is that of all its processes,
+including the processes that loaded the file.
 """
 
 import os
@@ -71,7 +71,7 @@ def total(process: subprocess.Popen[bytes]) -> float:
     return sum(cpu_of_tree(process.pid).values())
 
 
-def at_rest(process: subprocess.Popen[bytes]) -> None:
+def wait_until_idle(process: subprocess.Popen[bytes]) -> None:
     """Wait until a daemon has done all that it was to do."""
     seen, since = total(process), time.monotonic()
     while time.monotonic() - since < REST:
@@ -80,7 +80,7 @@ def at_rest(process: subprocess.Popen[bytes]) -> None:
             seen, since = now, time.monotonic()
 
 
-def ours(folder: Path) -> tuple[list[float], float]:
+def run_lvskeeper(folder: Path) -> tuple[list[float], float]:
     """Return what each reload costs us, and how long the last one took."""
     file, run_dir = folder / "ours.conf", folder / "run"
     file.write_text(text(10))
@@ -131,11 +131,11 @@ def theirs(folder: Path) -> float | None:
             time.sleep(REST)
             if process.poll() is not None:
                 sys.exit("keepalived ended at once")
-            at_rest(process)
+            wait_until_idle(process)
 
             def reload() -> None:
                 process.send_signal(signal.SIGHUP)
-                at_rest(process)
+                wait_until_idle(process)
 
             return statistics.median(measure(process, file, reload))
         finally:
@@ -146,7 +146,7 @@ def theirs(folder: Path) -> float | None:
 def main() -> None:
     """Print the row."""
     with tempfile.TemporaryDirectory() as name:
-        costs, took = ours(Path(name))
+        costs, took = run_lvskeeper(Path(name))
         anchor = theirs(Path(name))
     cost = statistics.median(costs)
     what = f"reload of {SERVICES} services, 1 changed"

@@ -35,7 +35,7 @@ PATIENCE: Final = 20.0
 """Seconds after which a client gives up."""
 SLOW_START: Final = 20
 WINDOW: Final = 80
-"""New connections over which the share of a returning server is counted: those of two seconds."""
+"""How many new connections count for the share of a returning server: two seconds' worth."""
 OPTIONS: Final = f"on_server_down reset\nslow_start {SLOW_START}\n"
 NGINX: Final = """\
 user root; daemon off; master_process off; pid {folder}/pid; error_log {folder}/error.log;

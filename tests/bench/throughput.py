@@ -3,7 +3,7 @@
 It runs where ip_vs is, in a VM that counts instructions as time, so that a second of CPU is 10**9
 instructions whatever else the machine does. One CPU does all of it: the client (wrk), the network,
 the director and the real servers (nginx), and so a ratio is nearer to 1 than the director's own.
-What the director's own work costs is told by the lines below the rows, beyond that of a router.
+The lines below the rows show what the director's own work costs, beyond the work of a router.
 """
 
 import re
@@ -126,7 +126,7 @@ class Cost:
 
 
 def service(number: int) -> ServiceKey:
-    """Return the key of a service; the first of them is the one that is asked."""
+    """Return the key of a service; the client asks the first service."""
     return ServiceKey(Family.INET, Protocol.TCP, parse_address(VIPS4[0]), PORT + number)
 
 
@@ -164,7 +164,7 @@ def long_list(count: int = 100_000) -> Networks:
     return Networks.of(found)
 
 
-def ours(services: int, *, syn_proxy: bool = False, toa: bool = False) -> Mode:
+def lvskeeper_mode(services: int, *, syn_proxy: bool = False, toa: bool = False) -> Mode:
     """Return the mode of our rulesets, the guard's among them."""
     name = f"FULLNAT, {SYNPROXY}" if syn_proxy else f"FULLNAT, {TOA}" if toa else "FULLNAT"
     if services > 1:
@@ -174,23 +174,23 @@ def ours(services: int, *, syn_proxy: bool = False, toa: bool = False) -> Mode:
 
 
 def modes() -> list[Mode]:
-    """Return what is compared: what the rows need comes first, then what tells parts apart."""
+    """Return what is compared: what the rows need comes first, then what separates the parts."""
     limits = Access(connections=1000, rate=Rate(1_000_000, "second"))
     return [
         Mode("router", services=0, conntrack=False),
         Mode(VIP_CHECKS, services=0, conntrack=False, vip_checks=True),
         Mode("NAT", conntrack=False),
-        ours(1),
-        ours(1, toa=True),
-        ours(1, syn_proxy=True),
+        lvskeeper_mode(1),
+        lvskeeper_mode(1, toa=True),
+        lvskeeper_mode(1, syn_proxy=True),
         Mode(RATED, nft=NAT_HOOK + fullnat(1, above=1_000_000)),
         Mode(PROXIED, nft=NAT_HOOK + fullnat(1), headers=True),
         Mode(LISTED, nft=NAT_HOOK + fullnat(1) + access(Access(deny=("long",)))),
         Mode(LIMITED, nft=NAT_HOOK + fullnat(1) + access(limits)),
         Mode("NAT, conntrack", nft=FIREWALL),
         Mode("NAT, conntrack, nat hook", nft=NAT_HOOK),
-        ours(MANY),
-        ours(MANY, syn_proxy=True),
+        lvskeeper_mode(MANY),
+        lvskeeper_mode(MANY, syn_proxy=True),
     ]
 
 

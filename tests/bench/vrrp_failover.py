@@ -1,4 +1,4 @@
-"""Benchmark of fail-over: how long nobody advertises, with us and with keepalived as the backup.
+"""Benchmark of fail-over: how long no router advertises, with lvskeeper or keepalived as backup.
 
 Each case has a bridge of its own, and all run at the same time: the master of a case is killed, or
 stopped, and started again, round after round. Times are the kernel's, at the bridge. Both daemons
@@ -61,11 +61,11 @@ def _settle(pair: Link, interval: float) -> None:
 def _taken(pair: Link, since: float) -> tuple[Frame, Frame]:
     """Return the first advert and the first gratuitous ARP of the second router."""
 
-    def told() -> bool:
+    def reported() -> bool:
         after = [frame for frame in pair.from_second.frames[:] if frame.at > since]
         return {frame.priority for frame in after} == {-1, 100}
 
-    wait_for(told, "nobody takes over", pair.second)
+    wait_for(reported, "nobody takes over", pair.second)
     after = [frame for frame in pair.from_second.frames[:] if frame.at > since]
     return (
         next(frame for frame in after if frame.priority == 100),
@@ -128,13 +128,13 @@ def main(rounds: dict[float, tuple[int, int]] = ROUNDS) -> None:
     median, keepalived = statistics.median, Kind.KEEPALIVED
     for interval, (count, _) in rounds.items():
         for dead in Kind:
-            (ours,) = _of(cases, interval, Kind.OURS, dead)
+            (own,) = _of(cases, interval, Kind.LVSKEEPER, dead)
             (theirs,) = _of(cases, interval, keepalived, dead)
             what = f"kill -9 of {dead.value}, {interval:g} s, {count} rounds"
-            row = Row("P11", what, median(ours.killed), "keepalived takes over",
+            row = Row("P11", what, median(own.killed), "keepalived takes over",
                       median(theirs.killed), LIMIT, AIM)  # fmt: skip
             print(row, flush=True)
-        mine, others = _of(cases, interval, Kind.OURS), _of(cases, interval, keepalived)
+        mine, others = _of(cases, interval, Kind.LVSKEEPER), _of(cases, interval, keepalived)
         stops = [gap - SKEW * interval for case in mine for gap in case.stopped]
         anchors = [gap - SKEW * interval for case in others for gap in case.stopped]
         for word, of in (("median", median), ("longest", max)):

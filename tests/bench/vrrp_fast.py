@@ -24,7 +24,7 @@ from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
 
 VRID: Final = 51
-INTERVALS: Final = {Kind.OURS: 1.0, Kind.KEEPALIVED: 0.1}
+INTERVALS: Final = {Kind.LVSKEEPER: 1.0, Kind.KEEPALIVED: 0.1}
 LIMIT: Final = 0.1
 """Seconds."""
 ROUNDS: Final = 5
@@ -113,7 +113,7 @@ def _round(pair: Link, fault: Fault, interval: float) -> float:
 
 def _measure(kind: Kind, folder: Path) -> list[list[float]]:
     interval = INTERVALS[kind]
-    extra = "fast_failover" if kind is Kind.OURS else ""
+    extra = "fast_failover" if kind is Kind.LVSKEEPER else ""
     with link((kind, kind), folder, [VRID], interval, extra=extra) as pair:
         pair.first.start()
         pair.second.start()
@@ -127,7 +127,9 @@ def _false_alarms(folder: Path) -> int:
     try:
         host.ip("link set lo up")
         load = host.python("-m", "bench.vrrp_load", str(CHECKS), stdout=subprocess.DEVNULL)
-        with link((Kind.OURS, Kind.OURS), folder, [VRID], 1.0, extra="fast_failover") as pair:
+        with link(
+            (Kind.LVSKEEPER, Kind.LVSKEEPER), folder, [VRID], 1.0, extra="fast_failover"
+        ) as pair:
             pair.first.start()
             pair.second.start()
             wait_for(partial(_settled, pair, 1.0), "no master", pair.first, pair.second)
@@ -148,8 +150,8 @@ def main() -> None:
         for folder in folders.values():
             folder.mkdir()
         running = [pool.submit(_measure, kind, folder) for kind, folder in folders.items()]
-        ours, theirs = (one.result() for one in running)
-    for fault, mine, others in zip(FAULTS, ours, theirs, strict=True):
+        own, theirs = (one.result() for one in running)
+    for fault, mine, others in zip(FAULTS, own, theirs, strict=True):
         for word, of in (("median", statistics.median), ("longest", max)):
             what = f"{fault.what} to the first GARP, {word}"
             print(Bound("P11", what, of(mine), of(others), LIMIT, "keepalived, 0.1 s"), flush=True)

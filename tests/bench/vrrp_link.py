@@ -1,4 +1,4 @@
-"""Two routers on a bridge, ours or keepalived's, and a capture of what they send."""
+"""Two routers on a bridge, lvskeeper or keepalived, and a capture of what they send."""
 
 import contextlib
 import os
@@ -44,7 +44,7 @@ _TIMESPEC: Final = Struct("@qq")
 class Kind(Enum):
     """Whose router it is."""
 
-    OURS = "ours"
+    LVSKEEPER = "ours"
     KEEPALIVED = "keepalived"
 
 
@@ -150,7 +150,7 @@ class Router:
         for left in self._folder.glob("*pid"):  # of a killed one, which may still be a zombie
             left.unlink()
         file, folder = str(self._file), self._folder
-        if self.kind is Kind.OURS:
+        if self.kind is Kind.LVSKEEPER:
             argv = [sys.executable, "-m", "lvskeeper", "run", "-f", file,
                     "--run-dir", str(folder / "run"), "--log-format", "json"]  # fmt: skip
         else:
@@ -195,7 +195,7 @@ class Router:
         return found
 
     def kill(self) -> None:
-        """End all processes at once: nobody sees another one die."""
+        """End all processes at once: no process sees another die."""
         tree = self.tree()
         for number in (signal.SIGSTOP, signal.SIGKILL):
             for pid in tree:
@@ -212,7 +212,7 @@ class Router:
         self._running.wait(PATIENCE)
 
     def took_over(self) -> int:
-        """Return how often its log tells of an instance that became master."""
+        """Return how often its log reports that an instance became master."""
         text = self.log.read_text()
         if self.kind is Kind.KEEPALIVED:
             return text.count("Entering MASTER STATE")

@@ -1,7 +1,7 @@
-"""Benchmark of fail-over as a client sees it: how long nobody answers at the VIP.
+"""Benchmark of fail-over as a client sees it: how long no router answers at the VIP.
 
-Two pairs run side by side, ours and keepalived's, with the same files. Something happens to the
-master of both, at the same times after an advert, while a client pings the VIP every 10 ms.
+Two pairs run side by side, lvskeeper's and keepalived's, with the same files. Something happens to
+the master of both, at the same times after an advert, while a client pings the VIP every 10 ms.
 """
 
 import contextlib
@@ -236,11 +236,11 @@ def main() -> None:
         for number, incident in enumerate(INCIDENTS):
             running = [
                 pool.submit(_outages, kind, Path(name, f"{number}{kind.value}"), incident)
-                for kind in (Kind.OURS, Kind.KEEPALIVED)
+                for kind in (Kind.LVSKEEPER, Kind.KEEPALIVED)
             ]
-            ours, theirs = (statistics.median(one.result()) for one in running)
+            own, theirs = (statistics.median(one.result()) for one in running)
             what = f"{incident.what}: no answer"
-            print(Bound("P11", what, ours, theirs, theirs + SLACK), flush=True)
+            print(Bound("P11", what, own, theirs, theirs + SLACK), flush=True)
 
 
 if __name__ == "__main__":

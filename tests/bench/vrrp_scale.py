@@ -1,9 +1,9 @@
 """Benchmark of 255 instances at 0.1 s beside 2,000 checks a second: CPU, false alarms, take-over.
 
-Pairs of routers run one after the other, A B A B: ours with ours, keepalived with keepalived, and
-each with the other as peer, so that a role is also measured in the very same company. Both daemons
-get the same file, with ``vrrp_rt_priority``. CPU is that of the VRRP process, by
-``/proc/PID/schedstat``.
+Pairs of routers run one after the other, A B A B: lvskeeper with lvskeeper, keepalived with
+keepalived, and each with the other as peer, so that a role is also measured in the very same
+company. Both daemons get the same file, with ``vrrp_rt_priority``. CPU is that of the VRRP
+process, by ``/proc/PID/schedstat``.
 """
 
 import subprocess
@@ -32,8 +32,8 @@ CHECKS: Final = 2000
 """TCP connects a second beside them."""
 CALM: Final = 7.0
 """Seconds until the announcements of the start are repeated and over."""
-OURS, THEIRS = Kind.OURS, Kind.KEEPALIVED
-PAIRS: Final = ((OURS, OURS), (THEIRS, THEIRS), (OURS, THEIRS), (THEIRS, OURS))
+LVSKEEPER, THEIRS = Kind.LVSKEEPER, Kind.KEEPALIVED
+PAIRS: Final = ((LVSKEEPER, LVSKEEPER), (THEIRS, THEIRS), (LVSKEEPER, THEIRS), (THEIRS, LVSKEEPER))
 """Master and backup."""
 SPREAD_LIMIT: Final = 2 * INTERVAL
 """Seconds for the take-over of all: the dead master's last adverts are up to an interval apart."""
@@ -54,7 +54,7 @@ class Measured:
     alarms: int
     """Instances that became master, and adverts of the backup: all of them false."""
     late: int
-    """How often one of ours said that it was late."""
+    """How often an lvskeeper router reported that it was late."""
     spread: float
     """Seconds from the first to the last instance that was taken over."""
     latest: float
@@ -72,9 +72,9 @@ def _whole(router: Router) -> float:
     return sum(map(cpu, router.tree()))
 
 
-def _speak(heard: Capture, since: float) -> bool:
-    """Tell whether all instances have advertised since then."""
-    return len({frame.vrid for frame in heard.adverts(since)}) == len(VRIDS)
+def _speak(capture: Capture, since: float) -> bool:
+    """Return whether all instances have advertised since then."""
+    return len({frame.vrid for frame in capture.adverts(since)}) == len(VRIDS)
 
 
 def _measure(pair: Link, seconds: float) -> Measured:
@@ -85,14 +85,14 @@ def _measure(pair: Link, seconds: float) -> Measured:
     second.speaker()
     pair.from_first.close()  # it would cost as much as what is measured
     time.sleep(CALM)
-    heard, taken = len(pair.from_second.adverts()), second.took_over()
+    capture, taken = len(pair.from_second.adverts()), second.took_over()
     speakers = (first.speaker(), second.speaker())
     began, before = time.monotonic(), [*map(cpu, speakers), _whole(first), _whole(second)]
     time.sleep(seconds)
     lasted = time.monotonic() - began
     after = [*map(cpu, speakers), _whole(first), _whole(second)]
     used = [(new - old) / lasted for old, new in zip(before, after, strict=True)]
-    alarms = len(pair.from_second.adverts()) - heard + second.took_over() - taken
+    alarms = len(pair.from_second.adverts()) - capture + second.took_over() - taken
     late = sum(router.log.read_text().count("vrrp_late") for router in (first, second))
     since = time.time()
     first.kill()
@@ -102,10 +102,10 @@ def _measure(pair: Link, seconds: float) -> Measured:
     return Measured(used[0], used[1], (used[2], used[3]), alarms, late, spread, latest, garp)
 
 
-def _take_over(heard: Capture, since: float) -> tuple[float, float, float]:
+def _take_over(capture: Capture, since: float) -> tuple[float, float, float]:
     adverts: dict[int, list[float]] = {vrid: [] for vrid in VRIDS}
     garps: dict[int, float] = {}
-    for frame in heard.frames[:]:
+    for frame in capture.frames[:]:
         if frame.at > since and frame.priority >= 0:
             adverts[frame.vrid].append(frame.at)
         elif frame.at > since:
@@ -155,13 +155,13 @@ def _print_cpu(found: dict[tuple[Kind, Kind], list[Measured]]) -> None:
 
     name = "keepalived, same"
     for row in (
-        Row("P12", "master of 255 (s/s), backup of its kind", master(OURS, OURS), name,
+        Row("P12", "master of 255 (s/s), backup of its kind", master(LVSKEEPER, LVSKEEPER), name,
             master(THEIRS, THEIRS), 1.2, 0.9),
-        Row("P12", "same, keepalived as backup", master(OURS, THEIRS), name,
+        Row("P12", "same, keepalived as backup", master(LVSKEEPER, THEIRS), name,
             master(THEIRS, THEIRS), 1.2, 0.9),
-        Row("P13", "backup of 255 (s/s), master of its kind", backup(OURS, OURS), name,
+        Row("P13", "backup of 255 (s/s), master of its kind", backup(LVSKEEPER, LVSKEEPER), name,
             backup(THEIRS, THEIRS), 2.5, 1.5),
-        Row("P13", "same, keepalived as master", backup(THEIRS, OURS), name,
+        Row("P13", "same, keepalived as master", backup(THEIRS, LVSKEEPER), name,
             backup(THEIRS, THEIRS), 2.5, 1.5),
     ):  # fmt: skip
         print(row, flush=True)
@@ -171,18 +171,18 @@ def main(seconds: float = SECONDS) -> None:
     """Print the rows."""
     found = measure(PAIRS, seconds)
     _print_cpu(found)
-    ours, theirs = found[OURS, OURS], found[THEIRS, THEIRS]
-    alarms = sum(each.alarms for kinds in PAIRS if OURS in kinds for each in found[kinds])
+    own, theirs = found[LVSKEEPER, LVSKEEPER], found[THEIRS, THEIRS]
+    alarms = sum(each.alarms for kinds in PAIRS if LVSKEEPER in kinds for each in found[kinds])
     anchors = sum(each.alarms for each in theirs)
     print(Bound("P14", f"false master-downs in 3 x {seconds:g} s", alarms, anchors, 0))
     for what, mine, others, limit in (
-        ("take-over of 255, first to last, s", [m.spread for m in ours],
+        ("take-over of 255, first to last, s", [m.spread for m in own],
          [m.spread for m in theirs], SPREAD_LIMIT),
-        ("then the latest advert, s late", [m.latest for m in ours],
+        ("then the latest advert, s late", [m.latest for m in own],
          [m.latest for m in theirs], LATE_LIMIT),
     ):  # fmt: skip
         print(Bound("P14", what, max(mine), max(others), limit))
-    for who, each in (("ours", ours), ("keepalived's", theirs)):
+    for who, each in (("ours", own), ("keepalived's", theirs)):
         whole = [fmean(m.whole[role] for m in each) for role in (0, 1)]
         print(
             f"     {who}: all processes {whole[0]:.3f} s/s (master) and {whole[1]:.3f} (backup); "

@@ -42,8 +42,8 @@ def write(folder: Path, text: str) -> str:
 def test_a_good_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = write(tmp_path, GOOD)
     assert run(path, "--strict") == 0
-    told = f"{path}: ok: 1 virtual server, 1 real server, 1 check, 0 warnings\n"
-    assert capsys.readouterr().out == told
+    summary = f"{path}: ok: 1 virtual server, 1 real server, 1 check, 0 warnings\n"
+    assert capsys.readouterr().out == summary
 
 
 FULLNAT = """\
@@ -211,9 +211,9 @@ def test_warnings_are_switched_off_by_option(
     assert run(path, "--strict") == 1
     assert capsys.readouterr().out.endswith(", 2 warnings\n")
     assert run(path, "--strict", "--off", "LK0321") == 1
-    told = capsys.readouterr().out
-    assert "LK0321" not in told
-    assert told.endswith(", 1 warning, 1 switched off\n")
+    output = capsys.readouterr().out
+    assert "LK0321" not in output
+    assert output.endswith(", 1 warning, 1 switched off\n")
     assert run(path, "--strict", "--off", "lk0321", "--off", "UNUSED_TRACK") == 0
     assert capsys.readouterr().out.endswith(", 0 warnings, 2 switched off\n")
 
@@ -223,8 +223,8 @@ def test_warnings_are_switched_off_in_the_file(
 ) -> None:
     defs = "global_defs {\n    warnings_off LK0321 # as keepalived\n    warnings_off LK0418\n}\n"
     assert run(write(tmp_path, LINTED + defs), "--strict", "--format", "json") == 0
-    told = json.loads(capsys.readouterr().out)
-    assert (told["warnings"], told["switched_off"]) == (0, 2)
+    output = json.loads(capsys.readouterr().out)
+    assert (output["warnings"], output["switched_off"]) == (0, 2)
 
 
 def test_the_daemon_reads_a_file_by_the_same_options(tmp_path: Path) -> None:

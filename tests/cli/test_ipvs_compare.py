@@ -90,7 +90,7 @@ class Sides:
     """A network namespace for each of the two tools."""
 
     def __init__(self, prefix):
-        self.theirs, self.ours = f"{prefix}-theirs", f"{prefix}-ours"
+        self.theirs, self.own = f"{prefix}-theirs", f"{prefix}-ours"
 
     def ipvsadm(self, *words, lines="", name=""):
         def run():
@@ -104,7 +104,7 @@ class Sides:
 
     def tool(self, *words, lines=""):
         # The order of the kernel's hash table is another one in each namespace
-        name = self.theirs if "--nosort" in words else self.ours
+        name = self.theirs if "--nosort" in words else self.own
         output, errors = io.StringIO(), io.StringIO()
 
         def run():
@@ -124,13 +124,13 @@ class Sides:
     def compare_tables(self):
         """Compare the tables as ipvsadm shows both."""
         for words in (("-Sn",), ("-Ln", "--thresholds")):
-            assert self.ipvsadm(*words, name=self.ours) == self.ipvsadm(*words), words
+            assert self.ipvsadm(*words, name=self.own) == self.ipvsadm(*words), words
 
 
 @pytest.fixture
 def sides():
     found = Sides(laboratory_prefix())
-    names = found.theirs, found.ours
+    names = found.theirs, found.own
     run_ip(batch=[line for name in names for line in (f"netns add {name}",)])
     for name in names:
         run_ip("-n", name, "link", "set", "lo", "up")

@@ -34,7 +34,7 @@ from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio]
 
-NOBODY = 8099
+CLOSED_PORT = 8099
 """A closed port."""
 
 
@@ -205,10 +205,13 @@ async def test_a_reload_that_takes_a_service_away_has_a_status_of_its_own(
     command: Command, daemon: Running
 ) -> None:
     name = "tcp 198.51.100.1:80"
-    daemon.file.write_text(configuration(NOBODY))
+    daemon.file.write_text(configuration(CLOSED_PORT))
     status, out, err = await command("reload")
     assert status == ExitStatus.LOST
-    assert f"{name}: up -> down: 127.0.0.1:{NOBODY} TCP_CHECK 127.0.0.1:{NOBODY}: connect: " in out
+    assert (
+        f"{name}: up -> down: 127.0.0.1:{CLOSED_PORT} TCP_CHECK 127.0.0.1:{CLOSED_PORT}: connect: "
+        in out
+    )
     assert err == f"lvskeeper reload: applied, but no longer served: {name}\n"
     status, out, _ = await command("status")
     assert f"ago: applied, but no longer served: {name}" in out

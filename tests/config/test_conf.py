@@ -40,8 +40,8 @@ def test_the_pair_differs_where_it_says() -> None:
     alike = [one.model_copy(update={"priority": 100}) for one in first.vrrp.instances]
     assert replace(first.vrrp, instances=tuple(alike)) == second.vrrp
     assert first.vrrp.globals == second.vrrp.globals
-    ((ours,), (theirs,)) = first.local_address_groups, second.local_address_groups
-    assert not {*ours.addresses} & {*theirs.addresses}
+    ((own,), (theirs,)) = first.local_address_groups, second.local_address_groups
+    assert not {*own.addresses} & {*theirs.addresses}
 
 
 @pytest.mark.parametrize("name", ["access", "checks", "fullnat", "nodes", "synproxy"])

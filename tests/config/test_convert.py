@@ -336,9 +336,9 @@ def test_a_file_with_errors_is_refused_with_their_places(
     source = tmp_path / "a.conf"
     source.write_text("virtual_server 192.0.2.1 80 {\n  protocol TPC\n}\n")
     assert run(source) == ExitStatus.CONFIG
-    told = capsys.readouterr()
-    assert told.out == ""
-    assert f"{source}:2:12: error: protocol: 'TPC'" in told.err
+    output = capsys.readouterr()
+    assert output.out == ""
+    assert f"{source}:2:12: error: protocol: 'TPC'" in output.err
 
 
 @pytest.mark.parametrize("form", ["yaml", "keepalived"])
@@ -350,10 +350,10 @@ def test_what_compat_leaves_out_stays_as_a_comment(
     source.write_text(text.replace("    delay_loop 5", "  delay_loop soon\n  odd {\n a b\n }"))
     assert run(source, "--to", form) == ExitStatus.CONFIG
     assert run(source, "--to", form, "--compat", "keepalived") == ExitStatus.OK
-    told = capsys.readouterr()
+    output = capsys.readouterr()
     for line in ("delay_loop soon", "odd {", "    a b", "}"):
-        assert f"# left out: {line}\n" in told.out
-    assert f"{source}:" in told.err
+        assert f"# left out: {line}\n" in output.out
+    assert f"{source}:" in output.err
     source.write_text(text)
     assert run(source, "--to", form, "--compat", "keepalived") == ExitStatus.OK
     assert "left out" not in capsys.readouterr().out

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
-from support.keepalived_dump import MISREAD, devices_of, host_with, library, ours, theirs
+from support.keepalived_dump import MISREAD, devices_of, host_with, library, own_dump, theirs
 from support.lenient import REFUSED
 from support.paths import ROOT
 
@@ -77,7 +77,7 @@ def test_every_file_means_the_same(tmp_path: Path) -> None:
             text = text.removeprefix(b"\xef\xbb\xbf").replace(b"\xc2\xa0", b" ")
             # On a busy machine it takes its time to write a long dump.
             copy.write_bytes(b"child_wait_time 60\n" + text)
-            one, other = compared(theirs(host, copy, no_ipvs)), compared(ours(config))
+            one, other = compared(theirs(host, copy, no_ipvs)), compared(own_dump(config))
             if MISREAD in one:
                 one, other = held(one), held(one) & held(other)
             different += [f"{path.name}: keepalived: {line}" for line in sorted(one - other)]

@@ -61,8 +61,8 @@ def test_text(name: str) -> None:
 
 @pytest.mark.parametrize("name", NAMES)
 def test_one_cause_is_reported_once(name: str) -> None:
-    told = [(str(one.span), one.code, one.message) for one in load_bad(name).diagnostics]
-    assert len(told) == len(set(told))
+    diagnostics = [(str(one.span), one.code, one.message) for one in load_bad(name).diagnostics]
+    assert len(diagnostics) == len(set(diagnostics))
 
 
 @pytest.mark.parametrize("name", NAMES)

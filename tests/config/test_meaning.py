@@ -133,7 +133,7 @@ def test_zones_are_refused() -> None:
 
 
 @pytest.mark.parametrize(
-    ("body", "told"),
+    ("body", "reported"),
     [
         ("quorum 3", [(Code.QUORUM, "Set it to 2, the value that is used.")]),
         ("quorum 2", []),
@@ -143,9 +143,9 @@ def test_zones_are_refused() -> None:
         ("weight 2\nquorum 3\nhysteresis 1", []),
     ],
 )
-def test_quorum_and_hysteresis_that_are_used(body: str, told: list[tuple[Code, str]]) -> None:
+def test_quorum_and_hysteresis_that_are_used(body: str, reported: list[tuple[Code, str]]) -> None:
     loaded = server(f"{REAL}{REAL.replace('100.1', '100.2')}{body}")
-    assert [(one.code, one.hint) for one in loaded.diagnostics] == told
+    assert [(one.code, one.hint) for one in loaded.diagnostics] == reported
 
 
 @pytest.mark.parametrize(
@@ -274,8 +274,8 @@ def test_a_nul_in_the_name_of_a_file(tmp_path: Path) -> None:
     path.write_text("include b\0c\ninclude *\0c\n")
     assert codes(load(str(path), LocalFiles())) == [Code.NUL]
     tree = parse_file(str(path), LocalFiles())
-    told = [one.message for one in tree.diagnostics]
-    assert sum("the name holds a NUL character" in message for message in told) == 2
+    reported = [one.message for one in tree.diagnostics]
+    assert sum("the name holds a NUL character" in message for message in reported) == 2
 
 
 def test_braces_that_stand_for_too_much(tmp_path: Path) -> None:

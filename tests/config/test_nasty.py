@@ -125,8 +125,8 @@ def test_the_place_is_right_and_one_cause_is_reported_once(
         assert all(len(line) < MAX_MESSAGE + MAX_SHOWN for line in text.split("\n"))
     # The same in the other forms
     main(["check", str(path), "--format", "json"])
-    told = json.loads(capsys.readouterr().out)["diagnostics"]
-    assert [(one["line"], one["column"], one["code"]) for one in told[: len(wanted)]] == [
+    diagnostics = json.loads(capsys.readouterr().out)["diagnostics"]
+    assert [(one["line"], one["column"], one["code"]) for one in diagnostics[: len(wanted)]] == [
         (line, column, code.number) for line, column, code in wanted
     ]
     main(["check", str(path), "--format", "github"])

@@ -196,7 +196,7 @@ def test_a_difference_on_purpose_is_one(one: Difference, tmp_path: Path) -> None
     assert (said is None) == one.hangs
     if said is not None:
         assert said.good is one.theirs
-    assert taken(path) is one.ours
+    assert taken(path) is one.own
 
 
 def test_the_page_of_the_differences_is_up_to_date() -> None:

@@ -48,21 +48,21 @@ def dumped(host: Namespace, path: Path) -> list[str]:
     child = host.popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     stop = threading.Timer(PATIENCE, child.kill)
     stop.start()
-    told: list[str] = []
+    reported: list[str] = []
     assert child.stdout is not None
     for line in child.stdout:
         name, _, value = line.partition(": ")[2].strip().partition(" = ")
         words = name.split()
         if name in WANTED:
-            told.append(value)
+            reported.append(value)
         elif words and words[0].startswith("192.0.2.") and "dev" in words:
-            told.append(words[0].removesuffix("/32"))
-        if "192.0.2.22" in told:
+            reported.append(words[0].removesuffix("/32"))
+        if "192.0.2.22" in reported:
             break
     stop.cancel()
     child.terminate()
     child.wait(PATIENCE)
-    return told
+    return reported
 
 
 def test_both_read_the_same_values(tmp_path: Path) -> None:
@@ -71,14 +71,14 @@ def test_both_read_the_same_values(tmp_path: Path) -> None:
     config = load(str(path), LocalFiles(), local_surroundings(CONFIG_ID)).config
     assert config is not None
     assert config.vrrp is not None
-    ours = [config.global_defs.router_id]
+    own = [config.global_defs.router_id]
     for one in config.vrrp.instances:
-        ours += [one.name, str(one.virtual_router_id), str(one.priority), f"{one.advert_int:g} sec"]
+        own += [one.name, str(one.virtual_router_id), str(one.priority), f"{one.advert_int:g} sec"]
         vips = [f"{format_address(vip.address)}/{vip.prefix}" for vip in one.virtual_ipaddress]
-        ours += [vip.removesuffix("/32") for vip in vips]
+        own += [vip.removesuffix("/32") for vip in vips]
     with two_hosts() as (host, _):
         theirs = dumped(host, path)
-    assert theirs == ours
+    assert theirs == own
 
 
 BFD = """\
@@ -107,7 +107,7 @@ def test_both_give_bfd_sessions_the_same_intervals(tmp_path: Path) -> None:
     assert config is not None
     spec = compile_bfd(config)
     assert spec is not None
-    ours = [
+    own = [
         (one.name, format_address(one.neighbour), *(
             f"{round(interval * 1_000_000)} us"
             for interval in (one.min_rx, one.min_tx, one.idle_tx)
@@ -121,19 +121,19 @@ def test_both_give_bfd_sessions_the_same_intervals(tmp_path: Path) -> None:
         )  # fmt: skip
         stop = threading.Timer(PATIENCE, child.kill)
         stop.start()
-        told: dict[str, dict[str, str]] = {}
+        reported: dict[str, dict[str, str]] = {}
         assert child.stdout is not None
         for line in child.stdout:
             name, _, value = line.partition(": ")[2].strip().partition(" = ")
             if name == "BFD Instance":
-                told[value] = {}
-            elif told:
-                told[[*told][-1]][name] = value
-            if len(told) == 2 and name == "passive":
+                reported[value] = {}
+            elif reported:
+                reported[[*reported][-1]][name] = value
+            if len(reported) == 2 and name == "passive":
                 break
         stop.cancel()
         child.terminate()
         child.wait(PATIENCE)
     wanted = ("Neighbor IP", "Required min RX interval", "Desired min TX interval",
               "Desired idle TX interval", "Detection multiplier", "passive")  # fmt: skip
-    assert [(name, *map(one.get, wanted)) for name, one in told.items()] == ours
+    assert [(name, *map(one.get, wanted)) for name, one in reported.items()] == own

@@ -128,7 +128,7 @@ class Speaker:
     ],
     ids=["peer", "odd peer", "foreign", "unknown"],
 )
-def test_virtual_routers_are_heard_on_the_wire(
+def test_virtual_routers_are_seen_on_the_wire(
     hosts: tuple[Namespace, Namespace],
     vrid: int,
     vips: tuple[Address, ...],
@@ -146,7 +146,7 @@ def test_virtual_routers_are_heard_on_the_wire(
     assert words in found.text
 
 
-def test_silence_is_told_as_such(here: Namespace) -> None:
+def test_silence_is_reported_as_such(here: Namespace) -> None:
     found = only(ask(here, lambda: doctor_net.virtual_routers(NEEDS, look(), 0.2)))
     assert found == Finding("VRRP", Verdict.OK, "received no adverts on eth0 in 0.2 s")
 
@@ -218,7 +218,7 @@ def test_a_strict_rp_filter_concerns_the_servers_that_answer_to_its_lips_alone()
     }
 
 
-def test_only_what_the_daemon_sets_is_told_to_be_set_by_it(tmp_path: Path) -> None:
+def test_only_what_the_daemon_sets_is_reported_as_set_by_it(tmp_path: Path) -> None:
     for name in (
         "net/ipv4/vs/conntrack", "net/ipv4/ip_forward", "net/ipv6/conf/all/forwarding",
         "net/netfilter/nf_conntrack_tcp_loose",
@@ -273,7 +273,7 @@ def test_addresses_with_the_prefix_of_their_network_may_vanish_together(here: Na
     assert only(ask(here, lambda: doctor_net.arp(needs, look()))).verdict is Verdict.OK
 
 
-def test_servers_without_a_way_and_lips_on_no_device_are_told(here: Namespace) -> None:
+def test_servers_without_a_way_and_lips_on_no_device_are_reported(here: Namespace) -> None:
     needs = Needs(
         lips=(Place(parse_address("198.51.100.200")), Place(parse_address("198.51.100.201"))),
         servers=(parse_address("192.0.2.2"), parse_address("203.0.113.9")),
@@ -310,7 +310,7 @@ def test_forwarding_is_missing_until_the_command_was_given(here: Namespace) -> N
 
 
 @pytest.mark.usefixtures("without_nft")
-def test_a_kernel_too_old_for_the_configuration_is_told() -> None:
+def test_a_kernel_too_old_for_the_configuration_is_reported() -> None:
     translating = Needs(given=True, fullnat=frozenset({Family.INET}))
 
     (old,) = doctor_kernel.version(translating, "4.18.0-553.el8_10.x86_64")
@@ -529,12 +529,14 @@ def test_what_is_built_into_the_kernel_is_there() -> None:
     assert not doctor_kernel.is_loaded("ip_vs_no_such_scheduler")
 
 
-def test_slow_clocks_are_told(tmp_path: Path) -> None:
+def test_slow_clocks_are_reported(tmp_path: Path) -> None:
     (tmp_path / "current_clocksource").write_text("hpet\n")
     assert only(list(doctor_kernel.clock(tmp_path))).verdict is Verdict.WARNING
 
 
-def test_networkd_is_told_unless_it_keeps_the_addresses(here: Namespace, tmp_path: Path) -> None:
+def test_networkd_is_reported_unless_it_keeps_the_addresses(
+    here: Namespace, tmp_path: Path
+) -> None:
     network = netns.inside(here.name, look)
     index = network.links[DEVICE].index
     state = tmp_path / f"run/systemd/netif/links/{index}"
@@ -572,7 +574,7 @@ def test_networkd_is_told_unless_it_keeps_the_addresses(here: Namespace, tmp_pat
     assert "systemd-networkd manages eth0" in only(found("systemd-network")).text
 
 
-def test_network_manager_is_told_where_it_manages(here: Namespace, tmp_path: Path) -> None:
+def test_network_manager_is_reported_where_it_manages(here: Namespace, tmp_path: Path) -> None:
     network = netns.inside(here.name, look)
     state = tmp_path / f"run/NetworkManager/devices/{network.links[DEVICE].index}"
     state.parent.mkdir(parents=True)
@@ -616,7 +618,7 @@ def test_what_a_dead_daemon_left_is_found_and_cleaned_up(here: Namespace, tmp_pa
     assert only(ask(here, left)).text == "none"
 
 
-def test_our_tables_without_a_daemon_are_told(here: Namespace, tmp_path: Path) -> None:
+def test_our_tables_without_a_daemon_are_reported(here: Namespace, tmp_path: Path) -> None:
     here.run(["nft", "add", "table", "inet", "lvskeeper_vrrp"])
     found = only(ask(here, lambda: leftovers(tmp_path)))
     assert found.command == "nft delete table inet lvskeeper_vrrp"
@@ -624,7 +626,7 @@ def test_our_tables_without_a_daemon_are_told(here: Namespace, tmp_path: Path) -
     assert only(ask(here, lambda: leftovers(tmp_path))).verdict is Verdict.OK
 
 
-def test_the_command_tells_all_and_ends_with_a_status(here: Namespace, tmp_path: Path) -> None:
+def test_the_command_reports_all_and_ends_with_a_status(here: Namespace, tmp_path: Path) -> None:
     file = tmp_path / "one.conf"
     file.write_text(CONFIG)
     status, lines = doctor(here, "-f", str(file), "--listen", "0.2", "--run-dir", str(tmp_path))

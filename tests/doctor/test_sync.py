@@ -18,7 +18,7 @@ def test_a_pair_that_would_keep_connections_is_well() -> None:
     assert "8123 own connections, 12 received from the peer" in finding.text
 
 
-def test_one_that_would_cut_them_is_told_with_the_reasons() -> None:
+def test_a_pair_that_would_cut_connections_is_reported_with_the_reasons() -> None:
     doubts = ("nothing comes from the peer's conntrackd", "messages failed")
     finding = carried(replace(WELL, keeps=False, doubts=doubts))
     assert finding.verdict is Verdict.WARNING

@@ -80,9 +80,9 @@ def test_an_address_of_a_virtual_server_that_is_on_no_interface(
     here, _ = hosts
     text = service("198.51.100.1") + service("198.51.100.2") + service("198.51.100.3")
     here.ip("addr add 198.51.100.1/32 dev lo", "route add local 198.51.100.2/32 dev lo")
-    ((verdict, told, command),) = found(virtual_addresses.services, text)
+    ((verdict, message, command),) = found(virtual_addresses.services, text)
     assert verdict is Verdict.PROBLEM
-    assert "clients cannot reach virtual server tcp 198.51.100.3:80" in told
+    assert "clients cannot reach virtual server tcp 198.51.100.3:80" in message
     run(command.replace("INTERFACE", "lo"))
     ((verdict, _, _),) = found(virtual_addresses.services, text)
     assert verdict is Verdict.OK
@@ -107,9 +107,9 @@ def test_announced_addresses_need_a_routing_daemon() -> None:
 @pytest.mark.usefixtures("hosts")
 def test_an_own_address_among_the_unicast_peers() -> None:
     text = instance("unicast_peer {", "192.0.2.1", "192.0.2.2", "}")
-    ((verdict, told, command),) = found(virtual_addresses.peers, text)
+    ((verdict, message, command),) = found(virtual_addresses.peers, text)
     assert verdict is Verdict.WARNING
-    assert f"has this machine's own address 192.0.2.1 ({DEVICE})" in told
+    assert f"has this machine's own address 192.0.2.1 ({DEVICE})" in message
     assert "unicast_peer of web" in command
 
 
@@ -120,16 +120,16 @@ def test_a_virtual_address_that_answers_no_ping(
     here, _ = hosts
     text = f"global_defs {{\n  vrrp_strict\n  vrrp_version {version}\n}}\n"
     text += instance(version=version)
-    ((verdict, told, command),) = found(virtual_addresses.silent, text)
+    ((verdict, message, command),) = found(virtual_addresses.silent, text)
     assert verdict is Verdict.WARNING
-    assert f"{VIP4} of web: there will be no response to ping" in told
+    assert f"{VIP4} of web: there will be no response to ping" in message
     assert cure in command
 
     here.ip(f"addr add {VIP4}/32 dev {DEVICE}")
     address = HeldAddress(parse_address(VIP4), 32, DEVICE)
     run("nft -f -", data=table_text([address], []))
-    ((_, told, _),) = found(virtual_addresses.silent, text)
-    assert f"{VIP4} of web: no response to ping" in told
+    ((_, message, _),) = found(virtual_addresses.silent, text)
+    assert f"{VIP4} of web: no response to ping" in message
 
 
 @pytest.mark.usefixtures("hosts")
@@ -148,7 +148,7 @@ def test_a_virtual_address_on_both_directors(hosts: tuple[Namespace, Namespace])
         assert [verdict for verdict, _, _ in found(holders, text)] == [Verdict.OK]
         host.ip(f"addr add {VIP4}/32 dev {DEVICE}", f"addr add {VIP6}/128 dev {DEVICE} nodad")
     mac = there.run(["cat", f"/sys/class/net/{DEVICE}/address"]).stdout.strip()
-    assert [(verdict, told) for verdict, told, _ in found(holders, text)] == [
+    assert [(verdict, message) for verdict, message, _ in found(holders, text)] == [
         (
             Verdict.PROBLEM,
             f"{vip} is on several hosts of {DEVICE}: this machine ({DEVICE}) and {mac}",
@@ -171,13 +171,13 @@ def test_a_local_address_that_another_director_has(hosts: tuple[Namespace, Names
     assert [verdict for verdict, _, _ in found(holders, pool + service)] == [Verdict.OK]
     there.ip(f"addr add {VIP4}/32 dev {DEVICE}")
     mac = there.run(["cat", f"/sys/class/net/{DEVICE}/address"]).stdout.strip()
-    ((verdict, told, command),) = found(holders, pool + service)
+    ((verdict, message, command),) = found(holders, pool + service)
     assert verdict is Verdict.PROBLEM
-    assert told == f"{VIP4} is on another host of {DEVICE}, too: {mac}"
+    assert message == f"{VIP4} is on another host of {DEVICE}, too: {mac}"
     assert "virtual_ipaddress_excluded" in command
 
 
-def test_an_interface_without_mac_addresses_has_nobody_to_ask(
+def test_an_interface_without_mac_addresses_has_no_neighbour_to_ask(
     hosts: tuple[Namespace, Namespace],
 ) -> None:
     here, _ = hosts

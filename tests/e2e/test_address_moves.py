@@ -10,7 +10,7 @@ from typing import Final
 import pytest
 from support.commands import output
 from support.stories import Story, side_by_side
-from support.vrrp_lan import OURS, PROMPT, THEIRS, wait_until
+from support.vrrp_lan import OWN, PROMPT, THEIRS, wait_until
 from support.vrrp_site import VIP, Site, instance, site
 
 from lvskeeper.lab.daemon import Daemon
@@ -58,10 +58,10 @@ def to_a_new_instance(folder: Path, *, backup_first: bool = True) -> None:
         plan = output("plan", "--against", it.daemon.file, folder / "new.conf")
         assert f"address {MOVING}/32 dev eth0 moves from i5 to i6" in plan
         assert "interrupts" not in plan
-        watch = it.lan.ours.popen(["ip", "monitor", "address"], stdout=subprocess.PIPE)
+        watch = it.lan.own.popen(["ip", "monitor", "address"], stdout=subprocess.PIPE)
         for daemon in (it.peer, it.daemon) if backup_first else (it.daemon, it.peer):
             reload(daemon, after)
-            assert holders(it) == [OURS]
+            assert holders(it) == [OWN]
         it.wait("MASTER", name="i6")
         watch.terminate()
         assert "Deleted" not in watch.communicate()[0]
@@ -76,7 +76,7 @@ def to_another_vrid(folder: Path) -> None:
     """The backup waits for an instance that it no longer has, until that one's master is gone."""
     with running(folder, one(MOVING), one(MOVING)) as it:
         reload(it.peer, one(MOVING, vrid=6))
-        assert holders(it) == [OURS]
+        assert holders(it) == [OWN]
         explained = output("explain", "instance", "i6", "--run-dir", it.peer.run_dir)
         assert f"it waits for {MOVING}" in explained
         assert it.daemon.stop() == 0
@@ -93,7 +93,7 @@ def to_an_instance_of_the_peer(folder: Path, *, peer_first: bool = True) -> None
         it.daemon.wait_for("vrrp_master_learned", instance="i6")
         first, second = (it.peer, it.daemon) if peer_first else (it.daemon, it.peer)
         reload(first, after)
-        assert holders(it) == [OURS]
+        assert holders(it) == [OWN]
         assert first.events("vip_moving")
         now = time.time()
         reload(second, after)

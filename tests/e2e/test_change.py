@@ -47,7 +47,7 @@ PLACE: Final = Place(
 LIMIT: Final = 120.0
 
 
-def tell(text: str) -> None:
+def report(text: str) -> None:
     """Write a line into the test's output, which is shown where it fails."""
     sys.stdout.write(f"{text}\n")
 
@@ -115,7 +115,7 @@ class Site:
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     folder = tmp_path_factory.mktemp("change")
     model = Model(PLACE, Random(SEED))
-    tell(f"seed {SEED}, {CHANGES} changes, {KILLS} kills")
+    report(f"seed {SEED}, {CHANGES} changes, {KILLS} kills")
     file = folder / "lvskeeper.conf"
     file.write_text(model.text())
     with Laboratory(Plan(lips=False, forwarding=False)) as lab:
@@ -136,12 +136,12 @@ def traffic(site: Site) -> Iterator[Traffic]:
         last = requests.counts.sent
         requests.wait_for(lambda seen: seen.sent >= last + 10, LIMIT)
     counts = requests.counts
-    tell(str(counts))
+    report(str(counts))
     for failure in requests.failures:
-        tell(f"{failure}; the daemon about then:")
+        report(f"{failure}; the daemon about then:")
         for event in site.daemon.events(since=failure.started - 1):
             if event.seen <= failure.ended + 1:
-                tell(f"  {event.seen:.3f} {event.name} {dict(event.fields)}")
+                report(f"  {event.seen:.3f} {event.name} {dict(event.fields)}")
     assert counts.failed == 0, counts
 
 
@@ -157,7 +157,7 @@ def test_random_changes_leave_the_table_as_desired_and_no_request_fails(site: Si
             done += 1
         site.reload()
         reloads += 1
-    tell(f"{done} changes, {reloads} reloads in {time.monotonic() - started:.0f} s")
+    report(f"{done} changes, {reloads} reloads in {time.monotonic() - started:.0f} s")
     site.daemon.file.write_text(began)
     assert site.client.post("/reload", {}, ReloadView, LIMIT).applied
     assert site.table() == first, "A, B, ..., A restores the table"
@@ -200,7 +200,7 @@ def test_kills_at_any_point_cut_nothing(site: Site) -> None:
     for turn in range(KILLS):
         before = site.table()
         moment = MOMENTS[turn % len(MOMENTS)]
-        tell(f"kill {turn + 1} of {KILLS}: {moment}")
+        report(f"kill {turn + 1} of {KILLS}: {moment}")
         if moment == "the role alone":
             mark = time.monotonic()
             site.daemon.end(site.daemon.role("director"))

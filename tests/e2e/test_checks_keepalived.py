@@ -180,7 +180,7 @@ class Farm:
 
 @final
 @dataclass
-class Heard:
+class Changes:
     """When which real server went (down) or came (up), by what a daemon says."""
 
     times: list[tuple[str, str, float]] = field(default_factory=list)
@@ -196,9 +196,9 @@ class Heard:
 
 
 @contextmanager
-def keepalived(space: Namespace, folder: Path, file: Path) -> Iterator[Heard]:
+def keepalived(space: Namespace, folder: Path, file: Path) -> Iterator[Changes]:
     """Run keepalived; note its lines as they come."""
-    heard = Heard()
+    transitions = Changes()
     words = ["keepalived", "-n", "-C", "-l", "-f", str(file), *pid_files(folder)]  # fmt: skip
     process = space.popen(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     assert process.stdout is not None
@@ -209,34 +209,34 @@ def keepalived(space: Namespace, folder: Path, file: Path) -> Iterator[Heard]:
             found = re.search(r"(Removing|Adding) service \[([\d.]+)\]", line)
             if found is not None:
                 what = "down" if found[1] == "Removing" else "up"
-                heard.times.append((found[2], what, time.monotonic()))
+                transitions.times.append((found[2], what, time.monotonic()))
 
     reader = threading.Thread(target=read, daemon=True)
     reader.start()
     try:
-        yield heard
+        yield transitions
     finally:
         process.terminate()
         process.wait(30)
         reader.join(10)
 
 
-def ours(daemon: Daemon, what: str, since: float) -> dict[str, float]:
+def own_times(daemon: Daemon, what: str, since: float) -> dict[str, float]:
     """Return the same of our daemon."""
-    heard = Heard(
+    transitions = Changes(
         [
-            (str(told.fields["real_server"]).rpartition(":")[0], what, told.seen)
-            for told in daemon.events(f"real_server_{what}", since=since)
+            (str(event.fields["real_server"]).rpartition(":")[0], what, event.seen)
+            for event in daemon.events(f"real_server_{what}", since=since)
         ]
     )
-    return heard.of(what, since)
+    return transitions.of(what, since)
 
 
-def differences(theirs: Heard, daemon: Daemon, what: str, since: float) -> dict[str, float]:
+def differences(theirs: Changes, daemon: Daemon, what: str, since: float) -> dict[str, float]:
     """Return by how much later than keepalived we saw each kind, when both have seen them all."""
 
     def seen() -> list[dict[str, float]]:
-        return [theirs.of(what, since), ours(daemon, what, since)]
+        return [theirs.of(what, since), own_times(daemon, what, since)]
 
     wait_until(
         lambda: all(times.keys() == KINDS.keys() for times in seen()),

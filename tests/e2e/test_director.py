@@ -305,13 +305,13 @@ def test_a_flushed_ruleset_is_back_and_connections_never_noticed(site: Site) -> 
 
 
 def test_services_and_tables_of_other_programs_are_left_alone(site: Site) -> None:
-    foreign = "-A -t 203.0.113.1:80 -s rr"
-    site.lab.director.run(["ipvsadm", *foreign.split()])
+    unowned = "-A -t 203.0.113.1:80 -s rr"
+    site.lab.director.run(["ipvsadm", *unowned.split()])
     site.lab.director.run(["nft", "add", "table", "inet", "somebody"])
     try:
         site.reload(configuration(weights=(2, 1, 1)))
         site.reload(configuration())
-        assert foreign in site.rules()
+        assert unowned in site.rules()
         assert "inet somebody" in site.lab.director.run(["nft", "list", "tables"]).stdout
     finally:
         site.lab.director.run(["ipvsadm", "-D", "-t", "203.0.113.1:80"])
@@ -373,10 +373,10 @@ def test_a_killed_daemon_is_started_again_and_no_client_notices(site: Site, what
         ready = site.daemon.start()
         served(traffic, since=traffic.mark())
         counts = traffic.stop()
-        told = [event.name for event in site.daemon.logged if event.seen >= mark]
+        events = [event.name for event in site.daemon.logged if event.seen >= mark]
     assert ready is not None
     assert ready.fields["operations"] == 0
-    assert "fullnat_applied" not in told, "the ruleset was adopted too"
+    assert "fullnat_applied" not in events, "the ruleset was adopted too"
     assert counts.failed == 0, counts
     assert survivor.alive, survivor.error
     assert site.rules() == before

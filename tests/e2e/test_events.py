@@ -39,17 +39,17 @@ def test_events_of_all_roles_before_and_after_the_question(tmp_path: Path) -> No
         before = [json.loads(line) for line in done.out.splitlines()]
         assert [event["number"] for event in before] == list(range(1, len(before) + 1))
         for role in ("supervisor", "router"):
-            told = [one.name for one in made.daemon.logged if one.fields["role"] == role]
-            assert [one["event"] for one in before if one["role"] == role] == told
+            events = [one.name for one in made.daemon.logged if one.fields["role"] == role]
+            assert [one["event"] for one in before if one["role"] == role] == events
         ready = run("events", "-n", 1, "-e", "daemon_started", "--run-dir", run_dir)
         assert ready.out.count("\n") == 1, "the last of those that are wanted, not of all"
         names = ("-e", "vrrp_state_changed", "-e", "daemon_ready")
         with following(run_dir, "-n", "1000", *names) as came:
             assert any(event.get("new") == "MASTER" for event in came)
-            made.lan.ours.ip("link set eth0 down")
+            made.lan.own.ip("link set eth0 down")
             down = next(came)
             assert (down["instance"], down["new"], down["level"]) == ("one", "FAULT", "notice")
             made.daemon.kill()
-            made.lan.ours.ip("link set eth0 up")
+            made.lan.own.ip("link set eth0 up")
             made.daemon.start()
             assert any(event["event"] == "daemon_ready" for event in came)

@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 from support.stories import Story, side_by_side
-from support.vrrp_lan import OURS, PATIENCE, THEIRS
+from support.vrrp_lan import OWN, PATIENCE, THEIRS
 from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, Site, instance, site
 
@@ -30,7 +30,7 @@ def _start_both(it: Site) -> None:
     it.peer.start()
     it.wait("BACKUP", who=THEIRS)
     it.peer.wait_for("bfd_session_up", timeout=PATIENCE)
-    it.wait_for_holders(OURS)
+    it.wait_for_holders(OWN)
 
 
 def frozen_master(folder: Path) -> None:
@@ -39,9 +39,9 @@ def frozen_master(folder: Path) -> None:
         _start_both(it)
         frozen = it.daemon.freeze()
         assert it.wait("MASTER", who=THEIRS).fields["cause"] == BFD
-        it.wait_for_holders(OURS, THEIRS)
+        it.wait_for_holders(OWN, THEIRS)
         it.daemon.thaw(frozen)
-        it.wait_for_holders(OURS)
+        it.wait_for_holders(OWN)
 
 
 def frozen_master_with_ipv6_and_a_vmac(folder: Path) -> None:
@@ -88,7 +88,7 @@ def only_bfd_packets_are_lost(folder: Path) -> None:
         it.lan.theirs.run(["nft", DROP])
         alarm = it.peer.wait_for("vrrp_bfd_false_alarm", timeout=PATIENCE)
         assert alarm.fields["master"] == "192.0.2.1"
-        it.wait_for_holders(OURS)
+        it.wait_for_holders(OWN)
 
 
 def tracked_session(folder: Path) -> None:

@@ -222,8 +222,8 @@ def test_services_without_a_reply_are_noticed(site: Site) -> None:
             wait_until(lambda: not site.silent(), site.silent, limit=PATIENCE, pause=0.5)
         finally:
             over.set()
-    told = site.daemon.events("virtual_server_silent", "real_server_silent", since=since)
-    assert {event.fields["virtual_server"] for event in told} == expected
+    events = site.daemon.events("virtual_server_silent", "real_server_silent", since=since)
+    assert {event.fields["virtual_server"] for event in events} == expected
 
 
 @pytest.mark.long

@@ -44,7 +44,7 @@ LIPS: Final = frozenset(address for family in local_addresses(1) for address in 
 SERVERS: Final = ("rs1", "rs2", "rs3")
 MARK: Final = 7
 PERSISTENT: Final = 81
-NOBODY: Final = 54
+CLOSED_PORT: Final = 54
 """A UDP port that no real server listens on."""
 DIRECT_ROUTING: Final = 80
 TUNNEL: Final = 8080
@@ -99,7 +99,7 @@ def configuration(weights: tuple[int, ...] = (1, 1, 1)) -> str:
             virtual_server(f"{vips[0]} 80", family, 8080, weights=weights, more=TCP),
             virtual_server(f"{vips[0]} {PERSISTENT}", family, 8080, more=TCP + PERSISTENCE),
             virtual_server(f"{vips[0]} 53", family, 53, more=UDP),
-            virtual_server(f"{vips[0]} {NOBODY}", family, NOBODY, more=UDP),
+            virtual_server(f"{vips[0]} {CLOSED_PORT}", family, CLOSED_PORT, more=UDP),
             virtual_server(f"{vips[1]} 0", family, 0, more=TCP + PERSISTENCE),
             virtual_server(f"fwmark {MARK + family}", family, 0, more=mark),
         ]
@@ -256,7 +256,7 @@ def test_a_closed_udp_port_is_reported_to_the_client(site: Site, family: int) ->
     vip = site.vip(family)
     with icmp_witness(site.lab.client, family_of(vip)) as witness:
         with pytest.raises(ConnectionRefusedError):
-            ask_udp(site.lab.client, vip, NOBODY)
+            ask_udp(site.lab.client, vip, CLOSED_PORT)
         assert witness.sources(*NO_PORT[family_of(vip)]) == {vip}
 
 
@@ -269,8 +269,8 @@ def test_answers_too_big_for_the_front_get_through_smaller(site: Site, family: i
         ]
         stack.enter_context(site.small_mtu(site.lab.director, FRONT))
         assert fetch(site.lab.client, vip, 80, f"/stream/{CHUNKS}/0") > 1024 * CHUNKS
-        told = [witness.sources(*TOO_BIG[family_of(vip)], timeout=1) for witness in witnesses]
-    assert any(told), "the director tells the real server"
+        senders = [witness.sources(*TOO_BIG[family_of(vip)], timeout=1) for witness in witnesses]
+    assert any(senders), "the director tells the real server"
 
 
 @both_families

@@ -201,9 +201,9 @@ def test_a_flushed_ruleset_is_reported_with_its_cause_and_no_connection_is_lost(
 ) -> None:
     mark = time.monotonic()
     site.lab.director.run(["nft", "flush", "ruleset"])
-    told = site.daemon.wait_for("ruleset_repaired", since=mark)
-    assert "the table is missing" in told.fields["difference"]
-    assert told.fields["by"].startswith("nft[")
+    event = site.daemon.wait_for("ruleset_repaired", since=mark)
+    assert "the table is missing" in event.fields["difference"]
+    assert event.fields["by"].startswith("nft[")
     assert idle.ask() == idle.seen
     site.new_connections_work()
 
@@ -215,8 +215,8 @@ def test_connections_find_their_lip_again_after_conntrack_was_flushed(
         ask(site.lab.client, VIPS4[0], 80, timeout=PATIENCE)
     mark = time.monotonic()
     site.lab.director.run(["conntrack", "-F"])
-    told = site.daemon.wait_for("conntrack_lost", since=mark)
-    assert told.fields["connections"] >= LOST_LEAST
+    event = site.daemon.wait_for("conntrack_lost", since=mark)
+    assert event.fields["connections"] >= LOST_LEAST
     assert idle.ask() == idle.seen, "the same LIP and port, or the server would reset"
     site.new_connections_work()
 
@@ -224,8 +224,8 @@ def test_connections_find_their_lip_again_after_conntrack_was_flushed(
 def test_connections_outlive_a_flush_of_the_ipvs_table(site: Site, idle: Idle) -> None:
     mark = time.monotonic()
     site.lab.director.run(["ipvsadm", "-C"])
-    told = site.daemon.wait_for("drift_repaired", since=mark)
-    assert told.fields["differences"] == 3 + 3 + 3 + 1, "three services and their servers"
+    event = site.daemon.wait_for("drift_repaired", since=mark)
+    assert event.fields["differences"] == 3 + 3 + 3 + 1, "three services and their servers"
     assert idle.ask() == idle.seen
     site.new_connections_work()
 
@@ -243,14 +243,14 @@ def test_a_full_conntrack_table_is_reported_and_costs_new_connections_only(
         with pytest.raises(TimeoutError):
             ask(site.lab.client, VIPS4[0], 80, timeout=PATIENCE)
         assert idle.ask() == idle.seen
-        told = site.daemon.wait_for("conntrack_full", since=mark)
+        event = site.daemon.wait_for("conntrack_full", since=mark)
     finally:
         CONNTRACK_MAX.write_text(usual)
-    assert told.fields["limit"] == int(there)
-    assert told.fields["failures"] >= 1
+    assert event.fields["limit"] == int(there)
+    assert event.fields["failures"] >= 1
     site.new_connections_work()
     assert idle.ask() == idle.seen
-    relieved = site.daemon.wait_for("conntrack_relieved", since=told.seen)
+    relieved = site.daemon.wait_for("conntrack_relieved", since=event.seen)
     assert relieved.fields["was"] == "full"
 
 
@@ -287,13 +287,13 @@ def test_a_pool_warns_before_its_first_failure_and_reports_its_exhaustion(site: 
         assert fullest(idle) == len(PORTS), "none failed while its LIP had a port"
         assert {peer for peer, _ in idle.seen} == NARROW_LIPS
         assert {port for _, port in idle.seen} <= set(PORTS)
-        told = site.daemon.wait_for("pool_exhausted", since=nearly.seen, pool="narrow")
-        assert told.fields["capacity"] == 2 * len(PORTS)
-        assert told.fields["failures"] >= 1
+        event = site.daemon.wait_for("pool_exhausted", since=nearly.seen, pool="narrow")
+        assert event.fields["capacity"] == 2 * len(PORTS)
+        assert event.fields["failures"] >= 1
         assert idle.ask() == idle.seen, "those that are there go on"
     finally:
         idle.reset()
-    relieved = site.daemon.wait_for("pool_relieved", since=told.seen, timeout=90, pool="narrow")
+    relieved = site.daemon.wait_for("pool_relieved", since=event.seen, timeout=90, pool="narrow")
     assert relieved.fields["was"] == "exhausted"
     assert ask(site.lab.client, vip, 80).peer in NARROW_LIPS
 

@@ -78,7 +78,7 @@ def lines_of(path: Path) -> list[str]:
 
 def test_the_router_with_all_features(tmp_path: Path) -> None:
     notified, read = tmp_path / "notified", tmp_path / "read"
-    tell = script(tmp_path, "tell", f'echo "$*" >> {notified}')
+    notifier = script(tmp_path, "tell", f'echo "$*" >> {notified}')
     reader = script(
         tmp_path, "reader", f'while read -r line; do echo "$line" >> {read}; done < "$1"'
     )
@@ -86,8 +86,8 @@ def test_the_router_with_all_features(tmp_path: Path) -> None:
         f"global_defs {{\n notify_fifo {tmp_path}/pipe root\n notify_fifo_script {reader}\n}}\n"
         "vrrp_script well {\n script /bin/true\n interval 1\n}\n"
         "vrrp_track_process own {\n process python3\n}\n"
-        + instance("one", f"notify {tell}", "no_accept", "track_script {\n well\n}")
-        + instance("two", f"notify {tell}", "use_vmac", vrid=6, vips=("192.0.2.102",))
+        + instance("one", f"notify {notifier}", "no_accept", "track_script {\n well\n}")
+        + instance("two", f"notify {notifier}", "use_vmac", vrid=6, vips=("192.0.2.102",))
     )  # fmt: skip
     with site(tmp_path, text) as it:
         it.daemon.start()
@@ -95,10 +95,10 @@ def test_the_router_with_all_features(tmp_path: Path) -> None:
             it.wait("MASTER", name=name)
 
         def ruleset() -> str:
-            return it.lan.ours.run(["nft", "list", "ruleset"]).stdout
+            return it.lan.own.run(["nft", "list", "ruleset"]).stdout
 
         assert "192.0.2.100" in ruleset()
-        it.lan.ours.run(["nft", "flush", "ruleset"])
+        it.lan.own.run(["nft", "flush", "ruleset"])
         wait_until(lambda: "192.0.2.100" in ruleset(), ruleset)
         it.reload(text.replace("192.0.2.102", "192.0.2.103"))
         wait_until(lambda: "INSTANCE two MASTER 100" in lines_of(notified), it.story)
@@ -110,7 +110,7 @@ def test_the_router_with_all_features(tmp_path: Path) -> None:
 @pytest.mark.timeout(600)
 def test_the_director_with_all_features(tmp_path: Path) -> None:
     notified, read = tmp_path / "notified", tmp_path / "read"
-    tell = script(tmp_path, "tell", f'echo "$*" >> {notified}')
+    notifier = script(tmp_path, "tell", f'echo "$*" >> {notified}')
     reader = script(
         tmp_path, "reader", f'while read -r line; do echo "$line" >> {read}; done < "$1"'
     )
@@ -118,8 +118,8 @@ def test_the_director_with_all_features(tmp_path: Path) -> None:
         f"global_defs {{\n lvs_notify_fifo {tmp_path}/pipe\n lvs_notify_fifo_script {reader}\n}}\n"
         "local_address_group lips {\n  10.0.0.10-13 back\n}\n"
         f"virtual_server {VIPS4[0]} 80 {{\n delay_loop 1\n lb_algo rr\n lb_kind FNAT\n"
-        f" protocol TCP\n laddr_group_name lips\n syn_proxy\n quorum_up {tell}\n"
-        f" real_server {real_server(1)[0]} 8080 {{\n  notify_up {tell}\n"
+        f" protocol TCP\n laddr_group_name lips\n syn_proxy\n quorum_up {notifier}\n"
+        f" real_server {real_server(1)[0]} 8080 {{\n  notify_up {notifier}\n"
         "  MISC_CHECK {\n   misc_path /bin/true\n  }\n }\n}\n"
     )
     with Laboratory(Plan(lips=False, forwarding=False)) as lab:

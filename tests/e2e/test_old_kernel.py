@@ -6,7 +6,7 @@ from typing import Final
 
 import pytest
 from support import old_kernel
-from support.vrrp_lan import OURS, THEIRS, wait_until
+from support.vrrp_lan import OWN, THEIRS, wait_until
 from support.vrrp_site import VIP, instance, site
 
 pytestmark = [
@@ -25,20 +25,20 @@ def test_a_master_on_an_old_kernel_runs_scripts_hands_over_and_stops(tmp_path: P
     script = tmp_path / "notify.sh"
     script.write_text(f'#!/bin/sh\necho "$3" >> {said}\n')
     script.chmod(0o755)
-    ours = instance("one", f"notify {script}", priority=200)
-    ours += instance("six", priority=200, vrid=6, vips=(VIP6,))
+    own = instance("one", f"notify {script}", priority=200)
+    own += instance("six", priority=200, vrid=6, vips=(VIP6,))
     theirs = instance() + instance("six", vrid=6, vips=(VIP6,))
-    with site(tmp_path, ours, theirs) as it:
+    with site(tmp_path, own, theirs) as it:
         it.daemon.wrapper.append(old_kernel.__file__)
         it.daemon.start()
         it.wait("MASTER")
         it.wait("MASTER", name="six")
-        it.wait_for_holders(OURS)
+        it.wait_for_holders(OWN)
         # The kernel reads the flags of the header only. Without them, the address is tentative.
         assert it.addresses()[VIP6].get("nodad") is True
         assert "tentative" not in it.addresses()[VIP6]
         wait_until(lambda: said.exists() and "MASTER" in said.read_text(), "no script has run")
-        it.reload(ours.replace("priority 200", "priority 150"))
+        it.reload(own.replace("priority 200", "priority 150"))
         it.peer.start()
         it.wait("BACKUP", who=THEIRS)
         since = time.monotonic()

@@ -51,7 +51,7 @@ class Site:
     def log(self) -> str:
         return (self.folder / "log").read_text()
 
-    def told(self, name: str) -> list[dict[str, object]]:
+    def logged(self, name: str) -> list[dict[str, object]]:
         lines = [json.loads(line) for line in self.log.splitlines() if line.startswith("{")]
         return [line for line in lines if line["event"] == name]
 
@@ -75,7 +75,7 @@ def site() -> Iterator[Site]:
         with (folder / "log").open("w") as log:
             process = lab.director.popen(command, stderr=log)
         made = Site(lab, folder, process)
-        wait_until(lambda: made.told("daemon_ready"), lambda: made.log, limit=PATIENCE, pause=0.2)
+        wait_until(lambda: made.logged("daemon_ready"), lambda: made.log, limit=PATIENCE, pause=0.2)
         yield made
 
 
@@ -92,7 +92,7 @@ def ipvs(site: Site) -> str:
 
 
 def test_sysctls_were_set_and_nothing_was_refused(site: Site) -> None:
-    assert {line["sysctl"] for line in site.told("sysctl_set")} >= {
+    assert {line["sysctl"] for line in site.logged("sysctl_set")} >= {
         "net.ipv4.vs.conntrack", "net.ipv4.ip_forward",
     }  # fmt: skip
     assert not re.search("not permitted|denied", site.log, re.IGNORECASE)

@@ -48,12 +48,12 @@ def plan(name: str, *options: str) -> list[str]:
 @pytest.mark.parametrize("name", NAMES)
 def test_the_plan_word_for_word(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(plan(name)) == ExitStatus.ATTENTION
-    told = capsys.readouterr()
-    assert told.err == ""
+    output = capsys.readouterr()
+    assert output.err == ""
     golden = EXPECTED / f"{name}.txt"
     if os.environ.get("LVSKEEPER_GOLDEN") == "write":
-        golden.write_text(told.out)
-    assert told.out == golden.read_text()
+        golden.write_text(output.out)
+    assert output.out == golden.read_text()
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -82,9 +82,9 @@ def test_a_file_with_errors_is_refused_whichever_it_is(
     bad.write_text("virtual_server 192.0.2.1 80 {\n  protokol TCP\n}\n")
     for arguments in ([str(bad), "--against", good], [good, "--against", str(bad)]):
         assert main(["plan", *arguments]) == ExitStatus.CONFIG
-        told = capsys.readouterr()
-        assert told.out == ""
-        assert f"{bad}:2:3: error: unknown keyword 'protokol'" in told.err
+        output = capsys.readouterr()
+        assert output.out == ""
+        assert f"{bad}:2:3: error: unknown keyword 'protokol'" in output.err
 
 
 def test_a_reload_that_would_remove_all_virtual_servers_is_announced(
@@ -184,11 +184,11 @@ def test_no_change_of_a_director_is_silent() -> None:
         for new in mutants(old):
             assert isinstance(new, DirectorSpec)
             try:
-                told = compare_director(old, new) + compare_director(new, old)
+                changes = compare_director(old, new) + compare_director(new, old)
             except (AssertionError, IndexError, KeyError, ValueError):
                 continue  # no configuration comes to this
             count += 1
-            assert told, new
+            assert changes, new
     assert count > 200
 
 
@@ -276,14 +276,14 @@ async def test_a_director_does_at_a_reload_what_the_plan_says(tmp_path: Path) ->
         async with site(kernel, tmp_path) as here:
             await here.applied(STEPS[0])
             for old, new in pairwise(STEPS):
-                told = compare_director(specs(old)[0], specs(new)[0])
+                changes = compare_director(specs(old)[0], specs(new)[0])
                 operations = [
-                    one for one in told
+                    one for one in changes
                     if one.what.startswith(("add ", "set ", "delete ")) and not one.waiting
                 ]  # fmt: skip
                 kernel.writes.clear()
                 done = await here.applied(new)
-                assert done.operations == len(operations), (new, told)
+                assert done.operations == len(operations), (new, changes)
                 words = [f"{one.name.lower().replace('new', 'add').replace('del', 'delete')}"
                          for one in kernel.writes]  # fmt: skip
                 assert sorted(word.partition("_")[0] for word in words) == sorted(
@@ -325,8 +325,10 @@ def instance(*, vrid: int = 51, priority: int = 100, version: int = 2, more: str
 def test_a_router_lets_an_instance_go_where_the_plan_says_so(changed: str, *, leaves: bool) -> None:
     old, new = specs(instance())[1], specs(changed)[1] if changed else None
     assert old is not None
-    told = [one for one in compare_router(old, new) if re.search(" is removed| restarts", one.what)]
-    assert [one.impact for one in told] == [Effect.INTERRUPTS] * leaves
+    changes = [
+        one for one in compare_router(old, new) if re.search(" is removed| restarts", one.what)
+    ]
+    assert [one.impact for one in changes] == [Effect.INTERRUPTS] * leaves
     core = Router(_ready(old))
     core.start(0.0)
     now = core.deadline()
@@ -340,7 +342,7 @@ def test_a_router_lets_an_instance_go_where_the_plan_says_so(changed: str, *, le
     assert bool(masters) is not leaves
 
 
-def told(old: str, new: str) -> list[str]:
+def differences(old: str, new: str) -> list[str]:
     changes = compare_router(specs(old)[1], specs(new)[1] if new else None)
     return [f"{one.what} [{one.impact}]" for one in changes]
 
@@ -348,22 +350,22 @@ def told(old: str, new: str) -> list[str]:
 def test_what_loses_no_packet_is_no_interruption() -> None:
     """Measured with a client that asks every 50 ms: only the end of a virtual device is noticed."""
     before = instance()
-    assert told(before, before.replace("10/24", "10/32")) == [
+    assert differences(before, before.replace("10/24", "10/32")) == [
         "change address of a 192.0.2.10/24 dev eth0 -> 192.0.2.10/32 dev eth0 [in place]"
     ]
-    assert told(before, before.replace("10/24", "10/24 label eth0:x")) == [
+    assert differences(before, before.replace("10/24", "10/24 label eth0:x")) == [
         "change address of a 192.0.2.10/24 dev eth0 [in place]"
     ]
     on_vmac = instance(more="use_vmac")
-    assert told(before, on_vmac) == [
+    assert differences(before, on_vmac) == [
         "change address of a 192.0.2.10/24 dev eth0 -> 192.0.2.10/24 dev vrrp.51 [in place]",
         "vrrp_instance a: its virtual device changed [in place]",
     ]
-    assert told(on_vmac, before) == [
+    assert differences(on_vmac, before) == [
         "change address of a 192.0.2.10/24 dev vrrp.51 -> 192.0.2.10/24 dev eth0 [in place]",
         "vrrp_instance a: its virtual device changed [interrupts]",
     ]
-    assert told(before, before.replace("10/24", "10/24 dev eth1")) == [
+    assert differences(before, before.replace("10/24", "10/24 dev eth1")) == [
         "change address of a 192.0.2.10/24 dev eth0 -> 192.0.2.10/24 dev eth1 [interrupts]"
     ]
 
@@ -372,16 +374,16 @@ def test_every_address_that_disappears_is_named() -> None:
     vips = [f"192.0.2.{number}" for number in range(10, 16)]
     before = instance().replace("192.0.2.10/24", "\n".join(f"{vip}/24" for vip in vips))
     names = ", ".join(vips)
-    assert told(before, "") == [
+    assert differences(before, "") == [
         f"vrrp_instance a is removed; a peer, if there is one, takes over {names} [interrupts]"
     ]
-    assert told(before, before.replace("router_id 51", "router_id 52")) == [
+    assert differences(before, before.replace("router_id 51", "router_id 52")) == [
         (
             "vrrp_instance a restarts: eth0 vrid 51 -> eth0 vrid 52; "
             f"clients cannot reach {names} until it is master again [interrupts]"
         )
     ]
-    assert told(before, instance()) == [
+    assert differences(before, instance()) == [
         f"delete address of a {vip}/24 dev eth0 [interrupts]" for vip in vips[1:]
     ]
 

@@ -158,15 +158,15 @@ class Player(ABC):
                 both = limits.get((service, port), (0, 0))
                 member = q.member(int(dest[3]), *both)
                 tables.setdefault(number, {})[q.name_of(number, port)] = member
-        told: dict[int, list[str]] = {}
+        notices: dict[int, list[str]] = {}
         for text in self.lines.replace(b"\0", b"").decode().splitlines():
             found = LINE.fullmatch(text)
             assert found is not None, text
             number = int(found["group"]) if found["group"] else int(found["place"]) - 1
             who = q.name_of(number, int(found["port"])) if found["port"] else "VS"
-            told.setdefault(number, []).append(("+" if found["state"] == "UP" else "-") + who)
+            notices.setdefault(number, []).append(("+" if found["state"] == "UP" else "-") + who)
         return [
-            q.outcome(tables.get(number, {}), told.get(number, ()))
+            q.outcome(tables.get(number, {}), notices.get(number, ()))
             if q.step_of(case, index)
             else ""
             for number, case in enumerate(q.CASES)
@@ -207,7 +207,7 @@ class Theirs(Player):
 
 
 @final
-class Ours(Player):
+class Lvskeeper(Player):
     """lvskeeper."""
 
     name = "lvskeeper"
@@ -225,7 +225,7 @@ class Ours(Player):
         return case.expected
 
 
-@pytest.fixture(params=[Theirs, Ours], ids=lambda kind: kind.name)
+@pytest.fixture(params=[Theirs, Lvskeeper], ids=lambda kind: kind.name)
 def player(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Player]:
     name = f"{laboratory_prefix()}quorum"
     run_ip("netns", "add", name)

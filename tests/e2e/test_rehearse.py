@@ -12,7 +12,7 @@ from subprocess import run
 import pytest
 from support.commands import output
 from support.stories import side_by_side
-from support.vrrp_lan import OURS, THEIRS
+from support.vrrp_lan import OWN, THEIRS
 from support.vrrp_net import DEVICE
 from support.vrrp_site import Site, instance, site
 
@@ -22,7 +22,7 @@ INTERVAL = 0.5
 """Seconds between two adverts, and between two runs of the script."""
 BUSY = 1.0
 """Seconds that a busy machine may add to the worst case."""
-HOSTS = {"here": OURS, "there": THEIRS}
+HOSTS = {"here": OWN, "there": THEIRS}
 
 
 @dataclass
@@ -68,8 +68,8 @@ class Pair:
         bridge = self.site.lan.third
         return self.compare(
             f"{DEVICE} of here loses its link",
-            lambda: bridge.ip(f"link set {OURS} down"),
-            lambda: bridge.ip(f"link set {OURS} up"),
+            lambda: bridge.ip(f"link set {OWN} down"),
+            lambda: bridge.ip(f"link set {OWN} up"),
         )
 
     def stop(self) -> dict:
@@ -77,7 +77,7 @@ class Pair:
         return self.compare("lvskeeper is stopped on here", daemon.stop, daemon.start)
 
     def power(self) -> dict:
-        daemon, host = self.site.daemon, self.site.lan.ours
+        daemon, host = self.site.daemon, self.site.lan.own
 
         def fail() -> None:
             daemon.kill()

@@ -10,7 +10,7 @@ from typing import Final
 
 import pytest
 from support.stories import Story, side_by_side
-from support.vrrp_lan import OURS, PROMPT, wait_until
+from support.vrrp_lan import OWN, PROMPT, wait_until
 from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, Site, instance, site
 
@@ -29,11 +29,11 @@ FAILING: Final = 'vrrp_script ok {\n script "/bin/false"\n interval 1\n}\n'
 def _start(it: Site) -> None:
     it.daemon.start()
     it.wait("MASTER")
-    it.wait_for_holders(OURS)
+    it.wait_for_holders(OWN)
 
 
 def _command(it: Site, *words: str) -> "subprocess.CompletedProcess[str]":
-    return it.lan.ours.run([sys.executable, "-m", "lvskeeper", *words], check=False)
+    return it.lan.own.run([sys.executable, "-m", "lvskeeper", *words], check=False)
 
 
 def _ask(it: Site, command: str, *options: str) -> "subprocess.CompletedProcess[str]":
@@ -90,9 +90,9 @@ def a_lost_address_is_named(folder: Path) -> None:
         assert "one: MASTER -> FAULT: script failed (ok); no longer served: 192.0.2.100" in out
         assert err == "lvskeeper reload: applied, but no longer served: one\n"
         assert _metric(it) == '{result="lost"} 0.0'
-        told = it.daemon.wait_for("reload_lost_service")
-        assert told.fields["what"].startswith("one: MASTER -> FAULT")
-        # The second time it is no loss of this reload, and not served all the same.
+        event = it.daemon.wait_for("reload_lost_service")
+        assert event.fields["what"].startswith("one: MASTER -> FAULT")
+        # The second time this reload loses nothing, but the instance is still not served.
         status, out, _ = _reload(it, failing)
         assert (status, "one: FAULT as before" in out) == (ExitStatus.OK, True)
         status, out, _ = _reload(it, instance())
@@ -114,7 +114,7 @@ def an_election_is_waited_for(folder: Path) -> None:
 
 
 def what_is_removed_is_named(folder: Path) -> None:
-    """The file wants it so: no error, but the addresses are told."""
+    """The file wants it so: no error, but the addresses are reported."""
     with site(folder, instance() + instance("two", vrid=6, vips=(OTHER,))) as it:
         _start(it)
         it.wait("MASTER", name="two")
@@ -141,7 +141,7 @@ def a_start_serves_the_rest_and_recovers(folder: Path) -> None:
         it.faults(f"interface missing ({LATE}), no source address", name="late")
         assert _reload(it, instance() + late)[0] == ExitStatus.CONFIG
         assert VIP in it.addresses()
-        it.lan.ours.ip(
+        it.lan.own.ip(
             f"link add {LATE} type veth peer late1", "link set late1 up", f"link set {LATE} up",
             f"addr add 198.51.100.1/24 dev {LATE}",
         )  # fmt: skip

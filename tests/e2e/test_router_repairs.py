@@ -76,7 +76,7 @@ class Machine:
         self.daemon.wait_for("reload_applied", since=mark)
         return mark
 
-    def start_anew(self, text: str) -> None:
+    def start_again(self, text: str) -> None:
         """Kill the whole daemon and start it with *text*."""
         self.daemon.kill()
         self.daemon.file.write_text(text)
@@ -96,13 +96,13 @@ class Machine:
 @contextmanager
 def machine(folder: Path, text: str) -> Iterator[Machine]:
     """Yield a machine whose daemon runs with *text*."""
-    with lan() as net, Daemon(net.ours, folder / "one.conf", folder / "run") as daemon:
+    with lan() as net, Daemon(net.own, folder / "one.conf", folder / "run") as daemon:
         # Only the first address: the second one is there for others.
-        net.ours.run(["ip", "-4", "address", "flush", "dev", DEVICE])
-        net.ours.ip(f"addr add {OWN}/24 dev {DEVICE}")
+        net.own.run(["ip", "-4", "address", "flush", "dev", DEVICE])
+        net.own.ip(f"addr add {OWN}/24 dev {DEVICE}")
         daemon.file.write_text(text)
         daemon.start()
-        made = Machine(net.ours, daemon, net.wire)
+        made = Machine(net.own, daemon, net.wire)
         yield made
         assert daemon.noise == ""
 
@@ -146,7 +146,7 @@ def owner(folder: Path) -> None:
     with machine(folder, text) as it:
         it.daemon.wait_for("vrrp_state_changed", new="MASTER")
         since = time.monotonic()
-        it.start_anew(text)
+        it.start_again(text)
         it.daemon.wait_for("vrrp_state_changed", since=since, new="MASTER")
         it.has(OWN)
         shown = it.host.run(["ip", "-4", "address", "show", "dev", DEVICE]).stdout
@@ -175,8 +175,8 @@ def renamed(folder: Path) -> None:
             ["timeout", "30", "tshark", "-c", "1", "-i", "far", "-f", "ip proto 112"],
             stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
         )  # fmt: skip
-        heard, _ = ears.communicate()
-        assert "192.0.2.9" in heard, heard
+        received, _ = ears.communicate()
+        assert "192.0.2.9" in received, received
         assert it.daemon.stop() == 0
         it.has("192.0.2.9")
 
@@ -251,7 +251,7 @@ def left_by_the_killed(folder: Path) -> None:
     with machine(folder, text) as it:
         it.has(VIP, device="vrrp.1")
         assert "lvskeeper_vrrp" in it.tables()
-        it.start_anew(instance("one", 1, (VIP,)))
+        it.start_again(instance("one", 1, (VIP,)))
         it.has(OWN, VIP)
         assert "vrrp.1" not in it.devices()
         assert "lvskeeper_vrrp" not in it.tables()
@@ -295,8 +295,8 @@ def no_room(folder: Path) -> None:
             assert b"No space" in subprocess.run(fill, check=False, capture_output=True).stderr
             since = it.go_on(instance("one", 1, (VIP, SECOND)))
             it.has(OWN, VIP, SECOND)
-            (told,) = it.daemon.events("upkeep_failed", since=since, role="router")
-            assert "No space left" in told.fields["message"]
+            (event,) = it.daemon.events("upkeep_failed", since=since, role="router")
+            assert "No space left" in event.fields["message"]
             assert it.daemon.events("role_died") == []
             assert it.daemon.stop() == 0
             it.has(OWN)
@@ -327,8 +327,8 @@ def there_with_another_prefix(folder: Path) -> None:
         """Whether VIP is not announced while the other address is looked after again and again."""
         mark = len(it.wire.frames) + 24 * UPKEEP_INTERVAL
         wait_until(lambda: len(it.wire.frames) > mark + 12 * UPKEEP_INTERVAL, "it is silent")
-        heard = (frame.what for frame in it.wire.settled()[int(mark) :])
-        return not any(isinstance(what, Announced) and what.address == vip for what in heard)
+        received = (frame.what for frame in it.wire.settled()[int(mark) :])
+        return not any(isinstance(what, Announced) and what.address == vip for what in received)
 
     with machine(folder, instance("idle", 9, ())) as it:
         it.host.ip(f"addr add {there}/128 dev {DEVICE} nodad")
@@ -413,8 +413,8 @@ def removed_unheard(folder: Path) -> None:
         finally:
             it.daemon.thaw(frozen)
         wait_until(stands, "it stays away")
-        told = it.daemon.wait_for("vip_lost")
-        assert "rule 77:" in told.fields["lost"]
+        event = it.daemon.wait_for("vip_lost")
+        assert "rule 77:" in event.fields["lost"]
         assert it.daemon.events("vip_lost", since=it.go_on(text)) == []
         assert it.daemon.events("role_died") == []
         assert it.daemon.stop() == 0
@@ -452,8 +452,8 @@ def test_a_reload_that_waits_for_nft_delays_no_stop(
         (left,) = it.daemon.events("vrrp_state_changed", new="INIT")
         assert left.seen - since < 3
         it.has(OWN)
-        (told,) = it.daemon.events("upkeep_failed")
-        assert "nft did not remove our table" in told.fields["message"]
+        (event,) = it.daemon.events("upkeep_failed")
+        assert "nft did not remove our table" in event.fields["message"]
 
 
 def test_hundreds_of_vmacs_have_room_whatever_the_usual_limit_of_open_files_is(

@@ -122,7 +122,7 @@ class Systemd:
         path.chmod(0o777)
         self._socket.setblocking(False)
 
-    def told(self) -> list[str]:
+    def notifications(self) -> list[str]:
         """Return what came since the last call."""
         lines: list[str] = []
         with contextlib.suppress(BlockingIOError):
@@ -131,7 +131,7 @@ class Systemd:
         return lines
 
     def wait_for(self, line: str) -> None:
-        wait_until(lambda: line in self.told(), f"no {line}", limit=START)
+        wait_until(lambda: line in self.notifications(), f"no {line}", limit=START)
 
     def close(self) -> None:
         self._socket.close()
@@ -228,9 +228,9 @@ def test_a_role_that_stands_still_ends_the_signs_of_life(unit: Unit) -> None:
     try:
         # Half of the limit is what a round may take, and a second more is between two beats
         time.sleep(3.2)
-        unit.systemd.told()
+        unit.systemd.notifications()
         time.sleep(1.5)
-        assert "WATCHDOG=1" not in unit.systemd.told()
+        assert "WATCHDOG=1" not in unit.systemd.notifications()
     finally:
         os.kill(router, signal.SIGCONT)
     unit.systemd.wait_for("WATCHDOG=1")
@@ -422,12 +422,12 @@ def test_the_dumps_have_the_form_of_keepalived(host: Namespace, tmp_path: Path) 
         expected = read_by_exporters(their_data)
         assert " VRRP Script = well" in expected
         assert read_by_exporters(data.read_text()) == expected
-        ours = json.loads(dumped.read_text())
+        own = json.loads(dumped.read_text())
         our_stats = stats.read_text()
         assert daemon.stop() == 0
-    mine, yours = ours[0]["data"], theirs[0]["data"]
+    mine, yours = own[0]["data"], theirs[0]["data"]
     assert mine.keys() == yours.keys()
-    assert ours[0]["stats"].keys() == theirs[0]["stats"].keys()
+    assert own[0]["stats"].keys() == theirs[0]["stats"].keys()
     # lvskeeper sends the last advert of a master that yields unless the file forbids it.
     passing = ("last_transition", "higher_prio_send_advert")
     assert {k: v for k, v in mine.items() if k not in passing} == {
@@ -436,6 +436,6 @@ def test_the_dumps_have_the_form_of_keepalived(host: Namespace, tmp_path: Path) 
     for key, value in yours.items():
         assert type(mine[key]) is type(value), key
     assert abs(mine["last_transition"] - time.time()) < 60
-    assert ours[0]["stats"]["become_master"] == 1
+    assert own[0]["stats"]["become_master"] == 1
     shape = [re.sub(r"\d+$", "N", line) for line in their_stats.splitlines()]
     assert [re.sub(r"\d+$", "N", line) for line in our_stats.splitlines()] == shape

@@ -9,7 +9,7 @@ from typing import Final
 
 import pytest
 from support.sane_metrics import SANE, SERVERS, Director, insane
-from support.scraping import Told, scrape
+from support.scraping import Metrics, scrape
 
 from lvskeeper.lab.netns import Namespace, inside
 from lvskeeper.lab.pair import ECHO, PRIORITIES, VIP4, WEB
@@ -88,7 +88,7 @@ class Site:
         virtual_servers = file.read_text().count("virtual_server ")
         return Director(number, file, virtual_servers, kinds, master=master, alone=alone)
 
-    def scrape(self, number: int) -> Told:
+    def scrape(self, number: int) -> Metrics:
         return scrape(self.socket(number), "?names=keepalived,node")
 
     def comes_to_its_senses(self, director: Director) -> None:
@@ -133,12 +133,12 @@ def test_all_metrics_are_there_and_sane_before_and_after_a_fail_over(site: Site)
     send_wrong_ttl(pair.pair.lab.client)
     for number in PRIORITIES:
         site.lose_a_server(number)
-    with pair.open_connections(KINDS, EACH) as crowd:
-        pair.knows(taker, crowd)
+    with pair.open_connections(KINDS, EACH) as clients:
+        pair.knows(taker, clients)
         site.comes_to_its_senses(site.director(active, master=True))
         site.comes_to_its_senses(site.director(taker, master=False))
         pair.destroy(active)
         pair.served_by(taker)
-        assert crowd.survivors() == ALL
+        assert clients.survivors() == ALL
         with pair.open_connections(KINDS, EACH):
             site.comes_to_its_senses(site.director(taker, master=True, alone=True))

@@ -40,21 +40,21 @@ def test_talking_connections_outlive_planned_moves_and_all_timeouts_of_ipvs(
     """The former master forgets them in IPVS and conntrack, but must not pass that on."""
     active = site.active
     expected = dict.fromkeys(TALKING, EACH)
-    with site.ipvs_timeouts(SHORT), site.open_connections(TALKING, EACH) as crowd:
-        site.knows(3 - active, crowd)
-        assert site.in_ipvs(active) >= len(crowd)
+    with site.ipvs_timeouts(SHORT), site.open_connections(TALKING, EACH) as clients:
+        site.knows(3 - active, clients)
+        assert site.in_ipvs(active) >= len(clients)
         taker = site.move()
         assert taker == 3 - active
-        assert crowd.survivors() == expected
+        assert clients.survivors() == expected
         wait_until(lambda: not site.in_ipvs(active), "IPVS of who gave up forgets them")
         time.sleep(3 * SHORT)
-        assert crowd.survivors() == expected
+        assert clients.survivors() == expected
         # What IPVS took along comes back with the next refresh.
-        site.knows(active, crowd)
+        site.knows(active, clients)
         assert site.move() == active
-        assert crowd.survivors() == expected
+        assert clients.survivors() == expected
         time.sleep(3 * SHORT)
-        assert crowd.survivors() == expected
+        assert clients.survivors() == expected
 
 
 def test_all_connections_outlive_the_death_of_their_director_and_the_way_back(
@@ -62,16 +62,16 @@ def test_all_connections_outlive_the_death_of_their_director_and_the_way_back(
 ) -> None:
     active = site.active
     taker = 3 - active
-    with site.open_connections(KINDS, EACH) as crowd:
+    with site.open_connections(KINDS, EACH) as clients:
         server = site.server_of_client()
-        site.knows(taker, crowd)
+        site.knows(taker, clients)
         mark = time.monotonic()
         site.destroy(active)
         site.served_by(taker)
-        assert crowd.survivors() == ALL
+        assert clients.survivors() == ALL
         log = site.pair.daemons[taker]
         took_over = log.wait_for("state_sync_took_over", since=mark, timeout=PATIENCE)
-        assert took_over.fields["known"] >= len(crowd)
+        assert took_over.fields["known"] >= len(clients)
         assert took_over.fields["ipvs"] == "backup"
         log.wait_for("state_sync_hold_ended", since=mark, timeout=PATIENCE)
         log.wait_for("state_sync_cuts", since=mark, timeout=PATIENCE)
@@ -79,13 +79,13 @@ def test_all_connections_outlive_the_death_of_their_director_and_the_way_back(
         assert {site.server_of_client() for _ in range(3)} == {server}
 
         site.revive(active)
-        site.knows(active, crowd)
+        site.knows(active, clients)
         assert site.active == taker
-        assert crowd.survivors() == ALL
+        assert clients.survivors() == ALL
         assert site.pair.daemons[taker].stop() == 0
         assert not site.conntrackd(taker)
         site.served_by(active)
-        assert crowd.survivors() == ALL
+        assert clients.survivors() == ALL
 
 
 def test_without_state_sync_the_same_death_cuts_what_ipvs_cannot_keep(site: SyncedPair) -> None:
@@ -99,10 +99,10 @@ def test_without_state_sync_the_same_death_cuts_what_ipvs_cannot_keep(site: Sync
     site.pair.revive(taker)
     wait_until(lambda: not site.conntrackd(active), "its conntrackd ends")
     assert not site.conntrackd(taker)
-    with site.open_connections(KINDS, EACH) as crowd:
+    with site.open_connections(KINDS, EACH) as clients:
         assert site.active == active
         site.destroy(active)
         site.served_by(taker)
-        survivors = crowd.survivors()
+        survivors = clients.survivors()
     lost = ("chatty" + COOKIES, "download" + COOKIES, "download", "server speaks")
     assert {survivors[kind] for kind in lost} == {0}

@@ -38,9 +38,9 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SyncedPair]:
 
 
 @pytest.fixture(scope="module")
-def crowd(site: SyncedPair) -> Iterator[OpenConnections]:
-    with site.open_connections(list(KINDS), EACH) as crowd:
-        yield crowd
+def clients(site: SyncedPair) -> Iterator[OpenConnections]:
+    with site.open_connections(list(KINDS), EACH) as clients:
+        yield clients
 
 
 def kill(site: SyncedPair, number: int) -> None:
@@ -76,32 +76,34 @@ CAUSES: Final[Mapping[str, tuple[Act, Act]]] = {
 
 @pytest.mark.parametrize("cause", CAUSES)
 def test_no_connection_and_no_persistence_is_lost_to(
-    cause: str, site: SyncedPair, crowd: OpenConnections
+    cause: str, site: SyncedPair, clients: OpenConnections
 ) -> None:
     lose, come_back = CAUSES[cause]
     active = site.active
     taker = 3 - active
-    assert crowd.survivors() == ALL
+    assert clients.survivors() == ALL
     servers = [site.server_of_client(vip) for vip in (VIP4, VIP6)]
-    site.knows(taker, crowd)
+    site.knows(taker, clients)
     mark = time.monotonic()
     lose(site, active)
     site.taken_by(taker)
-    assert crowd.survivors() == ALL
-    told = site.pair.daemons[taker].wait_for("state_sync_took_over", since=mark)
-    assert told.fields["known"] >= crowd.streams
+    assert clients.survivors() == ALL
+    event = site.pair.daemons[taker].wait_for("state_sync_took_over", since=mark)
+    assert event.fields["known"] >= clients.streams
     # IPVS would take one server after the other, but for what its sync daemon has brought.
     for _ in range(2):
         assert [site.server_of_client(vip) for vip in (VIP4, VIP6)] == servers
     come_back(site, active)
-    assert crowd.survivors() == ALL
+    assert clients.survivors() == ALL
 
 
-def test_they_go_on_for_longer_than_all_timeouts(site: SyncedPair, crowd: OpenConnections) -> None:
-    site.knows(3 - site.active, crowd)
+def test_they_go_on_for_longer_than_all_timeouts(
+    site: SyncedPair, clients: OpenConnections
+) -> None:
+    site.knows(3 - site.active, clients)
     for _ in range(3):
         time.sleep(SHORT / 2.5)
-        assert crowd.survivors() == ALL
+        assert clients.survivors() == ALL
     # The other director still knows them, with nothing but refreshes to keep them there.
     site.move()
-    assert crowd.survivors() == ALL
+    assert clients.survivors() == ALL

@@ -24,20 +24,20 @@ def test_both_directors_are_restarted_in_turn_and_no_connection_is_lost(tmp_path
         active = site.active
         with (
             site.pair.traffic(rate=RATE, patience=PATIENCE) as traffic,
-            site.open_connections(list(KINDS), EACH) as crowd,
+            site.open_connections(list(KINDS), EACH) as clients,
         ):
             # The backup first, as an operator would; then the active director, which stays backup.
             for number in (3 - active, active):
-                site.knows(3 - number, crowd)
+                site.knows(3 - number, clients)
                 site.stop(number)
                 site.served_by(3 - number)
-                assert crowd.survivors() == ALL
+                assert clients.survivors() == ALL
                 site.pair.revive(number)
                 assert site.active == 3 - number
             # What it has learned since is enough to serve again.
-            site.knows(active, crowd)
+            site.knows(active, clients)
             assert site.move() == active
-            assert crowd.survivors() == ALL
+            assert clients.survivors() == ALL
             counts = traffic.stop()
         assert counts.failed == 0, counts
         assert len(counts.servers) == 3

@@ -59,15 +59,15 @@ def test_news_that_come_after_the_addresses_have_moved_are_early_enough(site: Sy
     conntrackd = site.conntrackd(taker)
     os.kill(conntrackd, signal.SIGSTOP)
     try:
-        with site.open_connections(SILENT, 10) as crowd:
+        with site.open_connections(SILENT, 10) as clients:
             # The link between the directors stays.
             site.pair.lab.cut(active)
             site.taken_by(taker)
-            assert site.tracked(taker) < crowd.streams
+            assert site.tracked(taker) < clients.streams
             # Servers send meanwhile, and get no answer: their packets are only held.
-            assert sum(crowd.survivors(LATE).values()) < len(crowd)
+            assert sum(clients.survivors(LATE).values()) < len(clients)
             os.kill(conntrackd, signal.SIGCONT)
-            assert crowd.survivors() == dict.fromkeys(SILENT, 10)
+            assert clients.survivors() == dict.fromkeys(SILENT, 10)
     finally:
         os.kill(conntrackd, signal.SIGCONT)
     mark = time.monotonic()
@@ -80,12 +80,12 @@ def test_two_thousand_connections_survive_with_a_link_that_loses_packets(site: S
     taker = 3 - active
     for director in site.pair.lab.directors:
         director.run(["nft", "-f", "-"], input_text=LOSS)
-    with site.open_connections(SILENT, MANY // len(SILENT)) as crowd:
-        site.knows(taker, crowd)
+    with site.open_connections(SILENT, MANY // len(SILENT)) as clients:
+        site.knows(taker, clients)
         assert lost_packets(site) > 0
         mark = time.monotonic()
         site.destroy(active)
         site.served_by(taker)
-        assert crowd.survivors() == dict.fromkeys(SILENT, MANY // len(SILENT))
-        told = site.pair.daemons[taker].wait_for("state_sync_took_over", since=mark)
-        assert told.fields["known"] >= MANY
+        assert clients.survivors() == dict.fromkeys(SILENT, MANY // len(SILENT))
+        event = site.pair.daemons[taker].wait_for("state_sync_took_over", since=mark)
+        assert event.fields["known"] >= MANY

@@ -34,9 +34,9 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
 
 
 def test_status_of_a_master_and_its_backup(pair: Site) -> None:
-    ours = ask(pair.daemon.run_dir, "status", "vrrp")
-    assert ours.status == 0, ours.err
-    title, head, row = ours.out.splitlines()
+    own = ask(pair.daemon.run_dir, "status", "vrrp")
+    assert own.status == 0, own.err
+    title, head, row = own.out.splitlines()
     assert title.startswith("VRRP (as of 0.")
     assert head.split() == [
         "INSTANCE", "STATE", "FOR", "PRIORITY", "MASTER", "ADVERT", "ADDRESSES", "DEVICE"

@@ -53,12 +53,12 @@ def test_it_sends_as_long_as_its_instance_is_master(lab: Laboratory, tmp_path: P
     with Daemon(lab.director, file, tmp_path / "run") as daemon:
         daemon.start()
         until_daemons(lab, ["master sync daemon 51"])
-        told = [
+        reported = [
             (event.fields["direction"], event.fields["change"])
             for event in daemon.logged
             if event.name == "sync_daemon_changed"
         ]
-        assert told == [("backup", "started"), ("backup", "stopped"), ("master", "started")]
+        assert reported == [("backup", "started"), ("backup", "stopped"), ("master", "started")]
 
         for text, expected in (
             (ALONE + ROUTER, ["backup sync daemon 7", "master sync daemon 7"]),

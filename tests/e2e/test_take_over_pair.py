@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import pytest
 from support.keepalived_program import pid_files
 from support.take_over import copy_files
-from support.vrrp_lan import OURS, PROMPT, THEIRS, Keepalived, lan
+from support.vrrp_lan import OWN, PROMPT, THEIRS, Keepalived, lan
 from support.vrrp_site import Site, instance
 
 from lvskeeper.lab.daemon import Daemon
@@ -80,7 +80,7 @@ def pair(folder, track):
     """Yield the site, and its directors; the second one has priority."""
     with lan() as net:
         both = [
-            Director(net.ours, folder / "a", 1, 100, track),
+            Director(net.own, folder / "a", 1, 100, track),
             Director(net.theirs, folder / "b", 2, 150, track),
         ]
         here = Site(net, *(one.daemon for one in both))
@@ -113,7 +113,7 @@ def test_the_pair_keeps_its_address(tmp_path):
         assert master.entries("one") == before[1], "the address has not moved so far"
 
         master.terminate()
-        here.wait_for_holders(OURS)
+        here.wait_for_holders(OWN)
         here.peer.start()
         here.peer.wait_for("bfd_session_up")
         here.wait_for_holders(THEIRS)
@@ -124,7 +124,7 @@ def test_the_pair_keeps_its_address(tmp_path):
         here.wait_for_holders(THEIRS)
 
         here.peer.stop()
-        here.wait_for_holders(OURS)
+        here.wait_for_holders(OWN)
         master.start()
         here.wait_for_holders(THEIRS)
 

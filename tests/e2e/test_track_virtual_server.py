@@ -15,7 +15,7 @@ from support.commands import output
 from support.fake_ipvs import FakeIpvs
 from support.stories import Story, side_by_side
 from support.table_server import TableServer
-from support.vrrp_lan import HAS_KEEPALIVED, OURS, THEIRS, Keepalived
+from support.vrrp_lan import HAS_KEEPALIVED, OWN, THEIRS, Keepalived
 from support.vrrp_site import VIP, Site, instance, site
 
 from lvskeeper.ipvs.dialect import MAINLINE
@@ -97,12 +97,12 @@ def explanation(daemon: Daemon) -> str:
 def cut_from_the_servers(folder: Path, weight: str = "weight -50", *more: str) -> None:
     with pair(folder, weight, *more) as it:
         since = start_peer(it)
-        cut(it.lan.ours)
+        cut(it.lan.own)
         it.wait("MASTER", who=THEIRS, since=since)
         it.wait_for_holders(THEIRS)
         assert f"{VIP}:80: this director cannot serve it, and a peer can" in explanation(it.daemon)
         assert bool(it.daemon.events("vrrp_state_changed", new="FAULT")) == (not weight)
-        mend(it.lan.ours)
+        mend(it.lan.own)
         back = it.wait("MASTER", since=since)
         assert it.daemon.wait_for("real_server_up", since=since).at < back.at
         time.sleep(INTERVAL)
@@ -134,7 +134,7 @@ def a_shared_failure_moves_nothing(folder: Path) -> None:
 def the_last_director_serves_what_it_can(folder: Path) -> None:
     with pair(folder, "") as it:
         since = start_peer(it)
-        cut(it.lan.ours)
+        cut(it.lan.own)
         it.wait("FAULT", since=since)
         assert it.peer.stop() == 0
         it.wait("MASTER", since=since)
@@ -149,11 +149,11 @@ def beside_keepalived(folder: Path) -> None:
         keepalived.start()
         time.sleep(2)
         before = keepalived.log()
-        cut(it.lan.ours)
+        cut(it.lan.own)
         why = "this director cannot serve it; no peer reports its services, so it does not count"
         decided(it.daemon, why)
         time.sleep(2)
-        assert it.lan.holders(parse_address(VIP)) == [OURS]
+        assert it.lan.holders(parse_address(VIP)) == [OWN]
         assert keepalived.log() == before
         keepalived.terminate()
 

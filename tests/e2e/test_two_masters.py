@@ -13,7 +13,7 @@ from typing import Final
 import pytest
 from support.commands import output
 from support.stories import Story, side_by_side
-from support.vrrp_lan import HAS_KEEPALIVED, OURS, THEIRS, Keepalived, Lan, lan, wait_until
+from support.vrrp_lan import HAS_KEEPALIVED, OWN, THEIRS, Keepalived, Lan, lan, wait_until
 from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, instance, site
 
@@ -54,11 +54,11 @@ def deaf_backup(folder: Path, more: str = "") -> None:
         it.lan.get_to_know(ADDRESS)
         it.lan.theirs.run(["nft", DEAF])
         began = it.peer.wait_for("vrrp_contention_began")
-        mac = next(mac for mac, host in it.lan.macs.items() if host == OURS)
+        mac = next(mac for mac, host in it.lan.macs.items() if host == OWN)
         assert began.fields["stronger"] == f"the machine with MAC {mac}"
         time.sleep(5)  # a new master repeats its announcements by then
         assert it.announcements(since=began.at, host=THEIRS) == []
-        assert it.lan.neighbour(ADDRESS) == OURS
+        assert it.lan.neighbour(ADDRESS) == OWN
         assert "but does not receive the adverts" in status(it.daemon)
         assert "its own adverts do not arrive here" in status(it.peer)
         for daemon in (it.daemon, it.peer):
@@ -82,15 +82,15 @@ def mute_master(folder: Path, more: str = "") -> None:
         it.peer.start()
         it.peer.wait_for("vrrp_master_learned")
         since = time.monotonic()
-        it.lan.ours.run(["nft", MUTE])
+        it.lan.own.run(["nft", MUTE])
         it.impairments("adverts cannot be sent", since=since)
         it.wait("BACKUP", since=since)
         time.sleep(4)  # the master-down time
         assert it.lan.holders(ADDRESS) == [THEIRS]
         assert "the firewall lets IP protocol 112 out" in status(it.daemon)
-        it.lan.ours.run(["nft", "delete table inet fw"])
+        it.lan.own.run(["nft", "delete table inet fw"])
         it.impairments("none", since=since)
-        it.wait_for_holders(OURS)
+        it.wait_for_holders(OWN)
         assert len(it.daemon.events("vrrp_state_changed", since=since)) == 2
         assert it.peer.events("vrrp_advert_rejected") == []
 
@@ -134,7 +134,7 @@ def counting_cuts(net: Lan) -> Iterator[list[OSError]]:
                 cuts.append(error)
 
     with contextlib.ExitStack() as stack:
-        for host in (net.ours, net.theirs):
+        for host in (net.own, net.theirs):
             listen = partial(socket.create_server, ("", PORT))
             listener = stack.enter_context(inside(host.name, listen))
             stack.callback(listener.shutdown, socket.SHUT_RDWR)
@@ -153,7 +153,7 @@ def counting_cuts(net: Lan) -> Iterator[list[OSError]]:
 def test_clients_are_cut_no_more_often_than_with_keepalived(tmp_path: Path) -> None:
     with contextlib.ExitStack() as stack:
         it, other = stack.enter_context(site(tmp_path, *files())), stack.enter_context(lan())
-        for host, text in zip((other.ours, other.theirs), files(), strict=True):
+        for host, text in zip((other.own, other.theirs), files(), strict=True):
             folder = tmp_path / host.name
             folder.mkdir()
             keepalived = Keepalived(host, folder, [text])
@@ -162,11 +162,11 @@ def test_clients_are_cut_no_more_often_than_with_keepalived(tmp_path: Path) -> N
         it.daemon.start()
         it.peer.start()
         time.sleep(12)  # the first announcements are over
-        assert it.lan.holders(ADDRESS) == other.holders(ADDRESS) == [OURS]
-        with counting_cuts(it.lan) as ours, counting_cuts(other) as theirs:
+        assert it.lan.holders(ADDRESS) == other.holders(ADDRESS) == [OWN]
+        with counting_cuts(it.lan) as own, counting_cuts(other) as theirs:
             for net in (it.lan, other):
                 net.theirs.run(["nft", DEAF])
             time.sleep(45)
-        assert it.lan.holders(ADDRESS) == other.holders(ADDRESS) == [OURS, THEIRS]
-    print(f"cut: {len(ours)} with lvskeeper, {len(theirs)} with keepalived")  # noqa: T201 - the figures
-    assert len(ours) <= len(theirs)
+        assert it.lan.holders(ADDRESS) == other.holders(ADDRESS) == [OWN, THEIRS]
+    print(f"cut: {len(own)} with lvskeeper, {len(theirs)} with keepalived")  # noqa: T201 - the figures
+    assert len(own) <= len(theirs)

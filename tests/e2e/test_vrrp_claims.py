@@ -9,7 +9,7 @@ from typing import Final
 
 import pytest
 from support.stories import Story, side_by_side
-from support.vrrp_lan import OURS, THEIRS, wait_until
+from support.vrrp_lan import OWN, THEIRS, wait_until
 from support.vrrp_net import DEVICE, inside
 from support.vrrp_site import VIP, Site, instance, site
 
@@ -30,14 +30,14 @@ def claimed_by_another(folder: Path) -> None:
     with site(folder, instance("one", *ONCE, more)) as it:
         it.daemon.start()
         it.wait("MASTER")
-        it.wait_for_holders(OURS)
+        it.wait_for_holders(OWN)
         with inside(it.lan.theirs) as interface:
             other = NeighbourAnnouncer(interface)
         mac = next(mac for mac, host in it.lan.macs.items() if host == THEIRS)
         with other:
             for address in ADDRESSES.values():
                 it.lan.get_to_know(address)
-                wait_until(lambda: it.lan.neighbour(address) == OURS, "it is not known")
+                wait_until(lambda: it.lan.neighbour(address) == OWN, "it is not known")
                 now, since = time.time(), time.monotonic()
                 text = format_address(address)
 
@@ -57,7 +57,7 @@ def claimed_by_another(folder: Path) -> None:
                     ),
                     "it is not announced again",
                 )
-                wait_until(lambda: it.lan.neighbour(address) == OURS, "clients are lost")
+                wait_until(lambda: it.lan.neighbour(address) == OWN, "clients are lost")
         assert len(it.daemon.events("vip_claimed")) == 2
 
 
@@ -71,16 +71,16 @@ def port_that_forwards_late(folder: Path) -> None:
         it.wait("BACKUP", who=THEIRS)
         for _ in range(4):
             since = time.monotonic()
-            it.lan.third.ip(f"link set {OURS} nomaster")
+            it.lan.third.ip(f"link set {OWN} nomaster")
             it.wait("MASTER", who=THEIRS, since=since)
-            it.wait_for_holders(OURS, THEIRS)
+            it.wait_for_holders(OWN, THEIRS)
             it.lan.get_to_know(vip)
             wait_until(lambda: it.lan.neighbour(vip) == THEIRS, "the peer is not known")
-            it.lan.third.ip(f"link set {OURS} master br0")
-            it.wait_for_holders(OURS)
+            it.lan.third.ip(f"link set {OWN} master br0")
+            it.wait_for_holders(OWN)
             if not it.lan.neighbour(vip):
                 it.lan.get_to_know(vip)  # a client without an entry asks
-            wait_until(lambda: it.lan.neighbour(vip) == OURS, "clients stay with the loser")
+            wait_until(lambda: it.lan.neighbour(vip) == OWN, "clients stay with the loser")
 
 
 def taken_over_by_a_stronger_master(folder: Path) -> None:
@@ -90,7 +90,7 @@ def taken_over_by_a_stronger_master(folder: Path) -> None:
     with site(folder, here, there) as it:
         it.daemon.start()
         it.wait("MASTER")
-        it.wait_for_holders(OURS)
+        it.wait_for_holders(OWN)
         time.sleep(2 * PAUSE)
         it.peer.start()
         it.wait("BACKUP", who=THEIRS)
@@ -128,7 +128,7 @@ def virtual_mac_taken_over(folder: Path) -> None:
             mac = f"00:00:5e:00:0{1 if vrid == 5 else 2}:0{vrid}"
             first = min(_adverts(it, THEIRS, vrid, now))
             wait_until(
-                lambda: max(_adverts(it, OURS, vrid, now)) > first,
+                lambda: max(_adverts(it, OWN, vrid, now)) > first,
                 "there was no last advert",
             )
             (port,) = {

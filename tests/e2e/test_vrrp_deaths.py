@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 from support.stories import Story, side_by_side
-from support.vrrp_lan import OURS, THEIRS
+from support.vrrp_lan import OWN, THEIRS
 from support.vrrp_site import VIP, Site, instance, site
 
 from lvskeeper.daemon.router.role import UPKEEP_INTERVAL
@@ -33,7 +33,7 @@ def _start_both(it: Site) -> None:
     it.daemon.start()
     it.peer.start()
     it.wait("MASTER")
-    it.wait_for_holders(OURS)
+    it.wait_for_holders(OWN)
 
 
 def _see_resignation(it: Site, since: float, now: float) -> None:
@@ -45,7 +45,7 @@ def _see_resignation(it: Site, since: float, now: float) -> None:
     (resigned,) = (
         frame.at
         for frame in it.lan.wire.settled()
-        if frame.host == OURS and frame.at >= now and _priority(frame.what) == 0
+        if frame.host == OWN and frame.at >= now and _priority(frame.what) == 0
     )
     gone = [one.at for one in it.daemon.events("vips_released", since=since)]
     assert all(resigned < at for at in gone)
@@ -82,13 +82,13 @@ def router_with_a_vmac_killed(folder: Path) -> None:
 
 def router_with_a_peer_of_another_rfc_killed(folder: Path) -> None:
     """The peer sums no pseudo header: our adverts and the resignation do not either."""
-    ours, theirs = _both()
-    with site(folder, ours, theirs.replace("{", "{\n v3_checksum_as_v2", 1)) as it:
+    own, theirs = _both()
+    with site(folder, own, theirs.replace("{", "{\n v3_checksum_as_v2", 1)) as it:
         it.peer.start()
         it.wait("MASTER", who=THEIRS)
         it.daemon.start()
         it.wait("MASTER")
-        it.wait_for_holders(OURS)
+        it.wait_for_holders(OWN)
         time.sleep(2 * UPKEEP_INTERVAL)
         since, now = time.monotonic(), time.time()
         os.kill(it.daemon.role("router"), signal.SIGKILL)
@@ -109,7 +109,7 @@ def daemon_killed_and_cleaned_up(folder: Path) -> None:
         it.daemon.kill()
         since, now = time.monotonic(), time.time()
         command = ["cleanup", "--vips", "--run-dir", str(it.daemon.run_dir)]
-        done = it.lan.ours.python("-m", "lvskeeper", *command)
+        done = it.lan.own.python("-m", "lvskeeper", *command)
         _see_resignation(it, since, now)
         assert done.wait(30) == 0
         assert not saved.exists()

@@ -4,7 +4,7 @@ import time
 from pathlib import Path
 
 import pytest
-from support.vrrp_lan import OURS, THEIRS
+from support.vrrp_lan import OWN, THEIRS
 from support.vrrp_site import VIP, instance, site
 
 from lvskeeper.daemon.router.role import BEAT_INTERVAL, SECOND_LOOK
@@ -32,7 +32,7 @@ def test_a_stuck_director_costs_the_mastership_until_it_answers(tmp_path: Path) 
         it.daemon.start()
         it.wait("MASTER")
         it.peer.start()
-        it.wait_for_holders(OURS)
+        it.wait_for_holders(OWN)
         now, since = time.time(), time.monotonic()
         frozen = it.daemon.freeze(it.daemon.role("director"))
         fault = it.impairments(FAULT, since=since)
@@ -48,5 +48,5 @@ def test_a_stuck_director_costs_the_mastership_until_it_answers(tmp_path: Path) 
         it.daemon.wait_for("director_back", since=since)
         it.impairments("none", since=since)
         it.wait("MASTER", since=since)
-        it.wait_for_holders(OURS)
+        it.wait_for_holders(OWN)
         assert it.daemon.events("role_stuck", "role_died") == []

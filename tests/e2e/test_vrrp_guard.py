@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 from support.stories import Story, side_by_side
-from support.vrrp_lan import OURS, THEIRS, wait_until
+from support.vrrp_lan import OWN, THEIRS, wait_until
 from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, instance, site
 
@@ -23,8 +23,8 @@ def vip_deleted_by_hand(folder: Path) -> None:
     with site(folder, instance()) as it:
         it.daemon.start()
         it.wait("MASTER")
-        it.wait_for_holders(OURS)
-        hand = it.lan.ours.popen(["ip", "-batch", "-"], stdin=subprocess.PIPE)
+        it.wait_for_holders(OWN)
+        hand = it.lan.own.popen(["ip", "-batch", "-"], stdin=subprocess.PIPE)
         assert hand.stdin is not None
         since, now = time.monotonic(), time.time()
         hand.stdin.write(f"address del {VIP}/32 dev {DEVICE}\n")
@@ -32,7 +32,7 @@ def vip_deleted_by_hand(folder: Path) -> None:
         lost = it.daemon.wait_for("vip_lost", since=since)
         assert lost.fields["lost"] == f"{VIP}/32 dev {DEVICE}"
         assert (lost.fields["by"], lost.fields["count"]) == (f"process {hand.pid} (ip)", 1)
-        assert it.wait_for_holders(OURS) - since < 1
+        assert it.wait_for_holders(OWN) - since < 1
         wait_until(lambda: len(it.announcements(since=now)) >= 5, "it is not announced")
         assert it.announcements(since=now)[0] - now < 1
         assert it.daemon.events("vrrp_state_changed", since=since) == []
@@ -55,7 +55,7 @@ def vip_added_by_hand_to_a_backup(folder: Path) -> None:
             assert stray.fields["address"] == f"{VIP}/{prefix} dev {DEVICE}"
             assert stray.fields["instance"] == "one"
             assert stray.fields["by"] == f"process {hand.pid} (ip)"
-            it.wait_for_holders(OURS)
+            it.wait_for_holders(OWN)
         assert it.daemon.events("vip_stray", "vip_lost") == []
 
 
@@ -66,7 +66,7 @@ def vip_that_a_reload_finds_on_a_backup(folder: Path) -> None:
     mine = instance("own", "track_script {\n bad\n}", vrid=7, priority=255, vips=(f"{own}/32",))
     text = fault + instance("two", "track_script {\n bad\n}", vrid=6, vips=(second,)) + mine
     with site(folder, instance()) as it:
-        it.lan.ours.ip(*(f"addr add {each}/32 dev {DEVICE}" for each in (second, own)))
+        it.lan.own.ip(*(f"addr add {each}/32 dev {DEVICE}" for each in (second, own)))
         it.daemon.start()
         it.wait("MASTER")
         assert second in it.addresses()
@@ -86,18 +86,18 @@ def all_flushed(folder: Path) -> None:
     with site(folder, instance()) as it:
         it.daemon.start()
         it.wait("MASTER")
-        it.wait_for_holders(OURS)
+        it.wait_for_holders(OWN)
         since = time.monotonic()
-        it.lan.ours.run(["ip", "address", "flush", "dev", DEVICE])
+        it.lan.own.run(["ip", "address", "flush", "dev", DEVICE])
         it.faults("no source address", since=since)
-        it.lan.ours.ip(f"link set {DEVICE} down")
+        it.lan.own.ip(f"link set {DEVICE} down")
         it.faults(f"interface down ({DEVICE}), no source address", since=since)
         it.wait_for_holders()
         since, now = time.monotonic(), time.time()
-        it.lan.ours.ip(f"link set {DEVICE} up", f"addr add 192.0.2.1/24 dev {DEVICE}")
+        it.lan.own.ip(f"link set {DEVICE} up", f"addr add 192.0.2.1/24 dev {DEVICE}")
         it.faults("none", since=since)
         it.wait("MASTER", since=since)
-        it.wait_for_holders(OURS)
+        it.wait_for_holders(OWN)
         wait_until(lambda: bool(it.announcements(since=now)), "it is not announced")
         assert it.priorities(since=now)[-1] == 100
 
@@ -107,14 +107,12 @@ def same_subnet_first(folder: Path) -> None:
     long, short = f"{VIP}/24", "198.51.100.100"
     text = instance("one", "promote_secondaries", vips=(long, short))
     with site(folder, text) as it:
-        it.lan.ours.run(["ip", "-4", "address", "flush", "dev", DEVICE])
-        it.lan.ours.ip(f"addr add 203.0.113.1/24 dev {DEVICE}")
+        it.lan.own.run(["ip", "-4", "address", "flush", "dev", DEVICE])
+        it.lan.own.ip(f"addr add 203.0.113.1/24 dev {DEVICE}")
         it.daemon.start()
         it.wait("MASTER")
-        it.wait_for_holders(OURS)
-        it.lan.ours.ip(
-            *(f"addr add {own}/24 dev {DEVICE}" for own in ("192.0.2.7", "198.51.100.7"))
-        )
+        it.wait_for_holders(OWN)
+        it.lan.own.ip(*(f"addr add {own}/24 dev {DEVICE}" for own in ("192.0.2.7", "198.51.100.7")))
         assert it.addresses()["192.0.2.7"].get("secondary"), it.addresses()
         assert it.daemon.stop() == 0
         left = it.addresses()
@@ -126,14 +124,14 @@ def same_subnet_first(folder: Path) -> None:
 def leftovers(folder: Path) -> None:
     """What an earlier router left is gone before the instance takes part."""
     with site(folder, instance(interval=1.0)) as it:
-        it.lan.ours.ip(f"addr add {VIP}/32 dev {DEVICE}")
+        it.lan.own.ip(f"addr add {VIP}/32 dev {DEVICE}")
         it.daemon.start()
         (gone,) = it.daemon.events("vips_released", instance="earlier run")
         assert gone.fields["addresses"] == f"{VIP}/32 dev {DEVICE}"
         assert gone.at < it.wait("BACKUP").at
         assert VIP not in it.addresses()
         it.wait("MASTER")
-        it.wait_for_holders(OURS)
+        it.wait_for_holders(OWN)
         since = time.monotonic()
         it.daemon.kill()
         assert VIP in it.addresses()
@@ -148,7 +146,7 @@ def fence(folder: Path) -> None:
     with site(folder, text) as it:
         it.daemon.start()
         it.wait("MASTER")
-        began = it.wait_for_holders(OURS)
+        began = it.wait_for_holders(OWN)
         while time.monotonic() < began + 1.5 * FENCE:
             assert 0 < it.addresses()[VIP]["valid_life_time"] <= FENCE
             time.sleep(0.1)

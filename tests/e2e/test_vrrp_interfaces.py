@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 from support.asking import family_of
-from support.vrrp_lan import BRIDGE, OURS, THEIRS
+from support.vrrp_lan import BRIDGE, OWN, THEIRS
 from support.vrrp_net import DEVICE
 from support.vrrp_site import Site, instance, site
 from support.waiting import wait_until
@@ -193,7 +193,7 @@ def test_clients_are_served_through_four_changes_of_roles(
     leave = {number: tmp_path / f"leave{number}" for number in (1, 2)}
     texts = (text.replace("OWN", f"1{n}").replace("LEAVE", str(leave[n])) for n in leave)
     with site(tmp_path, *texts) as it, contextlib.ExitStack() as stack:
-        pair = [(OURS, it.lan.ours, it.daemon, 1), (THEIRS, it.lan.theirs, it.peer, 2)]
+        pair = [(OWN, it.lan.own, it.daemon, 1), (THEIRS, it.lan.theirs, it.peer, 2)]
         for _, host, _, number in pair:
             make_interface(it, host, number, kind)
         neighbour = Neighbour(it, kind)

@@ -6,7 +6,7 @@ from typing import Final
 
 import pytest
 from support.stories import Story, side_by_side
-from support.vrrp_lan import OURS, THEIRS, wait_until
+from support.vrrp_lan import OWN, THEIRS, wait_until
 from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, Site, instance, site
 
@@ -26,7 +26,7 @@ def interface_comes_and_goes(folder: Path) -> None:
         it.faults(f"interface missing ({LATE}), no source address")
         _make_and_wait(it)
         since = time.monotonic()
-        it.lan.ours.ip(f"link del {LATE}")
+        it.lan.own.ip(f"link del {LATE}")
         it.faults(f"interface missing ({LATE}), no source address", since=since)
         it.wait_for_holders()
         _make_and_wait(it)
@@ -35,17 +35,17 @@ def interface_comes_and_goes(folder: Path) -> None:
 
 def _make_and_wait(it: Site) -> None:
     since = time.monotonic()
-    it.lan.ours.ip(
+    it.lan.own.ip(
         f"link add {LATE} type veth peer late1", "link set late1 up", f"link set {LATE} up",
         f"addr add 198.51.100.1/24 dev {LATE}",
     )  # fmt: skip
     it.wait("MASTER", since=since)
-    it.wait_for_holders(OURS)
+    it.wait_for_holders(OWN)
     assert VIP in it.addresses(LATE)
     it.daemon.ask_for_reports()
-    told = it.daemon.wait_for("vrrp_report", since=since)
-    assert told.fields["sent"] > 0
-    assert told.fields["announced"].startswith(f"{VIP} "), told
+    event = it.daemon.wait_for("vrrp_report", since=since)
+    assert event.fields["sent"] > 0
+    assert event.fields["announced"].startswith(f"{VIP} "), event
 
 
 def flapping_is_damped(folder: Path) -> None:
@@ -55,10 +55,10 @@ def flapping_is_damped(folder: Path) -> None:
         it.wait("MASTER")
         for flaps, hold in ((0, 0.0), (1, 1.0), (2, 2.0)):
             since = time.monotonic()
-            it.lan.ours.ip(f"link set {DEVICE} down")
+            it.lan.own.ip(f"link set {DEVICE} down")
             down = it.daemon.wait_for("link_changed", since=since, change="down")
             assert down.fields["flaps"] == flaps
-            it.lan.ours.ip(f"link set {DEVICE} up")
+            it.lan.own.ip(f"link set {DEVICE} up")
             up = it.daemon.wait_for("link_changed", since=since, change="up")
             held = it.daemon.events("link_changed", since=since, change="held down")
             assert len(held) == bool(hold)
@@ -66,7 +66,7 @@ def flapping_is_damped(folder: Path) -> None:
                 assert hold - 0.1 < up.at - held[0].at < hold + 0.5
             it.faults("none", since=since)
             it.wait("MASTER", since=since)
-            it.wait_for_holders(OURS)
+            it.wait_for_holders(OWN)
 
 
 def no_source_address(folder: Path) -> None:
@@ -76,14 +76,14 @@ def no_source_address(folder: Path) -> None:
         it.wait("MASTER")
         now, since = time.time(), time.monotonic()
         # the second one is a secondary of the first, and goes with it
-        it.lan.ours.ip(f"addr del 192.0.2.1/24 dev {DEVICE}")
+        it.lan.own.ip(f"addr del 192.0.2.1/24 dev {DEVICE}")
         it.faults("no source address", since=since)
         it.wait("FAULT", since=since)
         it.wait_for_holders()
-        it.lan.ours.ip(f"addr add 192.0.2.21/24 dev {DEVICE}")
+        it.lan.own.ip(f"addr add 192.0.2.21/24 dev {DEVICE}")
         it.faults("none", since=since)
         it.wait("MASTER", since=since)
-        it.wait_for_holders(OURS)
+        it.wait_for_holders(OWN)
         assert it.priorities(since=now)[-1] == 100
 
 
@@ -95,7 +95,7 @@ def source_lost(folder: Path) -> None:
         it.peer.start()
         it.wait("BACKUP", who=THEIRS)
         since = time.monotonic()
-        it.lan.ours.ip(f"addr del 192.0.2.1/24 dev {DEVICE}")
+        it.lan.own.ip(f"addr del 192.0.2.1/24 dev {DEVICE}")
         it.faults("no source address", since=since)
         it.peer.wait_for("vrrp_peer_resigned", since=since, peer="192.0.2.1", obeyed=True)
         took = it.wait("MASTER", who=THEIRS, since=since)
@@ -111,7 +111,7 @@ def interface_renamed(folder: Path) -> None:
         it.peer.start()
         it.wait("BACKUP", who=THEIRS)
         since = time.monotonic()
-        it.lan.ours.ip(f"link set {DEVICE} name lan0")
+        it.lan.own.ip(f"link set {DEVICE} name lan0")
         it.peer.wait_for("vrrp_peer_resigned", since=since, peer="192.0.2.1", obeyed=True)
         it.wait("MASTER", who=THEIRS, since=since)
         assert VIP not in it.addresses("lan0")
@@ -120,17 +120,17 @@ def interface_renamed(folder: Path) -> None:
 def secondary_source(folder: Path) -> None:
     """A VIP stands before the machine's own address: that one stays, and is the source."""
     with site(folder, instance(vips=(f"{VIP}/24",))) as it:
-        it.lan.ours.run(["ip", "-4", "address", "flush", "dev", DEVICE])
-        it.lan.ours.ip(f"addr add {VIP}/24 dev {DEVICE}", f"addr add 192.0.2.1/24 dev {DEVICE}")
+        it.lan.own.run(["ip", "-4", "address", "flush", "dev", DEVICE])
+        it.lan.own.ip(f"addr add {VIP}/24 dev {DEVICE}", f"addr add 192.0.2.1/24 dev {DEVICE}")
         assert it.addresses()["192.0.2.1"].get("secondary")
         it.daemon.start()
         it.wait("MASTER")
-        it.wait_for_holders(OURS)
+        it.wait_for_holders(OWN)
         # Now another address is the first one, and the source is a secondary of it
-        it.lan.ours.run(["sysctl", "-qw", f"net.ipv4.conf.{DEVICE}.promote_secondaries=1"])
-        it.lan.ours.ip(f"addr add 192.0.2.11/24 dev {DEVICE}")
+        it.lan.own.run(["sysctl", "-qw", f"net.ipv4.conf.{DEVICE}.promote_secondaries=1"])
+        it.lan.own.ip(f"addr add 192.0.2.11/24 dev {DEVICE}")
         since, now = time.monotonic(), time.time()
-        it.lan.ours.ip(f"addr del 192.0.2.1/24 dev {DEVICE}")
+        it.lan.own.ip(f"addr del 192.0.2.1/24 dev {DEVICE}")
         assert it.addresses()["192.0.2.11"].get("secondary")
         wait_until(lambda: "192.0.2.11" in sources(it, now), "it is silent")
         assert it.daemon.events("vrrp_state_changed", "vip_lost", since=since) == []
@@ -144,7 +144,7 @@ def sources(it: Site, since: float) -> set[str]:
     return {
         format_address(frame.what.source)
         for frame in it.lan.wire.settled()
-        if frame.host == OURS and frame.at >= since and isinstance(frame.what, Received)
+        if frame.host == OWN and frame.at >= since and isinstance(frame.what, Received)
     }
 
 

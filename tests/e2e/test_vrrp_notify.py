@@ -10,7 +10,7 @@ from pathlib import Path
 from tempfile import mkdtemp
 
 import pytest
-from support.vrrp_lan import OURS, wait_until
+from support.vrrp_lan import OWN, wait_until
 from support.vrrp_net import DEVICE
 from support.vrrp_site import Site, instance, site
 
@@ -26,13 +26,13 @@ def live(it: Site) -> None:
     """Have a whole life: start, mastership, a fault that heals, stop."""
     it.daemon.start()
     it.wait("MASTER")
-    it.wait_for_holders(OURS)
+    it.wait_for_holders(OWN)
     since = time.monotonic()
-    it.lan.ours.ip(f"link set {DEVICE} down")
+    it.lan.own.ip(f"link set {DEVICE} down")
     it.wait("FAULT", since=since)
-    it.lan.ours.ip(f"link set {DEVICE} up")
+    it.lan.own.ip(f"link set {DEVICE} up")
     it.wait("MASTER", since=since)
-    it.wait_for_holders(OURS)
+    it.wait_for_holders(OWN)
     assert it.daemon.stop() == 0
 
 
@@ -94,13 +94,13 @@ def group(folder: Path, *members: str, name: str = "G") -> str:
 def test_a_group_is_reported_with_its_own_state_not_that_of_a_member_that_joins(
     tmp_path: Path,
 ) -> None:
-    log, pipe, tell = (tmp_path / name for name in ("log", "pipe", "tell"))
-    tell.write_text(f'#!/bin/sh\necho "$*" >> {log}\n')
-    tell.chmod(0o755)
+    log, pipe, notifier = (tmp_path / name for name in ("log", "pipe", "tell"))
+    notifier.write_text(f'#!/bin/sh\necho "$*" >> {log}\n')
+    notifier.chmod(0o755)
     os.mkfifo(pipe)
     reader = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)
 
-    def heard() -> list[str]:
+    def notified() -> list[str]:
         return os.read(reader, 4096).decode().splitlines()
 
     try:
@@ -109,20 +109,20 @@ def test_a_group_is_reported_with_its_own_state_not_that_of_a_member_that_joins(
             it.wait("MASTER", name="two")
             it.wait("MASTER")
             wait_until(lambda: log.exists() and "MASTER" in log.read_text(), log.read_text)
-            assert heard()[-1] == 'GROUP "G" MASTER 0'
+            assert notified()[-1] == 'GROUP "G" MASTER 0'
             # keepalived steps down with the whole group here; lvskeeper goes on.
             it.reload(group(tmp_path, "one", "two", "three"))
             it.wait("MASTER", name="three")
-            assert heard() == ['INSTANCE "three" BACKUP 100', 'INSTANCE "three" MASTER 100']
+            assert notified() == ['INSTANCE "three" BACKUP 100', 'INSTANCE "three" MASTER 100']
             # Another name, and no group: all members are still masters.
             it.reload(group(tmp_path, "one", "two", "three", name="H"))
-            assert heard() == ['GROUP "H" MASTER 0']
+            assert notified() == ['GROUP "H" MASTER 0']
             text = group(tmp_path, "one", "two", "three")
             it.reload(text[: text.index("vrrp_sync")] + text[text.index("vrrp_instance") :])
             with pytest.raises(BlockingIOError):
-                heard()
+                notified()
             it.reload(text)
-            assert heard() == ['GROUP "G" MASTER 0']
+            assert notified() == ['GROUP "G" MASTER 0']
             # The group goes with all its members.
             it.reload(instance("four", vrid=9))
             it.wait("MASTER", name="four")
@@ -150,13 +150,13 @@ global_defs {{
 }}
 """
     with site(tmp_path, text + instance()) as it, (tmp_path / "mails").open("w+") as mails:
-        it.lan.ours.popen(
+        it.lan.own.popen(
             [sys.executable, "-u", "-m", "aiosmtpd", "-n", "-l", f"127.0.0.1:{PORT}",
              "-c", "aiosmtpd.handlers.Debugging", "stdout"],
             stdout=mails,
         )  # fmt: skip
         listening = ["ss", "-ltnH", f"sport = :{PORT}"]
-        wait_until(lambda: bool(it.lan.ours.run(listening).stdout), "no mail server")
+        wait_until(lambda: bool(it.lan.own.run(listening).stdout), "no mail server")
         it.daemon.start()
         subject = "[lb1] VRRP Instance one - Entering MASTER state"
         it.daemon.wait_for("mail_sent", detail=subject)

@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 from support.stories import Story, side_by_side
-from support.vrrp_lan import OURS, THEIRS, wait_until
+from support.vrrp_lan import OWN, THEIRS, wait_until
 from support.vrrp_site import VIP, Site, instance, site
 from support.vrrp_watch import check_frames
 
@@ -24,7 +24,7 @@ def _start_both(it: Site) -> None:
     it.wait("MASTER")
     it.peer.start()
     it.wait("BACKUP", who=THEIRS)
-    it.wait_for_holders(OURS)
+    it.wait_for_holders(OWN)
 
 
 def frozen_as_a_whole(folder: Path) -> None:
@@ -34,12 +34,12 @@ def frozen_as_a_whole(folder: Path) -> None:
         since = time.monotonic()
         frozen = it.daemon.freeze()
         it.wait("MASTER", who=THEIRS, since=since)
-        it.wait_for_holders(OURS, THEIRS)
+        it.wait_for_holders(OWN, THEIRS)
         now, since = time.time(), time.monotonic()
         it.daemon.thaw(frozen)
         it.daemon.wait_for("vrrp_late", since=since)
         it.wait("BACKUP", who=THEIRS, since=since)
-        it.wait_for_holders(OURS)
+        it.wait_for_holders(OWN)
         wait_until(lambda: len(it.announcements(since=now)) >= 5, "it is not announced")
         # Each announced once before it knew of the other: the last announcement counts
         assert it.announcements(since=now)[-1] > it.announcements(since=0, host=THEIRS)[-1]
@@ -54,14 +54,14 @@ def router_dies_alone(folder: Path) -> None:
         it.daemon.freeze(router := it.daemon.role("router"))
         it.wait("MASTER", who=THEIRS, since=since)
         # Killed when the other one rules already, it has left its address behind
-        it.wait_for_holders(OURS, THEIRS)
+        it.wait_for_holders(OWN, THEIRS)
         it.daemon.end(router)
         it.daemon.wait_for("role_died", since=since, process="router")
         it.daemon.wait_for("vips_released", since=since, instance="earlier run")
         it.daemon.wait_for("role_revived", since=since)
         it.wait("MASTER", since=since)
         it.wait("BACKUP", who=THEIRS, since=since)
-        it.wait_for_holders(OURS)
+        it.wait_for_holders(OWN)
         assert it.daemon.role("router") != router
         assert it.daemon.stop() == 0
         it.wait_for_holders(THEIRS)
@@ -78,7 +78,7 @@ def supervisor_dies_alone(folder: Path) -> None:
         it.wait_for_holders(THEIRS)
 
 
-def heard_one_way(folder: Path) -> None:
+def received_one_way(folder: Path) -> None:
     """The backup is deaf: the master reports who contends, who must yield, and since when."""
     with site(folder, STRONG, WEAK) as it:
         _start_both(it)
@@ -88,7 +88,7 @@ def heard_one_way(folder: Path) -> None:
         assert began.fields["stronger"] == "192.0.2.1 (priority 200, every 0.1 s)"
         assert began.fields["weaker"] == "192.0.2.2 (priority 100, every 0.1 s)"
         assert began.fields["why"] == "higher priority"
-        it.wait_for_holders(OURS, THEIRS)
+        it.wait_for_holders(OWN, THEIRS)
         asked = it.daemon.ask_for_reports()
         why = it.daemon.wait_for("vrrp_report", since=asked).fields["why"]
         assert re.search(
@@ -101,7 +101,7 @@ def heard_one_way(folder: Path) -> None:
         assert lasted, ended
         seconds = float(lasted[1]) * (0.001 if lasted[2] == "ms" else 1)
         assert abs(seconds - (ended.at - began.at)) < 0.1
-        it.wait_for_holders(OURS)
+        it.wait_for_holders(OWN)
         assert len(it.daemon.events("vrrp_contention_began")) == 1
         assert it.daemon.events("vrrp_state_changed", since=since) == []
 
@@ -120,11 +120,11 @@ def virtual_mac_of_a_backup(folder: Path) -> None:
         mac = next(mac for mac, host in it.lan.macs.items() if host == THEIRS)
         asked = link_local(bytes.fromhex(mac.replace(":", "")))
         it.lan.get_to_know(vip)
-        wait_until(lambda: it.lan.neighbour(vip) == OURS, "the master does not answer")
+        wait_until(lambda: it.lan.neighbour(vip) == OWN, "the master does not answer")
         for _ in range(20):
             it.lan.get_to_know(asked)
             time.sleep(0.1)
-            assert it.lan.neighbour(vip) == OURS
+            assert it.lan.neighbour(vip) == OWN
         since = time.monotonic()
         assert it.daemon.stop() == 0
         it.wait("MASTER", who=THEIRS, since=since)
@@ -137,7 +137,7 @@ def _start_both_six(it: Site) -> None:
     it.wait("MASTER")
     it.peer.start()
     it.wait("BACKUP", who=THEIRS)
-    it.wait_for_holders(OURS, vip="2001:db8::100")
+    it.wait_for_holders(OWN, vip="2001:db8::100")
 
 
 def signed_with_hmac(folder: Path) -> None:
@@ -155,7 +155,7 @@ def signed_with_hmac(folder: Path) -> None:
             daemon.start()
         for name, vip in (("one", VIP), ("two", "192.0.2.106")):
             it.wait("MASTER", name=name)
-            it.wait_for_holders(OURS, vip=vip)
+            it.wait_for_holders(OWN, vip=vip)
         since = time.monotonic()
         it.daemon.kill()
         for name in ("one", "two"):
@@ -174,13 +174,13 @@ def signed_with_hmac(folder: Path) -> None:
         it.peer.start()
         for name in ("one", "two"):
             it.wait("MASTER", name=name, who=THEIRS, since=since)
-            told = it.daemon.wait_for(rejected, since=since, instance=name)
-            assert "hmac" in told.fields["kind"].lower(), told
+            event = it.daemon.wait_for(rejected, since=since, instance=name)
+            assert "hmac" in event.fields["kind"].lower(), event
         assert len(it.daemon.events(rejected)) == 2
 
 
 STORIES: Final[tuple[Story, ...]] = (
-    frozen_as_a_whole, router_dies_alone, supervisor_dies_alone, heard_one_way, signed_with_hmac,
+    frozen_as_a_whole, router_dies_alone, supervisor_dies_alone, received_one_way, signed_with_hmac,
     virtual_mac_of_a_backup,
 )  # fmt: skip
 

@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 from support.stories import Story, side_by_side
-from support.vrrp_lan import OURS, PATIENCE, THEIRS
+from support.vrrp_lan import OWN, PATIENCE, THEIRS
 from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, Site, instance, site
 from support.waiting import wait_until
@@ -38,7 +38,7 @@ def _peer_rules(it: Site) -> None:
 
 
 def _make_side(it: Site) -> None:
-    for number, host in enumerate((it.lan.ours, it.lan.theirs), 1):
+    for number, host in enumerate((it.lan.own, it.lan.theirs), 1):
         host.ip(
             f"link add {SIDE} type veth peer far0", "link set far0 up", f"link set {SIDE} up",
             f"addr add 198.51.100.{number}/24 dev {SIDE}",
@@ -59,16 +59,16 @@ def device_of_a_vip_lost(folder: Path) -> None:
             (f"link del {SIDE}", (), f"interface missing ({SIDE})"),
         ):
             since = time.monotonic()
-            it.lan.ours.ip(lose)
+            it.lan.own.ip(lose)
             it.faults(fault, since=since)
             it.peer.wait_for("vrrp_peer_resigned", since=since, obeyed=True)
             it.wait_for_holders(THEIRS)
             it.wait_for_holders(THEIRS, vip=BESIDE)
             if mend:
-                it.lan.ours.ip(*mend)
+                it.lan.own.ip(*mend)
                 it.faults("none", since=since)
-                it.wait_for_holders(OURS)
-                it.wait_for_holders(OURS, vip=BESIDE)
+                it.wait_for_holders(OWN)
+                it.wait_for_holders(OWN, vip=BESIDE)
 
 
 ROUTES: Final = "virtual_routes {\n 203.0.113.0/24 via 198.51.100.9\n}"
@@ -89,16 +89,16 @@ def gives_way_to_a_healthy_peer(folder: Path) -> None:
         refused = it.daemon.wait_for("vip_refused")
         assert refused.fields["what"] == "add route 203.0.113.0/24 via 198.51.100.9"
         # What it cannot hold it tries again, and that is seen nowhere
-        it.lan.ours.ip("addr add 203.0.113.9/32 dev lo", "addr del 203.0.113.9/32 dev lo")
+        it.lan.own.ip("addr add 203.0.113.9/32 dev lo", "addr del 203.0.113.9/32 dev lo")
         time.sleep(2)
         assert it.priorities(since=now) == []
         assert it.announcements(since=now) == []
         assert it.peer.events("vrrp_state_changed", since=since) == []
         assert len(it.daemon.events("vip_refused")) == 1
-        it.lan.ours.ip(f"addr add 198.51.100.1/24 dev {DEVICE}")
+        it.lan.own.ip(f"addr add 198.51.100.1/24 dev {DEVICE}")
         it.wait("MASTER")
-        it.wait_for_holders(OURS)
-        assert "via 198.51.100.9" in it.lan.ours.run(["ip", "route"]).stdout
+        it.wait_for_holders(OWN)
+        assert "via 198.51.100.9" in it.lan.own.run(["ip", "route"]).stdout
 
 
 def serves_what_both_can(folder: Path) -> None:
@@ -109,10 +109,10 @@ def serves_what_both_can(folder: Path) -> None:
         wait_until(lambda: len(it.lan.holders(parse_address(VIP))) == 1, it.story, limit=PATIENCE)
         it.impairments(REFUSED)
         (holder,) = it.lan.holders(parse_address(VIP))
-        other = THEIRS if holder == OURS else OURS
+        other = THEIRS if holder == OWN else OWN
         since = time.monotonic()
-        number = 1 if other == OURS else 2
-        host = it.lan.ours if other == OURS else it.lan.theirs
+        number = 1 if other == OWN else 2
+        host = it.lan.own if other == OWN else it.lan.theirs
         time.sleep(2)
         assert it.lan.holders(parse_address(VIP)) == [holder]
         # The other one becomes healthy, and takes over
@@ -131,7 +131,7 @@ def ipv6_switched_off(folder: Path) -> None:
         it.peer.start()
         it.wait("BACKUP", who=THEIRS)
         since = time.monotonic()
-        it.lan.ours.run(off)
+        it.lan.own.run(off)
         it.wait("BACKUP", since=since)
         it.wait_for_holders(THEIRS)
         it.wait_for_holders(THEIRS, vip=SIX)
@@ -151,9 +151,9 @@ def ipv6_switched_off(folder: Path) -> None:
         time.sleep(2)
         assert len(it.lan.holders(parse_address(VIP))) == 1
         since = time.monotonic()
-        it.lan.ours.run(["sysctl", "-qw", f"net.ipv6.conf.{DEVICE}.disable_ipv6=0"])
-        it.wait_for_holders(OURS)
-        it.wait_for_holders(OURS, vip=SIX)
+        it.lan.own.run(["sysctl", "-qw", f"net.ipv6.conf.{DEVICE}.disable_ipv6=0"])
+        it.wait_for_holders(OWN)
+        it.wait_for_holders(OWN, vip=SIX)
 
 
 def without_the_privilege(folder: Path) -> None:
@@ -164,7 +164,7 @@ def without_the_privilege(folder: Path) -> None:
         since, now = time.monotonic(), time.time()
         log = folder / "log"
         with log.open("w") as out:
-            it.lan.ours.popen(
+            it.lan.own.popen(
                 ["setpriv", "--bounding-set=-net_admin", "--inh-caps=-net_admin", sys.executable,
                  "-m", "lvskeeper", "run", "-f", str(it.daemon.file), "--run-dir",
                  str(folder / "run-weak"), "--log-format", "json"],
@@ -172,8 +172,8 @@ def without_the_privilege(folder: Path) -> None:
             )  # fmt: skip
 
         def faults() -> list[str]:
-            told = [json.loads(line) for line in log.read_text().splitlines()]
-            return [line["faults"] for line in told if line["event"] == "vrrp_faults_changed"]
+            events = [json.loads(line) for line in log.read_text().splitlines()]
+            return [line["faults"] for line in events if line["event"] == "vrrp_faults_changed"]
 
         wait_until(lambda: bool(faults()), log.read_text, limit=START_DEADLINE)
         assert faults() == [

@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 from support.stories import Story, side_by_side
-from support.vrrp_lan import OURS, PROMPT, wait_until
+from support.vrrp_lan import OWN, PROMPT, wait_until
 from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, Site, instance, site
 
@@ -20,14 +20,14 @@ OTHER: Final = "192.0.2.106"
 def _start(it: Site) -> None:
     it.daemon.start()
     it.wait("MASTER")
-    it.wait_for_holders(OURS)
+    it.wait_for_holders(OWN)
 
 
 def broken_file(folder: Path) -> None:
     """It changes nothing; the report has the place, and the router goes on."""
     with site(folder, instance()) as it:
 
-        def heard(since: float) -> bool:
+        def received(since: float) -> bool:
             return len(it.priorities(since=since)) > 5
 
         _start(it)
@@ -36,7 +36,7 @@ def broken_file(folder: Path) -> None:
             now, since = time.time(), it.daemon.reload()
             refused = it.daemon.wait_for("reload_refused", since=since)
             assert refused.fields["first"], refused
-            wait_until(partial(heard, now), "no adverts")
+            wait_until(partial(received, now), "no adverts")
             assert set(it.priorities(since=now)) == {100}
             assert VIP in it.addresses()
             assert not it.daemon.events("vrrp_state_changed", "vips_held", since=since)
@@ -49,7 +49,7 @@ def values_change_in_place(folder: Path) -> None:
         _start(it)
         now = time.time()
         since = it.reload(instance("uno", priority=150, vips=(VIP, OTHER)))
-        it.wait_for_holders(OURS, vip=OTHER)
+        it.wait_for_holders(OWN, vip=OTHER)
         wait_until(lambda: 150 in it.priorities(since=now), "the priority stays")
         wait_until(lambda: bool(it.announcements(since=now, vip=OTHER)), "not announced")
         assert VIP in it.addresses()
@@ -61,7 +61,7 @@ def values_change_in_place(folder: Path) -> None:
         assert held.fields["instance"] == "uno"
         adverts = [
             frame.at for frame in it.lan.wire.settled()
-            if frame.host == OURS and frame.at > now and frame.data[23] == 112
+            if frame.host == OWN and frame.at > now and frame.data[23] == 112
         ]  # fmt: skip
         assert 0 not in it.priorities(since=now)
         gaps = [later - first for first, later in pairwise(adverts)]
@@ -78,7 +78,7 @@ def instances_come_and_go(folder: Path) -> None:
     with site(folder, instance() + two) as it:
         _start(it)
         it.wait("MASTER", name="two")
-        it.wait_for_holders(OURS, vip=OTHER)
+        it.wait_for_holders(OWN, vip=OTHER)
         now = time.time()
         since = it.reload(instance())
         it.wait("INIT", name="two", since=since)
@@ -88,7 +88,7 @@ def instances_come_and_go(folder: Path) -> None:
         assert it.daemon.events("vrrp_state_changed", since=since, instance="one") == []
         since = it.reload(instance() + two)
         it.wait("MASTER", name="two", since=since)
-        it.wait_for_holders(OURS, vip=OTHER)
+        it.wait_for_holders(OWN, vip=OTHER)
         assert it.daemon.events("vrrp_state_changed", since=since, instance="one") == []
         assert set(it.addresses()) >= {VIP, OTHER}, DEVICE
 
@@ -104,7 +104,7 @@ def addresses_move_to_a_new_instance(folder: Path) -> None:
             since = it.reload(text)
             started = it.wait("BACKUP", since=since)
             assert it.wait("MASTER", since=since).at - started.at < 1
-            it.wait_for_holders(OURS)
+            it.wait_for_holders(OWN)
             (released, *_) = it.daemon.events("vips_released", since=since)
             (held, *_) = it.daemon.events("vips_held", since=since)
             assert held.at - released.at < 1

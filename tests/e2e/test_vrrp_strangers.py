@@ -5,7 +5,7 @@ import time
 from pathlib import Path
 
 import pytest
-from support.vrrp_lan import OURS, THEIRS, wait_until
+from support.vrrp_lan import OWN, THEIRS, wait_until
 from support.vrrp_site import instance, site
 
 pytestmark = pytest.mark.root
@@ -39,8 +39,8 @@ def test_differences_are_logged_once_and_counted(tmp_path: Path) -> None:
         now = time.time()
         noted = it.daemon.wait_for("vrrp_advert_noted", instance="differs")
         assert {"192.0.2.101", "192.0.2.102"} <= {*re.findall(r"[\d.]+\d", noted.fields["detail"])}
-        foreign = it.daemon.wait_for("vrrp_unknown_vrid")
-        assert (foreign.fields["vrid"], foreign.fields["peer"]) == (9, "192.0.2.2")
+        unknown = it.daemon.wait_for("vrrp_unknown_vrid")
+        assert (unknown.fields["vrid"], unknown.fields["peer"]) == (9, "192.0.2.2")
         rejected = it.daemon.wait_for("vrrp_advert_rejected", instance="secret")
         assert rejected.fields["peer"] == "192.0.2.2"
         assert "password" in f"{rejected.fields['kind']} {rejected.fields['detail']}"
@@ -55,7 +55,7 @@ def test_differences_are_logged_once_and_counted(tmp_path: Path) -> None:
         assert len(it.daemon.events("vrrp_unknown_vrid")) == 1
         # once as a backup, once more as the master that it became
         assert len(it.daemon.events("vrrp_advert_rejected")) <= 2
-        it.wait_for_holders(OURS, THEIRS, vip="192.0.2.106")
+        it.wait_for_holders(OWN, THEIRS, vip="192.0.2.106")
         asked = it.daemon.ask_for_reports()
         report = it.daemon.wait_for("vrrp_report", since=asked, instance="secret")
         (count,) = re.findall(r"(\d+)$", report.fields["rejected"])

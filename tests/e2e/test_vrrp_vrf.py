@@ -4,7 +4,7 @@ import time
 from pathlib import Path
 
 import pytest
-from support.vrrp_lan import OURS, THEIRS
+from support.vrrp_lan import OWN, THEIRS
 from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, site
 
@@ -37,7 +37,7 @@ vrrp_instance one {{
 
 def test_adverts_travel_in_the_vrf(tmp_path: Path) -> None:
     with site(tmp_path, _instance(1, 200), _instance(2, 100)) as it:
-        for host in (it.lan.ours, it.lan.theirs):
+        for host in (it.lan.own, it.lan.theirs):
             try:
                 host.ip(f"link add {VRF} type vrf table 10")
             except OperatorError:
@@ -50,8 +50,8 @@ def test_adverts_travel_in_the_vrf(tmp_path: Path) -> None:
         it.daemon.start()
         it.wait("MASTER")
         it.wait("BACKUP", who=THEIRS, since=since)
-        it.wait_for_holders(OURS)
+        it.wait_for_holders(OWN)
         # Without its VRF, the instance can neither send nor receive.
-        it.lan.ours.ip(f"link delete {VRF}")
+        it.lan.own.ip(f"link delete {VRF}")
         it.faults(f"interface missing ({VRF})")
         it.wait_for_holders(THEIRS)

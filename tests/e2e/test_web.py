@@ -84,20 +84,20 @@ def test_metrics_on_both_sockets(running: Site) -> None:
 def test_every_exported_metric_is_documented(running: Site) -> None:
     known = {name for metric in METRICS for name in series_of(metric)}
     assert {metric.suite for metric in METRICS} == set(Suite)
-    told = {name for name, _ in scrape(page(running), "?names=keepalived,node")}
-    assert len(told) > 30
-    assert told <= known
+    exported = {name for name, _ in scrape(page(running), "?names=keepalived,node")}
+    assert len(exported) > 30
+    assert exported <= known
 
 
 def test_values_follow_a_fault_and_its_end(running: Site) -> None:
     before = scrape(page(running))
     fault, won = frozenset({"one", "FAULT"}), frozenset({"one"})
-    running.lan.ours.ip("link set eth0 down")
+    running.lan.own.ip("link set eth0 down")
     wait_until(
         lambda: scrape(page(running))["lvskeeper_vrrp_state", fault] == 1, lambda: "no fault"
     )
     assert scrape(page(running))["lvskeeper_vrrp_faults", won] == 1
-    running.lan.ours.ip("link set eth0 up")
+    running.lan.own.ip("link set eth0 up")
     master = ("lvskeeper_vrrp_state", frozenset({"one", "MASTER"}))
     wait_until(lambda: scrape(page(running))[master] == 1, lambda: "no master")
     after = scrape(page(running))

@@ -21,8 +21,8 @@ from lvskeeper.fullnat.conntrackd import (
 from lvskeeper.units import Address, parse_address
 
 PATHS: Final = Paths("/run/x/lock", "/run/x/ctl")
-OURS, PEER = parse_address("10.255.0.1"), parse_address("10.255.0.2")
-UNICAST: Final = Link("sync0", OURS, peer=PEER)
+OWN, PEER = parse_address("10.255.0.1"), parse_address("10.255.0.2")
+UNICAST: Final = Link("sync0", OWN, peer=PEER)
 
 STATS: Final = """\
 cache internal:
@@ -88,12 +88,12 @@ def test_unicast_names_both_ends() -> None:
 
 
 def test_multicast_names_the_group() -> None:
-    text = render(Link("sync0", OURS, group=parse_address("225.0.0.50"), port=3781), PATHS, 0)
+    text = render(Link("sync0", OWN, group=parse_address("225.0.0.50"), port=3781), PATHS, 0)
     assert "Multicast {\nIPv4_address 225.0.0.50\nIPv4_interface 10.255.0.1\nGroup 3781" in text
 
 
 def test_with_several_peers_no_message_is_confirmed() -> None:
-    link = Link("sync0", OURS, group=parse_address("225.0.0.50"), several=True)
+    link = Link("sync0", OWN, group=parse_address("225.0.0.50"), several=True)
     assert "Mode NOTRACK {\nDisableExternalCache On\n}" in render(link, PATHS, 0)
     assert "Mode FTFW {\nResendQueueSize" in render(UNICAST, PATHS, 0)
 

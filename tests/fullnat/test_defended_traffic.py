@@ -344,9 +344,9 @@ def test_ports_on_the_lip_are_of_the_range_of_the_service(director: Director) ->
 
 def send_stray(network: Network, vip: str, flags: int, port: int = VPORT) -> None:
     """Send a TCP segment that belongs to no connection, from the client."""
-    ours = CLIENT6 if ":" in vip else CLIENT4
+    client_ip = CLIENT6 if ":" in vip else CLIENT4
     with network.inside(CLIENT):
-        send_segment((ours, STRAY_PORT + flags), (vip, port), flags)
+        send_segment((client_ip, STRAY_PORT + flags), (vip, port), flags)
 
 
 PROXIED: Final = (VIP4, VIP6)

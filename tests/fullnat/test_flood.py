@@ -52,15 +52,15 @@ def test_waves_are_one_flood() -> None:
 
 
 def test_a_flood_that_ebbs_between_the_bounds_goes_on() -> None:
-    told = watch(*[(LOUD, 0)] * 4, *[(int(0.7 * FLOOD_RATE), 0)] * 60)
+    reported = watch(*[(LOUD, 0)] * 4, *[(int(0.7 * FLOOD_RATE), 0)] * 60)
 
-    assert [type(each) for each in told] == [FloodStarted]
+    assert [type(each) for each in reported] == [FloodStarted]
 
 
 def test_the_bound_can_be_another() -> None:
     assert watch(*[(100, 0)] * 10) == []
-    (told,) = watch(*[(100, 0)] * 10, watched=FloodWatch(bound=50))
-    assert told == FloodStarted(300, 0, 100.0)
+    (reported,) = watch(*[(100, 0)] * 10, watched=FloodWatch(bound=50))
+    assert reported == FloodStarted(300, 0, 100.0)
 
 
 def test_a_long_gap_ends_a_flood_and_starts_none() -> None:
@@ -94,21 +94,21 @@ def test_starts_and_ends_alternate_and_hold_their_times(
 ) -> None:
     watched, now = FloodWatch(), 0.0
     watched.on_growth(now, 0, 0)
-    told: list[tuple[float, FloodNews]] = []
+    reported: list[tuple[float, FloodNews]] = []
     total_syns = 0
     for pause, syns, share, repeat in looks:
         for _ in range(repeat):
             now += pause
             total_syns += syns
             if news := watched.on_growth(now, syns, int(syns * share)):
-                told.append((now, news))
-            assert watched.flooded is (len(told) % 2 == 1)
+                reported.append((now, news))
+            assert watched.flooded is (len(reported) % 2 == 1)
 
-    for at, (when, news) in enumerate(told):
+    for at, (when, news) in enumerate(reported):
         assert isinstance(news, FloodEnded if at % 2 else FloodStarted)
         assert 0 <= news.handshakes <= news.syns <= total_syns
         if at:
-            assert when - told[at - 1][0] >= (END_AFTER if at % 2 else START_AFTER) - 1e-9
+            assert when - reported[at - 1][0] >= (END_AFTER if at % 2 else START_AFTER) - 1e-9
         if isinstance(news, FloodEnded):
             assert news.duration >= START_AFTER - 1e-9
             assert news.peak >= FLOOD_RATE

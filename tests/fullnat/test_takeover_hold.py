@@ -130,14 +130,14 @@ class Site:
         return counters["held_servers"], counters["held_clients"]
 
     def stray_of_client(self, family: int, port: int = VPORT, target: str = "") -> None:
-        ours, vip = (CLIENT4, VIP4) if family == 4 else (CLIENT6, VIP6)
+        client_ip, vip = (CLIENT4, VIP4) if family == 4 else (CLIENT6, VIP6)
         with self.network.inside(CLIENT):
-            send_segment((ours, next(STRAY_PORTS)), (target or vip, port), ACK)
+            send_segment((client_ip, next(STRAY_PORTS)), (target or vip, port), ACK)
 
     def stray_of_server(self, family: int) -> None:
-        ours, lip = (SERVER4, LIPS4[0]) if family == 4 else (SERVER6, LIPS6[0])
+        client_ip, lip = (SERVER4, LIPS4[0]) if family == 4 else (SERVER6, LIPS6[0])
         with self.network.inside(SERVER):
-            send_segment((ours, next(STRAY_PORTS)), (lip, 40_001), ACK)
+            send_segment((client_ip, next(STRAY_PORTS)), (lip, 40_001), ACK)
 
     def datagram_of_server(self, family: int) -> None:
         lip = LIPS4[0] if family == 4 else LIPS6[0]

@@ -48,16 +48,16 @@ def short(effect: CheckEffect) -> str:
 
 def play(checker: Checker, results: str) -> list[str]:
     """Let each probe start when due and answer at once; return the effects, "." for none."""
-    told = []
+    reported = []
     for letter in results:
         now = checker.due
         checker.on_start(now)
-        told.append(", ".join(short(e) for e in checker.on_result(RESULTS[letter], now)) or ".")
-    return told
+        reported.append(", ".join(short(e) for e in checker.on_result(RESULTS[letter], now)) or ".")
+    return reported
 
 
 @pytest.mark.parametrize(
-    ("alpha", "prior", "retry", "results", "told"),
+    ("alpha", "prior", "retry", "results", "reported"),
     [
         # not alpha: serves from the start, and the first failure has no retries
         (False, None, 2, "++", [".", "."]),
@@ -92,10 +92,10 @@ def play(checker: Checker, results: str) -> list[str]:
     ],
 )  # fmt: skip
 def test_effects(
-    alpha: bool, prior: bool | None, retry: int, results: str, told: list[str]
+    alpha: bool, prior: bool | None, retry: int, results: str, reported: list[str]
 ) -> None:
     checker = Checker(replace(SPEC, alpha=alpha, retry=retry), 0, prior=prior)
-    assert play(checker, results) == told
+    assert play(checker, results) == reported
 
 
 @pytest.mark.parametrize(
@@ -156,7 +156,7 @@ def test_a_late_start_does_not_make_up_for_lost_time() -> None:
 
 
 @pytest.mark.parametrize(
-    ("results", "told"),
+    ("results", "reported"),
     [
         # 2 downs within 100 s: well for 100 s, from the first good answer on
         ("+---+---" + "+" * 12, ["down after 3", "up", "down after 3", "held for 100", "up"]),
@@ -167,10 +167,12 @@ def test_a_late_start_does_not_make_up_for_lost_time() -> None:
         ("+---" + "+" * 12 + "---+", ["down after 3", "up", "down after 3", "up"]),
     ],
 )  # fmt: skip
-def test_a_check_that_flaps_is_held_down_until_it_is_well(results: str, told: list[str]) -> None:
+def test_a_check_that_flaps_is_held_down_until_it_is_well(
+    results: str, reported: list[str]
+) -> None:
     checker = Checker(replace(SPEC, damping=(2, 100.0)), 0)
     effects = [each for each in play(checker, results) if " of " not in each and each != "."]
-    assert effects == told
+    assert effects == reported
     assert checker.state is State.UP
 
 
@@ -199,11 +201,11 @@ def test_what_the_director_cannot_probe_is_unknown_in_the_end() -> None:
     checker = Checker(SPEC, 0)
     play(checker, "+---")
     assert checker.state is State.DOWN
-    told = []
+    reported = []
     for _ in range(20):
         play(checker, "!")
-        told += checker.on_silence(checker.due)
-    assert len(told) == 1
+        reported += checker.on_silence(checker.due)
+    assert len(reported) == 1
     assert (checker.state, checker.up) == (State.UNKNOWN, False)
     assert play(checker, "+") == ["up"]
 
@@ -212,11 +214,11 @@ def test_silence_is_unknown_in_the_end_where_there_were_answers() -> None:
     for before, silent in (("+", True), ("", False)):
         checker = Checker(SPEC, 0)
         play(checker, before)
-        told = []
+        reported = []
         for _ in range(5):
             play(checker, "?")
-            told += checker.on_silence(checker.due)
-        assert bool(told) is silent
+            reported += checker.on_silence(checker.due)
+        assert bool(reported) is silent
         assert checker.up
 
 

@@ -95,10 +95,10 @@ def short(effect: PoolEffect[str]) -> str:  # noqa: C901 - one case for each eff
 
 def play(pool: Pool[str], script: str) -> list[str]:
     """Run ``"a- b+"``: a's probe fails, b's succeeds; return the effects in short form."""
-    told: list[str] = []
+    effects: list[str] = []
     for step in script.split():
-        told += map(short, probe(pool, step[0], OK if step[1] == "+" else BAD))
-    return told
+        effects += map(short, probe(pool, step[0], OK if step[1] == "+" else BAD))
+    return effects
 
 
 def live(pool: Pool[str]) -> str:
@@ -128,7 +128,7 @@ def test_effective_quorum(
 
 
 @pytest.mark.parametrize(
-    ("weights", "quorum", "script", "told", "serves"),
+    ("weights", "quorum", "script", "effects", "serves"),
     [
         # keepalived's quorum, without alpha: an initial up is silent
         ((1, 1), (1, 0), "a-", ["a down"], "b"),
@@ -154,12 +154,12 @@ def test_effective_quorum(
     ],
 )  # fmt: skip
 def test_quorum_table(
-    weights: tuple[int, ...], quorum: tuple[int, int], script: str, told: list[str], serves: str
+    weights: tuple[int, ...], quorum: tuple[int, int], script: str, effects: list[str], serves: str
 ) -> None:
     pool = Pool(farm(*weights), QuorumSpec(*quorum), 0, sorry=True)
     [present] = pool.start()
     assert isinstance(present, QuorumPresent)
-    assert play(pool, script) == told
+    assert play(pool, script) == effects
     assert live(pool) == serves
 
 
@@ -208,8 +208,8 @@ def test_initial_lack_of_quorum_without_alpha_is_reported_as_such() -> None:
 def test_a_server_needs_all_its_checks() -> None:
     pool = Pool([Server("a", 1, (check(1), check(1, 81)))], ONE, 0)
     pool.start()
-    told = [probe(pool, "a", BAD), probe(pool, "a", BAD, 81), probe(pool, "a", OK)]
-    assert told == [[ServerDown("a", check(1), BAD, 1), QuorumLost(0, 1)], [], []]
+    effects = [probe(pool, "a", BAD), probe(pool, "a", BAD, 81), probe(pool, "a", OK)]
+    assert effects == [[ServerDown("a", check(1), BAD, 1), QuorumLost(0, 1)], [], []]
     assert probe(pool, "a", OK, 81) == [ServerUp("a", check(1, 81), OK), QuorumGained(1, 1)]
 
 
@@ -395,8 +395,8 @@ def test_a_check_gives_its_server_a_weight_and_the_quorum_counts_it() -> None:
     assert [short(one) for one in probe(pool, "a", weighed(3))] == ["a 10 to 3", "lost 15>13"]
     assert weights(pool) == [3, 10]
     assert probe(pool, "a", weighed(3)) == []
-    told = [short(one) for one in probe(pool, "a", weighed(None))]
-    assert told == ["a 3 to 10", "gained 15<=20"]
+    effects = [short(one) for one in probe(pool, "a", weighed(None))]
+    assert effects == ["a 3 to 10", "gained 15<=20"]
     assert weights(pool) == [10, 10]
 
 
@@ -449,10 +449,10 @@ def weighing(port: int = 80) -> CheckSpec:
 
 
 @pytest.mark.parametrize(
-    ("weight", "told"), [(5, "a 4 to 5"), (None, "a 4 to 10")], ids=["another", "none"]
+    ("weight", "effects"), [(5, "a 4 to 5"), (None, "a 4 to 10")], ids=["another", "none"]
 )
 def test_an_adopted_weight_holds_until_a_check_gives_one_or_none(
-    weight: int | None, told: str
+    weight: int | None, effects: str
 ) -> None:
     servers = [Server("a", 10, (weighing(), check(1, 81)))]
     pool = Pool(servers, ONE, 0, priors={"a": True}, weights={"a": 4})
@@ -463,7 +463,7 @@ def test_an_adopted_weight_holds_until_a_check_gives_one_or_none(
     assert probe(new, "a", weighed(None), 81) == []  # this one could give none
     assert probe(new, "a", BROKEN, 80)
     assert weights(new) == [4]
-    assert [short(one) for one in probe(new, "a", weighed(weight))] == [told]
+    assert [short(one) for one in probe(new, "a", weighed(weight))] == [effects]
     newer = Pool(servers, ONE, 0)
     newer.carry(new)
     assert weights(newer) == [weight or 10]

@@ -39,7 +39,7 @@ def spec_of(number: int, case: q.Case, index: int, folder: Path) -> VirtualServe
     return virtual
 
 
-def told(number: int, effects: Iterable[PoolEffect[DestKey]], sorry: bool) -> Iterator[str]:
+def notices(number: int, effects: Iterable[PoolEffect[DestKey]], sorry: bool) -> Iterator[str]:
     for effect in effects:
         match effect:
             case ServerUp(key=key):
@@ -96,11 +96,11 @@ def play(number: int, case: q.Case, folder: Path) -> Iterator[str]:
                 else []
             )
             news += [f"-{q.name_of(number, key.port)}" for key in gone]
-            news += told(number, effects, virtual.sorry_server is not None)
+            news += notices(number, effects, virtual.sorry_server is not None)
         assert pool is not None
         if step.here is not False:
             found = probe_all(number, pool, q.well(step), now)
-            news += told(number, found, virtual.sorry_server is not None)
+            news += notices(number, found, virtual.sorry_server is not None)
         (entry,) = entries(virtual, pool.serving(), None).values()
         table = {
             q.name_of(number, key.port): q.member(item.weight, item.upper, item.lower)

@@ -38,7 +38,7 @@ def test_a_server_with_weight_1_gets_a_tenth() -> None:
 
 
 @given(st.lists(st.tuples(st.integers(1, 2**31 - 1), st.integers(1, STEPS)), min_size=1))
-def test_nobody_gets_more_than_its_share(members: list[tuple[int, int]]) -> None:
+def test_no_server_gets_more_than_its_share(members: list[tuple[int, int]]) -> None:
     shares = tuple(Share(number, True, weight) for number, (weight, _) in enumerate(members))
     taken = {number: step / STEPS for number, (_, step) in enumerate(members)}
     reduced = reduce_weights(Serving(shares, False), taken).servers

@@ -63,8 +63,8 @@ def test_applying_a_diff_gives_the_desired_table(traits: Traits, data: st.DataOb
 
     assert kernel.apply(diff(desired, actual, owned)) == []
 
-    foreign = {key: held for key, held in actual.items() if key not in desired.keys() | owned}
-    assert effects(kernel.table) == effects(desired | foreign)
+    unowned = {key: held for key, held in actual.items() if key not in desired.keys() | owned}
+    assert effects(kernel.table) == effects(desired | unowned)
 
 
 @DIALECTS

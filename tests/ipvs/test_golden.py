@@ -124,10 +124,10 @@ def test_our_requests_mean_what_the_tool_meant(name: str) -> None:
     for message in recorded(name):
         if not (message.to_kernel and message.is_ipvs and message.command in changes):
             continue
-        ours = our_request(message)
-        span = ours, 0, len(ours)
+        own = our_request(message)
+        span = own, 0, len(own)
         key = key_in(message)
-        assert ours[16] == message.command
+        assert own[16] == message.command
         assert read_service_key(*span) == key
         match message.command:
             case Command.NEW_SERVICE | Command.SET_SERVICE:
@@ -327,8 +327,8 @@ def test_our_family_request_is_the_tools() -> None:
         if message.to_kernel and message.kind == GENL_ID_CTRL
     )
 
-    ours = parse_message(family_request(1)).body
-    assert ours == parse_message(request.data).body
+    own = parse_message(family_request(1)).body
+    assert own == parse_message(request.data).body
 
 
 def read_everything(message: Recorded, data: bytes) -> None:

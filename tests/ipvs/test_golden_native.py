@@ -95,8 +95,8 @@ def test_our_nests_of_local_addresses_are_the_tools_byte_for_byte(name: str) -> 
         address = read_local_address(*whole(exchange.request), key.family).address
         new = exchange.request.command == Command.NEW_LADDR
         operation = (AddLocal if new else DelLocal)(key, address)
-        ours = Encoder(exchange.request.kind, exchange.request.traits).operation(operation, 1)
-        assert ours[-24:] == exchange.request.data[-24:]
+        own = Encoder(exchange.request.kind, exchange.request.traits).operation(operation, 1)
+        assert own[-24:] == exchange.request.data[-24:]
         compared += 1
     assert compared == 14
 
@@ -132,14 +132,14 @@ def test_synproxy_is_switched_on_and_off(name: str) -> None:
             continue
         assert exchange.code == 0
         asked.append(bool(service.flags & ServiceFlag.SYNPROXY))
-        ours = Encoder(exchange.request.kind, exchange.request.traits).operation(
+        own = Encoder(exchange.request.kind, exchange.request.traits).operation(
             SetService(service, service), 1
         )
         # Flags and a mask of ones: what is not asked for is switched off. The tool sends back the
         # kernel's own flag as well, which the kernel sets by itself.
         mask = ALL_FLAGS.to_bytes(4, "little")
         hashed = HASHED if exchange.request.command == Command.SET_SERVICE else 0
-        assert service.flags.to_bytes(4, "little") + mask in ours
+        assert service.flags.to_bytes(4, "little") + mask in own
         assert (service.flags | hashed).to_bytes(4, "little") + mask in exchange.request.data
     shown = [
         bool(service.flags & ServiceFlag.SYNPROXY)
@@ -208,13 +208,13 @@ def test_our_established_timeout_is_the_tools_attribute() -> None:
         if words(exchange) == "-E -t 192.0.2.10:80 -V 700"
     )
 
-    ours = Encoder(theirs.kind, theirs.traits).operation(SetService(service, service), 1)
+    own = Encoder(theirs.kind, theirs.traits).operation(SetService(service, service), 1)
 
     attribute = bytes.fromhex("08000b00") + (700).to_bytes(4, "little")
-    assert attribute in ours
+    assert attribute in own
     assert attribute in theirs.data
-    assert has_attribute(ours, 0, len(ours), EST_TIMEOUT)
-    assert read_service(ours, 0, len(ours), theirs.traits) == service
+    assert has_attribute(own, 0, len(own), EST_TIMEOUT)
+    assert read_service(own, 0, len(own), theirs.traits) == service
 
 
 ERRORS = {

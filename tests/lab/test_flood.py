@@ -1,4 +1,4 @@
-"""The flood tool: its packets are good, all arrive, and it serves nobody outside a laboratory."""
+"""The flood tool: its packets are good, all arrive, and it works only inside a laboratory."""
 
 import re
 from ipaddress import ip_address

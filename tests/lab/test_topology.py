@@ -37,7 +37,7 @@ with Laboratory() as lab:
 """
 
 
-def ours(prefix: str) -> list[str]:
+def own_namespaces(prefix: str) -> list[str]:
     return [path.name for path in FOLDER.glob(f"{prefix}-*")]
 
 
@@ -97,8 +97,8 @@ def test_two_laboratories_live_side_by_side(laboratory: Laboratory) -> None:
         assert "192.0.2.2" in other.client.run(["ip", "route", "get", VIPS4[0]]).stdout
         assert "192.0.2.1" in laboratory.client.run(["ip", "route", "get", VIPS4[0]]).stdout
         prefix = other.prefix
-    assert not ours(prefix)
-    assert ours(laboratory.prefix)
+    assert not own_namespaces(prefix)
+    assert own_namespaces(laboratory.prefix)
 
 
 def test_what_is_under_test_may_bring_lips_and_forwarding_itself() -> None:
@@ -118,7 +118,7 @@ def reaches(lab: Laboratory, address: str) -> bool:
 
 
 @pytest.mark.parametrize("seen", [True, False])
-def test_a_director_is_cut_off_with_or_without_its_links_telling(seen: bool) -> None:
+def test_a_director_is_cut_off_with_or_without_its_links_showing_it(seen: bool) -> None:
     with Laboratory(Plan(directors=2, servers=1, vips=False)) as lab:
         first, second = (director_front(number)[0] for number in (1, 2))
         assert reaches(lab, second)
@@ -149,17 +149,17 @@ def test_an_exception_takes_the_laboratory_with_it() -> None:
     lab = Laboratory(Plan(servers=1))
     with pytest.raises(CalledProcessError):
         fail_inside(lab)
-    assert not ours(lab.prefix)
+    assert not own_namespaces(lab.prefix)
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_a_signal_takes_the_laboratory_with_it(number: signal.Signals) -> None:
     child, prefix = hold()
-    inside = sleepers(ours(prefix))
+    inside = sleepers(own_namespaces(prefix))
     with child:
         child.send_signal(number)
     assert inside
-    assert not ours(prefix)
+    assert not own_namespaces(prefix)
     assert not [pid for pid in inside if Path("/proc", str(pid)).exists()]
 
 
@@ -167,19 +167,19 @@ def test_leftovers_of_a_killed_laboratory_are_removed_by_the_next() -> None:
     child, prefix = hold()
     with child:
         child.kill()
-    names = ours(prefix)
+    names = own_namespaces(prefix)
     inside = sleepers(names)
     assert names
     assert inside
     removed = netns.remove_leftovers()
     assert set(names) <= set(removed)
-    assert not ours(prefix)
+    assert not own_namespaces(prefix)
     assert not [pid for pid in inside if Path("/proc", str(pid), "exe").exists()]
 
 
 def test_a_living_laboratory_is_no_leftover(laboratory: Laboratory) -> None:
     assert not [name for name in netns.remove_leftovers() if f"-{os.getpid()}-" in name]
-    assert ours(laboratory.prefix)
+    assert own_namespaces(laboratory.prefix)
 
 
 def test_a_command_of_ip_that_fails_says_which() -> None:

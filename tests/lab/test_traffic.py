@@ -37,7 +37,7 @@ def url(scheme: str, address: str, port: int) -> str:
 @pytest.mark.usefixtures("servers")
 @pytest.mark.parametrize("family", [0, 1])
 @pytest.mark.parametrize(("scheme", "port"), [("http", 8080), ("http", 8081), ("udp", 5353)])
-def test_a_server_tells_who_it_is_and_whom_it_saw(
+def test_a_server_reports_its_name_and_the_client_it_saw(
     laboratory: Laboratory, family: int, scheme: str, port: int
 ) -> None:
     target = url(scheme, real_server(2)[family], port)
@@ -115,7 +115,7 @@ def test_killing_a_server_shows_and_its_return_too(
         assert traffic.last.server == "rs3"
 
 
-def test_waiting_in_vain_tells_the_score(laboratory: Laboratory) -> None:
+def test_waiting_in_vain_reports_the_score(laboratory: Laboratory) -> None:
     target = url("http", real_server(1)[0], 9)
     with (
         Traffic(laboratory.director, target, rate=50) as traffic,
@@ -172,8 +172,8 @@ def test_nginx_serves_the_same_page_from_its_own_folder(
     for family, peer in enumerate(("10.0.0.1", "fd00::1")):
         target = url("http", real_server(1)[family], 8888)
         page = laboratory.director.run(["/usr/bin/python3", "-c", GET, target]).stdout
-        told = json.loads(page)
-        assert (told["server"], told["peer"]) == ("rs1", peer)
+        answer = json.loads(page)
+        assert (answer["server"], answer["peer"]) == ("rs1", peer)
 
 
 def test_a_score_counts_good_and_bad() -> None:

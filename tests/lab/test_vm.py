@@ -15,16 +15,16 @@ from lvskeeper.lab import guest, kernels, vm
 
 
 def test_frames_come_out_as_they_went_in() -> None:
-    ours, theirs = os.pipe()
+    own_end, theirs = os.pipe()
     payload = os.urandom(5000)
     guest.write_all(theirs, guest.pack(guest.Kind.STDERR, payload))
     os.close(theirs)
-    kind, size = guest.HEADER.unpack(guest.read_exactly(ours, guest.HEADER.size))
+    kind, size = guest.HEADER.unpack(guest.read_exactly(own_end, guest.HEADER.size))
     assert guest.Kind(kind) is guest.Kind.STDERR
-    assert guest.read_exactly(ours, size) == payload
+    assert guest.read_exactly(own_end, size) == payload
     with pytest.raises(EOFError):
-        guest.read_exactly(ours, 1)
-    os.close(ours)
+        guest.read_exactly(own_end, 1)
+    os.close(own_end)
 
 
 def test_the_named_kernel_must_exist(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -95,7 +95,7 @@ def test_a_verdict_on_kvm_counts_for_this_boot_of_this_host_only(
     assert vm._kvm_verdict() is None
 
 
-def test_folders_of_dead_runs_are_swept_and_those_of_living_ones_kept(
+def test_folders_of_dead_runs_are_swept_and_folders_of_living_runs_kept(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr(tempfile, "gettempdir", lambda: str(tmp_path))

@@ -170,12 +170,12 @@ def test_its_files_match_the_debian_package(first: Release, package: Path) -> No
     ).stdout.decode()
     theirs = {name[1:] for name in listed.splitlines() if not name.endswith("/")}
     theirs = {name.replace("/zsh/vendor-completions/", "/zsh/site-functions/") for name in theirs}
-    ours = {
+    own = {
         f"/{path.relative_to(first.tree)}" for path in first.tree.rglob("*")
         if path.is_symlink() or not path.is_dir()
     }  # fmt: skip
-    assert len(ours) > 500
-    assert ours == theirs
+    assert len(own) > 500
+    assert own == theirs
 
 
 def test_configuration_is_marked_so_and_only_the_daemons_own_is_not_roots(first: Release) -> None:

@@ -281,8 +281,8 @@ async def test_silence_is_no_success_unless_the_host_answers() -> None:
         # Nothing comes back from this one.
         run("ip neigh replace 192.0.2.9 lladdr 02:00:00:00:00:09 dev near0")
         result = await probed(udp(53, Udp(), host="192.0.2.9", limit=2))
-        told = "neither the server nor its host answers"
-        assert (result.phase, result.detail) == (Phase.SILENT, told)
+        message = "neither the server nor its host answers"
+        assert (result.phase, result.detail) == (Phase.SILENT, message)
         async with serving(silent) as (port, _):
             assert (await probed(udp(port, Udp(), limit=0.1))).ok
             run("echo 7 8 > /proc/sys/net/ipv4/ping_group_range")

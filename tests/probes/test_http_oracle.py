@@ -28,7 +28,7 @@ class Seen:
     body: bytes | None
 
 
-def ours(data: bytes, step: int) -> Seen:
+def own_parse(data: bytes, step: int) -> Seen:
     talk = HttpTalk(Url(statuses=ANY, regex=Regex("x")), "h", HttpVersion.V11)
     try:
         for at in range(0, len(data), step):
@@ -120,9 +120,9 @@ def differs(data: bytes, mine: Seen, other: Seen) -> bool:
 @example(b"HTTP/1.1 200 OK\r\nContent-Length: 3\r\nContent-Length: 4\r\n\r\nabcd", 1)
 @example(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nab", 1)
 def test_what_h11_reads_is_read_the_same(data: bytes, step: int) -> None:
-    mine, other = ours(data, step), theirs(data, step)
+    mine, other = own_parse(data, step), theirs(data, step)
     assert mine == other or differs(data, mine, other), (mine, other)
-    assert mine == ours(data, 1)
+    assert mine == own_parse(data, 1)
 
 
 @settings(deadline=None, max_examples=300)
@@ -138,7 +138,7 @@ def test_what_h11_takes_of_mangled_answers_is_taken(
     for at, put, gone in changes:
         where = at % (len(data) + 1)
         data = data[:where] + put + data[where + gone :]
-    mine, other = ours(data, step), theirs(data, step)
+    mine, other = own_parse(data, step), theirs(data, step)
     assert mine == other or differs(data, mine, other), (data, mine, other)
 
 

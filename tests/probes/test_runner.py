@@ -209,8 +209,8 @@ async def test_without_somebody_to_run_scripts_none_is_run() -> None:
 
 
 async def test_what_a_cancelled_probe_breaks_is_nobodys_business() -> None:
-    told: list[object] = []
-    asyncio.get_running_loop().set_exception_handler(lambda _, context: told.append(context))
+    reported: list[object] = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: reported.append(context))
 
     async def breaking(_: CheckSpec) -> ProbeResult:
         try:
@@ -224,4 +224,4 @@ async def test_what_a_cancelled_probe_breaks_is_nobodys_business() -> None:
     runner.cancel("a")
     await runner.close()
     gc.collect()
-    assert told == []
+    assert reported == []

@@ -40,7 +40,7 @@ async def probed(*specs: CheckSpec) -> list[ProbeResult]:
 
 
 @asynccontextmanager
-async def telling() -> AsyncIterator[tuple[int, list[tuple[str, int]]]]:
+async def reporting_server() -> AsyncIterator[tuple[int, list[tuple[str, int]]]]:
     """Serve HTTP; yield the port, and a list of who has come."""
     peers: list[tuple[str, int]] = []
 
@@ -55,7 +55,7 @@ async def telling() -> AsyncIterator[tuple[int, list[tuple[str, int]]]]:
 async def test_probes_come_from_the_address_and_port_that_are_given() -> None:
     own = free_port()
     source = Source(parse_address("127.0.0.9"), own)
-    async with telling() as (port, peers):
+    async with reporting_server() as (port, peers):
         specs = (tcp(port), http(port), http(port), tcp(port))
         results = await probed(*(replace(spec, source=source) for spec in specs))
     assert [result.phase for result in results] == [Phase.DONE] * 4
@@ -64,7 +64,7 @@ async def test_probes_come_from_the_address_and_port_that_are_given() -> None:
 
 async def test_an_address_without_a_port_leaves_the_port_to_the_kernel() -> None:
     source = Source(parse_address("127.0.0.8"))
-    async with telling() as (port, peers):
+    async with reporting_server() as (port, peers):
         results = await probed(*(replace(http(port), source=source) for _ in range(2)))
     assert all(result.ok for result in results)
     assert [host for host, _ in peers] == ["127.0.0.8"] * 2
@@ -79,7 +79,7 @@ async def test_an_address_without_a_port_leaves_the_port_to_the_kernel() -> None
     ],
 )  # fmt: skip
 async def test_what_cannot_be_had_is_not_the_servers_fault(source: Source, detail: str) -> None:
-    async with telling() as (port, _):
+    async with reporting_server() as (port, _):
         results = await probed(*(replace(spec, source=source) for spec in (tcp(port), http(port))))
     assert {(result.phase, result.detail) for result in results} == {(Phase.INTERNAL, detail)}
 
@@ -95,7 +95,7 @@ async def test_device_and_mark_are_on_the_socket() -> None:
 
 @pytest.mark.root
 async def test_probes_go_out_by_the_device() -> None:
-    async with telling() as (port, peers):
+    async with reporting_server() as (port, peers):
         spec = replace(http(port), source=Source(interface="lo"))
         assert [result.ok for result in await probed(spec)] == [True]
     assert len(peers) == 1

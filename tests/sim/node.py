@@ -48,7 +48,7 @@ class Node:
     bfd: Bfd | None = None
     down: set[str] = field(default_factory=set)
     """Interfaces without a link."""
-    told: list[tuple[float, fx.Effect]] = field(default_factory=list)
+    emitted: list[tuple[float, fx.Effect]] = field(default_factory=list)
     tape: Tape | None = None
     """The flight recorder, which a boot goes on with."""
 

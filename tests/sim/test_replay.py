@@ -75,12 +75,12 @@ def test_a_failover_of_a_sync_group_replays_with_its_cause() -> None:
         for change in step.changes
         if change.new is State.MASTER
     ]
-    told = [
+    emitted = [
         (at, effect.cause.value)
-        for at, effect in world.nodes[1].told
+        for at, effect in world.nodes[1].emitted
         if isinstance(effect, fx.StateChanged) and effect.new is State.MASTER
     ]
-    assert took == told[-len(took) :]
+    assert took == emitted[-len(took) :]
     assert {cause for _, cause in took} == {"no advert within the master-down time"}
 
 
@@ -92,9 +92,9 @@ def test_a_tape_that_was_altered_does_not_replay() -> None:
     take(world, Step("off", 0, 0, 0.0, 8.0))
     (segment,) = carried(world.nodes[1])
     cut = replace(segment, times=segment.times[:2], which=segment.which[:2])
-    (told,) = differences(cut, replay(cut))
+    (emitted,) = differences(cut, replay(cut))
     recorded = "eth0 vrid 51 BACKUP to MASTER (no advert within the master-down time)"
-    assert told == f"recorded {recorded}, replayed nothing"
+    assert emitted == f"recorded {recorded}, replayed nothing"
     assert replays([world.nodes[1]]) == 2
 
 

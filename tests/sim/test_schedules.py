@@ -239,9 +239,9 @@ def test_a_thawed_master_announces_again(seed: int, seconds: float, machine: boo
     world.run(seconds + 1)
     assert world.masters(FIRST) == ["n1"]
     assert world.caches[FIRST] == "n1"
-    assert any(at >= thawed and isinstance(e, fx.Announce) for at, e in first.told)
+    assert any(at >= thawed and isinstance(e, fx.Announce) for at, e in first.emitted)
     assert ruled <= any(
-        isinstance(e, fx.StateChanged) and e.new is State.MASTER for _, e in second.told
+        isinstance(e, fx.StateChanged) and e.new is State.MASTER for _, e in second.emitted
     )
 
 
@@ -258,7 +258,9 @@ def test_a_backup_that_stood_still_with_its_sockets_open_takes_nothing_over(
     world.freeze(second, seconds, machine=False)
     world.run(seconds + 10)
     assert second.router.instances[FIRST].state is State.BACKUP
-    assert not any(isinstance(e, fx.StateChanged) and e.new is State.MASTER for _, e in second.told)
+    assert not any(
+        isinstance(e, fx.StateChanged) and e.new is State.MASTER for _, e in second.emitted
+    )
 
 
 @given(
@@ -299,7 +301,7 @@ def test_lost_bfd_packets_alone_move_nothing_for_long(seed: int, schedule: list[
         if len(world.masters(FIRST)) > 1:
             world.run(ANSWER)  # a false alarm at this moment, which the master's advert ends
         assert world.masters(FIRST) == ["n1"]
-    taken = [at for at, effect in world.nodes[1].told if isinstance(effect, fx.StateChanged)
+    taken = [at for at, effect in world.nodes[1].emitted if isinstance(effect, fx.StateChanged)
              and effect.new is State.MASTER]  # fmt: skip
     assert all(later - earlier >= PAUSE for earlier, later in pairwise(taken))
 

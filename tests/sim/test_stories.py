@@ -25,8 +25,8 @@ def running(seed: int = 7, announce: AnnounceSpec = QUIET, *, last_advert: bool 
 
 
 def sent(world: World, number: int) -> list[tuple[float, int]]:
-    told = world.nodes[number].told
-    return [(at, e.priority) for at, e in told if isinstance(e, fx.SendAdvert)]
+    emitted = world.nodes[number].emitted
+    return [(at, e.priority) for at, e in emitted if isinstance(e, fx.SendAdvert)]
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -77,7 +77,7 @@ def test_adverts_lost_one_way_show_as_contention_on_the_master_that_is_right() -
     world.run(10)
     assert world.masters(FIRST) == ["n1"]
     assert world.nodes[0].router.instances[FIRST].contention is None
-    assert any(isinstance(e, fx.ContentionEnded) for _, e in world.nodes[0].told)
+    assert any(isinstance(e, fx.ContentionEnded) for _, e in world.nodes[0].emitted)
 
 
 def split(world: World) -> None:

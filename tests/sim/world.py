@@ -125,7 +125,7 @@ class World:
             self.fire(node)
         self.drain(node)
         self.turn_bfd(node)
-        self.tell_news(node)
+        self.deliver_news(node)
 
     def suspend(self, node: Node) -> None:
         """Come back from a suspension, of which only the other nodes felt the time."""
@@ -146,20 +146,20 @@ class World:
         """Let the kernel of *node* drop the addresses of *key* and take none, as without IPv6."""
         self.disturb()
         node.refuses.add(key)
-        self.tell_news(node)
+        self.deliver_news(node)
 
     def impair(self, node: Node, key: InstanceKey) -> None:
         """Let the kernel of *node* refuse a route of *key*."""
         self.disturb()
         node.lacks.add(key)
-        self.tell_news(node)
+        self.deliver_news(node)
 
     def accept(self, node: Node) -> None:
         """Let the kernel of *node* take everything again."""
         self.disturb()
         node.refuses.clear()
         node.lacks.clear()
-        self.tell_news(node)
+        self.deliver_news(node)
 
     def reconnect(self, node: Node, interface: str, blocked: float) -> None:
         """Let a link fail for a moment; its switch port forwards only *blocked* seconds later."""
@@ -167,7 +167,7 @@ class World:
         port = node.name, interface
         self.closed.add(port)
         node.down.add(interface)
-        self.tell_news(node)
+        self.deliver_news(node)
         self.at(self.now + LINK_PAUSE, lambda: self.link_up(node, interface))
         self.at(self.now + LINK_PAUSE + blocked, lambda: self.forward(port))
 
@@ -177,7 +177,7 @@ class World:
             node.down.discard(interface)
             if node.on:
                 node.planner.on_link(interface, self.now)
-            self.tell_news(node)
+            self.deliver_news(node)
 
     def forward(self, port: tuple[str, str]) -> None:
         if port in self.closed:
@@ -295,13 +295,13 @@ class World:
                 if verdict.announce:
                     self.say(node.name, key)
 
-    def tell_news(self, node: Node) -> None:
+    def deliver_news(self, node: Node) -> None:
         while node.awake and (news := node.news()):
             self.apply(node, node.router.on(*news, self.now))
 
     def apply(self, node: Node, effects: list[fx.Effect]) -> None:
         for effect in effects:
-            node.told.append((self.now, effect))
+            node.emitted.append((self.now, effect))
             match effect:
                 case fx.SendAdvert(key, priority):
                     self.send(node, key, priority)
@@ -433,8 +433,8 @@ class World:
 
     def _is_strained(self, node: Node) -> bool:
         """Whether *node* stands still, or receives adverts on only some of its interfaces."""
-        hears = {(node.name, key.interface) not in self.closed for key in self.keys}
-        return node.frozen or len(hears) > 1
+        receives = {(node.name, key.interface) not in self.closed for key in self.keys}
+        return node.frozen or len(receives) > 1
 
     def watch(self, now: float) -> None:
         for node in self.nodes:
@@ -535,6 +535,6 @@ def transitions_are_declared(node: Node) -> bool:
     declared = {(state, to) for (state, _), entry in TRANSITIONS.items() for to in entry.to}
     return all(
         (effect.old, effect.new) in declared
-        for _, effect in node.told
+        for _, effect in node.emitted
         if isinstance(effect, fx.StateChanged)
     )

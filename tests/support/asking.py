@@ -81,8 +81,8 @@ def ask_udp(namespace: Namespace, address: str, port: int, data: bytes = b"?") -
         sock.connect((address, port))
         sock.send(data)
         facts, _, rest = sock.recv(PAGE_LIMIT).partition(b"\n")
-    told = json.loads(facts)
-    return Page(told["server"], told["peer"], time.monotonic() - started, rest)
+    reported = json.loads(facts)
+    return Page(reported["server"], reported["peer"], time.monotonic() - started, rest)
 
 
 @final

@@ -97,5 +97,5 @@ class Supervisor:
     async def send(self, change: NodesChanged) -> None:
         self.changes.append(change)
 
-    async def tell(self, problem: str, _hint: str) -> None:
+    async def report(self, problem: str, _hint: str) -> None:
         self.problems.append(problem)

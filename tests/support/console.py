@@ -75,8 +75,8 @@ def _pattern(line: str) -> str:
 def differences(step: Step, said: Sequence[str]) -> str:
     """Return how *said* differs from what the page shows; the lines that agree are the page's."""
     known = {plain(line): line for line in step.shown}
-    ours = [known.get(plain(line), line) for line in said]
-    lines = difflib.unified_diff(step.shown, ours, "shown", "said", lineterm="", n=99)
+    own = [known.get(plain(line), line) for line in said]
+    lines = difflib.unified_diff(step.shown, own, "shown", "said", lineterm="", n=99)
     return f"line {step.line}: {PROMPT}{step.command}\n" + "\n".join(lines)
 
 

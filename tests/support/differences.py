@@ -17,7 +17,7 @@ class Difference:
     text: str
     theirs: bool
     """Whether ``keepalived -t`` has no complaint."""
-    ours: bool
+    own: bool
     """Whether ``lvskeeper check`` takes the file."""
     said: str
     """What keepalived does."""
@@ -39,69 +39,69 @@ real_server 192.0.2.9 80 { weight 1 }
 
 DIFFERENCES: Final = (
     Difference(
-        "an included file does not exist", "include none\n", theirs=True, ours=False,
+        "an included file does not exist", "include none\n", theirs=True, own=False,
         said="logs it and continues",
         reason="an error, because a reload without it would remove services; `includer` allows it",
     ),
     Difference(
         "no file matches the pattern of an `include`",
-        "include none*\n" + _SERVER % "", theirs=True, ours=True,
+        "include none*\n" + _SERVER % "", theirs=True, own=True,
         said="continues, and a reload removes all services that are missing",
         reason="a warning; it refuses a reload that would leave no virtual server",
     ),
     Difference(
-        "an included file is executable", "include x.sh\n", theirs=True, ours=False,
+        "an included file is executable", "include x.sh\n", theirs=True, own=False,
         said="skips the file", others={"x.sh": "# nothing\n"},
         reason="an error for every form of `include`, because its services would be missing",
     ),
     Difference(
-        "an included file is a folder", "include .\n", theirs=True, ours=False,
+        "an included file is a folder", "include .\n", theirs=True, own=False,
         said="skips it", reason="an error, for the same reason",
     ),
     Difference(
-        "a definition contains itself", "$A=$A\n$A\n", theirs=False, ours=False, hangs=True,
+        "a definition contains itself", "$A=$A\n$A\n", theirs=False, own=False, hangs=True,
         said="hangs, also at a reload",
         reason="an error that names the loop",
     ),
     Difference(
         "a definition of several lines has a condition that is false",
-        f"@other $A=x \\\ny \\\nz\n{_SERVER % ''}", theirs=False, ours=True,
+        f"@other $A=x \\\ny \\\nz\n{_SERVER % ''}", theirs=False, own=True,
         said="skips the first line, and reads the others as keywords",
         reason="skips the whole definition",
     ),
     Difference(
-        "`${_ENV NAME}`", "global_defs {\nrouter_id x${_ENV PATH}\n}\n", theirs=False, ours=True,
+        "`${_ENV NAME}`", "global_defs {\nrouter_id x${_ENV PATH}\n}\n", theirs=False, own=True,
         said="2.2.7 reads its braces as a block; later versions know it",
         reason="knows it; a variable that is not set is an error",
     ),
     Difference(
         "a line has only a condition, such as `@PEER1`",
         "@PEER1\n" + _SERVER % "",
-        theirs=True, ours=True,
+        theirs=True, own=True,
         said="skips the line without a message, even if it was the placeholder of a template",
         reason="skips it with a warning",
     ),
     Difference(
         "a line has more than 1023 characters",
-        f"# {'x' * 2000}\n" + _SERVER % "", theirs=False, ours=True,
+        f"# {'x' * 2000}\n" + _SERVER % "", theirs=False, own=True,
         said="drops the first 1023, and reads the rest as a new line, also in a comment",
         reason="reads lines of up to 65,536 characters",
     ),
     Difference(
         "a block has an unknown name",
-        _SERVER % "frobnicate {\nx\n}\nalpha\n", theirs=False, ours=False,
+        _SERVER % "frobnicate {\nx\n}\nalpha\n", theirs=False, own=False,
         said="uses its `}` to close the outer block, and misreads the rest",
         reason="one error for the name; it skips the whole block",
     ),
     Difference(
         "`${NAME}` is not defined",
-        _SERVER % "virtualhost ${HOST}\n", theirs=False, ours=False,
+        _SERVER % "virtualhost ${HOST}\n", theirs=False, own=False,
         said="reads its braces as a block",
         reason="one error with the name",
     ),
     Difference(
         "`$NAME` is not defined",
-        _SERVER % "virtualhost $HOST\n", theirs=True, ours=False,
+        _SERVER % "virtualhost $HOST\n", theirs=True, own=False,
         said="uses the text as it is",
         reason="an error if it is a whole word; a `$` inside a word is a normal character",
     ),

@@ -73,8 +73,8 @@ class Site:
         self.task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        ours, theirs = socket.socketpair()
-        self.channel = await Channel.connect(ours)
+        own_end, theirs = socket.socketpair()
+        self.channel = await Channel.connect(own_end)
         channel = await Channel.connect(theirs)
         emit = self.events.append
         self.director = self.role(

@@ -218,13 +218,13 @@ class Network:
             self._stack.callback(run, f"ip netns del {self.name(who)}")
             run(f"ip -n {self.name(who)} link set lo up")
         director = self.name(DIRECTOR)
-        for who, device, ours, theirs in (
+        for who, device, own, theirs in (
             (CLIENT, "front", FRONT, (f"{CLIENT4}/24", "2001:db8:c::10/64")),
             (SERVER, "back", BACK, (f"{SERVER4}/24", f"{SERVER6}/64")),
         ):
             peer = self.name(who)
             run(f"ip -n {director} link add {device} type veth peer name eth0 netns {peer}")
-            for name, link, addresses in ((director, device, ours), (peer, "eth0", theirs)):
+            for name, link, addresses in ((director, device, own), (peer, "eth0", theirs)):
                 for address in addresses:
                     nodad = "nodad" if ":" in address else ""
                     run(f"ip -n {name} addr add {address} dev {link} {nodad}")

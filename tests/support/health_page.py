@@ -98,7 +98,7 @@ def page() -> str:
     """Return the page."""
     explained = ((one.what, one.keepalived, one.lvskeeper) for one in EXPLAINED)
     rows = "".join(
-        f"| {what} | {theirs} | {ours} |\n" for what, theirs, ours in (*_DIFFERENCES, *explained)
+        f"| {what} | {theirs} | {own} |\n" for what, theirs, own in (*_DIFFERENCES, *explained)
     )
     return _INTRO + rows + _CASES + "".join(_section(case) for case in CASES)
 
@@ -106,8 +106,8 @@ def page() -> str:
 def _section(case: Case) -> str:
     why = f"\n{case.why}\n" if case.why else ""
     rows = [
-        f"| {_moment(case, index)} | {_code(theirs)} | {_code(ours) if ours != theirs else '='} |"
-        for index, (theirs, ours) in enumerate(zip(case.theirs, case.expected, strict=True))
+        f"| {_moment(case, index)} | {_code(theirs)} | {_code(own) if own != theirs else '='} |"
+        for index, (theirs, own) in enumerate(zip(case.theirs, case.expected, strict=True))
     ]
     table = "\n".join(["| up | keepalived | lvskeeper |", "| --- | --- | --- |", *rows])
     return f"\n### {_headline(case.title)}\n\n{_setting(case, 0)}\n{why}\n{table}\n"

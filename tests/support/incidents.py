@@ -88,7 +88,7 @@ local_address_group pool {
 """
 
 
-class Nobody(DriverCallbacks):
+class NullCallbacks(DriverCallbacks):
     """Asked for nothing that leaves this process."""
 
     def hold(self, runtime: InstanceRuntime) -> None: ...
@@ -131,8 +131,8 @@ class Incident:
         for virtual in self.virtual_servers:
             virtual.pool.start()
         self.tally = ProbeTally()
-        self.announcer = DirectorNotifier(self.tell, lambda _mail: None)
-        self.driver = VrrpDriver(self.tell, Nobody(), away=lambda: 0.0)
+        self.announcer = DirectorNotifier(self.report, lambda _mail: None)
+        self.driver = VrrpDriver(self.report, NullCallbacks(), away=lambda: 0.0)
         router = compile_router(loaded.config)
         configs = router.instances if router else ()
         self.source = parse_address("192.0.2.2")
@@ -142,7 +142,7 @@ class Incident:
         self.apply(self.driver.core.on_all(ev.SourceChanged(self.source), self.now))
         self.apply(self.driver.core.start(self.now))
 
-    def tell(self, event: Event) -> None:
+    def report(self, event: Event) -> None:
         """Note an event with its time, as the diary of the daemon does."""
         fields = msgspec.Raw(msgspec.json.encode(event_fields(event)))
         level = LEVEL_NAMES[event.LEVEL]
@@ -155,7 +155,7 @@ class Incident:
                 runtime = self.driver.runtimes[effect.key]
                 event = event_of(effect, runtime, self.driver.state(effect.key), self.now)
                 if event is not None:
-                    self.tell(event)
+                    self.report(event)
             match effect:
                 case fx.StateChanged(key):
                     self.driver.runtimes[key].transition(effect)
@@ -181,7 +181,7 @@ class Incident:
         self.driver.planner.on_timer(end)
         self.now = end
 
-    def hear(self, priority: int, source: str = "192.0.2.3", name: str = "one") -> None:
+    def receive(self, priority: int, source: str = "192.0.2.3", name: str = "one") -> None:
         """Receive an advert for an instance."""
         runtime = next(runtime for runtime in self.driver.runtimes.values() if runtime.name == name)
         address = parse_address(source)

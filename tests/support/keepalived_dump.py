@@ -233,7 +233,7 @@ _OF_SERVER: Final = {
 }  # fmt: skip
 
 
-def ours(config: Config) -> Iterator[str]:
+def own_dump(config: Config) -> Iterator[str]:
     """Yield what lvskeeper makes of a file."""
     router = compile_router(config)
     for one in router.instances if router else ():

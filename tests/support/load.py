@@ -29,7 +29,7 @@ LIMIT: Final = 20.0
 """Seconds for one answer; more than TCP's first four retransmissions take."""
 PAUSE: Final = 5.0
 """Seconds between an answer on a connection that lives, and its next request."""
-TOLD_EVERY: Final = 0.5
+REPORT_EVERY: Final = 0.5
 STOP_DEADLINE: Final = 40.0
 WORDS_KEPT: Final = 10
 """Causes of failures that the score names."""
@@ -105,10 +105,10 @@ class Generator:
             self._at(number / max(self._rate, 10.0), lambda: self._open(stays=True))
         if self._rate:
             self._at(0.0, self._steadily)
-        self._at(0.0, self._tell)
+        self._at(0.0, self._report)
         while not self._stopping or any(item.asked for item in self._there.values()):
-            wait = max(0.0, self._due[0][0] - time.monotonic()) if self._due else TOLD_EVERY
-            for descriptor, _ in self._epoll.poll(min(wait, TOLD_EVERY)):
+            wait = max(0.0, self._due[0][0] - time.monotonic()) if self._due else REPORT_EVERY
+            for descriptor, _ in self._epoll.poll(min(wait, REPORT_EVERY)):
                 if connection := self._there.get(descriptor):
                     self._ready(connection)
             now = time.monotonic()
@@ -119,9 +119,9 @@ class Generator:
     def _at(self, delay: float, work: Callable[[], None]) -> None:
         heapq.heappush(self._due, (time.monotonic() + delay, next(self._numbers), work))
 
-    def _tell(self) -> None:
+    def _report(self) -> None:
         self._print()
-        self._at(TOLD_EVERY, self._tell)
+        self._at(REPORT_EVERY, self._report)
 
     def _print(self) -> None:
         held = sum(1 for item in self._there.values() if item.stays and item.answered)

@@ -200,21 +200,21 @@ def answer_for(process: int, ready: int, go: int) -> None:
 def main() -> None:
     """Start Python with the arguments of this program."""
     process = os.getpid()
-    ready, tell_ready = os.pipe()
-    go, tell_go = os.pipe()
+    ready, ready_writer = os.pipe()
+    go, go_writer = os.pipe()
     if os.fork() == 0:
         # No child of the process under test, which waits for its own.
         if os.fork() == 0:
             os.setsid()
-            os.close(tell_ready)  # if the process fails, its pipe must end
-            answer_for(process, ready, tell_go)
+            os.close(ready_writer)  # if the process fails, its pipe must end
+            answer_for(process, ready, go_writer)
         os._exit(0)
     os.wait()
-    os.write(tell_ready, b"0")
+    os.write(ready_writer, b"0")
     os.read(go, 1)
-    os.write(tell_ready, str(install()).encode())
+    os.write(ready_writer, str(install()).encode())
     os.read(go, 1)
-    for descriptor in (ready, tell_ready, go, tell_go):
+    for descriptor in (ready, ready_writer, go, go_writer):
         os.close(descriptor)
     os.execv(sys.executable, [sys.executable, *sys.argv[1:]])
 

@@ -61,7 +61,7 @@ class Case:
     options: str
     steps: tuple[Step, ...]
     theirs: tuple[str, ...]
-    ours: tuple[str, ...] = ()
+    own: tuple[str, ...] = ()
     why: str = ""
     group: bool = False
     """A virtual_server_group."""
@@ -69,7 +69,7 @@ class Case:
     @property
     def expected(self) -> tuple[str, ...]:
         """What lvskeeper makes of each step."""
-        return self.ours or self.theirs
+        return self.own or self.theirs
 
 
 SORRY: Final = "sorry_server 127.0.0.1 {sorry}"
@@ -312,11 +312,11 @@ def configuration(index: int, folder: Path, cases: Iterable[Case] = CASES) -> st
     return head + "".join(block(number, case, index, folder) for number, case in enumerate(cases))
 
 
-def outcome(table: Mapping[str, str], told: Iterable[str]) -> str:
+def outcome(table: Mapping[str, str], notices: Iterable[str]) -> str:
     """Return a table, from names to what follows them, and the notifications, as one text."""
     members = " ".join(f"{name}{table[name]}" for name in "abcS" if name in table)
     # Servers first: between them the order is that of probes.
-    news = sorted(told, key=lambda word: (word[1:] == "VS", word[1:]))
+    news = sorted(notices, key=lambda word: (word[1:] == "VS", word[1:]))
     return " ".join([members, *news]) if news else members
 
 

@@ -11,7 +11,7 @@ from math import inf
 from pathlib import Path
 from typing import final
 
-from support.scraping import Told
+from support.scraping import Metrics
 
 from lvskeeper import __version__
 from lvskeeper.health.tally import BOUNDS
@@ -177,8 +177,8 @@ def _numbers(interface: str, addresses: int) -> Judge:
     """keepalived's number of the state, for so many addresses of each instance."""
 
     def judge(it: Director, samples: Samples) -> bool:
-        told = Counter((at["iname"], at["intf"], value) for at, value in samples)
-        return told == {
+        reported = Counter((at["iname"], at["intf"], value) for at, value in samples)
+        return reported == {
             (name, interface, 2.0 if it.master else 1.0): addresses for name in INSTANCES
         }
 
@@ -233,7 +233,7 @@ _EACH_0 = each(2, 0)
 """Of both instances, and nothing in this laboratory brings it about."""
 _COUNTER = each(1, 0, 1e6)
 _SENT = by_state(each(2, 1, 1e6), each(2, 0, 100))
-_HEARD = by_state(each(2, 0, 100), each(2, 1, 1e6), alone=each(2, 1, 1e6))
+_RECEIVED = by_state(each(2, 0, 100), each(2, 1, 1e6), alone=each(2, 1, 1e6))
 # Two that start together may both be master until they exchange adverts
 _BECAME_MASTER = by_state(each(2, 1, 3), each(2, 0, 2))
 _RELEASED_MASTER = each(2, 0, 2)
@@ -283,7 +283,7 @@ SANE: Mapping[str, Judge] = {
     "lvskeeper_vrrp_peer_adverts_total": _of_peer(each(2, 1, 1e6)),
     "lvskeeper_vrrp_track_well": _tracks,
     "lvskeeper_vrrp_adverts_sent_total": _SENT,
-    "lvskeeper_vrrp_adverts_received_total": _HEARD,
+    "lvskeeper_vrrp_adverts_received_total": _RECEIVED,
     "lvskeeper_vrrp_adverts_rejected_total": _rejected,
     "lvskeeper_vrrp_priority_zero_sent_total": _EACH_0,
     "lvskeeper_vrrp_priority_zero_received_total": _EACH_0,
@@ -364,7 +364,7 @@ SANE: Mapping[str, Judge] = {
     "keepalived_script_status": each(1, 1),
     "keepalived_become_master_total": _BECAME_MASTER,
     "keepalived_release_master_total": _RELEASED_MASTER,
-    "keepalived_advertisements_received_total": _HEARD,
+    "keepalived_advertisements_received_total": _RECEIVED,
     "keepalived_advertisements_sent_total": _SENT,
     "keepalived_priority_zero_received_total": _EACH_0,
     "keepalived_priority_zero_sent_total": _EACH_0,
@@ -388,9 +388,9 @@ SANE: Mapping[str, Judge] = {
 """What each series has to be like. All of them are there in that laboratory, some of a backup."""
 
 
-def insane(it: Director, told: Told) -> dict[str, Samples]:
+def insane(it: Director, metrics: Metrics) -> dict[str, Samples]:
     """Return what is not as it ought to be, by name."""
-    samples = {name: told.get(name, []) for name in SANE.keys() | told.keys()}
+    samples = {name: metrics.get(name, []) for name in SANE.keys() | metrics.keys()}
     return {
         name: found
         for name, found in samples.items()

@@ -10,7 +10,7 @@ from prometheus_client.parser import text_string_to_metric_families
 TIMEOUT = 90.0
 """Seconds: a server imports what it needs at the first question, which takes long in emulation."""
 
-Told = dict[str, list[tuple[dict[str, str], float]]]
+Metrics = dict[str, list[tuple[dict[str, str], float]]]
 """What a scrape has of each name: labels and value of its samples."""
 
 
@@ -39,14 +39,14 @@ def get(
         connection.close()
 
 
-def scrape(path: Path, query: str = "") -> Told:
+def scrape(path: Path, query: str = "") -> Metrics:
     """Return all metrics; fail where they do not come."""
     status, headers, body = get(path, f"/metrics{query}")
     assert status == 200, body
     # Without the version a scraper has to guess the format
     assert headers["Content-Type"] == "text/plain; version=0.0.4; charset=utf-8"
-    told: Told = {}
+    metrics: Metrics = {}
     for family in text_string_to_metric_families(body.decode()):
         for sample in family.samples:
-            told.setdefault(sample.name, []).append((sample.labels, sample.value))
-    return told
+            metrics.setdefault(sample.name, []).append((sample.labels, sample.value))
+    return metrics

@@ -55,8 +55,8 @@ class SynCounter:
         """Return how many there were."""
         for sock in self._sockets:
             # Reading resets the kernel's own count.
-            told = sock.getsockopt(SOL_PACKET, PACKET_STATISTICS, STATISTICS.size)
-            self._total += STATISTICS.unpack(told)[0]
+            statistics = sock.getsockopt(SOL_PACKET, PACKET_STATISTICS, STATISTICS.size)
+            self._total += STATISTICS.unpack(statistics)[0]
         return self._total
 
 

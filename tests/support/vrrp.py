@@ -12,14 +12,14 @@ from lvskeeper.vrrp.types import Advert, InstanceKey
 
 KEY = InstanceKey("eth0", 4, 51)
 LOW = parse_address("192.0.2.1")
-OURS = parse_address("192.0.2.2")
+OWN_IP = parse_address("192.0.2.2")
 HIGH = parse_address("192.0.2.3")
 START = 100.0
 
 
 def spec(**changes: Any) -> InstanceSpec:
     """A version 3 instance of priority 100 at 192.0.2.2."""
-    values: dict[str, Any] = {"key": KEY, "name": "VI_1", "source": OURS, "version": 3}
+    values: dict[str, Any] = {"key": KEY, "name": "VI_1", "source": OWN_IP, "version": 3}
     return InstanceSpec(**(values | changes))
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from support.vrrp_lan import (
-    OURS,
+    OWN,
     PATIENCE,
     PROMPT,
     THEIRS,
@@ -55,7 +55,7 @@ class Duel:
 
     name: str
     vrid: int
-    ours: int
+    own: int
     theirs: int
     version: int = 3
     interval: float = 0.1
@@ -104,7 +104,7 @@ class Duel:
             more.append("check_unicast_src")
         elif self.source not in {HERE4, HERE_LINK}:
             more.append(f"mcast_src_ip {format_address(self.source)}")
-        return self._configuration(self.ours, self.source, self.peer, more)
+        return self._configuration(self.own, self.source, self.peer, more)
 
     def their_side(self) -> str:
         """Return keepalived's configuration."""
@@ -141,21 +141,21 @@ class Duel:
         return parts if self.version == 2 else parts * self.interval
 
 
-def all_kinds(ours: int, theirs: int) -> tuple[Duel, ...]:
+def all_kinds(own: int, theirs: int) -> tuple[Duel, ...]:
     """Return a duel of each kind of packet."""
     six: dict[str, Any] = {"source": HERE6, "peer": THERE6}
     link: dict[str, Any] = {"source": HERE_LINK, "peer": THERE_LINK}
     second: dict[str, Any] = {"version": 2, "interval": 1.0}
     return (
-        Duel("plain", 1, ours, theirs, **second),
-        Duel("password", 2, ours, theirs, auth=AuthKind.PASS, **second),
-        Duel("signed", 3, ours, theirs, auth=AuthKind.AH, **second),
-        Duel("unicast2", 4, ours, theirs, auth=AuthKind.PASS, unicast=True, **second),
-        Duel("signed_unicast", 5, ours, theirs, auth=AuthKind.AH, unicast=True, **second),
-        Duel("three", 6, ours, theirs),
-        Duel("unicast3", 7, ours, theirs, unicast=True, interval=0.2),
-        Duel("six", 8, ours, theirs, **link),
-        Duel("unicast6", 9, ours, theirs, unicast=True, interval=0.2, **six),
+        Duel("plain", 1, own, theirs, **second),
+        Duel("password", 2, own, theirs, auth=AuthKind.PASS, **second),
+        Duel("signed", 3, own, theirs, auth=AuthKind.AH, **second),
+        Duel("unicast2", 4, own, theirs, auth=AuthKind.PASS, unicast=True, **second),
+        Duel("signed_unicast", 5, own, theirs, auth=AuthKind.AH, unicast=True, **second),
+        Duel("three", 6, own, theirs),
+        Duel("unicast3", 7, own, theirs, unicast=True, interval=0.2),
+        Duel("six", 8, own, theirs, **link),
+        Duel("unicast6", 9, own, theirs, unicast=True, interval=0.2, **six),
     )
 
 
@@ -189,9 +189,9 @@ class Match:
         assert self._runs, "not started yet"
         return self._runs[-1]
 
-    def start_ours(self) -> None:
+    def start_lvskeeper(self) -> None:
         """Start our daemon; it has nothing of the last one but the runtime directory."""
-        self._runs.append(Daemon(self.lan.ours, self.file, self._folder / "run"))
+        self._runs.append(Daemon(self.lan.own, self.file, self._folder / "run"))
         self.daemon.start()
 
     def events(
@@ -203,8 +203,8 @@ class Match:
     def states(self, duel: Duel, *, since: float = 0.0) -> list[tuple[State, str]]:
         """Return the states that our present daemon entered, each with its cause's name."""
         return [
-            (State(told.fields["new"]), Cause(told.fields["cause"]).name)
-            for told in self.events(duel, "vrrp_state_changed", since=since)
+            (State(logged.fields["new"]), Cause(logged.fields["cause"]).name)
+            for logged in self.events(duel, "vrrp_state_changed", since=since)
         ]
 
     def await_event(
@@ -235,9 +235,9 @@ class Match:
 
     def expect_master(self, host: str, *duels: Duel) -> None:
         """Wait until *host* is the one master of *duels*, or of all, and the third host knows."""
-        ours, theirs = (State.MASTER, "BACKUP") if host == OURS else (State.BACKUP, "MASTER")
+        own, theirs = (State.MASTER, "BACKUP") if host == OWN else (State.BACKUP, "MASTER")
         self._expect_theirs(theirs, duels or self.duels)
-        self._expect_ours(ours, duels or self.duels)
+        self._expect_lvskeeper(own, duels or self.duels)
         self.expect_addresses(host, *duels)
 
     def expect_their_start(self) -> None:
@@ -245,10 +245,10 @@ class Match:
         self._expect_theirs("MASTER", self.duels)
         self.expect_addresses(THEIRS)
 
-    def expect_ours_alone(self, *, clean: bool) -> None:
+    def expect_lvskeeper_alone(self, *, clean: bool) -> None:
         """Wait until we are master of all; unless *clean* the dead one left its addresses."""
-        self._expect_ours(State.MASTER, self.duels)
-        self.expect_addresses(OURS, alone=clean)
+        self._expect_lvskeeper(State.MASTER, self.duels)
+        self.expect_addresses(OWN, alone=clean)
 
     def _expect_theirs(self, state: str, duels: Sequence[Duel]) -> None:
         for duel in duels:
@@ -264,11 +264,11 @@ class Match:
             lambda: f"{duel.name} is not {state}\n{self.keepalived.log()}",
         )
 
-    def _expect_ours(self, state: State, duels: Sequence[Duel]) -> None:
+    def _expect_lvskeeper(self, state: State, duels: Sequence[Duel]) -> None:
         for duel in duels:
-            self.wait_for_ours(duel, state)
+            self.wait_for_lvskeeper(duel, state)
 
-    def wait_for_ours(self, duel: Duel, state: State) -> None:
+    def wait_for_lvskeeper(self, duel: Duel, state: State) -> None:
         """Wait until we are in *state*."""
         wait_until(
             lambda: [entered for entered, _ in self.states(duel)[-1:]] == [state],
@@ -309,10 +309,10 @@ class Match:
 
         Both are looked for from the time of day *after* on.
         """
-        new = THEIRS if old == OURS else OURS
+        new = THEIRS if old == OWN else OWN
         (first, packet), *_ = self.adverts(duel, new, since=after)
         last, _ = [each for each in self.adverts(duel, old) if each[0] < first][-1]
-        assert packet.message.priority == (duel.theirs if new == THEIRS else duel.ours)
+        assert packet.message.priority == (duel.theirs if new == THEIRS else duel.own)
         # A turn of the loop takes the time before it takes the packets
         assert expected - 0.01 < first - last < 2 * expected + SLACK, (duel.name, first - last)
 
@@ -322,19 +322,19 @@ class Match:
         Unless it is to come *once*, more of them may follow, as they do where an advert of the old
         master crossed our first one, or came while our addresses were added.
         """
-        (first, _), *_ = self.adverts(duel, OURS, since=after)
+        (first, _), *_ = self.adverts(duel, OWN, since=after)
         took, unit = self.events(duel, "vips_held")[-1].fields["took"].split()
         began = first - float(took) * {"ms": 0.001, "s": 1.0}[unit]
         once = once and not self.adverts(duel, THEIRS, since=began)
         repeat = AnnounceSpec().repeat
 
         def burst(vip: Address) -> list[float]:
-            told = [
+            logged = [
                 frame.at - first for frame in self.announcements(vip)
-                if frame.host == OURS and frame.at >= after
+                if frame.host == OWN and frame.at >= after
             ]  # fmt: skip
-            assert all(at > 0 for at in told), (duel.name, told)
-            return [at for at in told if at < AnnounceSpec().delay / 2]
+            assert all(at > 0 for at in logged), (duel.name, logged)
+            return [at for at in logged if at < AnnounceSpec().delay / 2]
 
         wait_until(
             lambda: all(len(burst(vip)) >= repeat for vip in duel.vips), f"{duel.name}: no burst"
@@ -382,12 +382,12 @@ class Match:
 
     def story(self) -> str:
         """Return the logs of lvskeeper and keepalived, to explain a failure."""
-        ours = "\n".join(
-            " ".join([told.name, *(f"{k}={v}" for k, v in told.fields.items())])
+        own = "\n".join(
+            " ".join([logged.name, *(f"{k}={v}" for k, v in logged.fields.items())])
             for run in self._runs
-            for told in run.logged
+            for logged in run.logged
         )
-        return f"{ours}\n{self.keepalived.log()}"
+        return f"{own}\n{self.keepalived.log()}"
 
     def kill(self) -> None:
         """Leave nothing of our daemons behind."""

@@ -28,7 +28,7 @@ from lvskeeper.vrrp.validate import Received, received_ipv4, received_ipv6
 BRIDGE: Final = "br0"
 SECOND: Final = "eth1"
 """Device of the routers on their second link."""
-OURS, THEIRS = "ours", "theirs"
+OWN, THEIRS = "ours", "theirs"
 """The two routers, and the bridge's ports to them."""
 PATIENCE: Final = 12.0
 """Seconds that anything may take."""
@@ -112,7 +112,7 @@ class Wire:
                 self._idle.set()
                 continue
             data, ancillary, _, sender = self._socket.recvmsg(2048, 64)
-            if sender[0] not in {OURS, THEIRS} or sender[2] == socket.PACKET_OUTGOING:
+            if sender[0] not in {OWN, THEIRS} or sender[2] == socket.PACKET_OUTGOING:
                 continue
             if what := _read(data):
                 seconds, nanoseconds = _TIMESPEC.unpack(ancillary[0][2])
@@ -135,7 +135,7 @@ class Wire:
 class Lan:
     """The namespaces; the third host is the bridge itself."""
 
-    ours: Namespace
+    own: Namespace
     theirs: Namespace
     third: Namespace
     wire: Wire
@@ -145,7 +145,7 @@ class Lan:
         """Return which of the two routers have *address*."""
         text = format_address(address)
         found = []
-        for name, host in ((OURS, self.ours), (THEIRS, self.theirs)):
+        for name, host in ((OWN, self.own), (THEIRS, self.theirs)):
             shown = json.loads(host.run(["ip", "-j", "address", "show"]).stdout)
             if any(info.get("local") == text for link in shown for info in link["addr_info"]):
                 found.append(name)
@@ -197,29 +197,29 @@ def lan(*, second_link: bool = False) -> Iterator[Lan]:
     prefix = netns.laboratory_prefix()
     hosts = [Namespace(f"{prefix}-{name}") for name in ("a", "b", "c")]
     names = [host.name for host in hosts]
-    ours, theirs, third = hosts
+    own, theirs, third = hosts
     wire = None
     try:
         netns.run_ip(batch=[f"netns add {name}" for name in names])
         netns.run_ip(batch=[
             f"link add {DEVICE} netns {name} type veth peer {port} netns {third.name}"
-            for name, port in zip(names[:2], (OURS, THEIRS), strict=True)
+            for name, port in zip(names[:2], (OWN, THEIRS), strict=True)
         ])  # fmt: skip
         third.ip(
             "link set lo up",
             f"link add {BRIDGE} type bridge mcast_snooping 0 forward_delay 0",
-            *(f"link set {port} master {BRIDGE} up" for port in (OURS, THEIRS)),
+            *(f"link set {port} master {BRIDGE} up" for port in (OWN, THEIRS)),
             f"link set {BRIDGE} up",
             f"addr add 192.0.2.3/24 dev {BRIDGE}",
             f"addr add 2001:db8::3/64 dev {BRIDGE} nodad",
         )
-        for number, host in enumerate((ours, theirs), 1):
+        for number, host in enumerate((own, theirs), 1):
             prepare_device(host, number)
-        ours.ip(f"addr add 192.0.2.11/24 dev {DEVICE}")
+        own.ip(f"addr add 192.0.2.11/24 dev {DEVICE}")
         if second_link:
-            _link_again(ours, theirs, third)
+            _link_again(own, theirs, third)
         wire = Wire(third)
-        made = Lan(ours, theirs, third, wire, {_mac(ours): OURS, _mac(theirs): THEIRS})
+        made = Lan(own, theirs, third, wire, {_mac(own): OWN, _mac(theirs): THEIRS})
         wait_until(lambda: _forwards(third), "the bridge does not forward")
         yield made
     finally:
@@ -230,9 +230,9 @@ def lan(*, second_link: bool = False) -> Iterator[Lan]:
             host.reap()
 
 
-def _link_again(ours: Namespace, theirs: Namespace, third: Namespace) -> None:
+def _link_again(own: Namespace, theirs: Namespace, third: Namespace) -> None:
     third.ip(f"link add {BRIDGE}b type bridge mcast_snooping 0 forward_delay 0")
-    for number, (host, port) in enumerate(((ours, OURS), (theirs, THEIRS)), 1):
+    for number, (host, port) in enumerate(((own, OWN), (theirs, THEIRS)), 1):
         third.ip(f"link add {port}b type veth peer {SECOND} netns {host.name}")
         third.ip(f"link set {port}b master {BRIDGE}b up")
         host.ip(f"link set {SECOND} up", f"addr add 198.51.100.{number}/24 dev {SECOND}")

@@ -67,7 +67,9 @@ def inside(host: Namespace) -> Iterator[Interface]:
         yield find_interface(DEVICE)
 
 
-def heard(receiver: Receiver, count: int, *, seconds: float = 5.0) -> list[Received | Reject]:
+def receive_packets(
+    receiver: Receiver, count: int, *, seconds: float = 5.0
+) -> list[Received | Reject]:
     """Return at least *count* packets, or what came within *seconds*."""
     found: list[Received | Reject] = []
     until = time.monotonic() + seconds

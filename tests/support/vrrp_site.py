@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from support.vrrp_lan import OURS, PATIENCE, PROMPT, Announced, Lan, lan, wait_until
+from support.vrrp_lan import OWN, PATIENCE, PROMPT, Announced, Lan, lan, wait_until
 from support.vrrp_net import DEVICE
 
 from lvskeeper.lab.daemon import Daemon, LoggedEvent
@@ -51,10 +51,10 @@ class Site:
         return mark
 
     def wait(
-        self, state: str, *, since: float = float("-inf"), name: str = "one", who: str = OURS
+        self, state: str, *, since: float = float("-inf"), name: str = "one", who: str = OWN
     ) -> LoggedEvent:
         """Wait until an instance of the daemon, or of the peer, enters *state*."""
-        daemon = self.daemon if who == OURS else self.peer
+        daemon = self.daemon if who == OWN else self.peer
         return daemon.wait_for(
             "vrrp_state_changed", since=since, timeout=PATIENCE, instance=name, new=state
         )
@@ -82,10 +82,10 @@ class Site:
 
     def addresses(self, device: str = DEVICE) -> dict[str, Any]:
         """Return what the kernel says of each address of our *device*."""
-        shown = self.lan.ours.run(["ip", "-j", "address", "show", "dev", device]).stdout
+        shown = self.lan.own.run(["ip", "-j", "address", "show", "dev", device]).stdout
         return {info["local"]: info for info in json.loads(shown)[0]["addr_info"]}
 
-    def announcements(self, *, since: float, vip: str = VIP, host: str = OURS) -> list[float]:
+    def announcements(self, *, since: float, vip: str = VIP, host: str = OWN) -> list[float]:
         """Return when *host* announced *vip* to the neighbours, from the time of day *since* on."""
         address = parse_address(vip)
         return [
@@ -94,7 +94,7 @@ class Site:
             and isinstance(frame.what, Announced) and frame.what.address == address
         ]  # fmt: skip
 
-    def priorities(self, *, since: float, vrid: int = 5, host: str = OURS) -> list[int]:
+    def priorities(self, *, since: float, vrid: int = 5, host: str = OWN) -> list[int]:
         """Return the priorities in the adverts of *host* since a time of day."""
         return [
             frame.what.message.priority for frame in self.lan.wire.settled()
@@ -105,8 +105,8 @@ class Site:
     def story(self) -> str:
         """Return the logs of the daemons."""
         return "\n".join(
-            " ".join([told.name, *(f"{k}={v}" for k, v in told.fields.items())])
-            for told in [*self.daemon.logged, *self.peer.logged]
+            " ".join([event.name, *(f"{k}={v}" for k, v in event.fields.items())])
+            for event in [*self.daemon.logged, *self.peer.logged]
         )
 
 
@@ -115,7 +115,7 @@ def site(folder: Path, here: str, there: str = "") -> Iterator[Site]:
     """Yield the site with our daemon and one at the peer's place, neither of them started."""
     with lan() as net, ExitStack() as stack:
         daemons = []
-        for name, host, text in (("here", net.ours, here), ("there", net.theirs, there)):
+        for name, host, text in (("here", net.own, here), ("there", net.theirs, there)):
             file = folder / f"{name}.conf"
             file.write_text(PROMPT + text)
             daemons.append(stack.enter_context(Daemon(host, file, folder / f"run-{name}")))

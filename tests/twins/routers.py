@@ -48,8 +48,8 @@ async def route(file: Path, folder: Path) -> None:
                 case _:
                     pass
 
-        ours, theirs = socket.socketpair()
-        channel, other = await Channel.connect(ours), await Channel.connect(theirs)
+        own_end, theirs = socket.socketpair()
+        channel, other = await Channel.connect(own_end), await Channel.connect(theirs)
         role = asyncio.create_task(RouterRole(other, folder / "run", emit).run())
         stop = asyncio.Event()
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)

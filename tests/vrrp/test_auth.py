@@ -71,9 +71,9 @@ def test_a_longer_secret_is_an_error_and_none_is_shown() -> None:
 
 @pytest.mark.parametrize("secret", [b"", b"s3cre", b"s3cret!", b"S3cret"])
 def test_only_the_same_password_is_known(secret: bytes) -> None:
-    ours = Authentication(AuthKind.PASS, b"s3cret")
-    assert ours.knows(ours.data)
-    assert not ours.knows(Authentication(AuthKind.PASS, secret).data)
+    own = Authentication(AuthKind.PASS, b"s3cret")
+    assert own.knows(own.data)
+    assert not own.knows(Authentication(AuthKind.PASS, secret).data)
 
 
 def test_sequence_numbers_only_grow() -> None:

@@ -30,10 +30,10 @@ def router(*, tracks: tuple[Track, ...] = (), weights: bool = False) -> Router:
 
 
 def run(made: Router, until: float) -> list[fx.Effect]:
-    told: list[fx.Effect] = []
+    effects: list[fx.Effect] = []
     while made.deadline() <= until:
-        told += made.on_timer(made.deadline())
-    return told
+        effects += made.on_timer(made.deadline())
+    return effects
 
 
 def states(made: Router) -> list[str]:
@@ -46,11 +46,11 @@ def test_all_members_are_master_when_all_want_it() -> None:
     run(made, 104.0)
     assert made.instances[KEY].wants
     assert states(made) == ["BACKUP", "BACKUP"]
-    told = run(made, 106.0)
+    effects = run(made, 106.0)
     assert states(made) == ["MASTER", "MASTER"]
-    changes = [e for e in told if isinstance(e, fx.StateChanged) and e.key != ALONE]
+    changes = [e for e in effects if isinstance(e, fx.StateChanged) and e.key != ALONE]
     assert [e.cause for e in changes] == [Cause.SILENCE, Cause.SILENCE]
-    assert fx.GroupChanged("G", State.BACKUP, State.MASTER) in told
+    assert fx.GroupChanged("G", State.BACKUP, State.MASTER) in effects
 
 
 def test_members_that_take_over_together_report_a_resignation() -> None:
@@ -58,9 +58,9 @@ def test_members_that_take_over_together_report_a_resignation() -> None:
     for key in (KEY, OTHER):
         made.on_advert(key, advert(200), HIGH, 102.0)
         made.on_advert(key, advert(0), HIGH, 102.5)
-    told = run(made, 104.0)
+    effects = run(made, 104.0)
     assert states(made) == ["MASTER", "MASTER"]
-    changes = [e for e in told if isinstance(e, fx.StateChanged) and e.key != ALONE]
+    changes = [e for e in effects if isinstance(e, fx.StateChanged) and e.key != ALONE]
     assert [e.cause for e in changes] == [Cause.PRIORITY_ZERO, Cause.PRIORITY_ZERO]
 
 
@@ -77,18 +77,18 @@ def test_a_master_whose_advert_arrives_while_others_are_awaited_is_followed() ->
 def test_a_member_that_yields_takes_the_others_along_without_a_resignation() -> None:
     made = router()
     run(made, 104.0)
-    told = made.on_advert(KEY, advert(200), HIGH, 104.5)
+    effects = made.on_advert(KEY, advert(200), HIGH, 104.5)
     assert states(made) == ["BACKUP", "BACKUP"]
-    assert not any(isinstance(e, fx.SendAdvert) for e in told)
-    assert [e.key for e in told if isinstance(e, fx.ReleaseAddresses)] == [KEY, OTHER]
+    assert not any(isinstance(e, fx.SendAdvert) for e in effects)
+    assert [e.key for e in effects if isinstance(e, fx.ReleaseAddresses)] == [KEY, OTHER]
 
 
 def test_a_fault_of_one_is_a_fault_of_all_until_it_heals() -> None:
     made = router()
     run(made, 104.0)
-    told = made.on(KEY, ev.Faulted(DOWN), 104.5)
+    effects = made.on(KEY, ev.Faulted(DOWN), 104.5)
     assert states(made) == ["FAULT", "FAULT"]
-    assert fx.SendAdvert(OTHER, 0) in told
+    assert fx.SendAdvert(OTHER, 0) in effects
     assert [str(f) for f in made.instances[OTHER].faults] == ["member of sync group in fault (G)"]
     made.on(KEY, ev.Healed(DOWN), 105.0)
     assert states(made) == ["BACKUP", "BACKUP"]
@@ -108,15 +108,15 @@ def test_two_faults_heal_only_together() -> None:
 def test_a_defence_announces_the_other_members_too() -> None:
     made = router()
     run(made, 104.0)
-    told = made.on_advert(KEY, advert(50), LOW, 104.5)
-    assert fx.Announce(OTHER, Occasion.LOWER_PRIORITY) in told
+    effects = made.on_advert(KEY, advert(50), LOW, 104.5)
+    assert fx.Announce(OTHER, Occasion.LOWER_PRIORITY) in effects
 
 
 def test_a_clean_stop_resigns_everywhere() -> None:
     made = router()
     run(made, 104.0)
-    told = made.stop(104.5)
-    assert {e.key for e in told if e in {fx.SendAdvert(k, 0) for k in (KEY, OTHER, ALONE)}
+    effects = made.stop(104.5)
+    assert {e.key for e in effects if e in {fx.SendAdvert(k, 0) for k in (KEY, OTHER, ALONE)}
             and isinstance(e, fx.SendAdvert)} == {KEY, OTHER, ALONE}  # fmt: skip
     assert made.deadline() == inf
 
@@ -198,9 +198,9 @@ def test_a_reload_stops_what_is_gone_and_starts_what_is_new() -> None:
     made = router()
     run(made, 104.0)
     new = InstanceKey("eth3", 4, 54)
-    told = made.reload([spec(), spec(key=new)], [], 104.2)
-    assert fx.SendAdvert(OTHER, 0) in told
-    assert fx.ReleaseAddresses(ALONE) in told
+    effects = made.reload([spec(), spec(key=new)], [], 104.2)
+    assert fx.SendAdvert(OTHER, 0) in effects
+    assert fx.ReleaseAddresses(ALONE) in effects
     assert set(made.instances) == {KEY, new}
     assert made.instances[KEY].state is State.MASTER
     assert made.instances[new].state is State.BACKUP
@@ -229,8 +229,8 @@ def test_another_version_is_another_instance() -> None:
     made = Router([spec()])
     made.start(100.0)
     run(made, 104.0)
-    told = made.reload([spec(version=2)], [], 104.2)
-    assert fx.SendAdvert(KEY, 0) in told
+    effects = made.reload([spec(version=2)], [], 104.2)
+    assert fx.SendAdvert(KEY, 0) in effects
     assert made.instances[KEY].state is State.BACKUP
 
 
@@ -248,8 +248,8 @@ def test_all_that_expire_together_look_at_the_sockets_once() -> None:
 NEW = InstanceKey("eth3", 4, 54)
 
 
-def group_changes(told: list[fx.Effect]) -> list[fx.Effect]:
-    return [effect for effect in told if isinstance(effect, fx.GroupChanged)]
+def group_changes(effects: list[fx.Effect]) -> list[fx.Effect]:
+    return [effect for effect in effects if isinstance(effect, fx.GroupChanged)]
 
 
 def joined() -> Router:
@@ -257,44 +257,44 @@ def joined() -> Router:
     made = router()
     run(made, 104.0)
     specs = [spec(), spec(key=OTHER), spec(key=ALONE), spec(key=NEW)]
-    told = made.reload(specs, [GroupSpec("G", (KEY, OTHER, NEW))], 104.2)
+    effects = made.reload(specs, [GroupSpec("G", (KEY, OTHER, NEW))], 104.2)
     assert states(made) == ["MASTER", "MASTER"]
-    assert group_changes(told) == []
+    assert group_changes(effects) == []
     assert made.instances[NEW].state is State.BACKUP
     return made
 
 
 def test_a_new_member_joins_masters_after_its_own_silence() -> None:
     made = joined()
-    told = run(made, 108.0)
+    effects = run(made, 108.0)
     assert made.instances[NEW].state is State.MASTER
     assert states(made) == ["MASTER", "MASTER"]
-    assert [e.key for e in told if isinstance(e, fx.StateChanged)] == [NEW]
-    assert group_changes(told) == []
+    assert [e.key for e in effects if isinstance(e, fx.StateChanged)] == [NEW]
+    assert group_changes(effects) == []
 
 
 def test_a_member_added_while_another_one_joins_does_the_same() -> None:
     made = joined()
     newest = InstanceKey("eth4", 4, 55)
     specs = [spec(key=key) for key in (KEY, OTHER, NEW, newest)]
-    told = made.reload(specs, [GroupSpec("G", (KEY, OTHER, NEW, newest))], 104.4)
-    told += run(made, 110.0)
+    effects = made.reload(specs, [GroupSpec("G", (KEY, OTHER, NEW, newest))], 104.4)
+    effects += run(made, 110.0)
     assert {one.state for one in made.instances.values()} == {State.MASTER}
     assert states(made) == ["MASTER", "MASTER"]
-    assert group_changes(told) == []
+    assert group_changes(effects) == []
 
 
 def test_a_new_member_that_waits_for_a_result_leaves_the_masters_alone() -> None:
     made = router()
     run(made, 104.0)
     specs = [spec(), spec(key=OTHER), spec(key=NEW, tracks=(Track(SCRIPT),))]
-    told = made.reload(specs, [GroupSpec("G", (KEY, OTHER, NEW))], 104.2)
-    told += run(made, 110.0)
+    effects = made.reload(specs, [GroupSpec("G", (KEY, OTHER, NEW))], 104.2)
+    effects += run(made, 110.0)
     assert (*states(made), made.instances[NEW].state) == ("MASTER", "MASTER", State.INIT)
-    told += made.on_status(SCRIPT, WELL, 111.0)
-    told += run(made, 115.0)
+    effects += made.on_status(SCRIPT, WELL, 111.0)
+    effects += run(made, 115.0)
     assert made.instances[NEW].state is State.MASTER
-    assert group_changes(told) == []
+    assert group_changes(effects) == []
 
 
 def test_a_new_member_whose_result_is_bad_takes_the_masters_along() -> None:
@@ -302,15 +302,15 @@ def test_a_new_member_whose_result_is_bad_takes_the_masters_along() -> None:
     run(made, 104.0)
     specs = [spec(), spec(key=OTHER), spec(key=NEW, tracks=(Track(SCRIPT),))]
     made.reload(specs, [GroupSpec("G", (KEY, OTHER, NEW))], 104.2)
-    told = made.on_status(SCRIPT, FAILED, 105.0)
+    effects = made.on_status(SCRIPT, FAILED, 105.0)
     assert states(made) == ["FAULT", "FAULT"]
-    assert group_changes(told) == [fx.GroupChanged("G", State.MASTER, State.FAULT)]
+    assert group_changes(effects) == [fx.GroupChanged("G", State.MASTER, State.FAULT)]
 
 
 def test_a_new_member_that_finds_a_master_takes_the_others_along() -> None:
     made = joined()
-    told = made.on_advert(NEW, advert(200), HIGH, 104.5)
-    assert group_changes(told) == [fx.GroupChanged("G", State.MASTER, State.BACKUP)]
+    effects = made.on_advert(NEW, advert(200), HIGH, 104.5)
+    assert group_changes(effects) == [fx.GroupChanged("G", State.MASTER, State.BACKUP)]
     assert states(made) == ["BACKUP", "BACKUP"]
     assert made.instances[NEW].state is State.BACKUP
 

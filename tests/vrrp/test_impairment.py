@@ -1,7 +1,7 @@
 """A fault that all routers may have: an impaired instance serves while no healthy router does."""
 
 import pytest
-from support.vrrp import HIGH, KEY, LOW, OURS, advert, backup, expire, master, spec
+from support.vrrp import HIGH, KEY, LOW, OWN_IP, advert, backup, expire, master, spec
 
 from lvskeeper.vrrp import effects as fx
 from lvskeeper.vrrp import events as ev
@@ -37,14 +37,14 @@ def offering() -> Instance:
 def test_it_keeps_the_addresses_where_no_healthy_router_takes_them() -> None:
     vi = offering()
     began = vi.since
-    told: list[tuple[float, int]] = []
+    reported: list[tuple[float, int]] = []
     while vi.deadline() < began + OFFER_PAUSE + 4:
         at = vi.deadline()
-        told += [(at - began, priority) for priority in sent(expire(vi))]
+        reported += [(at - began, priority) for priority in sent(expire(vi))]
     assert vi.state is State.MASTER
-    assert [priority for _, priority in told] == [*[1] * 10, 0, 1, 1]
+    assert [priority for _, priority in reported] == [*[1] * 10, 0, 1, 1]
     # A healthy router needs up to 255/256 s after priority 0
-    assert told[0][0] == pytest.approx(1.496, abs=0.001)
+    assert reported[0][0] == pytest.approx(1.496, abs=0.001)
 
 
 @pytest.mark.parametrize(("priority", "source"), [(1, LOW), (1, HIGH), (100, LOW)])
@@ -131,6 +131,6 @@ def test_a_member_without_addresses_leaves_the_others_their_addresses() -> None:
 
 
 def test_alone_an_instance_without_addresses_is_in_fault() -> None:
-    vi = backup(spec(source=OURS))
+    vi = backup(spec(source=OWN_IP))
     vi.on(ev.Faulted(NOTHING), 101.0)
     assert vi.state is State.FAULT

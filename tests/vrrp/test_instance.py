@@ -3,7 +3,7 @@
 from typing import Any, get_args
 
 import pytest
-from support.vrrp import HIGH, KEY, LOW, OURS, advert, backup, expire, master, spec
+from support.vrrp import HIGH, KEY, LOW, OWN_IP, advert, backup, expire, master, spec
 
 from lvskeeper.units import NO_ADDRESS, Address
 from lvskeeper.vrrp import effects as fx
@@ -65,7 +65,7 @@ def changed(old: State, new: State, cause: Cause, **values: Any) -> fx.StateChan
     return fx.StateChanged(KEY, old, new, cause, values.pop("priority", 100), **values)
 
 
-def heard(priority: int, source: Address) -> ev.AdvertHeard:
+def advert_from(priority: int, source: Address) -> ev.AdvertHeard:
     return ev.AdvertHeard(advert(priority), source)
 
 
@@ -76,7 +76,7 @@ INIT, B, M, F = State.INIT, State.BACKUP, State.MASTER, State.FAULT
 
 CASES: list[tuple[State, ev.Event, State, list[Any]]] = [
     (INIT, ev.Stopped(), INIT, [changed(INIT, INIT, Cause.STOP)]),
-    (INIT, heard(200, HIGH), INIT, []),
+    (INIT, advert_from(200, HIGH), INIT, []),
     (INIT, ev.MasterLost(HIGH, 100.0), INIT, []),
     (INIT, ev.Faulted(DOWN), F, [fx.FaultsChanged, changed(INIT, F, Cause.START)]),
     (INIT, ev.Healed(DOWN), INIT, []),
@@ -90,12 +90,12 @@ CASES: list[tuple[State, ev.Event, State, list[Any]]] = [
     (INIT, ev.LoopStalled(3), INIT, []),
     (INIT, ev.Reconfigured(spec(), GOOD), B, [changed(INIT, B, Cause.START)]),
     (B, ev.Stopped(), INIT, [changed(B, INIT, Cause.STOP)]),
-    (B, heard(200, HIGH), B, [fx.MasterLearned(KEY, HIGH, 200, NO_ADDRESS)]),
-    (B, heard(100, LOW), B, [fx.MasterLearned(KEY, LOW, 100, NO_ADDRESS)]),
-    (B, heard(50, HIGH), B, [fx.LowerDiscarded(KEY, HIGH, 50)]),
+    (B, advert_from(200, HIGH), B, [fx.MasterLearned(KEY, HIGH, 200, NO_ADDRESS)]),
+    (B, advert_from(100, LOW), B, [fx.MasterLearned(KEY, LOW, 100, NO_ADDRESS)]),
+    (B, advert_from(50, HIGH), B, [fx.LowerDiscarded(KEY, HIGH, 50)]),
     (B, ev.MasterLost(HIGH, 100.0), B, []),
     (B, ev.AddressesElsewhere(200.0), B, []),
-    (B, heard(0, HIGH), B, [fx.PeerResigned(KEY, HIGH, obeyed=True)]),
+    (B, advert_from(0, HIGH), B, [fx.PeerResigned(KEY, HIGH, obeyed=True)]),
     (
         B,
         ev.TimerFired(),
@@ -121,21 +121,31 @@ CASES: list[tuple[State, ev.Event, State, list[Any]]] = [
     (M, ev.Stopped(), INIT, [RESIGN, RELEASE, changed(M, INIT, Cause.STOP)]),
     (
         M,
-        heard(200, LOW),
+        advert_from(200, LOW),
         B,
         [RELEASE, changed(M, B, Cause.HIGHER_PRIORITY, peer=LOW, peer_priority=200)],
     ),
     (
         M,
-        heard(100, HIGH),
+        advert_from(100, HIGH),
         B,
         [RELEASE, changed(M, B, Cause.HIGHER_ADDRESS, peer=HIGH, peer_priority=100)],
     ),
-    (M, heard(100, LOW), M, [fx.ContentionBegan, fx.LowerHeard(KEY, LOW, 100), SEND, LOWER_PRIO]),
-    (M, heard(50, HIGH), M, [fx.ContentionBegan, fx.LowerHeard(KEY, HIGH, 50), SEND, LOWER_PRIO]),
-    (M, heard(100, OURS), M, [fx.OwnAddressHeard(KEY)]),
+    (
+        M,
+        advert_from(100, LOW),
+        M,
+        [fx.ContentionBegan, fx.LowerHeard(KEY, LOW, 100), SEND, LOWER_PRIO],
+    ),
+    (
+        M,
+        advert_from(50, HIGH),
+        M,
+        [fx.ContentionBegan, fx.LowerHeard(KEY, HIGH, 50), SEND, LOWER_PRIO],
+    ),
+    (M, advert_from(100, OWN_IP), M, [fx.OwnAddressHeard(KEY)]),
     (M, ev.MasterLost(HIGH, 100.0), M, []),
-    (M, heard(0, HIGH), M, [fx.PeerResigned(KEY, HIGH, obeyed=False), SEND]),
+    (M, advert_from(0, HIGH), M, [fx.PeerResigned(KEY, HIGH, obeyed=False), SEND]),
     (M, ev.TimerFired(), M, [SEND]),
     (M, ev.Faulted(DOWN), F, [fx.FaultsChanged, RESIGN, RELEASE, changed(M, F, Cause.FAULT)]),
     (M, ev.Healed(DOWN), M, []),
@@ -157,7 +167,7 @@ CASES: list[tuple[State, ev.Event, State, list[Any]]] = [
     (M, ev.LoopStalled(3), M, []),
     (M, ev.Reconfigured(spec(), GOOD), M, []),
     (F, ev.Stopped(), INIT, [changed(F, INIT, Cause.STOP)]),
-    (F, heard(200, HIGH), F, []),
+    (F, advert_from(200, HIGH), F, []),
     (F, ev.MasterLost(HIGH, 100.0), F, []),
     (F, ev.Faulted(Fault(FaultKind.NO_SOCKET)), F, [fx.FaultsChanged]),
     (F, ev.Faulted(IMPAIRED), F, [fx.ImpairmentsChanged, fx.PriorityChanged]),
@@ -180,10 +190,12 @@ CASES: list[tuple[State, ev.Event, State, list[Any]]] = [
 )
 def test_transition(state: State, event: ev.Event, to: State, effects: list[Any]) -> None:
     vi = in_state(state)
-    told = play(vi, event)
+    emitted = play(vi, event)
     assert vi.state is to
     assert to in TRANSITIONS[state, type(event)].to
-    assert [type(e) if x is type(e) else e for e, x in zip(told, effects, strict=True)] == effects
+    assert [
+        type(e) if x is type(e) else e for e, x in zip(emitted, effects, strict=True)
+    ] == effects
     assert (vi.deadline() < float("inf")) == (to in {B, M})
 
 
@@ -256,7 +268,7 @@ def test_no_source_address_is_a_fault_that_heals() -> None:
     vi.on(ev.Started(), 100.0)
     assert vi.state is F
     assert [str(fault) for fault in vi.faults] == ["no source address"]
-    vi.on(ev.SourceChanged(OURS), 101.0)
+    vi.on(ev.SourceChanged(OWN_IP), 101.0)
     assert vi.state is B
 
 

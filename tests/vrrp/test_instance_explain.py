@@ -41,7 +41,7 @@ def test_master() -> None:
 
 
 @pytest.mark.parametrize(
-    ("made", "priority", "told"),
+    ("made", "priority", "explanation"),
     [
         (spec(), 200, "our priority is 100"),
         (spec(preempt=False), 50, "our priority is 100, higher, but nopreempt lets it be"),
@@ -52,14 +52,14 @@ def test_master() -> None:
         ),
     ],
 )
-def test_backup(made: InstanceSpec, priority: int, told: str) -> None:
+def test_backup(made: InstanceSpec, priority: int, explanation: str) -> None:
     vi = backup(made)
     assert (
         explain(vi, 100.0) == "BACKUP: our priority is 100, no master is heard; takes over in 3.6 s"
     )
     vi.on_advert(advert(priority), HIGH, 101.0)
     assert explain(vi, 101.5) == (
-        f"BACKUP: 192.0.2.3 is master with priority {priority}, heard 500 ms ago; {told}; "
+        f"BACKUP: 192.0.2.3 is master with priority {priority}, heard 500 ms ago; {explanation}; "
         "takes over in 3.1 s unless it advertises"
     )
 

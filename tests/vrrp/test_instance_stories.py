@@ -1,7 +1,7 @@
 """Stalls, contention, two owners, preemption: the ways in which pairs go wrong in real life."""
 
 import pytest
-from support.vrrp import HIGH, KEY, LOW, OURS, advert, backup, expire, master, spec
+from support.vrrp import HIGH, KEY, LOW, OWN_IP, advert, backup, expire, master, spec
 
 from lvskeeper.units import parse_address
 from lvskeeper.vrrp import effects as fx
@@ -93,16 +93,16 @@ def test_a_thawed_master_looks_first_and_announces_again() -> None:
 
 def test_a_thawed_master_whose_socket_holds_a_resignation_announces_too() -> None:
     vi = master(spec(priority=200))
-    told = vi.on_advert(advert(0), LOW, vi.deadline() + 5)
-    assert fx.Announce(KEY, Occasion.STALL) in told
+    emitted = vi.on_advert(advert(0), LOW, vi.deadline() + 5)
+    assert fx.Announce(KEY, Occasion.STALL) in emitted
 
 
 def test_a_thawed_master_yields_to_the_stronger_one_in_its_socket() -> None:
     vi = master(spec())
     at = vi.deadline() + 5
     vi.on_timer(at)
-    told = vi.on_advert(advert(100), HIGH, at)
-    assert kinds(told) == [fx.ReleaseAddresses, fx.StateChanged]
+    emitted = vi.on_advert(advert(100), HIGH, at)
+    assert kinds(emitted) == [fx.ReleaseAddresses, fx.StateChanged]
     assert vi.on_timer(at) == []
 
 
@@ -127,11 +127,11 @@ def test_a_suspended_backup_restarts_its_timeout() -> None:
 
 def test_a_master_shows_who_claims_its_addresses_and_who_is_to_yield() -> None:
     vi = master(spec())
-    told = vi.on_advert(advert(50), HIGH, 110.0)
+    emitted = vi.on_advert(advert(50), HIGH, 110.0)
     contention = vi.contention
     assert contention is not None
-    assert told[0] == fx.ContentionBegan(KEY, contention)
-    assert (contention.stronger.address, contention.weaker.address) == (OURS, HIGH)
+    assert emitted[0] == fx.ContentionBegan(KEY, contention)
+    assert (contention.stronger.address, contention.weaker.address) == (OWN_IP, HIGH)
     assert contention.since == 110.0
     assert str(contention) == (
         "192.0.2.2 (priority 100, every 1 s) and 192.0.2.3 (priority 50, every 1 s): "
@@ -147,8 +147,8 @@ def test_contention_is_reported_once_and_ends_with_silence() -> None:
     assert vi.contention.why == "equal priority, higher address"
     ended: list[fx.ContentionEnded] = []
     while not ended and vi.deadline() < 130:
-        told = vi.on_timer(vi.deadline())
-        ended = [effect for effect in told if isinstance(effect, fx.ContentionEnded)]
+        emitted = vi.on_timer(vi.deadline())
+        ended = [effect for effect in emitted if isinstance(effect, fx.ContentionEnded)]
     assert ended[0].lasted == pytest.approx(5)
     assert vi.contention is None
 
@@ -164,19 +164,19 @@ def test_contention_ends_when_the_other_resigns_or_we_leave() -> None:
 def test_a_backup_sees_two_masters_that_advertise_by_turns() -> None:
     vi = backup(spec())
     turns = [(200, LOW), (150, HIGH), (200, LOW), (150, HIGH), (200, LOW)]
-    told = [vi.on_advert(advert(p), a, 100 + i / 2) for i, (p, a) in enumerate(turns)]
-    began = [e for effects in told for e in effects if isinstance(e, fx.ContentionBegan)]
+    emitted = [vi.on_advert(advert(p), a, 100 + i / 2) for i, (p, a) in enumerate(turns)]
+    began = [e for effects in emitted for e in effects if isinstance(e, fx.ContentionBegan)]
     assert len(began) == 1
     assert began[0].contention.weaker.address == HIGH
-    told += [vi.on_advert(advert(200), LOW, float(second)) for second in range(103, 110)]
-    assert fx.ContentionEnded in kinds([e for effects in told for e in effects])
+    emitted += [vi.on_advert(advert(200), LOW, float(second)) for second in range(103, 110)]
+    assert fx.ContentionEnded in kinds([e for effects in emitted for e in effects])
 
 
 def test_a_change_of_master_is_no_contention() -> None:
     vi = backup(spec())
     vi.on_advert(advert(200), LOW, 100.0)
-    told = vi.on_advert(advert(250), HIGH, 100.9)
-    assert told == [fx.MasterLearned(KEY, HIGH, 250, LOW)]
+    emitted = vi.on_advert(advert(250), HIGH, 100.9)
+    assert emitted == [fx.MasterLearned(KEY, HIGH, 250, LOW)]
     assert vi.contention is None
 
 
@@ -206,8 +206,8 @@ def test_a_lower_priority_without_an_answer() -> None:
 
 def test_a_last_advert_after_the_addresses_went() -> None:
     vi = master(spec(higher_prio_send_advert=True))
-    told = vi.on_advert(advert(200), HIGH, 110.0)
-    assert kinds(told) == [fx.ReleaseAddresses, fx.SendAdvert, fx.StateChanged]
+    emitted = vi.on_advert(advert(200), HIGH, 110.0)
+    assert kinds(emitted) == [fx.ReleaseAddresses, fx.SendAdvert, fx.StateChanged]
 
 
 def test_the_last_advert_of_a_master_that_yields_is_no_contention() -> None:
@@ -217,16 +217,16 @@ def test_the_last_advert_of_a_master_that_yields_is_no_contention() -> None:
     assert vi.on_advert(advert(50), LOW, vi.since + 0.01) == [
         fx.Announce(KEY, Occasion.LOWER_PRIORITY)
     ]
-    told = vi.on_advert(advert(50), LOW, vi.since + 0.5)
-    assert kinds(told)[:2] == [fx.ContentionBegan, fx.LowerHeard]
+    emitted = vi.on_advert(advert(50), LOW, vi.since + 0.5)
+    assert kinds(emitted)[:2] == [fx.ContentionBegan, fx.LowerHeard]
 
 
 def test_a_last_advert_that_comes_late_shows_a_second_master() -> None:
     vi = backup(spec())
     vi.on_advert(advert(50), LOW, 101.0)
     expire(vi)
-    told = vi.on_advert(advert(50), LOW, vi.since + 1.01)
-    assert kinds(told)[:2] == [fx.ContentionBegan, fx.LowerHeard]
+    emitted = vi.on_advert(advert(50), LOW, vi.since + 1.01)
+    assert kinds(emitted)[:2] == [fx.ContentionBegan, fx.LowerHeard]
 
 
 def test_a_third_router_follows_the_winner_after_the_last_advert_of_the_other() -> None:
@@ -238,8 +238,8 @@ def test_a_third_router_follows_the_winner_after_the_last_advert_of_the_other() 
     assert vi.master.address == HIGH
     assert vi.deadline() == pytest.approx(100.91 + 3.609375)
     assert vi.on_advert(advert(200), HIGH, 101.9) == []
-    told = vi.on_advert(advert(150), LOW, 102.0)
-    assert fx.ContentionBegan in kinds(told), "the other does not yield"
+    emitted = vi.on_advert(advert(150), LOW, 102.0)
+    assert fx.ContentionBegan in kinds(emitted), "the other does not yield"
 
 
 def test_who_yields_follows_the_interval_of_the_winner() -> None:
@@ -266,40 +266,40 @@ def test_complaints_come_once_a_peer_until_the_next_transition() -> None:
     assert fx.LowerDiscarded in kinds(vi.on_advert(advert(50), LOW, 101.0))
     assert vi.on_advert(advert(50), LOW, 102.0) == []
     vi = master(spec())
-    vi.on_advert(advert(100), OURS, 110.0)
-    assert vi.on_advert(advert(100), OURS, 111.0) == []
+    vi.on_advert(advert(100), OWN_IP, 110.0)
+    assert vi.on_advert(advert(100), OWN_IP, 111.0) == []
 
 
 def test_forged_peers_without_number_are_complained_of_up_to_a_limit() -> None:
     vi = backup(spec(preempt_delay=2.5))
     vi.on_advert(advert(50), LOW, 101.0)
     forged = [parse_address(f"198.51.100.{last}") for last in range(2 * MAX_COMPLAINTS)]
-    told = [kinds(vi.on_advert(advert(50), source, 104.0)) for source in forged]
-    assert told[:MAX_COMPLAINTS] == [[fx.PreemptDelayEnded, fx.LowerDiscarded]] * MAX_COMPLAINTS
-    assert told[MAX_COMPLAINTS:] == [[]] * MAX_COMPLAINTS
+    emitted = [kinds(vi.on_advert(advert(50), source, 104.0)) for source in forged]
+    assert emitted[:MAX_COMPLAINTS] == [[fx.PreemptDelayEnded, fx.LowerDiscarded]] * MAX_COMPLAINTS
+    assert emitted[MAX_COMPLAINTS:] == [[]] * MAX_COMPLAINTS
 
 
 def test_of_two_owners_the_higher_address_stays_for_a_while() -> None:
     vi = master(spec(priority=255, start=Start.MASTER))
     assert vi.deadline() == 101.0
-    told: list[fx.Effect] = []
+    emitted: list[fx.Effect] = []
     at = 101.0
     while vi.state is State.MASTER:
-        told += vi.on_timer(at)
-        told += vi.on_advert(advert(255), LOW, at + 0.5)
+        emitted += vi.on_timer(at)
+        emitted += vi.on_advert(advert(255), LOW, at + 0.5)
         at += 1
     assert at == pytest.approx(104.0)
-    assert fx.OwnerConflict(KEY, LOW) in told
+    assert fx.OwnerConflict(KEY, LOW) in emitted
     assert vi.priority == 254
     assert vi.on_advert(advert(255), LOW, at) == []
-    told = expire(vi)
-    assert told[1] == fx.SendAdvert(KEY, 255)
+    emitted = expire(vi)
+    assert emitted[1] == fx.SendAdvert(KEY, 255)
 
 
 def test_of_two_owners_the_lower_address_yields_at_once() -> None:
     vi = master(spec(priority=255, start=Start.MASTER))
-    told = vi.on_advert(advert(255), HIGH, 100.5)
-    assert kinds(told) == [fx.ReleaseAddresses, fx.StateChanged]
+    emitted = vi.on_advert(advert(255), HIGH, 100.5)
+    assert kinds(emitted) == [fx.ReleaseAddresses, fx.StateChanged]
     assert vi.priority == 255
 
 
@@ -315,9 +315,9 @@ def test_a_changed_priority_moves_the_running_timer() -> None:
     vi = backup(spec())
     vi.on_advert(advert(200), HIGH, 100.0)
     track = Track(TrackId(TrackKind.SCRIPT, "chk"), 50)
-    told = vi.on(ev.Judged(judge(100, [track], {track.id: Status(well=True)})), 101.0)
-    assert isinstance(told[0], fx.PriorityChanged)
-    assert (told[0].old, str(told[0].new)) == (100, "100 + 50 (script chk) = 150")
+    emitted = vi.on(ev.Judged(judge(100, [track], {track.id: Status(well=True)})), 101.0)
+    assert isinstance(emitted[0], fx.PriorityChanged)
+    assert (emitted[0].old, str(emitted[0].new)) == (100, "100 + 50 (script chk) = 150")
     assert vi.deadline() == pytest.approx(100 + 3 + 106 / 256)
 
 
@@ -340,6 +340,6 @@ def test_a_reload_keeps_a_learned_interval() -> None:
 def test_a_reloaded_master_informs_its_peers_at_once() -> None:
     vi = master(spec())
     now = vi.since + 0.5
-    told = vi.on(ev.Reconfigured(spec(priority=150), judge(150, (), {})), now)
-    assert kinds(told) == [fx.PriorityChanged]
+    emitted = vi.on(ev.Reconfigured(spec(priority=150), judge(150, (), {})), now)
+    assert kinds(emitted) == [fx.PriorityChanged]
     assert vi.on_timer(now) == [fx.SendAdvert(KEY, 150)]

@@ -42,8 +42,8 @@ def test_silence_is_judged_3_6094_s_after_the_last_advert() -> None:
     vi.on_advert(advert(200), HIGH, 100.0)
     assert vi.deadline() == pytest.approx(103.609375)
     assert vi.on_timer(103.609) == []
-    told = expire(vi)
-    assert told[:2] == [fx.HoldAddresses(KEY), fx.SendAdvert(KEY, 100)]
+    effects = expire(vi)
+    assert effects[:2] == [fx.HoldAddresses(KEY), fx.SendAdvert(KEY, 100)]
     assert vi.state is State.MASTER
     assert vi.deadline() == pytest.approx(104.609375)
 
@@ -116,8 +116,8 @@ def test_preempt_delay_counts_from_the_first_lower_advert() -> None:
     vi.on_advert(advert(50), LOW, 102.0)
     vi.on_advert(advert(50), LOW, 103.0)
     assert vi.deadline() == pytest.approx(106.609375)
-    told = vi.on_advert(advert(50), LOW, 104.0)
-    assert told == [fx.PreemptDelayEnded(KEY), fx.LowerDiscarded(KEY, LOW, 50)]
+    effects = vi.on_advert(advert(50), LOW, 104.0)
+    assert effects == [fx.PreemptDelayEnded(KEY), fx.LowerDiscarded(KEY, LOW, 50)]
     assert vi.deadline() == pytest.approx(106.609375)
 
 
@@ -139,8 +139,8 @@ def test_a_master_that_dies_within_the_preempt_delay_is_replaced_in_time() -> No
 @pytest.mark.parametrize("changes", [{"preempt": False}, {"start": Start.MASTER}])
 def test_preempt_delay_is_for_preempting_backups(changes: dict[str, object]) -> None:
     vi = backup(spec(preempt_delay=10, **changes))
-    told = vi.on_advert(advert(50), LOW, 101.0)
-    assert not any(isinstance(effect, fx.PreemptDelayStarted) for effect in told)
+    effects = vi.on_advert(advert(50), LOW, 101.0)
+    assert not any(isinstance(effect, fx.PreemptDelayStarted) for effect in effects)
 
 
 @given(st.lists(st.tuples(st.integers(0, 5), st.floats(0, 100) | st.just(inf))))

@@ -12,7 +12,7 @@ import pytest
 from support.keepalived_program import keepalived_version
 from support.stories import Story, side_by_side
 from support.vrrp_duel import Duel, Match, all_kinds, match
-from support.vrrp_lan import HAS_KEEPALIVED, OURS, THEIRS
+from support.vrrp_lan import HAS_KEEPALIVED, OWN, THEIRS
 from support.vrrp_net import HERE4
 
 from lvskeeper.units import format_address, parse_address
@@ -30,13 +30,13 @@ B, M = State.BACKUP, State.MASTER
 PREEMPTED: Final = [(B, "START"), (M, "SILENCE")]
 
 
-def ours_is_stronger(folder: Path) -> None:
+def lvskeeper_is_stronger(folder: Path) -> None:
     """We preempt, resign, preempt again, fall silent, and come back."""
     with match(all_kinds(200, 100), folder) as pair:
         pair.keepalived.start()
         pair.expect_their_start()
-        pair.start_ours()
-        pair.expect_master(OURS)
+        pair.start_lvskeeper()
+        pair.expect_master(OWN)
         for duel in pair.duels:
             assert pair.states(duel) == PREEMPTED
             # as a master, too, where an advert crossed our first one
@@ -44,13 +44,13 @@ def ours_is_stronger(folder: Path) -> None:
             assert lower.fields["peer"] == format_address(duel.peer)
             assert lower.fields["peer_priority"] == 100
             (held,) = pair.events(duel, "vips_held")
-            first, advert = pair.adverts(duel, OURS)[0]
+            first, advert = pair.adverts(duel, OWN)[0]
             assert advert.message.priority == 200
             assert first < held.at
             pair.expect_burst(duel, after=first)
         _resign(pair)
-        pair.start_ours()
-        pair.expect_master(OURS)
+        pair.start_lvskeeper()
+        pair.expect_master(OWN)
         _stand_still(pair)
 
 
@@ -60,10 +60,10 @@ def _resign(pair: Match) -> None:
     pair.expect_addresses(THEIRS)
     for duel in pair.duels:
         (released,) = pair.events(duel, "vips_released")
-        assert pair.adverts(duel, OURS)[-1][0] < released.at
+        assert pair.adverts(duel, OWN)[-1][0] < released.at
         assert pair.states(duel)[2:] == [(State.INIT, "STOP")]
-        assert pair.adverts(duel, OURS)[-1][1].message.priority == 0
-        pair.expect_gap(duel, OURS, after=now, expected=duel.skew(100))
+        assert pair.adverts(duel, OWN)[-1][1].message.priority == 0
+        pair.expect_gap(duel, OWN, after=now, expected=duel.skew(100))
 
 
 def _stand_still(pair: Match) -> None:
@@ -74,15 +74,15 @@ def _stand_still(pair: Match) -> None:
         pair.wait_for_theirs(duel, "MASTER")
     thawed = time.time()
     pair.daemon.thaw(frozen)
-    pair.expect_master(OURS)
+    pair.expect_master(OWN)
     for duel in pair.duels:
         assert pair.states(duel, since=since) == []
-        told = {event.name for event in pair.events(duel, since=since)}
-        assert {"vrrp_late", "vrrp_contention_began"} <= told, duel.name
+        logged = {event.name for event in pair.events(duel, since=since)}
+        assert {"vrrp_late", "vrrp_contention_began"} <= logged, duel.name
         # logged once per transition: an advert may have crossed lvskeeper's first
         assert pair.events(duel, "vrrp_lower_heard", state="MASTER"), duel.name
         assert pair.adverts(duel, THEIRS, since=now)[0][0] < thawed
-        pair.expect_gap(duel, OURS, after=now, expected=duel.down(100))
+        pair.expect_gap(duel, OWN, after=now, expected=duel.down(100))
         pair.expect_burst(duel, after=thawed, once=False)
 
 
@@ -91,12 +91,12 @@ def theirs_is_stronger(folder: Path) -> None:
     with match(all_kinds(100, 200), folder) as pair:
         pair.keepalived.start()
         pair.expect_their_start()
-        pair.start_ours()
+        pair.start_lvskeeper()
         time.sleep(4.5)  # more than any master-down time
         pair.expect_master(THEIRS)
         for duel in pair.duels:
             assert pair.states(duel) == [(B, "START")]
-            assert not pair.adverts(duel, OURS)
+            assert not pair.adverts(duel, OWN)
             peer = format_address(duel.peer)
             assert pair.events(duel, "vrrp_master_learned", master=peer, priority=200)
         _they_end_in_order(pair)
@@ -106,14 +106,14 @@ def theirs_is_stronger(folder: Path) -> None:
         for duel in pair.duels:
             assert pair.states(duel, since=since) == [(B, "HIGHER_PRIORITY")]
             assert len(pair.events(duel, "vips_released", since=since)) == 1
-            assert pair.adverts(duel, OURS)[-1][1].message.priority == 100
+            assert pair.adverts(duel, OWN)[-1][1].message.priority == 100
         _they_are_killed(pair)
 
 
 def _they_end_in_order(pair: Match) -> None:
     since, now = time.monotonic(), time.time()
     pair.keepalived.terminate()
-    pair.expect_ours_alone(clean=True)
+    pair.expect_lvskeeper_alone(clean=True)
     for duel in pair.duels:
         assert pair.states(duel, since=since) == [(M, "PRIORITY_ZERO")]
         peer = format_address(duel.peer)
@@ -126,7 +126,7 @@ def _they_end_in_order(pair: Match) -> None:
 def _they_are_killed(pair: Match) -> None:
     since, now = time.monotonic(), time.time()
     pair.keepalived.kill()
-    pair.expect_ours_alone(clean=False)
+    pair.expect_lvskeeper_alone(clean=False)
     for duel in pair.duels:
         assert pair.states(duel, since=since) == [(M, "SILENCE")]
         assert pair.adverts(duel, THEIRS)[-1][1].message.priority == 200
@@ -145,21 +145,21 @@ def preemption(folder: Path) -> None:
     with match((we_wait, they_wait, we_delay, they_delay, we_patient_too), folder) as pair:
         pair.keepalived.start()
         pair.expect_their_start()
-        pair.start_ours()
-        pair.expect_master(OURS, we_delay)
+        pair.start_lvskeeper()
+        pair.expect_master(OWN, we_delay)
         pair.expect_master(THEIRS, we_wait, they_wait, they_delay, we_patient_too)
         assert pair.states(we_delay) == PREEMPTED
         began, _ = pair.events(we_delay, "vrrp_preempt_delay")
         changed = pair.events(we_delay, "vrrp_state_changed")[-1].at
         assert 0.49 < changed - began.at < 0.5 + 2 * we_delay.down(200)
         assert len(pair.events(we_delay, "vrrp_preempt_delay", change="ended")) == 1
-        assert not pair.adverts(we_wait, OURS)
+        assert not pair.adverts(we_wait, OWN)
         pair.keepalived.terminate()
-        pair.expect_ours_alone(clean=True)
+        pair.expect_lvskeeper_alone(clean=True)
         now = time.time()
         pair.keepalived.start()
         pair.expect_master(THEIRS, they_delay)
-        pair.expect_master(OURS, we_wait, they_wait, we_delay, we_patient_too)
+        pair.expect_master(OWN, we_wait, they_wait, we_delay, we_patient_too)
         assert pair.adverts(they_delay, THEIRS, since=now)[0][0] - now > 1
         assert not pair.adverts(they_wait, THEIRS, since=now)
 
@@ -174,13 +174,13 @@ def owners(folder: Path) -> None:
     their_word = Duel("their_word", 7, 200, 100, there=("higher_prio_send_advert",))
     duels = (we_own, they_own, last_word, no_word, their_word)
     with match(duels, folder) as pair:
-        pair.start_ours()
-        pair.expect_ours_alone(clean=True)
-        start, taken = [told.at for told in pair.events(we_own, "vrrp_state_changed")]
+        pair.start_lvskeeper()
+        pair.expect_lvskeeper_alone(clean=True)
+        start, taken = [logged.at for logged in pair.events(we_own, "vrrp_state_changed")]
         assert taken - start < we_own.down(255)
         pair.keepalived.start()
         pair.expect_master(THEIRS, they_own, last_word, no_word)
-        pair.expect_master(OURS, we_own, their_word)
+        pair.expect_master(OWN, we_own, their_word)
         for duel in (they_own, last_word, no_word):
             assert pair.states(duel)[2:] == [(B, "HIGHER_PRIORITY")]
         assert not pair.daemon.events("vrrp_owner_conflict")
@@ -189,11 +189,11 @@ def owners(folder: Path) -> None:
         assert pair.daemon.stop() == 0
         pair.expect_addresses(THEIRS)
         now = time.time()
-        pair.start_ours()
-        pair.expect_master(OURS, we_own, their_word)
+        pair.start_lvskeeper()
+        pair.expect_master(OWN, we_own, their_word)
         assert len(pair.states(we_own)) == 2
         # Their last advert comes after our first one, and does not end our state
-        first, _ = pair.adverts(their_word, OURS, since=now)[0]
+        first, _ = pair.adverts(their_word, OWN, since=now)[0]
         assert pair.adverts(their_word, THEIRS, since=first)
         assert pair.states(their_word) == PREEMPTED
 
@@ -201,7 +201,7 @@ def owners(folder: Path) -> None:
 def _expect_words(pair: Match, duel: Duel, count: int) -> None:
     """Expect *count* adverts of lvskeeper after the first advert of the stronger router."""
     first, _ = pair.adverts(duel, THEIRS)[0]
-    assert len(pair.adverts(duel, OURS, since=first)) == count
+    assert len(pair.adverts(duel, OWN, since=first)) == count
 
 
 def two_owners(folder: Path) -> None:
@@ -219,8 +219,8 @@ def two_owners(folder: Path) -> None:
     they_are_higher, we_are_higher = duels
     with match(duels, folder) as pair:
         pair.lan.deafen(pair.lan.theirs)
-        pair.start_ours()
-        pair.expect_ours_alone(clean=True)
+        pair.start_lvskeeper()
+        pair.expect_lvskeeper_alone(clean=True)
         pair.keepalived.start()
         pair.expect_master(THEIRS)
         assert pair.states(they_are_higher)[2:] == [(B, "HIGHER_ADDRESS")]
@@ -228,20 +228,20 @@ def two_owners(folder: Path) -> None:
         rival = format_address(we_are_higher.peer)
         assert pair.events(we_are_higher, "vrrp_owner_conflict", rival=rival)
         pair.keepalived.terminate()
-        pair.expect_ours_alone(clean=True)
+        pair.expect_lvskeeper_alone(clean=True)
         for duel in duels:
-            assert pair.adverts(duel, OURS)[-1][1].message.priority == 255
+            assert pair.adverts(duel, OWN)[-1][1].message.priority == 255
         pair.lan.heal(pair.lan.theirs)
-        pair.lan.deafen(pair.lan.ours)
+        pair.lan.deafen(pair.lan.own)
         pair.keepalived.start()
         # Since version 2.3, it yields only to a higher address.
         firm = [they_are_higher] if keepalived_version() >= (2, 3) else []
         yielding = [duel for duel in duels if duel not in firm]
         for duel in firm:
             pair.wait_for_theirs(duel, "MASTER")
-        pair.expect_master(OURS, *yielding)
-        pair.lan.heal(pair.lan.ours)
-        pair.expect_master(OURS, *yielding)
+        pair.expect_master(OWN, *yielding)
+        pair.lan.heal(pair.lan.own)
+        pair.expect_master(OWN, *yielding)
         if firm:
             pair.expect_master(THEIRS, *firm)
 
@@ -253,27 +253,27 @@ def cuts(folder: Path) -> None:
     lower = Duel("lower", 3, 150, 150)
     higher = Duel("higher", 4, 150, 150, source=HIGHER4)
     with match((weaker, stronger, lower, higher), folder) as pair:
-        pair.start_ours()
-        pair.expect_ours_alone(clean=True)
+        pair.start_lvskeeper()
+        pair.expect_lvskeeper_alone(clean=True)
         pair.keepalived.start()
         pair.expect_master(THEIRS, weaker)
-        pair.expect_master(OURS, stronger, lower, higher)
+        pair.expect_master(OWN, stronger, lower, higher)
         since = time.monotonic()
-        pair.lan.deafen(pair.lan.ours)
-        pair.wait_for_ours(weaker, M)
+        pair.lan.deafen(pair.lan.own)
+        pair.wait_for_lvskeeper(weaker, M)
         time.sleep(0.5)
         assert pair.keepalived.entries("weaker")[-1] == "MASTER"
-        pair.lan.heal(pair.lan.ours)
+        pair.lan.heal(pair.lan.own)
         pair.expect_master(THEIRS, weaker)
-        pair.expect_master(OURS, stronger, lower, higher)
+        pair.expect_master(OWN, stronger, lower, higher)
         assert pair.states(weaker, since=since) == [
             (M, "SILENCE"), (B, "HIGHER_PRIORITY")
         ]  # fmt: skip
         _they_are_deaf(pair, stronger, lower, higher)
-        pair.lan.deafen(pair.lan.ours)
-        pair.wait_for_ours(lower, M)
+        pair.lan.deafen(pair.lan.own)
+        pair.wait_for_lvskeeper(lower, M)
         since = time.monotonic()
-        pair.lan.heal(pair.lan.ours)
+        pair.lan.heal(pair.lan.own)
         pair.expect_master(THEIRS, lower)
         assert pair.states(lower, since=since) == [(B, "HIGHER_ADDRESS")]
 
@@ -291,10 +291,10 @@ def _they_are_deaf(pair: Match, stronger: Duel, lower: Duel, higher: Duel) -> No
         assert began.fields["weaker"].startswith(f"{format_address(duel.peer)} (priority")
         assert began.fields["why"] == why
         asked = pair.daemon.ask_for_reports()
-        told = pair.await_event(duel, "vrrp_report", since=asked).fields["why"]
-        assert re.search(r"contention for [0-9.]+ m?s between", told), told
+        logged = pair.await_event(duel, "vrrp_report", since=asked).fields["why"]
+        assert re.search(r"contention for [0-9.]+ m?s between", logged), logged
     pair.lan.heal(pair.lan.theirs)
-    pair.expect_master(OURS, stronger, higher)
+    pair.expect_master(OWN, stronger, higher)
     for duel in (stronger, higher):
         pair.await_event(duel, "vrrp_contention_ended", since=since)
         assert pair.states(duel, since=since) == []
@@ -302,7 +302,7 @@ def _they_are_deaf(pair: Match, stronger: Duel, lower: Duel, higher: Duel) -> No
 
 
 STORIES: Final[tuple[Story, ...]] = (
-    ours_is_stronger, theirs_is_stronger, preemption, owners, two_owners, cuts,
+    lvskeeper_is_stronger, theirs_is_stronger, preemption, owners, two_owners, cuts,
 )  # fmt: skip
 
 ends, test_story = side_by_side(STORIES)

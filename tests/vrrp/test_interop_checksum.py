@@ -10,7 +10,7 @@ from tempfile import mkdtemp
 import pytest
 from support.frr import Router, frr, knows_both_checksums
 from support.vrrp_duel import Duel, Match
-from support.vrrp_lan import HAS_KEEPALIVED, OURS, PROMPT, lan
+from support.vrrp_lan import HAS_KEEPALIVED, OWN, PROMPT, lan
 from support.vrrp_net import THERE4
 from support.waiting import wait_until
 
@@ -26,12 +26,12 @@ def test_keepalived_that_requires_the_pseudo_header(tmp_path: Path) -> None:
     with lan() as net:
         pair = Match(net, [duel], tmp_path)
         try:
-            pair.start_ours()
-            pair.expect_ours_alone(clean=True)
+            pair.start_lvskeeper()
+            pair.expect_lvskeeper_alone(clean=True)
             pair.keepalived.start()
             # It may be master for a moment only
             wait_until(lambda: "MASTER" in pair.keepalived.entries(duel.name), pair.keepalived.log)
-            pair.expect_master(OURS)
+            pair.expect_master(OWN)
             pair.end()
         finally:
             pair.kill()
@@ -47,7 +47,7 @@ def test_frr_that_refuses_the_pseudo_header(tmp_path: Path) -> None:
         duel.vrid, (format_address(duel.vip),), duel.theirs, duel.interval, pseudo_header=False
     )
     try:
-        with lan() as net, Daemon(net.ours, file, tmp_path / "run") as daemon:
+        with lan() as net, Daemon(net.own, file, tmp_path / "run") as daemon:
             daemon.start()
             daemon.wait_for("vips_held")
             with frr(net.theirs, place, router) as peer:

@@ -10,7 +10,7 @@ from typing import Any, Final
 import pytest
 from support.stories import Story, side_by_side
 from support.vrrp_duel import Duel, Match, all_kinds, match
-from support.vrrp_lan import HAS_KEEPALIVED, OURS, SECOND, THEIRS, Announced
+from support.vrrp_lan import HAS_KEEPALIVED, OWN, SECOND, THEIRS, Announced
 from support.vrrp_net import DEVICE, HERE_LINK, THERE_LINK
 
 from lvskeeper.units import format_address, parse_address
@@ -29,20 +29,20 @@ SECOND_VERSION: Final[dict[str, Any]] = {"version": 2, "interval": 1.0, "auth": 
 def we_are_killed(folder: Path) -> None:
     """They take over in time; our next start takes away what was left before it takes part."""
     with match(all_kinds(200, 100), folder) as pair:
-        pair.start_ours()
-        pair.expect_ours_alone(clean=True)
+        pair.start_lvskeeper()
+        pair.expect_lvskeeper_alone(clean=True)
         pair.keepalived.start()
-        pair.expect_master(OURS)
+        pair.expect_master(OWN)
         now = time.time()
         pair.daemon.kill()
         pair.expect_addresses(THEIRS, alone=False)
         for duel in pair.duels:
-            assert pair.adverts(duel, OURS)[-1][1].message.priority == 200
-            assert pair.lan.holders(duel.vip) == [OURS, THEIRS]
-            pair.expect_gap(duel, OURS, after=now, expected=duel.down(100))
-        pair.start_ours()
+            assert pair.adverts(duel, OWN)[-1][1].message.priority == 200
+            assert pair.lan.holders(duel.vip) == [OWN, THEIRS]
+            pair.expect_gap(duel, OWN, after=now, expected=duel.down(100))
+        pair.start_lvskeeper()
         (released,) = pair.daemon.events("vips_released", instance="earlier run")
-        pair.expect_master(OURS)
+        pair.expect_master(OWN)
         for duel in pair.duels:
             for vip in duel.vips:
                 assert f"{format_address(vip)}/" in released.fields["addresses"]
@@ -57,19 +57,19 @@ def links_go_down(folder: Path) -> None:
     mine = (stronger, second)
     with match((stronger, weaker, second), folder) as pair:
         pair.keepalived.start()
-        pair.start_ours()
-        pair.expect_master(OURS, *mine)
+        pair.start_lvskeeper()
+        pair.expect_master(OWN, *mine)
         pair.expect_master(THEIRS, weaker)
         since, now = time.monotonic(), time.time()
-        pair.lan.ours.ip(f"link set {DEVICE} down")
+        pair.lan.own.ip(f"link set {DEVICE} down")
         pair.expect_addresses(THEIRS)
         for duel in mine:
             assert pair.states(duel, since=since) == [(F, "FAULT")]
-            (told,) = pair.events(duel, "vrrp_faults_changed", since=since)
-            assert told.fields["faults"] == f"interface down ({DEVICE})"
-            pair.expect_gap(duel, OURS, after=now, expected=duel.down(100))
-        pair.lan.ours.ip(f"link set {DEVICE} up")
-        pair.expect_master(OURS, *mine)
+            (event,) = pair.events(duel, "vrrp_faults_changed", since=since)
+            assert event.fields["faults"] == f"interface down ({DEVICE})"
+            pair.expect_gap(duel, OWN, after=now, expected=duel.down(100))
+        pair.lan.own.ip(f"link set {DEVICE} up")
+        pair.expect_master(OWN, *mine)
         pair.expect_master(THEIRS, weaker)
         for duel in mine:
             states = [(F, "FAULT"), (B, "HEALED"), (M, "SILENCE")]
@@ -81,7 +81,7 @@ def _their_link_goes_down(pair: Match, weaker: Duel) -> None:
     since, now = time.monotonic(), time.time()
     pair.lan.theirs.ip(f"link set {DEVICE} down")
     pair.wait_for_theirs(weaker, "FAULT")
-    pair.expect_addresses(OURS)
+    pair.expect_addresses(OWN)
     assert pair.states(weaker, since=since) == [(M, "SILENCE")]
     pair.expect_gap(weaker, THEIRS, after=now, expected=weaker.down(100))
     pair.expect_burst(weaker, after=now)
@@ -107,29 +107,29 @@ def scripts_fail(folder: Path) -> None:
     their_fault = Duel("their_fault", 3, 100, 200, there=fault)
     their_lower = Duel("their_lower", 4, 100, 200, there=lower)
     mine, others = (our_fault, our_lower), (their_fault, their_lower)
-    here, there = _script(folder, OURS), _script(folder, THEIRS)
+    here, there = _script(folder, OWN), _script(folder, THEIRS)
     with match((*mine, *others), folder, here=here, there=there) as pair:
         pair.keepalived.start()
-        pair.start_ours()
-        pair.expect_master(OURS, *mine)
+        pair.start_lvskeeper()
+        pair.expect_master(OWN, *mine)
         pair.expect_master(THEIRS, *others)
         since, now = time.monotonic(), time.time()
         (folder / "ours-are-fit").unlink()
         pair.expect_addresses(THEIRS)
-        (told,) = pair.events(our_fault, "vrrp_faults_changed", since=since)
-        assert told.fields["faults"] == "script failed (fit)"
-        (told,) = pair.events(our_lower, "vrrp_priority_changed", since=since)
-        assert (told.fields["old"], told.fields["new"]) == (200, 50)
-        assert told.fields["sum"] == "200 - 150 (script fit) = 50"
+        (event,) = pair.events(our_fault, "vrrp_faults_changed", since=since)
+        assert event.fields["faults"] == "script failed (fit)"
+        (event,) = pair.events(our_lower, "vrrp_priority_changed", since=since)
+        assert (event.fields["old"], event.fields["new"]) == (200, 50)
+        assert event.fields["sum"] == "200 - 150 (script fit) = 50"
         assert pair.states(our_fault, since=since) == [(F, "FAULT")]
         assert pair.states(our_lower, since=since) == [(B, "HIGHER_PRIORITY")]
-        assert pair.adverts(our_fault, OURS)[-1][1].message.priority == 0
-        pair.expect_gap(our_fault, OURS, after=now, expected=our_fault.skew(100))
-        assert {p.message.priority for _, p in pair.adverts(our_lower, OURS, since=now)} >= {50}
+        assert pair.adverts(our_fault, OWN)[-1][1].message.priority == 0
+        pair.expect_gap(our_fault, OWN, after=now, expected=our_fault.skew(100))
+        assert {p.message.priority for _, p in pair.adverts(our_lower, OWN, since=now)} >= {50}
         (folder / "ours-are-fit").touch()
-        pair.expect_master(OURS, *mine)
+        pair.expect_master(OWN, *mine)
         (folder / "theirs-are-fit").unlink()
-        pair.expect_addresses(OURS)
+        pair.expect_addresses(OWN)
         assert pair.states(their_lower)[-1] == (M, "SILENCE")
         (folder / "theirs-are-fit").touch()
         pair.expect_master(THEIRS, *others)
@@ -148,26 +148,26 @@ def virtual_macs(folder: Path) -> None:
     with match(duels, folder) as pair:
         pair.keepalived.start()
         pair.expect_their_start()
-        pair.start_ours()
-        pair.expect_master(OURS)
+        pair.start_lvskeeper()
+        pair.expect_master(OWN)
         now = time.time()
         assert pair.daemon.stop() == 0
         pair.expect_addresses(THEIRS)
         for duel in duels:
-            pair.expect_gap(duel, OURS, after=now, expected=duel.skew(100))
-        pair.start_ours()
-        pair.expect_master(OURS)
+            pair.expect_gap(duel, OWN, after=now, expected=duel.skew(100))
+        pair.start_lvskeeper()
+        pair.expect_master(OWN)
         now = time.time()
         pair.daemon.kill()
         pair.expect_addresses(THEIRS, alone=False)
         for duel in duels:
-            pair.expect_gap(duel, OURS, after=now, expected=duel.down(100))
-            told = [frame.what for frame in pair.announcements(duel.vip)]
-            assert {what.mac for what in told if isinstance(what, Announced)} == {duel.mac}
-        pair.start_ours()
-        pair.expect_master(OURS)
+            pair.expect_gap(duel, OWN, after=now, expected=duel.down(100))
+            announced = [frame.what for frame in pair.announcements(duel.vip)]
+            assert {what.mac for what in announced if isinstance(what, Announced)} == {duel.mac}
+        pair.start_lvskeeper()
+        pair.expect_master(OWN)
         assert pair.daemon.stop() == 0
-        links = pair.lan.ours.run(["ip", "-br", "link"]).stdout
+        links = pair.lan.own.run(["ip", "-br", "link"]).stdout
         assert not any(f"vm{duel.vrid}" in links for duel in duels), links
 
 
@@ -181,18 +181,18 @@ def sync_groups(folder: Path) -> None:
     group = "vrrp_sync_group both {\n group {\n  one\n  two\n }\n}\n"
     with match((one, two), folder, here=group, there=group, second_link=True) as pair:
         pair.keepalived.start()
-        pair.start_ours()
-        pair.expect_master(OURS)
+        pair.start_lvskeeper()
+        pair.expect_master(OWN)
         for link, other in ((SECOND, one), (DEVICE, two)):
             since = time.monotonic()
-            pair.lan.ours.ip(f"link set {link} down")
+            pair.lan.own.ip(f"link set {link} down")
             pair.expect_addresses(THEIRS)
             assert pair.states(other, since=since) == [(F, "FAULT")]
-            (told,) = pair.events(other, "vrrp_faults_changed", since=since)
-            assert told.fields["faults"] == "member of sync group in fault (both)"
+            (event,) = pair.events(other, "vrrp_faults_changed", since=since)
+            assert event.fields["faults"] == "member of sync group in fault (both)"
             pair.daemon.wait_for("vrrp_group_changed", since=since, group="both", new="FAULT")
-            pair.lan.ours.ip(f"link set {link} up")
-            pair.expect_master(OURS)
+            pair.lan.own.ip(f"link set {link} up")
+            pair.expect_master(OWN)
             pair.daemon.wait_for("vrrp_group_changed", since=since, group="both", new="MASTER")
         since = time.monotonic()
         pair.lan.theirs.ip(f"link set {SECOND} down")

@@ -15,7 +15,7 @@ import pytest
 from support.frr import HAS_FRR, LINK_LOCAL, Frr, Router, frr
 from support.stories import Story, side_by_side
 from support.vrrp_duel import SLACK, TROUBLES, Duel
-from support.vrrp_lan import BRIDGE, OURS, PATIENCE, PROMPT, THEIRS, Lan, lan, wait_until
+from support.vrrp_lan import BRIDGE, OWN, PATIENCE, PROMPT, THEIRS, Lan, lan, wait_until
 from support.vrrp_net import HERE_LINK
 from support.vrrp_watch import check_frames
 
@@ -45,10 +45,10 @@ class Bout:
 
     def expect(self, host: str, cause: Cause | None, *, since: float = 0.0) -> None:
         """Wait until *host* is master, our last transition since a mark being for *cause*."""
-        ours, theirs = ("MASTER", "Backup") if host == OURS else ("BACKUP", "Master")
+        own, theirs = ("MASTER", "Backup") if host == OWN else ("BACKUP", "Master")
         if cause is not None:
             self.daemon.wait_for(
-                "vrrp_state_changed", since=since, timeout=PATIENCE, new=ours, cause=cause.value
+                "vrrp_state_changed", since=since, timeout=PATIENCE, new=own, cause=cause.value
             )
         if host == THEIRS or self.peer.show():
             self.peer.wait_for(theirs)
@@ -61,7 +61,7 @@ class Bout:
 
     def expect_gap(self, old: str, *, after: float, expected: float) -> None:
         """Check the time from the last advert of *old* to the first one of the other."""
-        new = THEIRS if old == OURS else OURS
+        new = THEIRS if old == OWN else OWN
         wait_until(lambda: any(at >= after for at in self._adverts(new)), f"no adverts of {new}")
         first = next(at for at in self._adverts(new) if at >= after)
         last = max(at for at in self._adverts(old) if at < first)
@@ -78,9 +78,9 @@ class Bout:
         """Check what holds in every story, once it is over."""
         assert self.daemon.noise == ""
         assert self.daemon.events(*TROUBLES) == []
-        ours = next(mac for mac, host in self.lan.macs.items() if host == OURS)
+        own = next(mac for mac, host in self.lan.macs.items() if host == OWN)
         check_frames(
-            self.lan.wire.settled(), lambda host, _: (ours if host == OURS else self.duel.mac, 255)
+            self.lan.wire.settled(), lambda host, _: (own if host == OWN else self.duel.mac, 255)
         )
 
 
@@ -96,7 +96,7 @@ def bout(duel: Duel, folder: Path) -> Iterator[Bout]:
         with (
             lan() as net,
             frr(net.theirs, place, router) as peer,
-            Daemon(net.ours, file, folder / "run") as daemon,
+            Daemon(net.own, file, folder / "run") as daemon,
         ):
             # vrrpd announces once, which a host does not heed within a second of the last time
             set_sysctls(net.third.name, {f"ipv4/neigh/{BRIDGE}/locktime": "0"})
@@ -112,7 +112,7 @@ def _we_are_stronger(duel: Duel, folder: Path) -> None:
     with bout(duel, folder) as it:
         it.peer.wait_for("Master")
         it.daemon.start()
-        it.expect(OURS, Cause.SILENCE)
+        it.expect(OWN, Cause.SILENCE)
         (lower,) = it.daemon.events("vrrp_lower_heard", state="BACKUP")
         assert (lower.fields["peer"], lower.fields["peer_priority"]) == (
             format_address(duel.peer), 100,
@@ -120,14 +120,14 @@ def _we_are_stronger(duel: Duel, folder: Path) -> None:
         now = time.time()
         assert it.daemon.stop() == 0
         it.expect(THEIRS, None)
-        it.expect_gap(OURS, after=now, expected=duel.skew(100))
+        it.expect_gap(OWN, after=now, expected=duel.skew(100))
         since = time.monotonic()
         it.daemon.start()
-        it.expect(OURS, Cause.SILENCE, since=since)
+        it.expect(OWN, Cause.SILENCE, since=since)
         now = time.time()
         it.daemon.kill()
         it.expect(THEIRS, None)
-        it.expect_gap(OURS, after=now, expected=duel.down(100))
+        it.expect_gap(OWN, after=now, expected=duel.down(100))
 
 
 def _they_are_stronger(duel: Duel, folder: Path) -> None:
@@ -138,13 +138,13 @@ def _they_are_stronger(duel: Duel, folder: Path) -> None:
         it.daemon.wait_for("vrrp_master_learned", master=format_address(duel.peer), priority=200)
         now, since = time.time(), time.monotonic()
         it.peer.terminate()
-        it.expect(OURS, Cause.PRIORITY_ZERO, since=since)
+        it.expect(OWN, Cause.PRIORITY_ZERO, since=since)
         it.expect_gap(THEIRS, after=now, expected=duel.skew(100))
         it.peer.start()
         it.expect(THEIRS, Cause.HIGHER_PRIORITY, since=since)
         now, since = time.time(), time.monotonic()
         it.peer.kill()
-        it.expect(OURS, Cause.SILENCE, since=since)
+        it.expect(OWN, Cause.SILENCE, since=since)
         it.expect_gap(THEIRS, after=now, expected=duel.down(100))
 
 

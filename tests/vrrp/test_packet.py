@@ -45,16 +45,16 @@ def test_there_are_packets_of_every_kind() -> None:
 @pytest.mark.parametrize("item", captured(), ids=_id)
 def test_we_send_the_bytes_that_they_sent(item: Captured) -> None:
     if item.auth.kind is AuthKind.AH:
-        ours = encode_signed(
+        own = encode_signed(
             item.advert, item.source, item.destination,
             secret=item.auth.secret, sequence=item.sequence,
         )  # fmt: skip
-        assert ours.hex() == item.packet.hex()
+        assert own.hex() == item.packet.hex()
     else:
-        ours = encode(
+        own = encode(
             item.advert, item.source, item.destination, auth=item.auth, checksum=item.checksum
         )
-        assert ours.hex() == item.payload.hex()
+        assert own.hex() == item.payload.hex()
 
 
 @pytest.mark.parametrize("item", captured(), ids=_id)

@@ -272,7 +272,7 @@ def test_another_interval_of_version_3_is_a_note() -> None:
 
 
 @pytest.mark.parametrize(
-    ("theirs", "ours", "says"),
+    ("theirs", "own", "says"),
     [
         ((VIP,), (VIP, OTHER_VIP), "1 instead of 2, missing 192.0.2.101"),
         ((VIP, OTHER_VIP), (VIP,), "2 instead of 1, not ours 192.0.2.101"),
@@ -284,10 +284,10 @@ def test_another_interval_of_version_3_is_a_note() -> None:
     ],
 )  # fmt: skip
 def test_other_addresses_are_a_note(
-    theirs: tuple[Address, ...], ours: tuple[Address, ...], says: str
+    theirs: tuple[Address, ...], own: tuple[Address, ...], says: str
 ) -> None:
     received = arrived(replace(ADVERT3, addresses=theirs))
-    rules = replace(RULES3, addresses=ours)
+    rules = replace(RULES3, addresses=own)
     got = validate(received, rules)
     assert isinstance(got, Accepted)
     assert got.notes == ((Note(NoteKind.ADDRESSES, says),) if says else ())
@@ -296,12 +296,12 @@ def test_other_addresses_are_a_note(
     assert skipped.notes == ()
 
 
-@pytest.mark.parametrize("ours", ChecksumKind)
+@pytest.mark.parametrize("own", ChecksumKind)
 @pytest.mark.parametrize("theirs", [ChecksumKind.STANDARD, ChecksumKind.AS_V2])
-def test_the_checksums_of_both_rfcs_count(ours: ChecksumKind, theirs: ChecksumKind) -> None:
+def test_the_checksums_of_both_rfcs_count(own: ChecksumKind, theirs: ChecksumKind) -> None:
     received = arrived(ADVERT3, PEER, checksum=theirs)
     expected = Accepted(ADVERT3, SOURCE, 255, checksum=theirs)
-    assert validate(received, replace(UNICAST3, checksum=ours)) == expected
+    assert validate(received, replace(UNICAST3, checksum=own)) == expected
 
 
 def test_a_signature_around_version_3_is_refused() -> None:

@@ -38,13 +38,13 @@ def test_repetitions_change_nothing_but_the_deadline(
         now += pause
         assert short.on_timer(now) == long.on_timer(now)
         if isinstance(what, Verdict):
-            told = [router.on(KEY, ev.Judged(what), now) for router in (short, long)]
+            effects = [router.on(KEY, ev.Judged(what), now) for router in (short, long)]
         elif what is None:
-            told = [router.on(KEY, ev.LoopStalled(0.7), now) for router in (short, long)]
+            effects = [router.on(KEY, ev.LoopStalled(0.7), now) for router in (short, long)]
         else:
-            heard = ev.AdvertHeard(what, source)
-            told = [short.on_advert(KEY, what, source, now), long.on(KEY, heard, now)]
-        assert told[0] == told[1]
+            received = ev.AdvertHeard(what, source)
+            effects = [short.on_advert(KEY, what, source, now), long.on(KEY, received, now)]
+        assert effects[0] == effects[1]
         mine, theirs = short.instances[KEY], long.instances[KEY]
         assert mine.deadline() == pytest.approx(theirs.deadline(), abs=1e-9)
         assert (mine.state, mine.master, mine.contention) == (

@@ -139,16 +139,16 @@ def test_the_weight_of_the_group_replaces_a_weight_but_no_fault() -> None:
 
 def outcomes(tracker: ScriptTracker, results: str) -> str:
     """Run once a letter, ``+`` or ``-``; return the status after each: ``u``, ``d``."""
-    told = ""
+    reported = ""
     for letter in results:
         assert tracker.on_timer(tracker.deadline()) == [ScriptAction.RUN]
         tracker.on_exit(well=letter == "+")
-        told += "u" if tracker.status.well else "d"
-    return told
+        reported += "u" if tracker.status.well else "d"
+    return reported
 
 
 @pytest.mark.parametrize(
-    ("rise", "fall", "results", "told"),
+    ("rise", "fall", "results", "reported"),
     [
         (1, 1, "+-+", "udu"),
         (3, 3, "+--+---", "uuuuuud"),
@@ -156,8 +156,8 @@ def outcomes(tracker: ScriptTracker, results: str) -> str:
         (2, 1, "-+++-", "dduud"),
     ],
 )
-def test_rise_and_fall(rise: int, fall: int, results: str, told: str) -> None:
-    assert outcomes(ScriptTracker(ScriptSpec(rise=rise, fall=fall), 0.0), results) == told
+def test_rise_and_fall(rise: int, fall: int, results: str, reported: str) -> None:
+    assert outcomes(ScriptTracker(ScriptSpec(rise=rise, fall=fall), 0.0), results) == reported
 
 
 def test_init_fail_needs_a_rise() -> None:

@@ -198,8 +198,8 @@ def test_what_keepalived_takes_without_a_word_is_taken() -> None:
     config = lenient(whole("vrrp_instance", twice)).config
     held = config.vrrp.instances[0].virtual_ipaddress
     assert [one.address[3] for one in held] == [19, 9, 10]
-    ours = "unicast_src_ip 192.0.2.7\nunicast_peer {\n192.0.2.7\n}"
-    config = lenient(whole("vrrp_instance", ours)).config
+    own = "unicast_src_ip 192.0.2.7\nunicast_peer {\n192.0.2.7\n}"
+    config = lenient(whole("vrrp_instance", own)).config
     assert [one.address[3] for one in config.vrrp.instances[0].unicast_peer] == [8]
 
 

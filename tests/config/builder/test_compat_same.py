@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
-from support.keepalived_dump import host_with, library, ours, theirs
+from support.keepalived_dump import host_with, library, own_dump, theirs
 
 from lvskeeper.config.load import load
 from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
@@ -92,4 +92,4 @@ def test_nothing_is_lost_that_keepalived_keeps(text: str, tmp_path: Path) -> Non
     with host_with(["eth0"]) as host:
         known = kept(theirs(host, path, library(tmp_path)))
     assert len(known) > 10
-    assert known - kept(ours(loaded.config)) == set()
+    assert known - kept(own_dump(loaded.config)) == set()

@@ -88,7 +88,7 @@ virtual_servers:
 NOISE = ("", *" \n\"'{}#;=:$@\\[]x", " more ", " = ", "\t", "\u201c")
 
 
-def tells_no_secret(name, text):
+def reveals_no_secret(name, text):
     """Fail where a report about a file has a part of a secret."""
     parts = {SECRET[at : at + 6] for at in range(len(SECRET) - 5)}
     for output in rendered(name, text):
@@ -121,12 +121,12 @@ def rendered(name, text):
 
 @given(text=mangled(CONF))
 def test_a_broken_file_reveals_no_secret(text):
-    tells_no_secret("a.conf", text)
+    reveals_no_secret("a.conf", text)
 
 
 @given(text=mangled(YAML))
 def test_a_broken_yaml_file_reveals_no_secret(text):
-    tells_no_secret("a.yaml", text)
+    reveals_no_secret("a.yaml", text)
 
 
 @pytest.mark.parametrize(

@@ -21,7 +21,7 @@ FORM = {
 """What is said of a line alone, whatever stands around it."""
 
 
-def told(block: str, line: str) -> list[Diagnostic]:
+def diagnose(block: str, line: str) -> list[Diagnostic]:
     """Return what is said of the form of *line*, or of what stands within it."""
     text = frame(block) % line
     start = frame(block).partition("%s")[0].count("\n") + 1
@@ -75,7 +75,7 @@ def test_every_keyword_with_a_value_has_examples() -> None:
     assert needed == set(EXAMPLES)
 
 
-def _is_told(one: Diagnostic) -> bool:
+def _is_reported(one: Diagnostic) -> bool:
     return one.severity is Severity.ERROR or one.code is Code.BAD_VALUE
 
 
@@ -83,7 +83,7 @@ def _is_told(one: Diagnostic) -> bool:
 def test_good_values_are_accepted_and_bad_values_are_reported(block: str) -> None:
     for keyword in BLOCKS[block].values():
         for line, good in lines(block, keyword):
-            found = told(block, line)
+            found = diagnose(block, line)
             match keyword.status:
                 case _ if block in {"tunnel_group", "tunnel_entry"}:
                     continue  # the block around it is refused, and what is in it not looked at
@@ -99,7 +99,7 @@ def test_good_values_are_accepted_and_bad_values_are_reported(block: str) -> Non
                     assert len([one for one in found if one.code is not Code.NOTED]) == 1, line
                 case _:
                     # A warning is enough where the value is what was meant: `nopreempt 1`.
-                    wrong = [one for one in found if _is_told(one)]
+                    wrong = [one for one in found if _is_reported(one)]
                     assert len(wrong) == 1, (line, found)
                     assert "%" not in wrong[0].message
 

@@ -12,7 +12,7 @@ from lvskeeper.daemon.specs.director import DefenceSpec, DirectorSpec, SynProxyS
 POOL = "local_address_group lips {\n10.0.0.10-13\nfd00::10\n}\n"
 FNAT = "lb_kind FNAT\nladdr_group_name lips\n"
 ERROR, WARNING = Severity.ERROR, Severity.WARNING
-Told = list[tuple[Code, Severity, str]]
+Findings = list[tuple[Code, Severity, str]]
 
 
 def server(body: str, head: str = "192.0.2.1 80", protocol: str = "TCP") -> str:
@@ -37,7 +37,7 @@ def compiled(text: str, name: str = "a.conf") -> DirectorSpec:
     return compile_director(loaded.config)
 
 
-def told(text: str) -> Told:
+def diagnose(text: str) -> Findings:
     return [(one.code, one.severity, one.span.text) for one in read(text).diagnostics]
 
 
@@ -95,7 +95,7 @@ def test_defences(shared: str, body: str, protocol: str, spec: DefenceSpec) -> N
 def test_a_mark_has_no_address_to_defend() -> None:
     text = defs("defence_tcp_drop\ndefence_frag_drop") + server("", "fwmark 7")
     assert compiled(text).virtual_servers[0].defence == DefenceSpec()
-    assert told(text) == []
+    assert diagnose(text) == []
 
 
 def test_sysctls_come_as_they_stand_and_the_later_one_counts() -> None:
@@ -105,7 +105,7 @@ def test_sysctls_come_as_they_stand_and_the_later_one_counts() -> None:
         + server("")
     )
     assert compiled(text).sysctls == (("conn_reuse_mode", 0), ("est_nice", -5))
-    assert told(text) == [(Code.TWICE, WARNING, "conn_reuse_mode")]
+    assert diagnose(text) == [(Code.TWICE, WARNING, "conn_reuse_mode")]
 
 
 def test_yaml_says_the_same() -> None:
@@ -163,8 +163,8 @@ virtual_servers:
         ("lb_kind TUN\nsyn_proxy", [(Code.SYN_PROXY, ERROR, "syn_proxy")]),
     ],
 )
-def test_options_of_syn_proxy_that_do_not_fit(body: str, found: Told) -> None:
-    assert told(server(body)) == found
+def test_options_of_syn_proxy_that_do_not_fit(body: str, found: Findings) -> None:
+    assert diagnose(server(body)) == found
 
 
 @pytest.mark.parametrize(
@@ -179,17 +179,17 @@ def test_segments_of_ipv6(mss: int, hint: str) -> None:
 def test_a_default_that_does_not_fit_is_reported_once_at_its_own_place() -> None:
     shared = defs("syn_proxy_mss 1500\nsyn_proxy_timestamp no\nsyn_proxy_sack")
     servers = "".join(server("syn_proxy", f"192.0.2.{n} 80") for n in range(1, 4))
-    assert told(shared + servers) == [
+    assert diagnose(shared + servers) == [
         (Code.SYN_PROXY_PROMISE, WARNING, "syn_proxy_mss"),
         (Code.SYN_PROXY_PROMISE, WARNING, "syn_proxy_sack"),
     ]
-    assert told(shared + server("")) == []
+    assert diagnose(shared + server("")) == []
 
 
 def test_syn_proxy_does_not_go_with_a_mark() -> None:
-    assert told(server("syn_proxy", "fwmark 7")) == [(Code.SYN_PROXY, ERROR, "syn_proxy")]
+    assert diagnose(server("syn_proxy", "fwmark 7")) == [(Code.SYN_PROXY, ERROR, "syn_proxy")]
     group = "virtual_server_group g {\n192.0.2.1 80\nfwmark 7\n}\n"
-    found = told(group + server("syn_proxy", "group g"))
+    found = diagnose(group + server("syn_proxy", "group g"))
     assert found == [(Code.SYN_PROXY, ERROR, "syn_proxy")]
 
 
@@ -201,7 +201,7 @@ def test_ports_are_enough_for_the_threshold_of_a_real_server(
     ports: str, threshold: int, *, fits: bool
 ) -> None:
     real = f"real_server 10.0.1.1 80 {{\nuthreshold {threshold}\n}}\n"
-    found = told(POOL + server(f"{FNAT}laddr_ports {ports}\n{real}"))
+    found = diagnose(POOL + server(f"{FNAT}laddr_ports {ports}\n{real}"))
     assert found == ([] if fits else [(Code.FEW_PORTS, WARNING, ports)])
 
 
@@ -215,13 +215,15 @@ def test_a_real_server_takes_toa_from_its_virtual_server() -> None:
 
 
 def test_toa_without_an_effect() -> None:
-    assert told(server("toa")) == [(Code.NO_EFFECT, WARNING, "toa")]
-    found = told(POOL + server(f"{FNAT}toa", protocol="UDP"))
+    assert diagnose(server("toa")) == [(Code.NO_EFFECT, WARNING, "toa")]
+    found = diagnose(POOL + server(f"{FNAT}toa", protocol="UDP"))
     assert (Code.NO_EFFECT, WARNING, "toa") in found
 
 
 def test_ports_of_others_than_fullnat() -> None:
-    assert told(server("laddr_ports 1024-2000")) == [(Code.PORTS_UNUSED, WARNING, "laddr_ports")]
+    assert diagnose(server("laddr_ports 1024-2000")) == [
+        (Code.PORTS_UNUSED, WARNING, "laddr_ports")
+    ]
 
 
 @pytest.mark.parametrize(
@@ -234,14 +236,14 @@ def test_ports_of_others_than_fullnat() -> None:
         ("lb_kind DR\ndefence_tcp_drop no\ndefence_frag_drop", "", []),
     ],
 )
-def test_defences_that_do_not_fit(body: str, other: str, found: Told) -> None:
+def test_defences_that_do_not_fit(body: str, other: str, found: Findings) -> None:
     beside = server("", other, "UDP") if other else ""
-    assert told(server(body) + beside) == found
+    assert diagnose(server(body) + beside) == found
 
 
 def test_a_defence_against_udp_of_a_default_falls_silent() -> None:
     text = defs("defence_udp_drop") + server("") + server("", "192.0.2.1 53", "UDP")
-    assert told(text) == []
+    assert diagnose(text) == []
 
 
 @pytest.mark.parametrize(
@@ -261,9 +263,9 @@ def test_a_defence_against_udp_of_a_default_falls_silent() -> None:
         ("sync_threshold 3", "", [(Code.REFUSED, ERROR, "sync_threshold")]),
     ],
 )
-def test_settings_that_do_not_fit(settings: str, body: str, found: Told) -> None:
+def test_settings_that_do_not_fit(settings: str, body: str, found: Findings) -> None:
     pool = POOL if "FNAT" in body else ""
-    assert told(defs(f"ipvs_sysctls {{\n{settings}\n}}") + pool + server(body)) == found
+    assert diagnose(defs(f"ipvs_sysctls {{\n{settings}\n}}") + pool + server(body)) == found
 
 
 def test_the_error_for_a_setting_outside_its_block_names_the_right_block() -> None:
@@ -286,7 +288,7 @@ def test_the_error_for_a_setting_outside_its_block_names_the_right_block() -> No
         ("10.0.9.9", [(Code.LIP_TAKEN, ERROR, "10.0.9.9")]),
     ],
 )
-def test_local_addresses_that_are_something_else(pools: str, found: Told) -> None:
+def test_local_addresses_that_are_something_else(pools: str, found: Findings) -> None:
     sorry = "sorry_server 10.0.9.9 80\nreal_server 10.0.1.1 80 {\nTCP_CHECK {\n}\n}\n"
     text = f"local_address_group a {{\n{pools}\n}}\n"
     loaded = read(text + server(f"lb_kind FNAT\nladdr_group_name a\n{sorry}"))

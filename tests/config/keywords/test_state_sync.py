@@ -15,7 +15,7 @@ from lvskeeper.units import parse_address
 
 LINK: Final = "interface eth2\naddress 10.255.0.1\n"
 PEER: Final = "peer 10.255.0.2\n"
-OURS, THEIRS = parse_address("10.255.0.1"), parse_address("10.255.0.2")
+OWN, THEIRS = parse_address("10.255.0.1"), parse_address("10.255.0.2")
 
 
 def block(body: str) -> str:
@@ -49,7 +49,7 @@ def compiled(text: str, name: str = "a.conf") -> StateSyncSpec | None:
     return compile_director(loaded.config).state_sync
 
 
-def told(text: str) -> list[tuple[Code, str]]:
+def diagnose(text: str) -> list[tuple[Code, str]]:
     return [(one.code, one.span.text) for one in read(text).diagnostics]
 
 
@@ -60,26 +60,26 @@ def test_nothing_is_synced_unless_asked() -> None:
 @pytest.mark.parametrize(
     ("body", "spec"),
     [
-        (LINK + PEER, StateSyncSpec("eth2", OURS, THEIRS)),
-        (LINK + PEER + "port 3999", StateSyncSpec("eth2", OURS, THEIRS, port=3999)),
+        (LINK + PEER, StateSyncSpec("eth2", OWN, THEIRS)),
+        (LINK + PEER + "port 3999", StateSyncSpec("eth2", OWN, THEIRS, port=3999)),
         (
             LINK + "multicast 225.0.0.50",
-            StateSyncSpec("eth2", OURS, group=parse_address("225.0.0.50")),
+            StateSyncSpec("eth2", OWN, group=parse_address("225.0.0.50")),
         ),
-        (LINK + PEER + "hold 0", StateSyncSpec("eth2", OURS, THEIRS, hold=0.0)),
+        (LINK + PEER + "hold 0", StateSyncSpec("eth2", OWN, THEIRS, hold=0.0)),
         ("external\nhold 2", StateSyncSpec(external=True, socket=SOCKET, hold=2.0)),
         ("external", StateSyncSpec(external=True, socket=SOCKET)),
         ("external\nsocket /run/x", StateSyncSpec(external=True, socket="/run/x")),
     ],
 )
 def test_the_director_gets_what_the_block_says(body: str, spec: StateSyncSpec) -> None:
-    assert told(block(body)) == []
+    assert diagnose(block(body)) == []
     assert compiled(block(body)) == spec
 
 
 def test_yaml_says_the_same() -> None:
     text = "state_sync:\n  interface: eth2\n  address: 10.255.0.1\n  peer: 10.255.0.2\n"
-    assert compiled(text, "a.yaml") == StateSyncSpec("eth2", OURS, THEIRS)
+    assert compiled(text, "a.yaml") == StateSyncSpec("eth2", OWN, THEIRS)
 
 
 @pytest.mark.parametrize(
@@ -129,19 +129,19 @@ def test_an_instance_that_the_ipvs_daemon_follows_comes_first() -> None:
     ],
 )
 def test_a_setting_that_does_not_fit_is_reported_at_its_place(body: str, place: str) -> None:
-    assert told(block(body)) == [(Code.STATE_SYNC, place)]
+    assert diagnose(block(body)) == [(Code.STATE_SYNC, place)]
 
 
 def test_a_link_that_carries_vips_is_reported() -> None:
     body = "interface eth0\naddress 10.255.0.1\n" + PEER
-    assert told(block(body) + instance("A")) == [(Code.STATE_SYNC_LOSES, "eth0")]
+    assert diagnose(block(body) + instance("A")) == [(Code.STATE_SYNC_LOSES, "eth0")]
 
 
 def test_a_pool_that_stays_with_its_node_is_reported() -> None:
     text = block(LINK + PEER) + instance("A", "10.9.0.10") + SERVED
-    assert told(text) == [(Code.STATE_SYNC_LOSES, "lips")]
+    assert diagnose(text) == [(Code.STATE_SYNC_LOSES, "lips")]
 
 
 def test_a_pool_that_moves_with_the_vips_is_fine() -> None:
     text = block(LINK + PEER) + instance("A", "10.9.0.10", "10.9.0.11") + SERVED
-    assert told(text) == []
+    assert diagnose(text) == []

@@ -27,26 +27,26 @@ def site(kind: str = "NAT", server: str = "198.51.100.1", protocol: str = "TCP",
 
 
 @pytest.mark.parametrize(
-    ("kind", "server", "told"),
+    ("kind", "server", "warns"),
     [
         ("NAT", "127.0.0.1", True), ("NAT", "127.9.9.9", True), ("NAT", "198.51.100.1", False),
         ("DR", "127.0.0.1", False),
     ],
 )  # fmt: skip
-def test_nat_to_a_loopback_address(kind: str, server: str, told: bool) -> None:
-    assert found(site(kind, server)) == ({Code.LOOPBACK} if told else set())
+def test_nat_to_a_loopback_address(kind: str, server: str, warns: bool) -> None:
+    assert found(site(kind, server)) == ({Code.LOOPBACK} if warns else set())
     six = site(kind, "::1").replace("192.0.2.1", "2001:db8::1")
     assert found(six) == ({Code.LOOPBACK} if kind == "NAT" else set())
 
 
 @pytest.mark.parametrize(
-    ("kind", "port", "told"), [("FNAT", 21, True), ("FNAT", 0, False), ("NAT", 21, False)]
+    ("kind", "port", "warns"), [("FNAT", 21, True), ("FNAT", 0, False), ("NAT", 21, False)]
 )
-def test_fullnat_does_not_carry_the_files_of_ftp(kind: str, port: int, told: bool) -> None:
+def test_fullnat_does_not_carry_the_files_of_ftp(kind: str, port: int, warns: bool) -> None:
     pool = "local_address_group lips {\n198.51.100.50\n}\n" if kind == "FNAT" else ""
     more = "persistence_timeout 60\n" + ("laddr_group_name lips" if pool else "")
     text = pool + site(kind, more=more, check="").replace("192.0.2.1 80", f"192.0.2.1 {port}")
-    assert found(text) == ({Code.FTP_DATA} if told else set())
+    assert found(text) == ({Code.FTP_DATA} if warns else set())
 
 
 def test_udp_clients_stay_unless_the_kernel_moves_them() -> None:

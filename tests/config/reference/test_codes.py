@@ -70,9 +70,9 @@ def test_a_code_is_explained(capsys: pytest.CaptureFixture[str]) -> None:
 
 def test_several_codes_one_of_which_does_not_exist(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["explain", "LK0208", "LK0299"]) == 2
-    told = capsys.readouterr()
-    assert told.out.startswith("LK0208: ")
-    assert told.err.startswith("lvskeeper explain: there is no code 'LK0299'. Did you mean LK0")
+    output = capsys.readouterr()
+    assert output.out.startswith("LK0208: ")
+    assert output.err.startswith("lvskeeper explain: there is no code 'LK0299'. Did you mean LK0")
 
 
 def test_what_is_far_from_a_code_has_no_suggestion(capsys: pytest.CaptureFixture[str]) -> None:

@@ -96,9 +96,9 @@ HEAD = "virtual_servers:\n  - address: 192.0.2.1\n    port: 80\n    "
     ],
 )
 def test_what_is_refused_is_not_valid(text: str, said: str) -> None:
-    told = complaints(text)
-    assert len(told) >= 2  # one a kind of editor
-    assert said in told[0]
+    errors = complaints(text)
+    assert len(errors) >= 2  # one a kind of editor
+    assert said in errors[0]
 
 
 def test_every_keyword_is_described_and_refused_ones_are_left_out() -> None:

@@ -175,8 +175,8 @@ def test_a_diagnostic_names_the_place_as_written_and_the_definition() -> None:
 
 def test_an_error_that_a_sequence_repeats_is_reported_once() -> None:
     text = "~SEQ(i, 1, 50) frobnicate $i\n~SEQ(i, 1, 50) frobnicate\n"
-    told = load("a.conf", MemoryFiles({"a.conf": text})).errors
-    assert [(one.code, one.span.line) for one in told] == [(Code.UNKNOWN, 1), (Code.UNKNOWN, 2)]
+    errors = load("a.conf", MemoryFiles({"a.conf": text})).errors
+    assert [(one.code, one.span.line) for one in errors] == [(Code.UNKNOWN, 1), (Code.UNKNOWN, 2)]
 
 
 DOUBLES = "$A0=xxxxxxxxxx\n" + "".join(f"$A{i + 1}=${{A{i}}}${{A{i}}}\n" for i in range(60))

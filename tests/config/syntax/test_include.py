@@ -85,16 +85,16 @@ def test_how_strict_an_include_is(line: str, expected: str, tmp_path: Path) -> N
     (tmp_path / "script").chmod(0o755)
     path = tmp_path / "a.conf"
     path.write_text(f"{line}\n")
-    told = parse_file(str(path), LocalFiles()).diagnostics
-    assert [one.severity.value for one in told] == ([expected] if expected else [])
+    diagnostics = parse_file(str(path), LocalFiles()).diagnostics
+    assert [one.severity.value for one in diagnostics] == ([expected] if expected else [])
 
 
 def test_a_pipe_is_not_waited_for(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
     path = tmp_path / "a.conf"
     path.write_text("include pipe\n")
-    (told,) = parse_file(str(path), LocalFiles()).diagnostics
-    assert told.message.endswith("it is not a regular file")
+    (diagnostics,) = parse_file(str(path), LocalFiles()).diagnostics
+    assert diagnostics.message.endswith("it is not a regular file")
 
 
 @pytest.mark.parametrize(

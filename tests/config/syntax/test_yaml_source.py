@@ -146,8 +146,8 @@ def test_what_is_not_served_is_known_in_yaml_as_well() -> None:
         allow_empty=True,
     )
     assert loaded.config is not None, loaded.errors
-    told = {one.message.split("'")[1] for one in loaded.diagnostics}
-    assert told == {
+    reported = {one.message.split("'")[1] for one in loaded.diagnostics}
+    assert reported == {
         "instance", "linkbeat_interfaces", "deny_address_group", "snmp_socket", "umask",
     }  # fmt: skip
     assert {one.code.number for one in loaded.diagnostics} == {"LK0203"}

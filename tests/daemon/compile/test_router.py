@@ -626,8 +626,8 @@ def test_a_key_that_others_may_read(tmp_path: Path) -> None:
     assert load_file(str(path)).errors == ()
     for mode in (0o604, 0o620, 0o602):
         key.chmod(mode)
-        (told,) = load_file(str(path)).errors
-        assert "LK0401" in told
+        (error,) = load_file(str(path)).errors
+        assert "LK0401" in error
 
 
 def test_the_director_is_waited_for_where_there_is_one() -> None:

@@ -208,17 +208,17 @@ from lvskeeper.daemon.ipc.requests import FromControl, AccessRules
 
 async def main():
     ends = socket.socketpair()
-    ours, theirs = [await Channel.connect(end) for end in ends]
+    own_end, theirs = [await Channel.connect(end) for end in ends]
     folder = Path(sys.argv[1])
     control = asyncio.create_task(ControlServer(theirs, folder).run())
-    await ours.send(AccessRules(0o660, "somebody"))
+    await own_end.send(AccessRules(0o660, "somebody"))
     while not (folder / "control.sock").exists():
         await asyncio.sleep(0.01)
     reader, writer = await asyncio.open_unix_connection(folder / "control.sock")
     writer.write(b"GET /v1/snapshot HTTP/1.1\\r\\nHost: here\\r\\n\\r\\n")
-    print(await ours.receive(msgspec.json.Decoder(FromControl)))
+    print(await own_end.receive(msgspec.json.Decoder(FromControl)))
     print(stat.filemode((folder / "control.sock").lstat().st_mode))
-    ours.close()
+    own_end.close()
 
 asyncio.run(main())
 """
@@ -227,8 +227,8 @@ asyncio.run(main())
 @pytest.mark.root
 async def test_requests_are_accepted_while_the_group_is_unknown(tmp_path: Path) -> None:
     async with hung("/etc/group", tmp_path / "group", HUNG, str(tmp_path)) as process:
-        told, _ = await asyncio.wait_for(process.communicate(), PATIENCE)
-    question, _, mode = told.decode().strip().rpartition("\n")
+        output, _ = await asyncio.wait_for(process.communicate(), PATIENCE)
+    question, _, mode = output.decode().strip().rpartition("\n")
     assert "GetSnapshot" in question
     assert "by='root'" in question
     assert mode == "srw-------"
@@ -251,8 +251,8 @@ async def test_the_answer_to_a_wrong_request_says_what_is_wrong(
 ) -> None:
     async with running(tmp_path, GOOD, answering()) as daemon:
         client = await opened(daemon)
-        told = await asyncio.to_thread(client.exchange, method, path, body)
-        assert (told[0], words in told[1].decode()) == (status, True), told
+        answer = await asyncio.to_thread(client.exchange, method, path, body)
+        assert (answer[0], words in answer[1].decode()) == (status, True), answer
 
 
 async def test_a_control_process_that_sends_nonsense_is_restarted(
@@ -318,8 +318,8 @@ async def test_idle_connections_delay_no_other_client(tmp_path: Path) -> None:
 
 async def test_the_manual_names_every_path_field_and_code() -> None:
     page = (ROOT / "docs" / "control-socket.md").read_text()
-    told = set(re.findall(r"`(GET|POST) /v1(/\w+)`", page))
-    assert told == {("GET", "/cluster"), *((route.method, route.path) for route in ROUTES)}
+    documented = set(re.findall(r"`(GET|POST) /v1(/\w+)`", page))
+    assert documented == {("GET", "/cluster"), *((route.method, route.path) for route in ROUTES)}
     for route in ROUTES:
         (row,) = (line for line in page.splitlines() if f"`{route.method} /v1{route.path}`" in line)
         for name in route.question.__struct_fields__:

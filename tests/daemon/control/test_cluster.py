@@ -45,7 +45,7 @@ def files(made: Path, tmp_path: Path) -> Path:
 @asynccontextmanager
 async def node(spec: ClusterSpec, supervisor: Supervisor) -> AsyncIterator[Cluster]:
     """Run a node; it is ready when it listens, or has a problem."""
-    cluster = Cluster(spec, supervisor.ask, supervisor.tell, supervisor.send)
+    cluster = Cluster(spec, supervisor.ask, supervisor.report, supervisor.send)
     running = asyncio.create_task(cluster.run())
     address = next(one.address for one in spec.nodes if one.name == spec.own)
     try:
@@ -75,9 +75,9 @@ async def until_all_answer(cluster: Cluster) -> None:
             await asyncio.sleep(0.05)
 
 
-async def problem_of(files: Path, theirs: ClusterSpec, ours: ClusterSpec | None = None) -> str:
+async def problem_of(files: Path, theirs: ClusterSpec, own: ClusterSpec | None = None) -> str:
     """Return what node one sees of node two with the cluster *theirs*."""
-    asking = ours or spec_of(files, "one", theirs.port, "one", "two")
+    asking = own or spec_of(files, "one", theirs.port, "one", "two")
     async with AsyncExitStack() as stack:
         await stack.enter_async_context(node(theirs, Supervisor()))
         cluster = await stack.enter_async_context(node(asking, Supervisor()))

@@ -36,7 +36,7 @@ async def test_an_order_reaches_all_nodes(tmp_path):
 
     async def start(name):
         node = nodes[name]
-        cluster = Cluster(spec_of(tmp_path, name, port, *NAMES), node.ask, node.tell, node.send)
+        cluster = Cluster(spec_of(tmp_path, name, port, *NAMES), node.ask, node.report, node.send)
         task = asyncio.create_task(cluster.run())
         stack.push_async_callback(asyncio.wait, {task})
         stack.callback(task.cancel)

@@ -78,8 +78,10 @@ async def test_virtual_servers_that_no_client_reaches_are_named_in_one_line() ->
     it.devices = {}
     body = msgspec.json.encode(await it.snapshot())
     snapshot = msgspec.json.decode(await KernelReader().complete(body), type=Snapshot)
-    (told,) = snapshot.mismatches
-    assert told.startswith(f"clients cannot reach tcp {VIP}:80: this machine does not have {VIP},")
+    (mismatch,) = snapshot.mismatches
+    assert mismatch.startswith(
+        f"clients cannot reach tcp {VIP}:80: this machine does not have {VIP},"
+    )
 
 
 async def test_a_local_route_gives_a_whole_network_to_this_machine() -> None:

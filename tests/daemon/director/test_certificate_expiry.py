@@ -22,8 +22,8 @@ NOW = 1_800_000_000.0
 def test_each_expiring_certificate_is_reported_once_a_day(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    told: list[Event] = []
-    watch = CertificateExpiry(told.append)
+    events: list[Event] = []
+    watch = CertificateExpiry(events.append)
     pools = {"web": Pool([Server(KEY, 1, (SPEC,))], QuorumSpec(), 0.0)}
     ((_, checker),) = pools["web"].checkers
     first = NOW + 29.5 * DAY
@@ -34,27 +34,27 @@ def test_each_expiring_certificate_is_reported_once_a_day(
         monkeypatch.setattr(time, "time", lambda hours=hours: NOW + hours * 3600)
         watch.note("web", KEY, checker, expires)
         watch.follow(pools)
-    days = [event.days for event in told if isinstance(event, CertificateExpires)]
+    days = [event.days for event in events if isinstance(event, CertificateExpires)]
     # Two days of the first, the other one, and on two days that the first is over.
     assert days == [29, 28, 29, -1, -1]
-    assert isinstance(told[0], CertificateExpires)
-    assert told[0].expires == "2027-02-13T20:00:00Z"
+    assert isinstance(events[0], CertificateExpires)
+    assert events[0].expires == "2027-02-13T20:00:00Z"
     watch.follow({})
     watch.note("web", KEY, checker, first)
-    assert len(told) == 6
+    assert len(events) == 6
 
 
 def test_two_certificates_that_a_server_shows_in_turn_are_each_reported_once_a_day(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(time, "time", lambda: NOW)
-    told: list[Event] = []
-    watch = CertificateExpiry(told.append)
+    events: list[Event] = []
+    watch = CertificateExpiry(events.append)
     checker = Checker(SPEC, 0.0)
     for _ in range(10):
         for days in (5, 9, 400):
             watch.note("web", KEY, checker, NOW + days * DAY)
-    assert [event.days for event in told if isinstance(event, CertificateExpires)] == [5, 9]
+    assert [event.days for event in events if isinstance(event, CertificateExpires)] == [5, 9]
     for days in range(1, 2000):
         watch.note("web", KEY, checker, NOW + days)
     assert len(watch._reported[("web", KEY, checker)]) == MAX_CERTIFICATES

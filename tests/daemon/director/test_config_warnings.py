@@ -89,8 +89,8 @@ def test_defaults_are_not_reported() -> None:
 
 def test_each_option_is_reported_once_with_its_virtual_servers() -> None:
     several = tuple(replace(PLAIN, name=str(number), ports=(1024, 2048)) for number in range(7))
-    told = unsupported_options(DirectorSpec(virtual_servers=(*several, PLAIN)))
-    assert told == [
+    warnings = unsupported_options(DirectorSpec(virtual_servers=(*several, PLAIN)))
+    assert warnings == [
         OptionsPassedOver(
             "laddr_ports", "0, 1, 2, 3, 4 and 2 more", "fullnat_lport_min, fullnat_lport_max"
         )
@@ -98,10 +98,10 @@ def test_each_option_is_reported_once_with_its_virtual_servers() -> None:
 
 
 def test_every_option_has_settings_in_its_place_that_such_kernels_have() -> None:
-    told = unsupported_options(DirectorSpec(virtual_servers=(ALL, PLAIN)))
-    assert [event.option for event in told] == [
+    warnings = unsupported_options(DirectorSpec(virtual_servers=(ALL, PLAIN)))
+    assert [event.option for event in warnings] == [
         "laddr_ports", "syn_proxy_mss", "syn_proxy_wscale", "syn_proxy_timestamp",
         "syn_proxy_sack", "defence_tcp_drop", "defence_udp_drop", "defence_frag_drop",
     ]  # fmt: skip
-    assert {event.virtual_servers for event in told} == {ALL.name}
-    assert {name for event in told for name in event.settings.split(", ")} <= SYSCTLS.keys()
+    assert {event.virtual_servers for event in warnings} == {ALL.name}
+    assert {name for event in warnings for name in event.settings.split(", ")} <= SYSCTLS.keys()

@@ -86,7 +86,7 @@ class Side:
         servers, clients = map(self._nft.counted, ("held_servers", "held_clients"))
         return None if servers is None or clients is None else (servers, clients)
 
-    def told(self, kind: type[E]) -> list[E]:
+    def reported(self, kind: type[E]) -> list[E]:
         """Return the events of one kind."""
         return [event for event in self.events if isinstance(event, kind)]
 
@@ -162,7 +162,7 @@ async def both(pair: Pair, **more: Any) -> AsyncIterator[dict[str, Side]]:
     sides = {name: Side(pair, name, **more) for name in ("a", "b")}
     try:
         await until(
-            lambda: all(side.told(fullnat_events.StateSyncPeerFound) for side in sides.values())
+            lambda: all(side.reported(fullnat_events.StateSyncPeerFound) for side in sides.values())
         )
         yield sides
     finally:
@@ -204,12 +204,12 @@ def test_connections_of_all_kinds_survive_a_fail_over_and_the_fail_back(
             pair.serve_by("b")
             with pair.inside("b"):
                 sides["b"].keeper.follow(active=True)
-            (took_over,) = sides["b"].told(fullnat_events.StateSyncTookOver)
+            (took_over,) = sides["b"].reported(fullnat_events.StateSyncTookOver)
             assert (took_over.own, took_over.hold, took_over.doubts) == (0, "3.0 s", "")
             # The connections of the sync link count too.
             assert len(flows) <= took_over.known <= len(flows) + 3
             assert await survivors() == len(flows)
-            await until(lambda: sides["b"].told(fullnat_events.StateSyncHoldEnded))
+            await until(lambda: sides["b"].reported(fullnat_events.StateSyncHoldEnded))
             await until(lambda: "state_sync_peer_lost" in sides["b"].names)
             pair.replace("a")
             sides["a"] = Side(pair, "a")
@@ -231,7 +231,7 @@ def test_a_conntrackd_that_runs_is_adopted(pair: Pair) -> None:
             await sides["a"].leave()
             sides["a"] = Side(pair, "a")
             await until(lambda: sides["a"].names)
-            assert [one.how for one in sides["a"].told(fullnat_events.StateSyncStarted)] == [
+            assert [one.how for one in sides["a"].reported(fullnat_events.StateSyncStarted)] == [
                 "adopted"
             ]
             assert sides["a"].process() == before
@@ -325,7 +325,7 @@ def test_a_big_table_is_taken_as_own(pair: Pair) -> None:
         try:
             await until(lambda: side.keeper.view(0.0) and side.view.age is not None)
             await until(lambda: side.view.own >= 10_000)
-            assert side.told(fullnat_events.StateSyncStarted)
+            assert side.reported(fullnat_events.StateSyncStarted)
         finally:
             await side.stop()
 
@@ -396,8 +396,8 @@ def test_an_entry_that_expires_on_a_former_master_lives_on_at_the_peer(
             sides["b"].keeper.follow(active=True)
             await until(lambda: sides["a"].view.own == 0)
             pair.run("a", f"conntrack -D -p tcp --sport {ports[1]}")
-            heard = sides["b"].view.received
-            await until(lambda: sides["b"].view.received > heard + 1)
+            received = sides["b"].view.received
+            await until(lambda: sides["b"].view.received > received + 1)
             assert pair.entries("b") == 1
             for flow in flows:
                 await flow.close()
@@ -434,8 +434,8 @@ def test_a_connection_whose_entry_comes_late_lives_where_its_packets_are_held(
                 assert not any(await asyncio.gather(*alive))
             os.kill(sides["b"].process(), signal.SIGCONT)
             assert await asyncio.gather(*alive) == [held] * len(flows)
-            await until(lambda: sides["b"].told(fullnat_events.StateSyncHoldEnded))
-            (ended,) = sides["b"].told(fullnat_events.StateSyncHoldEnded)
+            await until(lambda: sides["b"].reported(fullnat_events.StateSyncHoldEnded))
+            (ended,) = sides["b"].reported(fullnat_events.StateSyncHoldEnded)
             assert (ended.servers > 0, ended.clients > 0) == (held, held)
             for flow in flows:
                 await flow.close()
@@ -474,24 +474,24 @@ def test_it_reports_whether_a_fail_over_would_keep_connections(
 
     async def work() -> None:
         async with both(pair) as sides:
-            await until(lambda: sides["a"].told(fullnat_events.StateSyncKeeps))
-            assert not sides["a"].told(fullnat_events.StateSyncCuts)
+            await until(lambda: sides["a"].reported(fullnat_events.StateSyncKeeps))
+            assert not sides["a"].reported(fullnat_events.StateSyncCuts)
             sides["a"].keeper.report()
             view = sides["a"].view
             assert (view.keeps, view.peer, view.running, view.active) == (True, True, True, None)
             assert view.age is not None
             assert view.age < PATIENCE
             assert view.link == f"{SYNC_DEVICE} {SYNC['a']} to {SYNC['b']}"
-            (report,) = sides["a"].told(fullnat_events.StateSyncReport)
+            (report,) = sides["a"].reported(fullnat_events.StateSyncReport)
             assert (report.keeps, report.peer, report.serves) == ("yes", "yes", "unknown")
             await sides["b"].leave()
             os.kill(sides["b"].process(), signal.SIGKILL)
-            await until(lambda: sides["a"].told(fullnat_events.StateSyncCuts))
-            (cuts,) = sides["a"].told(fullnat_events.StateSyncCuts)
+            await until(lambda: sides["a"].reported(fullnat_events.StateSyncCuts))
+            (cuts,) = sides["a"].reported(fullnat_events.StateSyncCuts)
             assert sides["a"].view.doubts == (cuts.reasons,) == (Doubt.SILENT,)
             assert not sides["a"].view.keeps
             sides["b"] = Side(pair, "b")
-            await until(lambda: len(sides["a"].told(fullnat_events.StateSyncKeeps)) == 2)
+            await until(lambda: len(sides["a"].reported(fullnat_events.StateSyncKeeps)) == 2)
 
     run(work())
 
@@ -607,9 +607,9 @@ def test_an_external_conntrackd_is_watched_and_left_alone(pair: Pair) -> None:
             await sides["a"].leave()
             watcher = Side(pair, "a", "watcher")
             watcher.keeper.configure(StateSyncSpec(external=True, socket=str(path)))
-            await until(lambda: watcher.told(fullnat_events.StateSyncPeerFound))
+            await until(lambda: watcher.reported(fullnat_events.StateSyncPeerFound))
             await watcher.stop()
-            assert [one.how for one in watcher.told(fullnat_events.StateSyncStarted)] == [
+            assert [one.how for one in watcher.reported(fullnat_events.StateSyncStarted)] == [
                 "external"
             ]
             assert sides["a"].process() == process

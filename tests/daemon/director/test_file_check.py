@@ -39,8 +39,8 @@ def test_what_numbers_mean() -> None:
 @pytest.mark.asyncio
 async def test_a_change_is_reported_at_once_and_the_probe_knows_it(tmp_path: Path) -> None:
     changed: asyncio.Queue[str] = asyncio.Queue()
-    told: list[object] = []
-    prober = FileProber(changed.put_nowait, told.append)
+    reported: list[object] = []
+    prober = FileProber(changed.put_nowait, reported.append)
     file = FileNumber(str(tmp_path / "load"), 2, initial=4)
     assert (await prober.probe(check(file))).phase is Phase.INTERNAL
     prober.follow([check(file)])
@@ -49,7 +49,7 @@ async def test_a_change_is_reported_at_once_and_the_probe_knows_it(tmp_path: Pat
     async with asyncio.timeout(5):
         assert await changed.get() == file.path
     assert await prober.probe(check(file)) == ProbeResult(Phase.DONE, shift=-6)
-    assert told == []
+    assert reported == []
     prober.follow([])
     assert (await prober.probe(check(file))).phase is Phase.INTERNAL
     prober.close()
@@ -77,10 +77,10 @@ async def test_a_probe_sees_a_change_that_causes_no_notification(tmp_path: Path)
 
 @pytest.mark.asyncio
 async def test_a_file_that_cannot_be_watched_is_reported_and_counts_as_0(tmp_path: Path) -> None:
-    told: list[object] = []
-    prober = FileProber(lambda _: None, told.append)
+    reported: list[object] = []
+    prober = FileProber(lambda _: None, reported.append)
     file = FileNumber(str(tmp_path / "none" / "load"))
     prober.follow([check(file)])
     assert await prober.probe(check(file)) == ProbeResult(Phase.DONE, shift=0)
-    assert [type(event) for event in told] == [TrackTroubled]
+    assert [type(event) for event in reported] == [TrackTroubled]
     prober.close()

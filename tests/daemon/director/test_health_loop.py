@@ -47,7 +47,7 @@ ADDRESS = parse_address("192.0.2.1")
 KEY = DestKey(ADDRESS, 80)
 KEY_0 = DestKey(ADDRESS, 0)
 
-Told = list[tuple[str, PoolEffect[DestKey]]]
+Effects = list[tuple[str, PoolEffect[DestKey]]]
 
 
 def pool_of(*checks: CheckSpec, weight: int = 1) -> Pool[DestKey]:
@@ -70,15 +70,15 @@ def carried(old: Pool[DestKey], *checks: CheckSpec) -> Pool[DestKey]:
 
 
 @asynccontextmanager
-async def running() -> AsyncIterator[tuple[HealthLoop, Told]]:
+async def running() -> AsyncIterator[tuple[HealthLoop, Effects]]:
     """Run a loop; yield it and its reports."""
-    told: Told = []
+    emitted: Effects = []
     loop = HealthLoop(
-        lambda name, effects: told.extend((name, effect) for effect in effects),
+        lambda name, effects: emitted.extend((name, effect) for effect in effects),
         lambda *_: None,
         lambda _: None,
     )
-    yield loop, told
+    yield loop, emitted
     await loop.close()
 
 
@@ -102,7 +102,7 @@ def counting() -> tuple[list[float], Callable[..., Awaitable[None]]]:
 
 async def test_who_asks_the_same_shares_one_probe() -> None:
     times, handle = counting()
-    async with serving(handle) as port, running() as (loop, told):
+    async with serving(handle) as port, running() as (loop, emitted):
         check = replace(http(port), delay_loop=0.2)
         pools = {str(number): pool_of(check) for number in range(20)}
         pools["alpha"] = pool_of(replace(check, alpha=True))
@@ -117,14 +117,14 @@ async def test_who_asks_the_same_shares_one_probe() -> None:
         results = {id(one.last) for name, pool in pools.items() if name != "slower"
                    for _, one in pool.checkers}  # fmt: skip
         assert len(results) == 1
-    assert {name for name, _ in told} == {"alpha"}
+    assert {name for name, _ in emitted} == {"alpha"}
 
 
 async def test_a_shared_failure_takes_down_the_server_of_each() -> None:
-    async with serving(answer(b"HTTP/1.0 503 Busy\r\n\r\n")) as port, running() as (loop, told):
+    async with serving(answer(b"HTTP/1.0 503 Busy\r\n\r\n")) as port, running() as (loop, emitted):
         await loop.replace({name: pool_of(replace(http(port), delay_loop=30)) for name in "ab"})
-        await until(lambda: len(told) == 4)
-        downs = [(name, effect) for name, effect in told if isinstance(effect, ServerDown)]
+        await until(lambda: len(emitted) == 4)
+        downs = [(name, effect) for name, effect in emitted if isinstance(effect, ServerDown)]
     assert [name for name, _ in downs] == ["a", "b"]
     assert downs[0][1].result is downs[1][1].result
     assert downs[0][1].result.detail == "status 503, wanted 200-299"
@@ -133,7 +133,7 @@ async def test_a_shared_failure_takes_down_the_server_of_each() -> None:
 async def test_a_reload_takes_a_probe_on_its_way_along() -> None:
     with blackhole() as hole:
         slow = replace(tcp(hole, limit=0.5), delay_loop=60, retry=0)
-        async with running() as (loop, told):
+        async with running() as (loop, emitted):
             first, second = pool_of(slow), pool_of(slow)
             await loop.replace({"a": first, "b": second})
             await until(lambda: all(one.in_flight for _, one in first.checkers))
@@ -141,19 +141,19 @@ async def test_a_reload_takes_a_probe_on_its_way_along() -> None:
             faster = carried(first, replace(slow, delay_loop=0.7))
             await loop.replace({"a": faster})
             assert loop._runner.running == 1
-            await until(lambda: told)
+            await until(lambda: emitted)
             ((_, checker),) = faster.checkers
             assert checker.state is State.DOWN
             await until(lambda: checker.in_flight)  # it goes on in its new rhythm
             await loop.replace({})
             assert loop._runner.running == 0
-    assert {name for name, _ in told} == {"a"}
+    assert {name for name, _ in emitted} == {"a"}
 
 
 async def test_who_comes_while_a_probe_runs_shares_it() -> None:
     with blackhole() as hole:
         slow = replace(tcp(hole, limit=1.5), delay_loop=60, retry=0)
-        async with running() as (loop, told):
+        async with running() as (loop, emitted):
             first, second = pool_of(slow), pool_of(slow)
             await loop.replace({"a": first})
             await until(lambda: loop._runner.running)
@@ -163,7 +163,7 @@ async def test_who_comes_while_a_probe_runs_shares_it() -> None:
             assert loop._runner.running == 1
             await until(lambda: one.state is two.state is State.DOWN)
             assert one.last is two.last
-    assert [name for name, effect in told if isinstance(effect, ServerDown)] == ["a", "b"]
+    assert [name for name, effect in emitted if isinstance(effect, ServerDown)] == ["a", "b"]
 
 
 @pytest.mark.parametrize(("delay_loop", "span"), [(2.0, 1.5), (1.0, 1.0), (60.0, 1.5)])
@@ -250,7 +250,7 @@ async def test_after_a_stall_no_turn_starts_more_than_its_share(
 
 async def test_a_check_without_a_result_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(health, "LOOK_INTERVAL", 0.05)
-    async with running() as (loop, told):
+    async with running() as (loop, emitted):
         # The probe never runs: the file is not watched any more.
         file = FileNumber("/proc/self/none")
         spec = CheckSpec(
@@ -260,7 +260,7 @@ async def test_a_check_without_a_result_is_reported(monkeypatch: pytest.MonkeyPa
         await loop.replace({"a": pool})
         assert loop._files is not None
         loop._files.follow([])
-        await until(lambda: any(isinstance(effect, CheckUnknown) for _, effect in told))
+        await until(lambda: any(isinstance(effect, CheckUnknown) for _, effect in emitted))
     ((_, checker),) = pool.checkers
     assert (checker.state, checker.up) == (State.UNKNOWN, True)
 
@@ -294,7 +294,7 @@ async def test_no_change_of_a_file_is_missed(tmp_path: Path) -> None:
     number = tmp_path / "number"
     number.write_text("0")
     check = CheckSpec(CheckKind.FILE, ADDRESS, 80, delay_loop=0.01, file=FileNumber(str(number)))
-    async with running() as (loop, told):
+    async with running() as (loop, emitted):
         pool = pool_of(check, weight=5)
         await loop.replace({"web": pool})
         ((key, checker),) = pool.checkers
@@ -325,7 +325,7 @@ async def test_no_change_of_a_file_is_missed(tmp_path: Path) -> None:
         assert target in loop._again
         await until(lambda: not loop._again)
         await until(lambda: target in loop._wheel)
-    assert all(isinstance(effect, WeightChanged) for _, effect in told)
+    assert all(isinstance(effect, WeightChanged) for _, effect in emitted)
 
 
 async def test_a_file_that_changes_amid_the_close_is_nobodys_business(
@@ -352,7 +352,7 @@ async def test_a_file_that_changes_amid_the_close_is_nobodys_business(
 
 async def test_checks_pause_unless_another_pool_needs_them_and_resume_afterwards() -> None:
     times, handle = counting()
-    async with serving(handle) as port, running() as (loop, told):
+    async with serving(handle) as port, running() as (loop, emitted):
         check = replace(http(port), delay_loop=0.1)
         pools = {"a": pool_of(check), "b": pool_of(check)}
         await loop.replace(pools)
@@ -370,7 +370,7 @@ async def test_checks_pause_unless_another_pool_needs_them_and_resume_afterwards
         assert len(times) == count
         loop.rest(frozenset())
         await until(lambda: first.last is not last)
-    assert told == []
+    assert emitted == []
 
 
 async def test_reloads_in_a_row_do_not_put_the_first_probe_off() -> None:
@@ -488,16 +488,16 @@ async def test_a_udp_server_that_is_switched_off_stays_down_until_it_is_back() -
             CheckKind.UDP, parse_address("192.0.2.9"), 514, connect_timeout=0.1, delay_loop=0.1,
             retry=1, delay_before_retry=0.05, udp=Udp(),
         )  # fmt: skip
-        async with running() as (loop, told):
+        async with running() as (loop, emitted):
             await loop.replace({"syslog": pool_of(check)})
-            await until(lambda: loop.tally.kinds[CheckKind.UDP].bad >= 5 if told else False)
-            assert [type(effect) for _, effect in told] == [ServerDown, QuorumLost]
-            told.clear()
+            await until(lambda: loop.tally.kinds[CheckKind.UDP].bad >= 5 if emitted else False)
+            assert [type(effect) for _, effect in emitted] == [ServerDown, QuorumLost]
+            emitted.clear()
             with socket.socket(type=socket.SOCK_DGRAM) as server:
                 server.bind(("", 514))
                 run("ip addr add 192.0.2.9/32 dev lo")
-                await until(lambda: told)
-            assert isinstance(told[0][1], ServerUp)
+                await until(lambda: emitted)
+            assert isinstance(emitted[0][1], ServerUp)
 
 
 async def test_a_bfd_check_follows_its_session_at_once() -> None:
@@ -506,14 +506,14 @@ async def test_a_bfd_check_follows_its_session_at_once() -> None:
     def change(status: SessionStatus, reason: str = "") -> SessionChanged:
         return SessionChanged("peer", status, reason, 0.0)
 
-    async with running() as (loop, told):
+    async with running() as (loop, emitted):
         await loop.replace({"web": pool_of(check)})
         loop.on_session(change(SessionStatus.DOWN, "no packet for 50 ms"))
-        await until(lambda: any(isinstance(one, ServerDown) for _, one in told))
-        (down,) = (one for _, one in told if isinstance(one, ServerDown))
+        await until(lambda: any(isinstance(one, ServerDown) for _, one in emitted))
+        (down,) = (one for _, one in emitted if isinstance(one, ServerDown))
         assert down.result.detail == "the BFD session is down: no packet for 50 ms"
         loop.on_session(change(SessionStatus.UP))
-        await until(lambda: any(isinstance(one, ServerUp) for _, one in told))
+        await until(lambda: any(isinstance(one, ServerUp) for _, one in emitted))
 
 
 async def test_tcp_options_are_read_only_if_they_are_wanted() -> None:
@@ -536,7 +536,7 @@ async def test_tcp_options_are_read_only_if_they_are_wanted() -> None:
 
 
 async def test_results_wait_until_new_pools_have_taken_over() -> None:
-    async with running() as (loop, told):
+    async with running() as (loop, emitted):
         check = replace(tcp(1), delay_loop=60, retry=0)  # a closed port
         first = pool_of(check)
         await loop.replace({"a": first})
@@ -546,6 +546,6 @@ async def test_results_wait_until_new_pools_have_taken_over() -> None:
             assert checker.in_flight
             second = carried(first, replace(check, delay_loop=30))
             await loop.replace({"a": second})
-        assert [effect.key for _, effect in told if isinstance(effect, ServerDown)] == [KEY_0]
+        assert [effect.key for _, effect in emitted if isinstance(effect, ServerDown)] == [KEY_0]
         assert not second.servers[KEY_0].up
         assert first.servers[KEY_0].up

@@ -74,9 +74,9 @@ class Site:
     def has(self, lip: str, device: str = "back") -> bool:
         return (parse_address(lip), device) in self.do(read_network).placed()
 
-    def told(self) -> list[Event]:
-        told, self.events[:] = list(self.events), []
-        return told
+    def reported(self) -> list[Event]:
+        reported, self.events[:] = list(self.events), []
+        return reported
 
 
 @pytest.fixture
@@ -113,13 +113,13 @@ def test_a_lip_that_leaves_stays_until_its_last_connection_has_ended(site: Site)
     site.look()
     site.look()
 
-    assert site.told() == [added(LIP), added(SPARE), leaving(LIP, "1")]
+    assert site.reported() == [added(LIP), added(SPARE), leaving(LIP, "1")]
     run(f"ip -n {site.net.name('server')} neigh flush all")  # it has to ask for the LIP again
     assert connection.ask() == LIP
     connection.close()
     while site.has(LIP):
         site.look()
-    assert site.told() == [removed(LIP)]
+    assert site.reported() == [removed(LIP)]
     assert [item.address for item in site.keeper.owned] == [parse_address(SPARE)]
 
 
@@ -132,7 +132,7 @@ def test_a_lip_without_connections_goes_with_the_first_look(site: Site) -> None:
 
     assert not site.has(SPARE)
     assert site.has(LIP)
-    assert site.told() == [added(LIP), added(SPARE), removed(SPARE)]
+    assert site.reported() == [added(LIP), added(SPARE), removed(SPARE)]
 
 
 def test_a_lip_that_waited_too_long_is_removed_with_a_warning(
@@ -149,7 +149,7 @@ def test_a_lip_that_waited_too_long_is_removed_with_a_warning(
 
     assert not site.has(LIP)
     cut = events.LocalAddressCut(LIP, "back")
-    assert site.told() == [added(LIP), leaving(LIP, "1", "0.0 ms"), cut, removed(LIP)]
+    assert site.reported() == [added(LIP), leaving(LIP, "1", "0.0 ms"), cut, removed(LIP)]
 
 
 def test_a_lip_that_is_wanted_again_stays(site: Site) -> None:
@@ -164,7 +164,7 @@ def test_a_lip_that_is_wanted_again_stays(site: Site) -> None:
     site.look()
 
     assert site.has(LIP)
-    assert site.told() == [added(LIP), leaving(LIP, "1")]
+    assert site.reported() == [added(LIP), leaving(LIP, "1")]
 
 
 def test_a_lip_goes_on_leaving_after_a_restart(site: Site) -> None:
@@ -172,14 +172,14 @@ def test_a_lip_goes_on_leaving_after_a_restart(site: Site) -> None:
     site.net.connect(VIP4).ask()
     site.have([])
     site.look()
-    site.told()
+    site.reported()
 
     site.restart()
     site.have([])
     site.look()
 
     assert site.has(LIP)
-    assert site.told() == [leaving(LIP, "1")]
+    assert site.reported() == [leaving(LIP, "1")]
 
 
 def test_many_leave_in_turns_of_some(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -207,7 +207,7 @@ def test_where_connections_cannot_be_counted_a_lip_waits_some_time(
     site.look()
 
     assert not site.has(LIP)
-    assert site.told() == [added(LIP), leaving(LIP, "unknown", "0.0 ms"), removed(LIP)]
+    assert site.reported() == [added(LIP), leaving(LIP, "unknown", "0.0 ms"), removed(LIP)]
 
 
 def test_a_lip_that_was_there_before_is_never_removed(site: Site) -> None:
@@ -218,7 +218,7 @@ def test_a_lip_that_was_there_before_is_never_removed(site: Site) -> None:
     site.do(site.keeper.remove_all)
 
     assert site.has(OTHER_LIP4)
-    assert site.told() == []
+    assert site.reported() == []
 
 
 def test_a_lip_that_moves_leaves_its_old_device_at_once(site: Site) -> None:
@@ -228,7 +228,7 @@ def test_a_lip_that_moves_leaves_its_old_device_at_once(site: Site) -> None:
 
     assert site.has(LIP, "lo")
     assert not site.has(LIP)
-    assert site.told() == [added(LIP), added(LIP, "lo"), removed(LIP)]
+    assert site.reported() == [added(LIP), added(LIP, "lo"), removed(LIP)]
 
 
 def test_a_lip_that_a_pool_has_without_its_device_now_stays(site: Site) -> None:

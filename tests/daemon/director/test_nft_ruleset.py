@@ -69,20 +69,20 @@ class Stage:
     """A keeper and its events; another keeper may follow it."""
 
     def __init__(self) -> None:
-        self.told: list[Event] = []
-        self.keeper = NftRuleset(self.told.append)
+        self.events: list[Event] = []
+        self.keeper = NftRuleset(self.events.append)
 
     def restart(self) -> None:
         self.keeper.close()
-        self.told.clear()
-        self.keeper = NftRuleset(self.told.append)
+        self.events.clear()
+        self.keeper = NftRuleset(self.events.append)
 
     async def start(self, spec: DirectorSpec, *served: ServiceKey) -> None:
         await self.keeper.prepare(spec)
         await self.keeper.settle(spec, set(served))
 
     def kinds(self) -> list[type[Event]]:
-        return [type(event) for event in self.told]
+        return [type(event) for event in self.events]
 
 
 @pytest_asyncio.fixture
@@ -135,7 +135,7 @@ async def test_health_moves_elements_and_leaves_the_table(stage: Stage) -> None:
     await stage.keeper.admit({WEB})
     assert elements() == elements("cookie_port4") == {80, 443}
     assert handle() == table
-    changes = [event for event in stage.told if isinstance(event, SynProxyChanged)]
+    changes = [event for event in stage.events if isinstance(event, SynProxyChanged)]
     assert [(event.services, event.change) for event in changes] == [
         (str(WEB), "left"),
         (str(WEB), "returned"),
@@ -243,7 +243,7 @@ async def test_a_restart_takes_the_table_over_as_it_is(stage: Stage) -> None:
     await stage.start(spec, WEB, WEB6)
     assert handle() == table
     assert elements() == elements("syn_port6") == {80}
-    assert stage.told == []
+    assert stage.events == []
 
 
 @pytest.mark.asyncio

@@ -175,9 +175,9 @@ async def test_mails_match_keepalived(kernel: FakeIpvs, tmp_path: Path) -> None:
             await here.until(lambda: here.named("quorum_gained"))
             assert len(await mails(here, 5)) == 5
             await here.ask(Stop(remove=True))
-        told = [(mail.subject, mail.body) for mail in here.mails]
+        sent = [(mail.subject, mail.body) for mail in here.mails]
     server, virtual = f"[d1] Realserver {RS} of virtual server {VS}", f"[d1] Virtualserver {VS}"
-    assert told == [
+    assert sent == [
         (f"{virtual} - UP", "=> Starting with quorum up 1+0=1 <= 1 <="),
         (f"{server} - DOWN", "=> TCP CHECK failed on service : connect: connection refused <="),
         (f"{virtual} - DOWN", "=> Lost quorum 1-0=1 > 0 <="),

@@ -177,9 +177,9 @@ async def test_udp_leaves_at_once_where_the_kernel_moves_its_flows(
         await order(here, "drain", 8091)
         await here.until(lambda: here.named("drain_ended"))
         assert weights(here) == {8092: 1, 8093: 1}
-    told = str(here.named("drain_ended")[0])
-    assert "UDP flows move to other servers" in told
-    assert "flows=4" in told
+    message = str(here.named("drain_ended")[0])
+    assert "UDP flows move to other servers" in message
+    assert "flows=4" in message
     assert forgotten == [f"{Protocol.UDP} 198.51.100.1:80 127.0.0.1:8091"]
 
 
@@ -366,8 +366,8 @@ async def test_more_orders_than_there_is_room_for_are_refused_as_a_whole(
     here: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("lvskeeper.ipvs.overrides.MAX_ORDERS", 1)
-    told = await refused(here, "drain", server="127.0.0.1", force=True)
-    assert told == "refused: there are 1 orders already"
+    message = await refused(here, "drain", server="127.0.0.1", force=True)
+    assert message == "refused: there are 1 orders already"
     assert (await listed(here)).orders == ()
     assert here.named("override_given") == []
 

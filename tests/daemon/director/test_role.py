@@ -199,9 +199,9 @@ async def test_only_the_cause_of_a_refusal_is_reported_and_again_after_its_servi
     async with listening(*PORTS), site(kernel, tmp_path) as here:
         for text, refused in ((good + bad, 4), (good, 0), (good + bad, 4)):
             assert (await here.applied(text)).refused == refused
-        told = [str(event) for event in here.named("operation_refused")]
-        assert len(told) == 2
-        assert all("ip_vs_sed" in text for text in told)
+        reported = [str(event) for event in here.named("operation_refused")]
+        assert len(reported) == 2
+        assert all("ip_vs_sed" in text for text in reported)
 
 
 class Stalling(FakeIpvs):
@@ -235,8 +235,8 @@ async def test_a_stop_removes_only_owned_entries(kernel: FakeIpvs, tmp_path: Pat
     async with site(kernel, tmp_path) as here:
         await here.applied(configuration(*PORTS))
         (entry,) = kernel.table.values()
-        foreign = replace(entry.service, key=replace(entry.service.key, port=81))
-        kernel.apply([AddService(foreign)])
+        unowned = replace(entry.service, key=replace(entry.service.key, port=81))
+        kernel.apply([AddService(unowned)])
         assert await here.ask(Stop(remove=True)) == Stopped(kept=False)
     assert [str(key) for key in kernel.table] == ["tcp 198.51.100.1:81"]
     assert StateFile(tmp_path).load().services == ()
@@ -555,11 +555,11 @@ async def test_scripts_follow_transitions(kernel: FakeIpvs, tmp_path: Path) -> N
             await here.until(lambda: len(here.named("script_done")) == 5)
             await here.ask(Stop(remove=True))
     rip = f"127.0.0.1:{PORTS[0]}"
-    told = log.read_text().splitlines()
+    reported = log.read_text().splitlines()
     # The lines of one subject are in order.
-    servers = [line for line in told if not line.startswith("quorum")]
+    servers = [line for line in reported if not line.startswith("quorum")]
     assert servers == [f"down {rip} d1", f"up {rip} d1", f"down {rip} d1"]
-    quorums = [line.split()[0] for line in told if line.startswith("quorum")]
+    quorums = [line.split()[0] for line in reported if line.startswith("quorum")]
     assert quorums == ["quorum_up", "quorum_down", "quorum_up", "quorum_down"]
 
 
@@ -567,19 +567,19 @@ async def test_scripts_follow_transitions(kernel: FakeIpvs, tmp_path: Path) -> N
 async def test_a_quorum_is_reported_when_its_service_is_there(
     kernel: FakeIpvs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    told = tmp_path / "told"
+    marker = tmp_path / "told"
     early: list[bool] = []
     sync = IpvsTable.sync
 
     async def slow(table: IpvsTable, keys: AbstractSet[ServiceKey] | None = None) -> Outcome:
         await asyncio.sleep(0.5)
-        early.append(told.exists())
+        early.append(marker.exists())
         return await sync(table, keys)
 
     monkeypatch.setattr(IpvsTable, "sync", slow)
     async with listening(*PORTS), site(kernel, tmp_path) as here:
-        await here.applied(configuration(*PORTS, extra=f'quorum_up "/usr/bin/touch {told}"'))
-        await here.until(told.exists)
+        await here.applied(configuration(*PORTS, extra=f'quorum_up "/usr/bin/touch {marker}"'))
+        await here.until(marker.exists)
     assert early == [False]
 
 
@@ -607,9 +607,9 @@ async def test_what_syn_cookies_did_is_reported_on_demand(kernel: FakeIpvs, tmp_
             if await asked():
                 break
             await asyncio.sleep(0.05)
-        told = here.named("syn_counters")[0]
-        assert isinstance(told, SynCounters)
-        assert (told.syns, told.handshakes, told.flood) == (0, 0, "no")
+        reported = here.named("syn_counters")[0]
+        assert isinstance(reported, SynCounters)
+        assert (reported.syns, reported.handshakes, reported.flood) == (0, 0, "no")
 
 
 @pytest.mark.asyncio

@@ -106,18 +106,18 @@ def spared() -> Iterator[None]:
 async def test_scripts_of_a_daemon_that_is_spared_where_memory_runs_out_are_not(
     prober: ScriptProber, tmp_path: Path
 ) -> None:
-    heard = tmp_path / "heard"
-    ear = Script(("/bin/sh", "-c", f"cat {OOM} > {heard}; exec sleep 1000"))
+    output_file = tmp_path / "heard"
+    ear = Script(("/bin/sh", "-c", f"cat {OOM} > {output_file}; exec sleep 1000"))
     with spared():
         result = await prober.probe(sh(f"cat {OOM}; exit 1"))
         pipe = str(tmp_path / "pipe")
         runner = ScriptRunner()
         reader = FifoReader(ear, pipe, print, runner, secure=False, owned=partial(asyncio.sleep, 0))
-        await until(lambda: heard.exists() and heard.read_text() != "")
+        await until(lambda: output_file.exists() and output_file.read_text() != "")
     reader.end()
     await reader.ended()
     await runner.close()
-    assert (result.detail, heard.read_text()) == ("exit status 1: 0", "0\n")
+    assert (result.detail, output_file.read_text()) == ("exit status 1: 0", "0\n")
 
 
 @pytest.mark.parametrize(

@@ -35,8 +35,8 @@ def spec(
 
 class Book:
     def __init__(self, following: DirectorSpec) -> None:
-        self.told: list[Event] = []
-        self.book = ServerTcpOptions(self.told.append)
+        self.events: list[Event] = []
+        self.book = ServerTcpOptions(self.events.append)
         self.spec = following
         self.book.follow(following)
 
@@ -75,7 +75,7 @@ def test_the_least_offers_are_promised_and_the_difference_is_reported_once() -> 
 
 
 def mismatches(here: Book) -> list[SynProxyMismatch]:
-    return [event for event in here.told if isinstance(event, SynProxyMismatch)]
+    return [event for event in here.events if isinstance(event, SynProxyMismatch)]
 
 
 def test_servers_that_agree_need_no_word() -> None:
@@ -83,7 +83,7 @@ def test_servers_that_agree_need_no_word() -> None:
     here.note(ONE, 1460, 7)
     here.note(TWO, 1460, 7)
     assert here.book.measured(here.spec) == {KEY: (1460, 7)}
-    assert here.told == []
+    assert here.events == []
 
 
 @pytest.mark.parametrize(
@@ -109,7 +109,7 @@ def test_a_scale_is_not_judged_where_none_is_promised() -> None:
     here = Book(spec(SynProxySpec(wscale=10, timestamp=False)))
     here.note(ONE, 1460, 7)
     here.book.measured(here.spec)
-    assert here.told == []
+    assert here.events == []
 
 
 def test_a_server_without_scaling_is_promised_as_it_is() -> None:

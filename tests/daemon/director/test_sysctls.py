@@ -67,7 +67,7 @@ class Tree:
     def read(self, name: str) -> int:
         return int((self.root / "net" / name).read_text())
 
-    def told(self) -> list[Event]:
+    def reported(self) -> list[Event]:
         """Return the events since the last call."""
         found = list(self.events)
         self.events.clear()
@@ -75,11 +75,11 @@ class Tree:
 
     def apply(self, spec: DirectorSpec, traits: Traits = MAINLINE) -> list[Event]:
         self.keeper.apply(spec, traits)
-        return self.told()
+        return self.reported()
 
     def check(self, spec: DirectorSpec) -> list[Event]:
         self.keeper.check(spec, MAINLINE)
-        return self.told()
+        return self.reported()
 
 
 def test_nothing_is_reported_where_all_is_well(tmp_path: Path) -> None:
@@ -173,7 +173,7 @@ def test_a_conntrack_table_that_is_too_small_is_reported_with_its_size(tmp_path:
 
     tree.keeper.apply(SPEC, MAINLINE, 400_000)
 
-    (wrong,) = tree.told()
+    (wrong,) = tree.reported()
     assert isinstance(wrong, events.SysctlWrong)
     assert (wrong.sysctl, wrong.wanted) == ("net.netfilter.nf_conntrack_max", "400000")
     assert tree.read("netfilter/nf_conntrack_max") == 262144
@@ -186,7 +186,7 @@ def test_what_is_asked_for_is_written_and_read_back(tmp_path: Path) -> None:
     changed = tree.keeper.apply(spec, MAINLINE)
 
     assert changed
-    assert tree.told() == [
+    assert tree.reported() == [
         events.SysctlSet("net.ipv4.vs.drop_entry", "0", "3"),
         fullnat_events.SysctlUnknown("net.ipv4.vs.synproxy_defer"),
     ]
@@ -285,5 +285,5 @@ def test_the_right_to_ping_is_seen_to_where_a_check_needs_it(tmp_path: Path, man
         tree.keeper.check(spec, MAINLINE)
     kind = events.SysctlSet if manage else events.SysctlWrong
     assert [type(event) for event in tree.events] == [kind]
-    ours = str(os.getegid())
-    assert groups.read_text().split() == ([ours, ours] if manage else ["1", "0"])
+    own_group = str(os.getegid())
+    assert groups.read_text().split() == ([own_group, own_group] if manage else ["1", "0"])

@@ -12,14 +12,14 @@ if TYPE_CHECKING:
 class Stage:
     def __init__(self, held: Held | None) -> None:
         self.held = held
-        self.told: list[Event] = []
-        self.log = TakeoverHoldReport(self.told.append, lambda: self.held)
+        self.events: list[Event] = []
+        self.log = TakeoverHoldReport(self.events.append, lambda: self.held)
 
     def counted(self) -> list[Held]:
         """Return the reported packets of servers and clients."""
         return [
             (event.servers, event.clients)
-            for event in self.told
+            for event in self.events
             if isinstance(event, StateSyncHoldEnded)
         ]
 

@@ -36,13 +36,13 @@ async def test_scripts_of_a_reload_get_the_router_id_of_that_reload(tmp_path: Pa
     script, log = tmp_path / "script", tmp_path / "log"
     script.write_text(f'#!/bin/sh\necho "$LVSKEEPER_EVENT $LVSKEEPER_ROUTER_ID" >>{log}\n')
     script.chmod(0o755)
-    told: list[Event] = []
+    events: list[Event] = []
     kernel = FakeIpvs(MAINLINE)
     client = IpvsClient(kernel.socket, load=lambda: None, sysctls=kernel.sysctls)
     client.open()
-    table = IpvsTable(client, told.append)
-    announcer = DirectorNotifier(told.append, lambda _mail: None)
-    virtual_servers = VirtualServers(told.append, announcer)
+    table = IpvsTable(client, events.append)
+    announcer = DirectorNotifier(events.append, lambda _mail: None)
+    virtual_servers = VirtualServers(events.append, announcer)
     await virtual_servers.adopt(spec_of(tmp_path, "d1", "TCP_CHECK {\n    }"), table, {})
     await virtual_servers.adopt(spec_of(tmp_path, "d2", ""), table, {})
     await announcer.close(10)
@@ -50,13 +50,13 @@ async def test_scripts_of_a_reload_get_the_router_id_of_that_reload(tmp_path: Pa
 
 
 async def test_what_a_reload_leaves_alone_keeps_its_health_itself(tmp_path: Path) -> None:
-    told: list[Event] = []
+    events: list[Event] = []
     kernel = FakeIpvs(MAINLINE)
     client = IpvsClient(kernel.socket, load=lambda: None, sysctls=kernel.sysctls)
     client.open()
-    table = IpvsTable(client, told.append)
-    announcer = DirectorNotifier(told.append, lambda _: None)
-    virtual_servers = VirtualServers(told.append, announcer)
+    table = IpvsTable(client, events.append)
+    announcer = DirectorNotifier(events.append, lambda _: None)
+    virtual_servers = VirtualServers(events.append, announcer)
     await virtual_servers.adopt(spec_of(tmp_path, "d1", "TCP_CHECK {\n    }"), table, {})
     (before,) = virtual_servers.pools.values()
     await virtual_servers.adopt(spec_of(tmp_path, "d2", "TCP_CHECK {\n    }"), table, {})

@@ -167,9 +167,9 @@ async def test_one_subject_runs_in_order_others_beside_it(
     for number in range(4):
         runner.submit("a", [sh(f"sleep 0.{3 - number}; echo a{number}")], {})
     runner.submit("b", [sh("echo b")], {})
-    told = [outcome.output for outcome in await outcomes.wait_for(5)]
-    assert told[0] == "b"
-    assert told[1:] == ["a0", "a1", "a2", "a3"]
+    reported = [outcome.output for outcome in await outcomes.wait_for(5)]
+    assert reported[0] == "b"
+    assert reported[1:] == ["a0", "a1", "a2", "a3"]
 
 
 async def test_limit_of_scripts_at_a_time(outcomes: Outcomes, tmp_path: Path) -> None:
@@ -204,8 +204,8 @@ async def test_overflow_keeps_the_latest_and_says_so(
     for number in range(2 * MAX_WAITING + 1):
         runner.submit("a", [sh(f"echo {number}")], {})
     runner.submit("a", [sh("echo after")], {})
-    told = [(outcome.output, outcome.skipped) for outcome in await outcomes.wait_for(3)]
-    assert told == [("first", 0), (str(2 * MAX_WAITING), 2 * MAX_WAITING), ("after", 0)]
+    reported = [(outcome.output, outcome.skipped) for outcome in await outcomes.wait_for(3)]
+    assert reported == [("first", 0), (str(2 * MAX_WAITING), 2 * MAX_WAITING), ("after", 0)]
 
 
 async def test_timeout_ends_the_whole_group(outcomes: Outcomes, tmp_path: Path) -> None:
@@ -326,13 +326,13 @@ from lvskeeper.daemon.notify.script_queue import ScriptQueue
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 
 async def main():
-    told = []
-    runner = ScriptQueue(told.append, ScriptRunner())
+    outcomes = []
+    runner = ScriptQueue(outcomes.append, ScriptRunner())
     text = "id -un; grep -c 'CapEff.*0000000000000000' /proc/self/status"
     runner.submit("a", [Script(("/bin/sh", "-c", text), "nobody")], {})
-    while not told:
+    while not outcomes:
         await asyncio.sleep(0.01)
-    print(told[0].output or told[0].error)
+    print(outcomes[0].output or outcomes[0].error)
     await runner.close(1)
 
 asyncio.run(main())
@@ -395,9 +395,9 @@ async def test_a_slow_lookup_of_a_user_delays_no_other_script(
     monkeypatch.setattr(script_host, "identity", hang)
     loop = asyncio.get_running_loop()
     answers: asyncio.Queue[bytes] = asyncio.Queue()
-    ours, theirs = packet_pair()
+    own_end, theirs = packet_pair()
     host = asyncio.create_task(script_host._Host(theirs).serve())
-    role = PacketSocket(loop, ours, answers.put_nowait, lambda: None)
+    role = PacketSocket(loop, own_end, answers.put_nowait, lambda: None)
     decoder: msgspec.json.Decoder[ToRole] = msgspec.json.Decoder(ToRole)
 
     async def ran(number: int, user: str) -> ToRole:

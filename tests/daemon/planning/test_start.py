@@ -88,9 +88,9 @@ def test_changes_name_the_service_and_its_cookies_and_keep_the_hooks() -> None:
         for place in ("set behind SYN cookies", "map of SYN cookies")
     ]
     assert planned(director(), set()) == gone
-    told = planned(director(cookies=False), {WEB})
-    assert told[-2:] == gone
-    assert not any("hook" in line or "cookie_" in line for line in told)
+    steps = planned(director(cookies=False), {WEB})
+    assert steps[-2:] == gone
+    assert not any("hook" in line or "cookie_" in line for line in steps)
     assert "set fragment4 is missing" in " ".join(planned(director(fragments=True), {WEB}))
 
 
@@ -119,20 +119,20 @@ vrrp_instance a {{
     return made
 
 
-def told(spec: RouterSpec | None, run_dir: Path) -> list[tuple[str, str, bool]]:
+def steps(spec: RouterSpec | None, run_dir: Path) -> list[tuple[str, str, bool]]:
     return [(one.what, one.impact.value, one.waiting) for one in plan_router(spec, run_dir)]
 
 
 def test_a_router_that_starts_adds_what_is_static_and_takes_part(tmp_path: Path) -> None:
     run("ip link add v0 type veth peer name v1")
     joins = ("vrrp_instance a is added: 192.0.2.10, if it becomes master", "in place", True)
-    assert told(router(HELD), tmp_path) == [
+    assert steps(router(HELD), tmp_path) == [
         ("add static address 192.0.2.1/24 dev v0", "in place", False),
         joins,
     ]
     run("ip address add 192.0.2.1/24 dev v0")
-    assert told(router(HELD), tmp_path) == [joins]
-    assert told(None, tmp_path) == []
+    assert steps(router(HELD), tmp_path) == [joins]
+    assert steps(None, tmp_path) == []
 
 
 def test_what_an_earlier_router_left_goes(tmp_path: Path) -> None:
@@ -141,20 +141,20 @@ def test_what_an_earlier_router_left_goes(tmp_path: Path) -> None:
     client = RouteClient()
     VipInstaller(client, LinkTable(), tmp_path).note(Holdings((HELD, STATIC)), set())
     client.close()
-    assert told(router(HELD), tmp_path)[0] == (
+    assert steps(router(HELD), tmp_path)[0] == (
         "delete address 192.0.2.10/24 dev v0, until its instance is master", "interrupts", False,
     )  # fmt: skip
-    assert [what for what, _, _ in told(None, tmp_path)] == [
+    assert [what for what, _, _ in steps(None, tmp_path)] == [
         "delete address 192.0.2.10/24 dev v0",
         "delete address 192.0.2.1/24 dev v0",
     ]
     # With a daemon that runs it is a reload: a master keeps what it is to have.
     lock = asyncio.run(take_run_dir(tmp_path))
     try:
-        assert told(router(HELD, OTHER), tmp_path) == [
+        assert steps(router(HELD, OTHER), tmp_path) == [
             ("add address of a 192.0.2.11/24 dev v0", "in place", False)
         ]
-        assert told(router(OTHER), tmp_path)[0][:2] == (
+        assert steps(router(OTHER), tmp_path)[0][:2] == (
             "delete address 192.0.2.10/24 dev v0", "interrupts",
         )  # fmt: skip
     finally:
@@ -196,18 +196,18 @@ static_rules {
     assert loaded.config is not None
     spec = compile_router(loaded.config)
     assert spec is not None
-    assert [what for what, _, _ in told(spec, tmp_path)] == [
+    assert [what for what, _, _ in steps(spec, tmp_path)] == [
         "add static route 203.0.113.0/24 via 192.0.2.254 dev v0",
         "add static rule 500: from 192.0.2.0/24 lookup 100",
     ]
     client = RouteClient()
     client.apply([*map(AddRoute, spec.static_routes), *map(AddRule, spec.static_policies)])
-    assert told(spec, tmp_path) == []
+    assert steps(spec, tmp_path) == []
     holdings = Holdings((), spec.static_routes, spec.static_policies)
     VipInstaller(client, LinkTable(), tmp_path).note(holdings, set())
     client.close()
-    assert told(spec, tmp_path) == []
-    assert told(None, tmp_path) == [
+    assert steps(spec, tmp_path) == []
+    assert steps(None, tmp_path) == [
         ("delete route 203.0.113.0/24 via 192.0.2.254 dev v0", "affects connections", False),
         ("delete rule 500: from 192.0.2.0/24 lookup 100", "affects connections", False),
     ]

@@ -1,6 +1,6 @@
 """Which BFD sessions the instances of a router need."""
 
-from support.vrrp import HIGH, KEY, OURS, advert, spec
+from support.vrrp import HIGH, KEY, OWN_IP, advert, spec
 
 from lvskeeper.daemon.ipc.bfd import MasterAddress, MasterWatch, VrrpSessions
 from lvskeeper.daemon.router.bfd_sessions import needed_sessions
@@ -29,8 +29,8 @@ def router() -> Router:
 def test_instances_with_the_same_master_share_a_session() -> None:
     instances = router().instances.values()
     assert needed_sessions(instances, lambda key: key.interface) == VrrpSessions(
-        watches=(MasterWatch("eth0", OURS, HIGH, 0.05, 4),),
-        masters=(MasterAddress("eth0", OURS, 0.05, 4),),
+        watches=(MasterWatch("eth0", OWN_IP, HIGH, 0.05, 4),),
+        masters=(MasterAddress("eth0", OWN_IP, 0.05, 4),),
     )
 
 
@@ -38,5 +38,5 @@ def test_a_backup_without_the_address_of_its_virtual_device_uses_another_one() -
     instances = [router().instances[KEY]]
     assert needed_sessions(instances, lambda _: "vrrp.51") == VrrpSessions(
         watches=(MasterWatch("eth0", NO_ADDRESS, HIGH, 0.05, 4),),
-        masters=(MasterAddress("vrrp.51", OURS, 0.05, 4),),
+        masters=(MasterAddress("vrrp.51", OWN_IP, 0.05, 4),),
     )

@@ -78,18 +78,18 @@ def test_weaker_masters_are_reported_up_to_a_limit_and_so_is_the_limit() -> None
     runtime = signer("192.0.2.1")
     forged = [parse_address(f"198.51.100.{last}") for last in range(2 * MAX_COMPLAINTS)]
 
-    def tell() -> list[Event | None]:
-        heard = (fx.LowerHeard(runtime.key, source, 50) for source in forged)
-        return [event_of(effect, runtime, State.MASTER, 1.0) for effect in heard]
+    def report() -> list[Event | None]:
+        received = (fx.LowerHeard(runtime.key, source, 50) for source in forged)
+        return [event_of(effect, runtime, State.MASTER, 1.0) for effect in received]
 
-    told = tell()
+    reported = report()
     kinds = [VrrpLowerHeard] * (MAX_COMPLAINTS - 1) + [VrrpLowerUntold]
-    assert [*map(type, told[:MAX_COMPLAINTS])] == kinds
-    assert told[MAX_COMPLAINTS:] == [None] * MAX_COMPLAINTS
+    assert [*map(type, reported[:MAX_COMPLAINTS])] == kinds
+    assert reported[MAX_COMPLAINTS:] == [None] * MAX_COMPLAINTS
     assert len(runtime.insisted) == MAX_COMPLAINTS
 
     runtime.transition(fx.StateChanged(runtime.key, State.MASTER, State.BACKUP, Cause.STALLED, 100))
-    assert tell() == told
+    assert report() == reported
 
 
 def judged(runtime: InstanceRuntime, source: str, kind: ChecksumKind, to: Address) -> None:

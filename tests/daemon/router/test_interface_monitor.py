@@ -95,7 +95,7 @@ class Router:
         self.guard.survey(self.driver.begin_turn())
         self.driver.start()
 
-    def told(self, kind: type[Event]) -> bool:
+    def has_reported(self, kind: type[Event]) -> bool:
         return any(isinstance(event, kind) for event in self.events)
 
     def shows(self, text: str) -> bool:
@@ -154,7 +154,7 @@ async def test_a_vmac_that_cannot_be_mended_at_once_is_mended_at_the_next_upkeep
         await until(lambda: it.shows("192.0.2.100/32"))
         it.line.cut = True
         it.host.ip(f"link set {VMAC.name} down")
-        await until(lambda: it.told(UpkeepFailed) or it.broken)
+        await until(lambda: it.has_reported(UpkeepFailed) or it.broken)
         assert it.broken == []
         assert not it.shows(",UP")
         it.line.cut = False
@@ -170,7 +170,7 @@ async def test_what_cannot_be_held_at_a_take_over_is_held_at_the_next_upkeep(
         one = config()
         it.begin(one)
         it.line.cut = True
-        await until(lambda: it.told(VipRefused) or it.broken)
+        await until(lambda: it.has_reported(VipRefused) or it.broken)
         assert it.broken == []
         assert it.driver.state(one.spec.key) is State.MASTER
         assert not it.shows("192.0.2.100/32")

@@ -72,14 +72,14 @@ class Bench:
         self.problems: list[str] = []
         self._runner = ScriptRunner(kill_delay=0.3)
         self.notifier = VrrpNotifier(
-            self._tell, print, self._runner, script_deadline=deadline, reader_pause=0.05
+            self._report, print, self._runner, script_deadline=deadline, reader_pause=0.05
         )
 
     def _keep(self, outcome: ScriptOutcome) -> Iterator[Event]:
         self.scripts.append(outcome)
         return script_events(outcome)
 
-    def _tell(self, event: Event) -> None:
+    def _report(self, event: Event) -> None:
         if isinstance(event, NotifyTroubled):
             self.problems.append(event.detail)
 
@@ -91,7 +91,7 @@ class Bench:
         await until(lambda: len(self.scripts) >= count)
         return self.scripts
 
-    async def told(self, words: str) -> str:
+    async def reported(self, words: str) -> str:
         await until(lambda: any(words in problem for problem in self.problems))
         return next(problem for problem in self.problems if words in problem)
 
@@ -125,7 +125,7 @@ class Ear:
     def __init__(self, path: Path) -> None:
         self._fd = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
 
-    def hear(self) -> list[str]:
+    def receive(self) -> list[str]:
         text = b""
         try:
             while more := os.read(self._fd, 65536):
@@ -217,11 +217,11 @@ async def test_facts_are_in_the_environment(bench: Bench) -> None:
     bench.notifier.entered("INSTANCE", "VI_1", State.MASTER, 100, notifies, cause="peer is silent")
     bench.notifier.entered("GROUP", "G1", State.BACKUP, 0, notifies)
     outcomes = await bench.ran(2)
-    told = {
+    reported = {
         outcome.subject: [line for line in outcome.output.split("\n") if "LVSKEEPER" in line]
         for outcome in outcomes
     }
-    assert told == {
+    assert reported == {
         "instance VI_1": [
             "LVSKEEPER_INSTANCE=VI_1",
             "LVSKEEPER_STATE=MASTER",
@@ -377,7 +377,7 @@ async def test_lines_of_a_fifo_match_keepalived(bench: Bench, pipe: Path) -> Non
     notifier.priority_changed("VI_1", State.FAULT, 80, priorities)
     notifier.deleted("INSTANCE", "VI_1", 80, Notifies(deleted=sh("true")))
     notifier.stopped("GROUP", "G1", 0, nothing)
-    assert ear.hear() == [
+    assert ear.receive() == [
         'INSTANCE "VI_1" BACKUP 100',
         'INSTANCE "VI_1" MASTER 100',
         'GROUP "G1" MASTER 0',
@@ -401,7 +401,7 @@ async def test_a_fifo_gets_the_owner_that_is_configured(bench: Bench, pipe: Path
     bench.notifier.configure(fifos(Fifo(str(pipe), "nobody")))
     await until(lambda: owner(pipe) == (nobody.pw_uid, nobody.pw_gid))
     bench.notifier.configure(fifos(Fifo(str(pipe), "no-such-user")))
-    assert "no-such-user" in await bench.told("owner cannot be set")
+    assert "no-such-user" in await bench.reported("owner cannot be set")
 
 
 HUNG = """
@@ -438,10 +438,10 @@ async def test_nothing_waits_for_a_directory_service_that_hangs(
         if answered:
             # The system library reads no users from a pipe: there is none of that name.
             os.close(os.open(directory, os.O_WRONLY))
-            told = b"nothing yet"
-            while b"owner cannot be set" not in told:
-                told = await asyncio.wait_for(process.stdout.readline(), PATIENCE)
-                assert told
+            reported = b"nothing yet"
+            while b"owner cannot be set" not in reported:
+                reported = await asyncio.wait_for(process.stdout.readline(), PATIENCE)
+                assert reported
         process.stdin.close()
         assert await asyncio.wait_for(process.wait(), PATIENCE) == 0
         assert not there(pipe)
@@ -452,7 +452,7 @@ async def test_a_fifo_that_is_there_is_used_and_left(bench: Bench, pipe: Path) -
     bench.notifier.configure(fifos(Fifo(str(pipe), "nobody")))
     ear = Ear(pipe)
     bench.notifier.entered("INSTANCE", "VI_1", State.MASTER, 1, Notifies())
-    assert ear.hear() == ['INSTANCE "VI_1" MASTER 1']
+    assert ear.receive() == ['INSTANCE "VI_1" MASTER 1']
     assert (mode(pipe), owner(pipe)) == ("prw-r--r--", (os.geteuid(), os.getegid()))
     await bench.notifier.close(5)
     ear.close()
@@ -495,20 +495,20 @@ async def test_a_full_pipe_drops_lines_is_reported_once_and_ends_with_the_curren
     ]
 
     ear = Ear(pipe)
-    heard = ear.hear()
+    received = ear.receive()
     whole = [
         f'INSTANCE "VI_{number % 3}" {("MASTER", "BACKUP")[number % 2]} {number % 255}'
         for number in range(lines)
     ]
-    assert heard == whole[: len(heard)]
-    assert len(heard) > 1000
-    problem = await bench.told("read again")
-    dropped = lines + 1 - len(heard) - 3
+    assert received == whole[: len(received)]
+    assert len(received) > 1000
+    problem = await bench.reported("read again")
+    dropped = lines + 1 - len(received) - 3
     assert problem == f"FIFO {pipe} is read again: {dropped} events were dropped"
-    assert ear.hear() == whole[-3:]
+    assert ear.receive() == whole[-3:]
 
     notifier.entered("INSTANCE", "VI_0", State.FAULT, 7, Notifies())
-    assert ear.hear() == ['INSTANCE "VI_0" FAULT 7']
+    assert ear.receive() == ['INSTANCE "VI_0" FAULT 7']
     assert len(bench.problems) == 2
     ear.close()
 
@@ -529,7 +529,7 @@ async def test_a_name_longer_than_a_pipe_takes_at_once_is_a_problem(
 ) -> None:
     bench.notifier.configure(fifos(Fifo(str(pipe))))
     bench.notifier.entered("INSTANCE", "x" * 5000, State.MASTER, 1, Notifies())
-    assert "too long" in await bench.told("bytes")
+    assert "too long" in await bench.reported("bytes")
 
 
 async def test_a_reload_keeps_opens_and_closes_fifos(bench: Bench, tmp_path: Path) -> None:
@@ -540,14 +540,14 @@ async def test_a_reload_keeps_opens_and_closes_fifos(bench: Bench, tmp_path: Pat
     before = one.stat().st_ino
     bench.notifier.configure(fifos(Fifo(str(one)), Fifo(str(three))))
     bench.notifier.entered("INSTANCE", "VI_1", State.BACKUP, 1, Notifies())
-    assert ear.hear() == ['INSTANCE "VI_1" MASTER 1', 'INSTANCE "VI_1" BACKUP 1']
+    assert ear.receive() == ['INSTANCE "VI_1" MASTER 1', 'INSTANCE "VI_1" BACKUP 1']
     assert (one.stat().st_ino, there(two), there(three)) == (before, False, True)
 
     one.unlink()
     bench.notifier.configure(fifos(Fifo(str(one))))
     again = Ear(one)
     bench.notifier.entered("INSTANCE", "VI_1", State.FAULT, 1, Notifies())
-    assert again.hear() == ['INSTANCE "VI_1" FAULT 1']
+    assert again.receive() == ['INSTANCE "VI_1" FAULT 1']
     ear.close()
     again.close()
     assert bench.problems == []
@@ -564,7 +564,7 @@ async def test_a_pipe_that_another_role_or_somebody_removed_is_made_again(
     assert not there(pipe)
     bench.notifier.entered("INSTANCE", "VI_1", State.MASTER, 1, Notifies())
     await until(lambda: len(pids(tmp_path)) == 2)
-    await until(lambda: heard(tmp_path) == ['INSTANCE "VI_1" MASTER 1'])
+    await until(lambda: received(tmp_path) == ['INSTANCE "VI_1" MASTER 1'])
     assert there(pipe)
     assert bench.problems == []
 
@@ -583,7 +583,7 @@ def pids(place: Path) -> list[int]:
         return []
 
 
-def heard(place: Path) -> list[str]:
+def received(place: Path) -> list[str]:
     try:
         return (place / "heard").read_text().splitlines()
     except FileNotFoundError:
@@ -596,11 +596,11 @@ async def test_a_reader_gets_the_path_and_the_lines_and_ends_after_the_last(
     spec = fifos(Fifo(str(pipe), reader=reader(tmp_path)))
     bench.notifier.configure(spec)
     bench.notifier.entered("INSTANCE", "VI_1", State.MASTER, 100, Notifies())
-    await until(lambda: heard(tmp_path) == ['INSTANCE "VI_1" MASTER 100'])
+    await until(lambda: received(tmp_path) == ['INSTANCE "VI_1" MASTER 100'])
     bench.notifier.configure(spec)
     bench.notifier.stopped("INSTANCE", "VI_1", 100, Notifies())
     await bench.notifier.close(5)
-    assert heard(tmp_path)[1:] == ['INSTANCE "VI_1" STOP 100']
+    assert received(tmp_path)[1:] == ['INSTANCE "VI_1" STOP 100']
     [pid] = pids(tmp_path)
     assert not alive(pid)
     assert not there(pipe)
@@ -616,7 +616,7 @@ async def test_a_reader_that_dies_is_started_again_and_misses_nothing(
     # Until it is dead it may still take a byte
     await until(lambda: bench.problems)
     bench.notifier.entered("INSTANCE", "VI_1", State.MASTER, 100, Notifies())
-    await until(lambda: heard(tmp_path) == ['INSTANCE "VI_1" MASTER 100'])
+    await until(lambda: received(tmp_path) == ['INSTANCE "VI_1" MASTER 100'])
     assert len(pids(tmp_path)) == 2
     assert bench.problems == [
         f"reader /bin/sh of FIFO {pipe} ended: killed by SIGKILL; it is started again in 50 ms"
@@ -648,7 +648,7 @@ async def test_a_reader_that_cannot_start_says_why(
     bench: Bench, pipe: Path, script: Script, reason: str
 ) -> None:
     bench.notifier.configure(fifos(Fifo(str(pipe), reader=script)))
-    assert reason in await bench.told("cannot be started")
+    assert reason in await bench.reported("cannot be started")
 
 
 async def test_a_deaf_reader_is_killed_with_all_that_it_started(
@@ -674,8 +674,8 @@ async def test_another_reader_starts_after_the_last_one_has_ended(
     await until(lambda: pids(tmp_path))
     bench.notifier.configure(fifos(Fifo(str(pipe), reader=reader(tmp_path))))
     bench.notifier.entered("INSTANCE", "VI_1", State.MASTER, 100, Notifies())
-    await until(lambda: len(heard(tmp_path)) == 2)
-    assert heard(tmp_path) == ["gone", 'INSTANCE "VI_1" MASTER 100']
+    await until(lambda: len(received(tmp_path)) == 2)
+    assert received(tmp_path) == ["gone", 'INSTANCE "VI_1" MASTER 100']
     bench.notifier.configure(fifos(Fifo(str(pipe))))
     await until(lambda: not any(alive(pid) for pid in pids(tmp_path)))
     assert bench.problems == []
@@ -686,8 +686,8 @@ async def test_a_reader_is_killed_by_a_broken_pipe_as_programs_usually_are(
 ) -> None:
     ignored = "grep SigIgn /proc/self/status >> {0}/heard; exec sleep 60"
     bench.notifier.configure(fifos(Fifo(str(pipe), reader=reader(tmp_path, ignored))))
-    await until(lambda: heard(tmp_path))
-    mask = int(heard(tmp_path)[0].split()[1], 16)
+    await until(lambda: received(tmp_path))
+    mask = int(received(tmp_path)[0].split()[1], 16)
     assert not mask & 1 << signal.SIGPIPE - 1
     assert not mask & 1 << signal.SIGXFSZ - 1
 
@@ -700,7 +700,7 @@ async def test_a_reader_runs_as_its_user(bench: Bench, pipe: Path, tmp_path: Pat
     open_to_others(tmp_path)
     script = Script(reader(tmp_path, "id -un >> {0}/heard; exec sleep 60").argv, "nobody")
     bench.notifier.configure(fifos(Fifo(str(pipe), reader=script)))
-    await until(lambda: heard(tmp_path) == ["nobody"])
+    await until(lambda: received(tmp_path) == ["nobody"])
 
 
 @pytest.mark.root
@@ -712,7 +712,7 @@ async def test_security_refuses_a_reader_that_others_may_write(
     weak.chmod(0o777)
     spec = fifos(Fifo(str(pipe), reader=Script((str(weak),))), security=True)
     bench.notifier.configure(spec)
-    problem = await bench.told("not run as root")
+    problem = await bench.reported("not run as root")
     assert problem == (
         f"reader {weak} of FIFO {pipe} cannot be started: not run as root: "
         f"{weak} is writable by everybody; it is started again in 50 ms"

@@ -59,45 +59,45 @@ class Boss:
         self.role = role
         self.masters = masters
         """Counts the transitions to MASTER."""
-        self.told: list[Event] = []
+        self.events: list[Event] = []
         self._decoder: msgspec.json.Decoder[FromRole] = msgspec.json.Decoder(FromRole)
 
     async def apply(self, generation: int, spec: RouterSpec) -> list[FromRole]:
         """Let the role have *spec*; return what it said from then on, its answer the last."""
         await self._channel.send(Apply(generation, msgspec.Raw(msgspec.json.encode(spec))))
-        return await self.hear(Applied(generation, instances=len(spec.instances)))
+        return await self.receive(Applied(generation, instances=len(spec.instances)))
 
-    async def hear(self, last: FromRole) -> list[FromRole]:
-        heard: list[FromRole] = []
+    async def receive(self, last: FromRole) -> list[FromRole]:
+        received: list[FromRole] = []
         async with asyncio.timeout(10):
-            while last not in heard:
+            while last not in received:
                 message = await self._channel.receive(self._decoder)
                 assert message is not None
-                heard.append(message)
-        return heard
+                received.append(message)
+        return received
 
     async def report(self) -> list[VrrpReport]:
         """Request the state of all instances; return their reports."""
         await self._channel.send(Report())
-        await until(lambda: any(isinstance(one, VrrpReport) for one in self.told))
-        return [one for one in self.told if isinstance(one, VrrpReport)]
+        await until(lambda: any(isinstance(one, VrrpReport) for one in self.events))
+        return [one for one in self.events if isinstance(one, VrrpReport)]
 
     async def stop(self) -> None:
         await self._channel.send(Stop(remove=True))
-        await self.hear(Stopped())
+        await self.receive(Stopped())
 
 
 @asynccontextmanager
 async def role(run_dir: Path) -> AsyncIterator[Boss]:
-    ours, theirs = socket.socketpair()
+    own_end, theirs = socket.socketpair()
     masters = asyncio.Semaphore(0)
 
     def emit(event: Event) -> None:
-        boss.told.append(event)
+        boss.events.append(event)
         if isinstance(event, VrrpStateChanged) and event.new == "MASTER":
             masters.release()
 
-    channels = await Channel.connect(theirs), await Channel.connect(ours)
+    channels = await Channel.connect(theirs), await Channel.connect(own_end)
     made = RouterRole(channels[0], run_dir, emit)
     boss = Boss(channels[1], made, masters)
     task = asyncio.create_task(made.run())
@@ -119,9 +119,9 @@ async def test_a_reload_sends_the_state_of_the_newly_followed_instance(
         await boss.apply(1, RouterSpec(instances=instances))
         await asyncio.wait_for(boss.masters.acquire(), 10)
         await asyncio.wait_for(boss.masters.acquire(), 10)
-        heard = await boss.apply(2, RouterSpec(instances=instances, sync_instance="VI_2"))
-        told = SyncRole(master=True)
-        assert told in heard or told in await boss.hear(told)
+        received = await boss.apply(2, RouterSpec(instances=instances, sync_instance="VI_2"))
+        reported = SyncRole(master=True)
+        assert reported in received or reported in await boss.receive(reported)
 
 
 @pytest.mark.parametrize("seconds", [0.0, 60.0])
@@ -174,8 +174,8 @@ async def test_an_instance_that_waits_to_begin_is_reported_too(tmp_path: Path) -
         run("ip link set lo up")
         async with role(tmp_path) as boss:
             await boss.apply(1, RouterSpec(instances=(config(1),), startup_delay=60.0))
-            (told,) = await boss.report()
-            assert (told.why, told.since) == ("INIT: not started", "")
+            (reported,) = await boss.report()
+            assert (reported.why, reported.since) == ("INIT: not started", "")
 
 
 @pytest.mark.parametrize(("more", "waits"), [(60, True), (-1, False)])
@@ -203,7 +203,7 @@ async def test_reloads_do_not_put_off_the_first_start_again_and_again(tmp_path: 
 
 async def test_a_director_that_is_no_longer_watched_causes_no_fault(tmp_path: Path) -> None:
     def impairments() -> list[str]:
-        return [one.impairments for one in boss.told if isinstance(one, VrrpImpaired)]
+        return [one.impairments for one in boss.events if isinstance(one, VrrpImpaired)]
 
     with empty_namespace():
         run("ip link set lo up")
@@ -227,8 +227,8 @@ async def test_a_heartbeat_in_the_very_turn_of_the_timeout_prevents_the_fault(
             boss.role.on_tick(now + 61)
             boss.role.on_tick(now + 62)
             boss.role._is_stop(DirectorHeartbeat())
-            (told,) = await boss.report()
-            assert told.why.startswith("MASTER")
+            (reported,) = await boss.report()
+            assert reported.why.startswith("MASTER")
 
 
 async def test_a_reload_does_with_addresses_what_the_plan_says(tmp_path: Path) -> None:
@@ -251,8 +251,8 @@ async def test_a_reload_does_with_addresses_what_the_plan_says(tmp_path: Path) -
             await asyncio.wait_for(boss.masters.acquire(), 10)
             await until(lambda: here() == {"198.51.100.1/32", "198.51.100.2/32"})
             for number, (old, new) in enumerate(pairwise(steps), 2):
-                told, before = compare_router(old, new), here()
-                joins = [one for one in told if " is added" in one.what]
+                reported, before = compare_router(old, new), here()
+                joins = [one for one in reported if " is added" in one.what]
                 await boss.apply(number, new)
                 for _ in joins:
                     await asyncio.wait_for(boss.masters.acquire(), 10)
@@ -262,6 +262,6 @@ async def test_a_reload_does_with_addresses_what_the_plan_says(tmp_path: Path) -
                 }
                 await until(partial(has, wanted))
                 if not joins:
-                    assert before - wanted == named(told, "delete ")
-                    assert wanted - before == named(told, "add ")
+                    assert before - wanted == named(reported, "delete ")
+                    assert wanted - before == named(reported, "add ")
                 assert boss.masters.locked()

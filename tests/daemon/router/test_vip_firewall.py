@@ -36,12 +36,12 @@ BLOCKING: Final = RouterSpec(
 
 @asynccontextmanager
 async def guarding(
-    told: list[Event], spec: RouterSpec = BLOCKING
+    events: list[Event], spec: RouterSpec = BLOCKING
 ) -> AsyncIterator[VipFirewallManager]:
     """Yield the guard at work for *spec*, in a namespace of its own."""
     with empty_namespace():
         runner = ScriptRunner()
-        guard = VipFirewallManager(told.append, runner)
+        guard = VipFirewallManager(events.append, runner)
         await guard.configure(spec)
         work = asyncio.create_task(guard.look_after())
         try:
@@ -60,12 +60,12 @@ def blocked() -> bool:
 
 async def test_a_flushed_table_is_back_at_the_news_of_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("lvskeeper.daemon.router.vip_firewall.LOOK_INTERVAL", 3600)
-    told: list[Event] = []
-    async with guarding(told):
+    events: list[Event] = []
+    async with guarding(events):
         await asyncio.sleep(0)
         run("nft flush ruleset")
         await until(blocked)
-    assert told == []
+    assert events == []
 
 
 async def test_a_reload_does_not_take_a_flushed_table_for_its_own(
@@ -91,13 +91,13 @@ async def test_a_repair_that_fails_is_reported_once_until_a_repair_works(
     )
     nft.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:/usr/sbin:/usr/bin:/sbin:/bin")
-    told: list[Event] = []
-    async with guarding(told):
+    events: list[Event] = []
+    async with guarding(events):
         broken.touch()
         run(f"{path} flush ruleset")
         await until(lambda: len(broken.read_text(encoding="ascii").splitlines()) >= 3)
-        (event,) = told
+        (event,) = events
         assert isinstance(event, UpkeepFailed)
         broken.unlink()
         await until(blocked)
-    assert told == [event]
+    assert events == [event]

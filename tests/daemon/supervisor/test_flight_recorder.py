@@ -30,11 +30,11 @@ def quick(monkeypatch: pytest.MonkeyPatch) -> None:
 
 class Bench:
     def __init__(self, run_dir: Path) -> None:
-        self.told: list[Event] = []
+        self.reported: list[Event] = []
         self.came = asyncio.Event()
         self.diary = EventRing()
         self.folder = run_dir / "flight"
-        self.flight_recorder = FlightRecorder(self.parts, self.diary, run_dir, self.tell)
+        self.flight_recorder = FlightRecorder(self.parts, self.diary, run_dir, self.report)
 
     async def parts(self) -> tuple[Response | RequestError, Response | RequestError]:
         router = msgspec.Raw(msgspec.json.encode(RouterFlight()))
@@ -51,8 +51,8 @@ class Bench:
         """Whether a recording is about to be written."""
         return self.flight_recorder._waiting is not None
 
-    def tell(self, event: "Event") -> None:
-        self.told.append(event)
+    def report(self, event: "Event") -> None:
+        self.reported.append(event)
         self.came.set()
 
     async def file(self) -> Path:
@@ -81,7 +81,7 @@ async def test_it_writes_after_what_is_worth_it(
     assert flight.director is None
     assert flight.router == RouterFlight()
     assert flight.problems == ("the director role did not answer",)
-    assert [event.NAME for event in bench.told] == ["flight_recorded"]
+    assert [event.NAME for event in bench.reported] == ["flight_recorded"]
 
 
 async def test_other_events_and_the_same_again_soon_write_nothing(tmp_path: Path) -> None:
@@ -123,7 +123,7 @@ async def test_a_full_disk_is_reported(tmp_path: Path) -> None:
     bench.happen("quorum_lost")
     async with asyncio.timeout(10):
         await bench.came.wait()
-    assert [event.NAME for event in bench.told] == ["upkeep_failed"]
+    assert [event.NAME for event in bench.reported] == ["upkeep_failed"]
 
 
 async def test_the_death_of_a_role_is_recorded_by_the_daemon(
@@ -138,9 +138,9 @@ async def test_the_death_of_a_role_is_recorded_by_the_daemon(
         (file,) = (tmp_path / "flight").glob("*.gz")
         flight = read_flight(file)
     assert flight.reason == "role_died"
-    told = [(entry.role, entry.event) for entry in flight.events]
-    assert ("supervisor", "daemon_started") in told
-    assert ("supervisor", "role_died") in told
+    reported = [(entry.role, entry.event) for entry in flight.events]
+    assert ("supervisor", "daemon_started") in reported
+    assert ("supervisor", "role_died") in reported
     # What is there of the director in its first moments has no answer to give
     assert flight.director is None
 

@@ -26,17 +26,17 @@ class Systemd:
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self._socket.bind(str(path))
         self._socket.setblocking(False)
-        self._told: list[str] = []
+        self._received: list[str] = []
 
     def environment(self, **more: str) -> dict[str, str]:
         return {"NOTIFY_SOCKET": str(self.path), **more}
 
-    def told(self) -> list[str]:
+    def notifications(self) -> list[str]:
         while True:
             try:
-                self._told.append(self._socket.recv(4096).decode())
+                self._received.append(self._socket.recv(4096).decode())
             except BlockingIOError:
-                return self._told
+                return self._received
 
     def fill(self) -> int:
         """Send to it until it has no room; return how many messages that took."""
@@ -53,7 +53,7 @@ class Systemd:
     async def until(self, text: str, count: int = 1) -> str:
         async with asyncio.timeout(20):
             while True:
-                found = [message for message in self.told() if text in message.split("\n")]
+                found = [message for message in self.notifications() if text in message.split("\n")]
                 if len(found) >= count:
                     return found[count - 1]
                 await asyncio.sleep(0.01)
@@ -88,15 +88,15 @@ async def test_each_message_is_one_datagram(systemd: Systemd) -> None:
     notifier.alive()
     notifier.stopping("SIGTERM")
     await systemd.until("STOPPING=1")
-    ready, status, reloading, alive, stopping = systemd.told()
+    ready, status, reloading, alive, stopping = systemd.notifications()
     notifier.close()
 
     assert ready == "READY=1\nSTATUS=a b"
     assert status == "STATUS=c"
     first, moment, _words = reloading.split("\n")
     assert first == "RELOADING=1"
-    told = int(moment.removeprefix("MONOTONIC_USEC="))
-    assert before <= told <= time.clock_gettime_ns(time.CLOCK_MONOTONIC) // 1000
+    reported = int(moment.removeprefix("MONOTONIC_USEC="))
+    assert before <= reported <= time.clock_gettime_ns(time.CLOCK_MONOTONIC) // 1000
     assert alive == "WATCHDOG=1"
     assert stopping == "STOPPING=1\nSTATUS=stopping: SIGTERM"
 
@@ -126,7 +126,7 @@ async def test_a_busy_systemd_gets_every_message_later(systemd: Systemd) -> None
     notifier.ready("again")
     await asyncio.sleep(0.1)
     await systemd.until("READY=1", 2)
-    first = [message.split("\n")[0] for message in systemd.told()[others:]]
+    first = [message.split("\n")[0] for message in systemd.notifications()[others:]]
     notifier.close()
     kinds = [line for line in first if not line.startswith("STATUS")]
     assert kinds == ["READY=1", "RELOADING=1", "READY=1"]
@@ -196,7 +196,7 @@ async def test_the_watchdog_is_fed_only_while_all_roles_make_progress(systemd: S
     await systemd.until("STOPPING=1")
     standing.close()
     # Every five seconds, and not later than ten after the last round
-    assert systemd.told().count("WATCHDOG=1") == 4
+    assert systemd.notifications().count("WATCHDOG=1") == 4
 
 
 @pytest.mark.asyncio
@@ -211,7 +211,7 @@ async def test_the_status_line_has_the_numbers(systemd: Systemd) -> None:
     standing.on_beat(RoleName.ROUTER, Heartbeat(2, 1, 2), both)
     await systemd.until(f"STATUS={WORDS}")
     standing.close()
-    assert systemd.told() == [
+    assert systemd.notifications() == [
         "READY=1\nSTATUS=MASTER 0/2, real servers 0/4",
         "STATUS=MASTER 0/2, real servers 3/4",
         f"STATUS={WORDS}",
@@ -234,7 +234,7 @@ async def test_the_supervisor_reports_its_whole_life(
         os.kill(os.getpid(), signal.SIGHUP)
         await daemon.until("reload_refused")
         await systemd.until("READY=1", 3)
-    first = [message.split("\n")[0] for message in systemd.told()]
+    first = [message.split("\n")[0] for message in systemd.notifications()]
     kinds = [line for line in first if not line.startswith("STATUS")]
     assert kinds == [
         "READY=1", "RELOADING=1", "READY=1", "RELOADING=1", "READY=1", "STOPPING=1",
@@ -248,4 +248,4 @@ async def test_a_refused_configuration_is_never_ready(
     monkeypatch.setenv("NOTIFY_SOCKET", str(systemd.path))
     async with running(tmp_path, GOOD.replace("lb_algo rr", "lb_algo fastest")) as daemon:
         await daemon.until("configuration_refused")
-    assert not [message for message in systemd.told() if "READY=1" in message.split("\n")]
+    assert not [message for message in systemd.notifications() if "READY=1" in message.split("\n")]

@@ -281,8 +281,8 @@ def _record(scenario: Scenario) -> Iterator[dict[str, object]]:
             sock.bind(("eth0", 0))  # the device is looked up in the socket's own namespace
             start = _start_frr if scenario.tool == "frr" else start_keepalived
             children = start(scenario, speaker, folder)
-            heard = _packets(sock, time.monotonic() + WAIT)
-            found = list(itertools.islice(heard, scenario.adverts))
+            received = _packets(sock, time.monotonic() + WAIT)
+            found = list(itertools.islice(received, scenario.adverts))
             for child in reversed(children):
                 child.send_signal(signal.SIGTERM)
             last = list(_packets(sock, time.monotonic() + 2.0))[-1:]

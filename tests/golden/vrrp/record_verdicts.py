@@ -97,11 +97,11 @@ def signed_cases() -> Cases:
     def sign(sequence: int, secret: bytes = SECRET.encode()) -> bytes:
         return encode_signed(ADVERT2, US, GROUP4, secret=secret, sequence=sequence)
 
-    foreign = bytearray(sign(5002))
-    foreign[24:28] = b"\1\2\3\4"
-    header = parse_auth_header(bytes(foreign), 20)
-    icv = packet_icv(SECRET.encode(), bytes(foreign[:20]), header, bytes(foreign[44:]))
-    foreign[32:44] = icv
+    other_spi = bytearray(sign(5002))
+    other_spi[24:28] = b"\1\2\3\4"
+    header = parse_auth_header(bytes(other_spi), 20)
+    icv = packet_icv(SECRET.encode(), bytes(other_spi[:20]), header, bytes(other_spi[44:]))
+    other_spi[32:44] = icv
     return {
         "good": sign(5000),
         "repeated": sign(5000),
@@ -109,7 +109,7 @@ def signed_cases() -> Cases:
         "wrong signature": sign(5002, b"other"),
         "old, wrong signature": sign(4, b"other"),
         "may not be fragmented": summed(with_byte(sign(5001), 6, 0x40), 10),
-        "foreign SPI": bytes(foreign),
+        "foreign SPI": bytes(other_spi),
         "too short for its header": ip(sign(5003)[20:-1], protocol=AH),
         "good again": sign(5002),
     }
@@ -138,11 +138,11 @@ def unicast_cases() -> Cases:
     good = encode(ADVERT3, US, THEM)
     plain = encode(ADVERT3, US, THEM, checksum=ChecksumKind.AS_V2)
     old = encode(ADVERT3, US, THEM, checksum=ChecksumKind.OLD_UNICAST)
-    foreign = encode(ADVERT3, STRANGER, THEM)
+    other_spi = encode(ADVERT3, STRANGER, THEM)
     return {
         "good": ip(good, destination=THEM),
         "routed": ip(good, destination=THEM, ttl=9),
-        "stranger": ip(foreign, source=STRANGER, destination=THEM),
+        "stranger": ip(other_spi, source=STRANGER, destination=THEM),
         "checksum as in version 2": ip(plain, destination=THEM),
         "old checksum": ip(old, destination=THEM),
     }

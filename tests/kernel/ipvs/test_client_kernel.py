@@ -47,7 +47,7 @@ pytestmark = [pytest.mark.ipvs, pytest.mark.root]
 CLONE_NEWNET = 0x40000000
 WEB = KEYS[0]
 SERVER = Destination(DestKey(parse_address("198.51.100.1"), 8080), Forward.NAT)
-NOBODY: frozenset[ServiceKey] = frozenset()
+NONE_OWNED: frozenset[ServiceKey] = frozenset()
 
 
 def run(*argv: str) -> str:
@@ -193,11 +193,11 @@ def test_every_kind_of_service_and_destination_is_held_as_it_was_written(
     wanted = {each.service.key: each for each, _ in KINDS}
     assert len(wanted) == len(KINDS)
 
-    assert client.apply(diff(wanted, client.table(), NOBODY)) == []
+    assert client.apply(diff(wanted, client.table(), NONE_OWNED)) == []
 
     assert client.table() == wanted
     assert saved() == sorted(unsaved.sub("", line) for _, lines in KINDS for line in lines)
-    assert diff(wanted, client.table(), NOBODY) == []
+    assert diff(wanted, client.table(), NONE_OWNED) == []
 
 
 def test_what_ipvsadm_wrote_is_read_alike(client: IpvsClient) -> None:
@@ -273,11 +273,11 @@ def test_other_programs_services_stay(client: IpvsClient) -> None:
     run("ipvsadm", "-A", "-t", "203.0.113.80:80", "-s", "mh", "-b", "mh-port")
     run("ipvsadm", "-a", "-t", "203.0.113.80:80", "-r", "198.51.100.9:80", "-g")
     before = saved()
-    ours = {WEB: entry(Service(WEB, "wlc"), SERVER)}
+    own = {WEB: entry(Service(WEB, "wlc"), SERVER)}
 
-    assert client.apply(diff(ours, client.table(), frozenset(ours))) == []
+    assert client.apply(diff(own, client.table(), frozenset(own))) == []
     assert set(saved()) > set(before)
-    assert client.apply(diff({}, client.table(), frozenset(ours))) == []
+    assert client.apply(diff({}, client.table(), frozenset(own))) == []
 
     assert saved() == before
 
@@ -285,15 +285,15 @@ def test_other_programs_services_stay(client: IpvsClient) -> None:
 def test_a_thousand_services_with_twenty_servers_each(client: IpvsClient) -> None:
     wanted = big_table(1000, 20)
 
-    assert client.apply(diff(wanted, client.table(), NOBODY)) == []
+    assert client.apply(diff(wanted, client.table(), NONE_OWNED)) == []
 
-    assert diff(wanted, client.table(), NOBODY) == []
+    assert diff(wanted, client.table(), NONE_OWNED) == []
     assert sum(line.startswith("-a") for line in saved()) == 20_000
 
 
 def test_an_error_for_every_one_of_many_requests(client: IpvsClient) -> None:
     wanted = big_table(100, 20)
-    operations = diff(wanted, {}, NOBODY)
+    operations = diff(wanted, {}, NONE_OWNED)
     assert client.apply(operations) == []
 
     failures = client.apply(operations)

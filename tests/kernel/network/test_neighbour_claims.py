@@ -22,7 +22,7 @@ class Ends:
     def __init__(self, receiver: ClaimReceiver, announcer: NeighbourAnnouncer, mac: bytes) -> None:
         self.receiver, self.announcer, self.mac = receiver, announcer, mac
 
-    def heard(self, *addresses: Address) -> list[Claim]:
+    def received(self, *addresses: Address) -> list[Claim]:
         """Let the other host announce *addresses*; return the claims received up to the last."""
         assert self.announcer.announce(addresses) == ()
         found: list[Claim] = []
@@ -50,9 +50,9 @@ def test_only_claims_of_a_watched_address_are_received(ends: tuple[int, Ends]) -
     family, it = ends
     vip, other = VIPS[family], OTHERS[family]
     it.receiver.watch([vip])
-    assert it.heard(other, vip) == [Claim(vip, it.mac)]
+    assert it.received(other, vip) == [Claim(vip, it.mac)]
     it.receiver.watch([other])
-    assert it.heard(vip, other) == [Claim(other, it.mac)]
+    assert it.received(vip, other) == [Claim(other, it.mac)]
 
 
 def test_thousands_of_addresses_are_watched_by_their_networks(ends: tuple[int, Ends]) -> None:
@@ -64,4 +64,4 @@ def test_thousands_of_addresses_are_watched_by_their_networks(ends: tuple[int, E
         for number in range(2 * MAX_NETWORKS)
     ]
     it.receiver.watch(many)
-    assert Claim(vip, it.mac) in it.heard(vip)
+    assert Claim(vip, it.mac) in it.received(vip)

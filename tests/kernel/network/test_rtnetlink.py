@@ -362,11 +362,11 @@ def test_another_programs_route_to_the_same_place_is_left_alone(
     here: Namespace, client: RouteClient
 ) -> None:
     here.ip(f"route add 198.51.100.0/24 via 192.0.2.3 dev {DEVICE} proto static")
-    ours = Route(NET4, 24, gateway=GATE4, device=DEVICE)
-    done(client, AddRoute(ours))
+    own = Route(NET4, 24, gateway=GATE4, device=DEVICE)
+    done(client, AddRoute(own))
     gates = [entry["gateway"] for entry in ip(here, "route", "show", "198.51.100.0/24")]
     assert gates == ["192.0.2.2", "192.0.2.3"]
-    done(client, DeleteRoute(ours))
+    done(client, DeleteRoute(own))
     (left,) = ip(here, "route", "show", "198.51.100.0/24")
     assert (left["gateway"], left["protocol"]) == ("192.0.2.3", "static")
 
@@ -387,40 +387,40 @@ def test_an_ipv6_route_goes_before_the_route_of_another_program(
     here: Namespace, client: RouteClient
 ) -> None:
     here.ip(f"route add 2001:db8:1::/64 via 2001:db8::3 dev {DEVICE} proto static")
-    foreign = (1024, "static", ["2001:db8::3"])
-    ours = Route(NET6, 64, gateway=GATE6, device=DEVICE)
+    unowned = (1024, "static", ["2001:db8::3"])
+    own = Route(NET6, 64, gateway=GATE6, device=DEVICE)
     for _ in range(2):
-        done(client, AddRoute(ours))
-        assert gates6(here) == [(1023, "keepalived", ["2001:db8::2"]), foreign]
+        done(client, AddRoute(own))
+        assert gates6(here) == [(1023, "keepalived", ["2001:db8::2"]), unowned]
     (found,) = client.routes(protocol=PROTOCOL)
-    assert found.is_like(ours, index_of(DEVICE))
-    done(client, DeleteRoute(ours))
-    assert gates6(here) == [foreign]
+    assert found.is_like(own, index_of(DEVICE))
+    done(client, DeleteRoute(own))
+    assert gates6(here) == [unowned]
 
 
 def test_an_ipv6_route_in_the_place_of_another_programs_route_is_refused(
     here: Namespace, client: RouteClient
 ) -> None:
     here.ip(f"route add 2001:db8:1::/64 via 2001:db8::3 dev {DEVICE} proto static metric 5")
-    ours = AddRoute(Route(NET6, 64, gateway=GATE6, device=DEVICE, metric=5))
-    (refusal,) = client.apply([ours])
-    assert (refusal.change, refusal.number) == (ours, errno.EEXIST)
+    own = AddRoute(Route(NET6, 64, gateway=GATE6, device=DEVICE, metric=5))
+    (refusal,) = client.apply([own])
+    assert (refusal.change, refusal.number) == (own, errno.EEXIST)
     assert "a different metric" in refusal.hint
     assert gates6(here) == [(5, "static", ["2001:db8::3"])]
     # A route through the same gateway serves as lvskeeper's
-    done(client, AddRoute(replace(ours.route, gateway=parse_address("2001:db8::3"))))
+    done(client, AddRoute(replace(own.route, gateway=parse_address("2001:db8::3"))))
 
 
 def test_own_ipv6_routes_share_their_place(here: Namespace, client: RouteClient) -> None:
     here.ip(f"route add 2001:db8:1::/64 via 2001:db8::3 dev {DEVICE} proto static")
-    ours = [
+    own = [
         Route(NET6, 64, gateway=parse_address(f"2001:db8::{number}"), device=DEVICE)
         for number in (2, 4)
     ]
     for _ in range(2):
-        done(client, *map(AddRoute, ours))
+        done(client, *map(AddRoute, own))
         assert gates6(here)[0] == (1023, "keepalived", ["2001:db8::2", "2001:db8::4"])
-    done(client, *map(DeleteRoute, ours))
+    done(client, *map(DeleteRoute, own))
     assert gates6(here) == [(1024, "static", ["2001:db8::3"])]
 
 

@@ -63,7 +63,7 @@ def done(client: RouteClient, *changes: Change) -> None:
     assert client.apply(changes) == ()
 
 
-def told(monitor: RouteMonitor, kind: type[News], count: int = 1) -> list[News]:
+def read_news(monitor: RouteMonitor, kind: type[News], count: int = 1) -> list[News]:
     """Return *count* news of *kind*, with what came between left out."""
     found: list[News] = []
     until = time.monotonic() + 5
@@ -85,9 +85,9 @@ def test_news_of_addresses(here: Namespace, client: RouteClient, monitor: RouteM
     assert monitor.drain() == []
     for held, text in ((HELD4, "192.0.2.100/32"), (HELD6, "2001:db8::100/128")):
         done(client, AddAddress(held, lifetime=77.0))
-        (came,) = told(monitor, AddressNews)
+        (came,) = read_news(monitor, AddressNews)
         here.ip(f"addr del {text} dev {DEVICE}")
-        (went,) = told(monitor, AddressNews)
+        (went,) = read_news(monitor, AddressNews)
         assert isinstance(came, AddressNews)
         assert isinstance(went, AddressNews)
         assert (came.gone, went.gone) == (False, True)
@@ -98,15 +98,15 @@ def test_news_of_addresses(here: Namespace, client: RouteClient, monitor: RouteM
 
 def test_news_of_links(here: Namespace, monitor: RouteMonitor) -> None:
     here.ip(f"link add vrrp.51 link {DEVICE} type macvlan mode private")
-    made = told(monitor, LinkNews)[-1]
+    made = read_news(monitor, LinkNews)[-1]
     assert isinstance(made, LinkNews)
     assert (made.link.name, made.link.up, made.gone) == ("vrrp.51", False, False)
     here.ip("link set vrrp.51 up")
-    up = told(monitor, LinkNews)[-1]
+    up = read_news(monitor, LinkNews)[-1]
     assert isinstance(up, LinkNews)
     assert (up.link.up, up.link.running, up.gone) == (True, True, False)
     here.ip("link del vrrp.51")
-    went = told(monitor, LinkNews)[-1]
+    went = read_news(monitor, LinkNews)[-1]
     assert isinstance(went, LinkNews)
     assert (went.link.name, went.link.index, went.gone) == ("vrrp.51", made.link.index, True)
 
@@ -158,9 +158,9 @@ def test_news_of_our_routes_alone(
 ) -> None:
     here.ip(f"route add 203.0.113.0/24 dev {DEVICE} proto static")
     done(client, AddRoute(route))
-    (came,) = told(monitor, RouteNews)
+    (came,) = read_news(monitor, RouteNews)
     done(client, DeleteRoute(route))
-    (went,) = told(monitor, RouteNews)
+    (went,) = read_news(monitor, RouteNews)
     assert isinstance(came, RouteNews)
     assert isinstance(went, RouteNews)
     assert (came.gone, came.replaces, went.gone) == (False, False, True)
@@ -171,15 +171,15 @@ def test_news_of_our_routes_alone(
 def test_a_route_that_replaces_an_own_route_is_reported(
     here: Namespace, client: RouteClient, monitor: RouteMonitor
 ) -> None:
-    ours = Route(NET4, 24, gateway=GATE4, device=DEVICE)
-    done(client, AddRoute(ours))
-    told(monitor, RouteNews)
+    own_route = Route(NET4, 24, gateway=GATE4, device=DEVICE)
+    done(client, AddRoute(own_route))
+    read_news(monitor, RouteNews)
     here.ip(f"route replace 198.51.100.0/24 via 192.0.2.3 dev {DEVICE}")
-    (news,) = told(monitor, RouteNews)
+    (news,) = read_news(monitor, RouteNews)
     assert isinstance(news, RouteNews)
     assert news.replaces
-    assert news.present.takes_place_of(ours)
-    assert not news.present.is_like(ours, index_of(DEVICE))
+    assert news.present.takes_place_of(own_route)
+    assert not news.present.is_like(own_route, index_of(DEVICE))
 
 
 @pytest.mark.parametrize("family", [4, 6])
@@ -188,9 +188,9 @@ def test_news_of_rules(
 ) -> None:
     rule = Rule(family, 1000, fwmark=7, table=77, watched=False)
     done(client, AddRule(rule))
-    (came,) = told(monitor, RuleNews)
+    (came,) = read_news(monitor, RuleNews)
     here.run(["ip", f"-{family}", "rule", "del", "pref", "1000"])
-    (went,) = told(monitor, RuleNews)
+    (went,) = read_news(monitor, RuleNews)
     assert came == RuleNews(comparable(rule))
     assert went == RuleNews(comparable(rule), gone=True)
 

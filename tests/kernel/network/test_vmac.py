@@ -29,7 +29,7 @@ pytestmark = pytest.mark.root
 MAC, OTHER_MAC = bytes.fromhex("00005e000133"), bytes.fromhex("00005e000134")
 VMAC, OTHER = AddMacvlan("vrrp.51", DEVICE, MAC), AddMacvlan("vrrp.52", DEVICE, OTHER_MAC)
 VIP = parse_address("192.0.2.100")
-OURS = ("arp_ignore", "arp_filter", "arp_announce")
+ARP_SYSCTLS = ("arp_ignore", "arp_filter", "arp_announce")
 
 
 @pytest.fixture
@@ -69,7 +69,7 @@ def test_a_device_is_made_with_the_sysctls_of_keepalived(vmacs: Vmacs, client: R
     assert [read(4, "vrrp.51", name) for name in names] == [1, 1, 0, 1]
     six = ("addr_gen_mode", "autoconf", "accept_ra")
     assert [read(6, "vrrp.51", name) for name in six] == [1, 0, 0]
-    assert [read(4, DEVICE, name) for name in OURS] == [1, 1, 2]
+    assert [read(4, DEVICE, name) for name in ARP_SYSCTLS] == [1, 1, 2]
     assert [str(finding) for finding in outcome.findings] == [
         "net.ipv4.conf.eth0.arp_ignore set to 1, was 0",
         "net.ipv4.conf.eth0.arp_filter set to 1, was 0",
@@ -108,9 +108,9 @@ def test_what_was_changed_below_is_put_back_with_the_last_device(vmacs: Vmacs) -
     vmacs.ensure([VMAC, OTHER])
     assert vmacs.names == ("vrrp.51", "vrrp.52")
     assert vmacs.remove(["vrrp.51", "never.made"]) == Outcome()
-    assert [read(4, DEVICE, name) for name in OURS] == [1, 1, 2]
+    assert [read(4, DEVICE, name) for name in ARP_SYSCTLS] == [1, 1, 2]
     outcome = vmacs.remove(["vrrp.52"])
-    assert [read(4, DEVICE, name) for name in OURS] == [2, 0, 0]
+    assert [read(4, DEVICE, name) for name in ARP_SYSCTLS] == [2, 0, 0]
     assert "net.ipv4.conf.eth0.arp_ignore set to 2, was 1" in map(str, outcome.findings)
     assert not index_of("vrrp.51")
     assert not index_of("vrrp.52")
@@ -136,7 +136,7 @@ def test_what_another_program_changed_meanwhile_is_left_alone(vmacs: Vmacs) -> N
     vmacs.ensure([VMAC])
     write(DEVICE, "arp_ignore", 3)
     vmacs.remove(["vrrp.51"])
-    assert [read(4, DEVICE, name) for name in OURS] == [3, 0, 0]
+    assert [read(4, DEVICE, name) for name in ARP_SYSCTLS] == [3, 0, 0]
 
 
 def test_the_common_reverse_path_filter_goes_over_to_the_interfaces(vmacs: Vmacs) -> None:
@@ -196,7 +196,7 @@ def test_devices_of_other_programs_stay(
 def test_an_ipvlan_leaves_the_interface_below_as_it_is(vmacs: Vmacs) -> None:
     outcome = vmacs.ensure([AddIpvlan("vrrp.51", DEVICE, "private")])
     assert outcome.refusals == ()
-    assert [read(4, DEVICE, name) for name in OURS] == [0, 0, 0]
+    assert [read(4, DEVICE, name) for name in ARP_SYSCTLS] == [0, 0, 0]
     assert read(4, "vrrp.51", "arp_ignore") == 1
     with RouteClient() as another:
         assert Vmacs(another).ensure([AddIpvlan("vrrp.51", DEVICE)]).adopted == ("vrrp.51",)

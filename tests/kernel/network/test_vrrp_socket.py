@@ -17,9 +17,9 @@ from support.vrrp_net import (
     THERE4,
     THERE6,
     THERE_LINK,
-    heard,
     inside,
     prepare_device,
+    receive_packets,
     two_hosts,
 )
 
@@ -83,7 +83,7 @@ def advert(version: int = 3, vrid: int = 51, *vips: Address, priority: int = 150
 
 
 def one(receiver: Receiver) -> Received:
-    (packet,) = heard(receiver, 1)
+    (packet,) = receive_packets(receiver, 1)
     assert isinstance(packet, Received)
     return packet
 
@@ -140,7 +140,7 @@ def test_an_advert_arrives_as_it_was_sent(
         way.version, 51, 1.0, (way.vip,), auth=way.auth, peers=peers, check_source=True
     )  # fmt: skip
     assert accepted(packet, rules).advert == sent
-    assert heard(own, 1, seconds=QUIET) == [], "our own multicast comes back"
+    assert receive_packets(own, 1, seconds=QUIET) == [], "our own multicast comes back"
 
 
 @pytest.mark.parametrize("destination", [GROUP4, THERE4])
@@ -161,11 +161,11 @@ def test_a_signed_advert_arrives_with_its_signature(
         )
     peers = (Peer(HERE4),) if destination == THERE4 else ()
     rules = Rules(2, 51, 1.0, (VIP4,), auth=SIGNED, peers=peers)
-    verdicts = [accepted(packet, rules) for packet in heard(receiver, 2)]
+    verdicts = [accepted(packet, rules) for packet in receive_packets(receiver, 2)]
     assert [verdict.sequence for verdict in verdicts] == [7, 0x10000]
     assert {verdict.advert for verdict in verdicts} == {sent}
     assert {verdict.ttl for verdict in verdicts} == {255}
-    assert heard(own, 1, seconds=QUIET) == []
+    assert receive_packets(own, 1, seconds=QUIET) == []
     assert plain.drain() == [], "protocol 51 is not 112"
 
 
@@ -185,7 +185,7 @@ def test_the_ttl_of_unicast_is_the_senders_and_seen(
     data = encode(advert(3, 51, vip), source, destination)
     for ttl in (17, 255, 1):
         sender.send(data, source, destination, ttl)
-    packets = heard(receiver, 3)
+    packets = receive_packets(receiver, 3)
     assert [packet.ttl for packet in packets if isinstance(packet, Received)] == [17, 255, 1]
 
 
@@ -209,7 +209,7 @@ def test_a_burst_of_a_thousand_waits_for_a_slow_reader(ends: Ends) -> None:
     data = encode(advert(), HERE4, GROUP4)
     for _ in range(1020):
         sender.send(data, HERE4, GROUP4)
-    assert len(heard(receiver, 1020, seconds=2)) == 1020
+    assert len(receive_packets(receiver, 1020, seconds=2)) == 1020
 
 
 def test_only_the_own_groups_are_received(
@@ -224,7 +224,9 @@ def test_only_the_own_groups_are_received(
     for vrid, to in ((1, GROUP4), (2, GROUP4_OTHER)):
         sender.send(encode(advert(3, vrid), HERE4, to), HERE4, to)
     assert (one(first).vrid, one(second).vrid) == (1, 2)
-    assert heard(first, 1, seconds=QUIET) == heard(second, 1, seconds=QUIET) == []
+    assert (
+        receive_packets(first, 1, seconds=QUIET) == receive_packets(second, 1, seconds=QUIET) == []
+    )
 
 
 @pytest.mark.parametrize("family", [4, 6])
@@ -235,7 +237,7 @@ def test_one_receiver_joins_several_groups(ends: Ends, family: int) -> None:
     sender, receiver = ends(family, groups=groups)
     for group in groups:
         sender.send(encode(advert(3, 51, vip), source, group), source, group)
-    packets = heard(receiver, 2)
+    packets = receive_packets(receiver, 2)
     assert tuple(each.destination for each in packets if isinstance(each, Received)) == groups
 
 
@@ -250,7 +252,7 @@ def test_what_is_no_advert_is_a_reject_and_not_an_error(
     senders[0].send(b"short", HERE4, GROUP4)
     senders[1].send(b"short", HERE_LINK, GROUP6)
     for receiver in receivers:
-        (reject,) = heard(receiver, 1)
+        (reject,) = receive_packets(receiver, 1)
         assert isinstance(reject, Reject)
         assert reject.kind is RejectKind.LENGTH
 
@@ -341,9 +343,9 @@ def test_a_refusal_says_what_to_do(
     with inside(here) as interface:
         sender = stack.enter_context(Sender(interface, 4))
         sender6 = stack.enter_context(Sender(interface, 6))
-    foreign = parse_address("198.51.100.9")
+    other_address = parse_address("198.51.100.9")
     with pytest.raises(OperatorError) as refused:
-        sender.send(encode(advert(), foreign, GROUP4), foreign, GROUP4)
+        sender.send(encode(advert(), other_address, GROUP4), other_address, GROUP4)
     # the reason after it differs between kernels
     assert refused.value.message.startswith(
         "cannot send VRRP from 198.51.100.9 to 224.0.0.18 on eth0: "

@@ -6,7 +6,7 @@ from tempfile import TemporaryDirectory
 import pytest
 from support.frr import HAS_FRR, LINK_LOCAL, Router, frr
 from support.tshark import HAS_TSHARK, listen
-from support.vrrp_net import DEVICE, HERE4, heard, inside, two_hosts
+from support.vrrp_net import DEVICE, HERE4, inside, receive_packets, two_hosts
 
 from lvskeeper.kernel.network.vrrp_socket import Receiver
 from lvskeeper.units import parse_address
@@ -56,7 +56,7 @@ def test_frr_takes_its_leave_unless_it_is_killed(router: Router) -> None:
 
 
 def _priorities(receiver: Receiver, *, count: int = 1) -> list[int]:
-    found = heard(receiver, count, seconds=1.0)
+    found = receive_packets(receiver, count, seconds=1.0)
     assert all(isinstance(one, Received) for one in found), found
     return [one.message.priority for one in found if isinstance(one, Received)]
 

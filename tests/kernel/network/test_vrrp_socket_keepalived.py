@@ -18,8 +18,8 @@ from support.vrrp_net import (
     THERE4,
     THERE6,
     THERE_LINK,
-    heard,
     inside,
+    receive_packets,
     two_hosts,
 )
 
@@ -207,7 +207,7 @@ def test_keepalived_waits_while_we_speak_takes_over_and_yields(tmp_path: Path) -
             peer.wait_until_all_are("BACKUP", 2)
             for receiver in receivers:
                 receiver.drain()
-            assert heard(receivers[0], 1, seconds=1.5) == []
+            assert receive_packets(receivers[0], 1, seconds=1.5) == []
         assert "invalid" not in peer.log().lower()
         assert "discard" not in peer.log().lower()
 

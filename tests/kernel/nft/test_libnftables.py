@@ -77,11 +77,11 @@ async def test_a_transaction_of_somebody_else_is_not_hidden(
     nft: Nft, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # A context keeps the namespace in which it was made, whatever thread uses it.
-    foreign = partial(Context.run, Context())
+    other_context = partial(Context.run, Context())
     original = Context.run
 
     def interleaved(context: Context, text: str) -> str:
-        foreign("add table inet foreign\n")
+        other_context("add table inet foreign\n")
         return original(context, text)
 
     assert await nft.apply(TABLE) == nft.generation()
@@ -112,10 +112,10 @@ async def test_a_wait_has_a_deadline_and_leaves_nothing_in_use(
     nft: Nft, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     original = Context.run
-    let_go = threading.Event()
+    released = threading.Event()
 
     def slow(context: Context, text: str) -> str:
-        let_go.wait(30)
+        released.wait(30)
         return original(context, text)
 
     with monkeypatch.context() as patch:
@@ -125,7 +125,7 @@ async def test_a_wait_has_a_deadline_and_leaves_nothing_in_use(
         with pytest.raises(OperatorError, match="the kernel did not answer"):
             await nft.apply(TABLE)
     await nft.apply(TABLE)
-    let_go.set()
+    released.set()
     await nft.apply(change("add", 1))
     assert nft.in_process
 

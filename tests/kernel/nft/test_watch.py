@@ -102,13 +102,13 @@ class Life:
 
     def __init__(self) -> None:
         self.repairs: list[RulesetRepaired] = []
-        self.told = asyncio.Event()
+        self.notified = asyncio.Event()
         self.keeper = NftRuleset(self.note)
 
     def note(self, event: Event) -> None:
         if isinstance(event, RulesetRepaired):
             self.repairs.append(event)
-            self.told.set()
+            self.notified.set()
 
     async def look(self) -> None:
         while True:
@@ -118,8 +118,8 @@ class Life:
     async def until_repaired(self, count: int) -> None:
         async with asyncio.timeout(PATIENCE / 2):
             while len(self.repairs) < count:
-                self.told.clear()
-                await self.told.wait()
+                self.notified.clear()
+                await self.notified.wait()
 
 
 @asynccontextmanager
@@ -138,7 +138,7 @@ async def living(spec: DirectorSpec) -> AsyncIterator[Life]:
         life.keeper.close()
 
 
-def ours() -> str:
+def own_table() -> str:
     return run("nft -s list table inet lvskeeper")
 
 
@@ -155,7 +155,7 @@ async def test_a_flush_by_another_program_is_repaired_at_once_and_that_program_i
     flusher = tmp_path / "firewall.sh"
     shutil.copy(run("command -v nft").strip(), flusher)
     async with living(spec) as life:
-        before = ours()
+        before = own_table()
         took = []
         for count in range(1, 6):
             started = time.monotonic()
@@ -165,19 +165,19 @@ async def test_a_flush_by_another_program_is_repaired_at_once_and_that_program_i
             assert life.repairs[-1].by == f"firewall.sh[{int(process)}]"
             assert life.repairs[-1].difference == "the table is missing"
         assert min(took) < 0.1, "with the start of the program"
-        assert ours() == before
+        assert own_table() == before
 
 
 @pytest.mark.asyncio
 async def test_fifty_flushes_in_a_row_leave_the_table_in_place(spec: DirectorSpec) -> None:
     async with living(spec) as life:
-        before = ours()
+        before = own_table()
         await asyncio.to_thread(run, "for i in $(seq 50); do nft flush ruleset || exit 1; done")
         for _ in range(500):
             if "table inet lvskeeper\n" in await asyncio.to_thread(run, "nft list tables"):
                 break
             await asyncio.sleep(0.01)
-        assert ours() == before
+        assert own_table() == before
         assert len(life.repairs) > 1
 
 
@@ -192,17 +192,17 @@ async def test_own_rules_and_rules_of_other_programs_leave_one_another_alone(
     assert alone
     run("nft flush ruleset")
     async with living(spec) as life:
-        before = ours()
+        before = own_table()
         for load in loads:
             await asyncio.to_thread(run, "nft -f -", data=load)
         await life.keeper.check_drift()
         assert theirs() == alone
-        assert ours() == before
+        assert own_table() == before
         assert life.repairs == []
         await asyncio.to_thread(run, "nft delete table inet lvskeeper")
         await life.until_repaired(1)
         assert theirs() == alone
-        assert ours() == before
+        assert own_table() == before
         await life.keeper.remove()
         assert theirs() == alone
         assert "lvskeeper" not in run("nft list tables")

@@ -7,7 +7,7 @@ import pytest
 from lvskeeper.kernel.system.inotify import Change, DirectoryEvent, Inotify
 
 
-def told(inotify: Inotify) -> list[tuple[Change, str]]:
+def read_changes(inotify: Inotify) -> list[tuple[Change, str]]:
     assert select.select([inotify], [], [], 5)[0], "nothing was told"
     return [(event.change, event.name) for event in inotify.read()]
 
@@ -20,7 +20,7 @@ def test_a_written_file_is_reported_when_it_is_closed(tmp_path: Path) -> None:
             file.write("1")
             file.flush()
             assert inotify.read() == []
-        assert told(inotify) == [(Change.CLOSE_WRITE, "a")]
+        assert read_changes(inotify) == [(Change.CLOSE_WRITE, "a")]
 
 
 def test_a_file_that_replaces_another_and_a_file_that_goes(tmp_path: Path) -> None:
@@ -29,7 +29,7 @@ def test_a_file_that_replaces_another_and_a_file_that_goes(tmp_path: Path) -> No
         inotify.watch(str(tmp_path))
         (tmp_path / "new").rename(tmp_path / "old")
         (tmp_path / "old").unlink()
-        assert told(inotify) == [
+        assert read_changes(inotify) == [
             (Change.MOVED_FROM, "new"),
             (Change.MOVED_TO, "old"),
             (Change.DELETE, "old"),
@@ -42,7 +42,7 @@ def test_the_end_of_the_directory_is_reported(tmp_path: Path) -> None:
     with Inotify() as inotify:
         inotify.watch(str(directory))
         directory.rmdir()
-        assert told(inotify) == [(Change.DELETE_SELF, ""), (Change.IGNORED, "")]
+        assert read_changes(inotify) == [(Change.DELETE_SELF, ""), (Change.IGNORED, "")]
 
 
 def test_names_that_are_no_utf_8(tmp_path: Path) -> None:
@@ -50,7 +50,7 @@ def test_names_that_are_no_utf_8(tmp_path: Path) -> None:
     with Inotify() as inotify:
         inotify.watch(str(tmp_path))
         os.mkdir(os.fsencode(tmp_path) + b"/" + name)  # noqa: PTH102 - a name in bytes
-        assert told(inotify) == [(Change.CREATE, os.fsdecode(name))]
+        assert read_changes(inotify) == [(Change.CREATE, os.fsdecode(name))]
 
 
 def test_one_directory_is_one_watch_and_may_be_forgotten(tmp_path: Path) -> None:
@@ -59,7 +59,7 @@ def test_one_directory_is_one_watch_and_may_be_forgotten(tmp_path: Path) -> None
         assert inotify.watch(f"{tmp_path}/.") == watch
         inotify.forget(watch)
         inotify.forget(watch)
-        assert told(inotify) == [(Change.IGNORED, "")]
+        assert read_changes(inotify) == [(Change.IGNORED, "")]
         (tmp_path / "a").touch()
         assert inotify.read() == []
 

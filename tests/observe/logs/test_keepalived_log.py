@@ -119,8 +119,8 @@ MASTER = changed("BACKUP", "MASTER", "the master resigned")
 
 
 def test_beside_they_come_after_the_native_line() -> None:
-    ours, *theirs = written(MASTER, LogFormat.KEYVALUE, Compat.BESIDE)
-    assert ours.startswith("<5>vrrp_state_changed ")
+    own, *theirs = written(MASTER, LogFormat.KEYVALUE, Compat.BESIDE)
+    assert own.startswith("<5>vrrp_state_changed ")
     assert theirs == [
         "<6>(VI_1) Backup received priority 0 advertisement",
         "<6>(VI_1) Entering MASTER STATE",

@@ -74,7 +74,7 @@ async def test_what_waits_is_written_when_the_reader_comes_back() -> None:
 
 
 def test_a_socket_is_written_without_waiting() -> None:
-    ours, theirs = socket.socketpair()
+    own_end, theirs = socket.socketpair()
     stream = RoleStream(theirs.fileno(), limit=1_000)
     for _ in range(10_000):
         stream.write("y" * 99 + "\n")
@@ -82,12 +82,12 @@ def test_a_socket_is_written_without_waiting() -> None:
     assert theirs.getblocking()
     seen = b""
     while not seen.endswith(b"end\n"):
-        seen += read_all(ours.fileno())
+        seen += read_all(own_end.fileno())
         stream.write("end\n")
     assert set(seen.split(b"\n")) <= {b"y" * 99, b"end", b""}
     assert stream.take_lost() > 0
     stream.close()
-    ours.close()
+    own_end.close()
     theirs.close()
 
 

@@ -18,8 +18,8 @@ def down(server: str = "10.0.0.1:80", took: str = "1 ms") -> Event:
 
 def test_the_first_few_repeats_are_logged() -> None:
     machine = Repeats()
-    told = [machine.admit(down(), float(second)) for second in range(MAX_LOGGED)]
-    assert told == [[down()]] * MAX_LOGGED
+    logged = [machine.admit(down(), float(second)) for second in range(MAX_LOGGED)]
+    assert logged == [[down()]] * MAX_LOGGED
 
 
 def test_further_repeats_are_counted_and_the_count_is_logged_when_the_window_is_over() -> None:
@@ -47,9 +47,9 @@ def test_a_count_comes_with_the_next_event_too() -> None:
     for _ in range(MAX_LOGGED + 1):
         machine.admit(down(), 0.0)
     other = QuorumLost("tcp 192.0.2.1:80", 0, 1, "")
-    summary, told = machine.admit(other, WINDOW)
+    summary, logged = machine.admit(other, WINDOW)
     assert isinstance(summary, RepeatsSuppressed)
-    assert told == other
+    assert logged == other
 
 
 def test_nothing_grows_without_bound() -> None:
@@ -78,17 +78,17 @@ async def test_the_loop_logs_a_count_without_another_event(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(repeats, "WINDOW", 0.2)
-    told: list[Event] = []
+    logged: list[Event] = []
     summarized = asyncio.Event()
 
-    def tell(event: Event) -> None:
-        told.append(event)
+    def report(event: Event) -> None:
+        logged.append(event)
         if isinstance(event, RepeatsSuppressed):
             summarized.set()
 
-    emit = log.without_repeats(tell)
+    emit = log.without_repeats(report)
     for _ in range(MAX_LOGGED + 2):
         emit(down())
     async with asyncio.timeout(10):
         await summarized.wait()
-    assert len(told) == MAX_LOGGED + 1
+    assert len(logged) == MAX_LOGGED + 1

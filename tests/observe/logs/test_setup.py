@@ -47,12 +47,12 @@ def test_syslog_gets_facility_and_level(tmp_path: Path) -> None:
     with syslog(tmp_path / "log") as reader:
         stream = SyslogStream(facility("local3"), "lvskeeper-director", tmp_path / "log")
         make_emit("director", LogFormat.SYSLOG, Level.INFO, stream, Compat.BESIDE)(EVENT)
-        ours, theirs = reader.recv(4096).decode(), reader.recv(4096).decode()
+        own, theirs = reader.recv(4096).decode(), reader.recv(4096).decode()
         stream.close()
     assert re.fullmatch(
         rf"<{19 * 8 + 3}>\w\w\w [ \d]\d \d\d:\d\d:\d\d lvskeeper-director\[{os.getpid()}\]: "
         r'quorum_lost role=director virtual_server="tcp 192.0.2.1:80" weight=0 needed=1',
-        ours,
+        own,
     )
     assert theirs.startswith(f"<{19 * 8 + 6}>")
     assert theirs.endswith("Lost quorum 1 > 0 for VS [192.0.2.1]:tcp:80")

@@ -41,7 +41,7 @@ async def test_it_says_when_the_traffic_dropped():
 @pytest.mark.asyncio
 async def test_a_backup_names_the_master():
     incident = Incident()
-    incident.hear(200)
+    incident.receive(200)
     assert "192.0.2.3MASTER of one: serves 192.0.2.100" in words(await incident.snapshot())
 
 

@@ -46,7 +46,7 @@ def site(protocol: str = "TCP", first: str = "198.51.100.1", port: int = 80) -> 
     return it
 
 
-def told(snapshot: Snapshot, now: float) -> tuple[str, str]:
+def explanation(snapshot: Snapshot, now: float) -> tuple[str, str]:
     """Return what status and explain say."""
     director = snapshot.director
     assert director is not None
@@ -56,7 +56,7 @@ def told(snapshot: Snapshot, now: float) -> tuple[str, str]:
 
 async def test_nothing_is_said_where_all_is_well() -> None:
     it = site()
-    status, explained = told(await it.snapshot(), it.now)
+    status, explained = explanation(await it.snapshot(), it.now)
     assert "Virtual servers that may not respond to clients" not in status
     assert "uthreshold" not in explained
 
@@ -66,7 +66,7 @@ async def test_checks_from_an_address_that_is_gone() -> None:
     reason = "this machine does not have the address 198.51.100.9 (bindto)"
     it.probe(FIRST, Phase.INTERNAL, reason)
     it.probe(SECOND, Phase.INTERNAL, reason)
-    status, explained = told(await it.snapshot(), it.now)
+    status, explained = explanation(await it.snapshot(), it.now)
     cause = f"2 checks cannot run, so the state may be outdated: {reason}"
     assert cause in status
     assert cause in explained
@@ -84,7 +84,7 @@ async def test_a_check_that_finds_out_nothing() -> None:
 
 async def test_a_nat_server_at_a_loopback_address() -> None:
     it = site(first="127.0.0.1")
-    for text in told(await it.snapshot(), it.now):
+    for text in explanation(await it.snapshot(), it.now):
         assert "NAT cannot reach the loopback address 127.0.0.1:80" in text
 
 
@@ -99,7 +99,7 @@ async def test_all_servers_are_full() -> None:
             replace(one, traffic=its) for one, its in zip(virtual.servers, traffic, strict=True)
         )
         director = replace(snapshot.director, virtual_servers=(replace(virtual, servers=servers),))
-        for text in told(replace(snapshot, director=director), it.now):
+        for text in explanation(replace(snapshot, director=director), it.now):
             assert ("no real server accepts new connections: each has reached" in text) is full
 
 
@@ -112,7 +112,7 @@ async def test_udp_clients_of_a_dead_server(
     monkeypatch.setattr(director_snapshot, "read_number", lambda _: value)
     it = site(protocol)
     it.probe(FIRST, Phase.CONNECT, "connection refused")
-    for text in told(await it.snapshot(), it.now):
+    for text in explanation(await it.snapshot(), it.now):
         assert (f"UDP clients of {FIRST} stay on a server that is down" in text) is sticks
 
 
@@ -127,7 +127,7 @@ async def test_a_firewall_that_stops_clients() -> None:
     )  # fmt: skip
     director = replace(snapshot.director, blocking=(rule,))
     seen = with_kernel(replace(snapshot, director=director), KernelState())
-    status, explained = told(seen, it.now)
+    status, explained = explanation(seen, it.now)
     chain = "`policy drop` of chain ip filter FORWARD (Docker)"
     sentence = f"{chain} drops the replies of tcp 192.0.2.1:80"
     assert f"PROBLEM: {sentence}: run {command}\n" in status
@@ -156,6 +156,6 @@ async def test_status_and_explain_show_a_flood() -> None:
     cookies = CookiesView(on=True, for_seconds=5, answered=1234, above=100, xdp=True)
     virtual = replace(snapshot.director.virtual_servers[0], cookies=cookies)
     director = replace(snapshot.director, virtual_servers=(virtual,))
-    status, explained = told(replace(snapshot, director=director), it.now)
+    status, explained = explanation(replace(snapshot, director=director), it.now)
     assert "up, FLOOD" in status
     assert "SYN cookies for 5.0 s, because more than 100 SYNs a second arrive; XDP" in explained

@@ -58,14 +58,14 @@ def servers_back_but_sorry(it: Incident) -> None:
 
 def a_stronger_master(it: Incident) -> None:
     all_well(it)
-    it.hear(200)
+    it.receive(200)
     it.wait(0.3)
 
 
 def script_failed(it: Incident) -> None:
     all_well(it)
     it.script("chk", well=False)
-    it.hear(100)
+    it.receive(100)
     it.wait(0.2)
 
 
@@ -78,7 +78,7 @@ def interface_down(it: Incident) -> None:
 def two_masters(it: Incident) -> None:
     all_well(it)
     for _ in range(4):
-        it.hear(90)
+        it.receive(90)
         it.wait(1)
 
 
@@ -112,7 +112,7 @@ def address_missing(it: Incident) -> None:
 def address_on_a_backup(it: Incident) -> None:
     a_stronger_master(it)
     it.wait(2)
-    it.hear(200)
+    it.receive(200)
     it.devices = {"192.0.2.100": "eth0", "192.0.2.101": "lo"}
 
 
@@ -135,12 +135,12 @@ def text_of(snapshot: Snapshot, now: float) -> str:
         explained = explain_virtual(virtual, director, router, now - director.taken)
         parts += [f"$ lvskeeper explain vs '{virtual.name}'", str(explained)]
         for server in virtual.servers:
-            told = explain_server(server, virtual, now - director.taken)
-            parts += [f"$ lvskeeper explain rs {server.name}", str(told)]
+            explanation = explain_server(server, virtual, now - director.taken)
+            parts += [f"$ lvskeeper explain rs {server.name}", str(explanation)]
     for instance in router.instances if router else ():
         assert router is not None
-        told = explain_instance(instance, router, now - router.taken)
-        parts += [f"$ lvskeeper explain instance {instance.name}", str(told)]
+        explanation = explain_instance(instance, router, now - router.taken)
+        parts += [f"$ lvskeeper explain instance {instance.name}", str(explanation)]
     return "\n".join(parts)
 
 

@@ -12,7 +12,7 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 
 
 def main() -> None:
-    """Bring the table about, or find twice that nothing is to be done; tell the CPU seconds."""
+    """Program the table, or find twice that it needs no change; report the CPU seconds."""
     phase, services, destinations = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
     desired = big_table(services, destinations)
     client = IpvsClient()
