@@ -1,13 +1,16 @@
 """Count words that make a sentence hard to read, per package; none may have more than it had.
 
 It compares with `plain_words.txt` beside it; `--write` stores lower numbers there. CONTRIBUTING.md
-says what to write instead. In tests it reads only the names of tests, docstrings and comments,
-because their data has such words for good reasons: the user `nobody`, the messages of keepalived.
+says what to write instead. In tests it reads only docstrings, comments and the names that they
+define. Their data has such words for good reasons, such as the messages of keepalived, and a name
+that they only use counts where it is defined.
 """
 
+import ast
 import re
 import sys
 from collections import Counter
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
@@ -23,21 +26,40 @@ PARTS: Final = re.compile(
     (?P<docstring> ^[ ]*r?"{3} .*? "{3} )
     | "{3} .*? "{3} | '{3} .*? '{3} | "(?:\\.|[^"\\\n])*" | '(?:\\.|[^'\\\n])*'
     | (?P<comment> \#[^\n]* )
-    | def[ ] (?P<name> test_\w+ )
     """,
     re.VERBOSE | re.MULTILINE | re.DOTALL,
 )
 """The prose of a test file. Other strings match too, so that nothing inside them counts."""
+UNIX_USER: Final = frozenset({"nobody", "NOBODY", "as_nobody"})
+"""Names in tests that mean the Unix user `nobody`."""
+WORD_BREAK: Final = re.compile(r"_|(?<=[a-z])(?=[A-Z])")
 ROOT: Final = Path(__file__).parent.parent
 LIMITS: Final = Path(__file__).with_suffix(".txt")
 
 
 def prose_of(test: str) -> str:
-    """Return the names of the tests, the docstrings and the comments in the text of a test file."""
+    """Return the docstrings and the comments in the text of a test file."""
     return "\n".join(
-        docstring or comment.removeprefix("#") or name.replace("_", " ")
-        for docstring, comment, name in PARTS.findall(test)
+        docstring or comment.removeprefix("#") for docstring, comment in PARTS.findall(test)
     )
+
+
+def names_in(test: str) -> Iterator[str]:
+    """Yield each name that the text of a test file defines or assigns."""
+    for node in ast.walk(ast.parse(test)):
+        match node:
+            case (
+                ast.FunctionDef(name=name)
+                | ast.AsyncFunctionDef(name=name)
+                | ast.ClassDef(name=name)
+                | ast.arg(arg=name)
+                | ast.Name(id=name, ctx=ast.Store())
+                | ast.Attribute(attr=name, ctx=ast.Store())
+                | ast.alias(asname=str(name))
+                | ast.ExceptHandler(name=str(name))
+                | ast.MatchAs(name=str(name))
+            ):
+                yield name
 
 
 def count() -> Counter[str]:
@@ -47,7 +69,8 @@ def count() -> Counter[str]:
         package = file.parent.relative_to(ROOT).as_posix()
         text = file.read_text(encoding="utf-8")
         if package.startswith("tests"):
-            text = prose_of(text)
+            names = (WORD_BREAK.sub(" ", name) for name in names_in(text) if name not in UNIX_USER)
+            text = ", ".join([prose_of(text), *names])
         found[package] += len(PATTERN.findall(text))
     return found
 
