@@ -9,6 +9,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from functools import partial
+from pathlib import Path
 from typing import NamedTuple
 
 import pytest
@@ -30,7 +31,8 @@ CLIENT_FIRST, SERVER_FIRST = 80, 25
 SHIFTS = {"NAT": 0, "FNAT": 8000}
 """From the port of a virtual server to that of its real server."""
 CONNECTIONS = 2000
-AT_ONCE = 400
+AT_ONCE = 100
+"""With more, the queues of an emulated machine lose packets and prolong each retransmission."""
 PATIENCE = 15.0
 """Seconds after its handshake after which a connection hangs."""
 CALM, LOW = 100_000, 5
@@ -163,9 +165,17 @@ def count_hanging() -> Counter[Service]:
                     client.close()
 
 
+def overflows() -> int:
+    """Return how many packets this machine has dropped because its input queues were full."""
+    lines = Path("/proc/net/softnet_stat").read_text().splitlines()
+    return sum(int(line.split()[1], 16) for line in lines)
+
+
 def measure(site: Site, loss: int) -> Counter[Service]:
+    before = overflows()
     with losing(site.lab, loss):
         hanging = inside(site.lab.client.name, count_hanging)
+    assert overflows() == before, "the machine is too busy: it has lost packets itself"
     for one in SERVICES:
         print(f"{loss}% loss, {one}: {hanging[one]} of {CONNECTIONS} hang")  # noqa: T201 - the figures
     return hanging
