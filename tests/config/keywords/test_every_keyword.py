@@ -19,11 +19,16 @@ FORM = {
     Code.BAD_VALUE, Code.NO_BLOCK, Code.BLOCK, Code.PLACEHOLDER, Code.PLACEHOLDER_PART,
 }  # fmt: skip
 """What is said of a line alone, whatever stands around it."""
+GROUP_USERS = {"allow_address_group": "no_track", "deny_address_group": "deny"}
+"""An address group is ignored unless a virtual server names it."""
 
 
 def diagnose(block: str, line: str) -> list[Diagnostic]:
     """Return what is said of the form of *line*, or of what stands within it."""
     text = frame(block) % line
+    kind, _, name = line.partition(" {")[0].partition(" ")
+    if user := GROUP_USERS.get(kind):
+        text += f"\nvirtual_server 192.0.2.1 80 {{\n{user} {name}\n}}\n"
     start = frame(block).partition("%s")[0].count("\n") + 1
     end = start + line.count("\n")
     files = MemoryFiles({"a.conf": text})

@@ -32,10 +32,11 @@ from lvskeeper.daemon.director import conntrack_sync as state_sync
 from lvskeeper.daemon.director.conntrack_sync import ConntrackSync
 from lvskeeper.daemon.specs.director import StateSyncSpec
 from lvskeeper.fullnat import conntrackd as pure
+from lvskeeper.fullnat.nft_parts import TABLE
 from lvskeeper.fullnat.sync_readiness import Doubt
 from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd
-from lvskeeper.kernel.nft.client import Nft
+from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.takeover_hold import HoldSwitch
 from lvskeeper.kernel.system.programs import find_program
 from lvskeeper.observe.events import fullnat as fullnat_events
@@ -72,8 +73,6 @@ class Side:
         self.folder.mkdir(exist_ok=True)
         self.events: list[Event] = []
         self._pair, self._side = pair, side
-        with pair.inside(side):
-            self._nft = Nft()
         self.keeper = ConntrackSync(self.events.append, self.folder, self._start, held=self._held)
         self.keeper.configure(spec(side, **more))
         self._task = asyncio.create_task(self._look_on())
@@ -83,7 +82,8 @@ class Side:
             return kernel.start(config, log)
 
     def _held(self) -> tuple[int, int] | None:
-        servers, clients = map(self._nft.counted, ("held_servers", "held_clients"))
+        with self._pair.inside(self._side), TableReader(TABLE) as table:
+            servers, clients = map(table.counters().get, ("held_servers", "held_clients"))
         return None if servers is None or clients is None else (servers, clients)
 
     def reported(self, kind: type[E]) -> list[E]:
@@ -112,7 +112,6 @@ class Side:
         """End like a director that is killed."""
         self._task.cancel()
         await asyncio.wait({self._task})
-        self._nft.close()
 
     async def stop(self) -> None:
         await self.leave()
