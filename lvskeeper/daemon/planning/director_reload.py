@@ -51,10 +51,11 @@ _SETTINGS: Final[dict[str, Meaning]] = {
     "mail": ("mail of the director", Effect.NOTHING),
     "init_notifies": ("rs_init_notifies", Effect.NOTHING),
     "tracked": ("the virtual servers that VRRP tracks", Effect.NOTHING),
+    "peers": ("addresses of the directors, which are never refused,", Effect.NOTHING),
     "script_security": ("enable_script_security", Effect.NOTHING),
 }
 _SHOWN_ELSEWHERE: Final = frozenset(
-    {"virtual_servers", "pools", "sysctls", "sync", "state_sync", "address_lists", "peers"}
+    {"virtual_servers", "pools", "sysctls", "sync", "state_sync", "address_lists"}
 )
 _VIRTUAL: Final[dict[str, Meaning]] = {
     "quorum": ("quorum, hysteresis", Effect.NOTHING),
@@ -166,10 +167,6 @@ def _pool_change(name: str, old: set[LocalAddressSpec], new: set[LocalAddressSpe
 
 
 def _address_lists(old: DirectorSpec, new: DirectorSpec) -> Iterator[Change]:
-    if old.peers != new.peers and any(one.access for one in new.virtual_servers):
-        yield Change(
-            "the directors that access rules never refuse changed", Effect.IN_PLACE, "rules"
-        )
     for name, networks in new.address_lists.items():
         if (was := old.address_lists.get(name, networks)) != networks:
             text = f"`{name}` has other networks: {len(was)} -> {len(networks)}"
