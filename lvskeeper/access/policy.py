@@ -71,6 +71,11 @@ class Gate(Struct, frozen=True):
         digit = family.protocol[-1] if family else ""
         return f"{purpose}{digit}.{plain}.{sha256(self.name.encode()).hexdigest()[:8]}"
 
+    @property
+    def chain(self) -> str:
+        """The name of its first chain; it follows the rules, so that ``plan`` sees each change."""
+        return self.named(f"gate.{sha256(str(self.access).encode()).hexdigest()[:8]}")
+
     def counter(self, cause: Cause) -> str:
         """Return the name of the chain that refuses for *cause*, and of its counter."""
         return self.named(f"refused_{cause}")

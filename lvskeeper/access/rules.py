@@ -129,7 +129,7 @@ class Table:
         rules += self._listed(gate, access.deny, f"goto {gate.counter(Cause.DENY)}")
         rules += self._listed(gate, access.allow, f"goto {limits}")
         rules.append(f"goto {gate.counter(Cause.ALLOW) if access.allow else limits}")
-        self._chains[gate.named("gate")] = rules
+        self._chains[gate.chain] = rules
         self._chains[limits] = [
             rule for family in gate.families for rule in self._limits(gate, family)
         ]
@@ -209,7 +209,7 @@ class Table:
         policy = self._policy
         verdicts = dict.fromkeys(policy.others, "accept")
         for gate in policy.refusing:
-            verdicts |= dict.fromkeys(gate.keys, f"goto {gate.named('gate')}")
+            verdicts |= dict.fromkeys(gate.keys, f"goto {gate.chain}")
         elements: dict[str, list[str]] = {}
         for key, verdict in verdicts.items():
             name, element = _element(key)

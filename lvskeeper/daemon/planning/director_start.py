@@ -179,8 +179,9 @@ def _access(spec: DirectorSpec) -> Iterator[Change]:
             yield Change(
                 f"set access rules of {gate.name}: {gate.access}", Effect.IN_PLACE, "rules"
             )
-    names = {gate.named("gate") for gate in (*wanted.gates, Gate(OTHERS, ()))}
-    for chain in sorted(one for one in found.chains - names if one.startswith("gate.")):
+    kept = tuple(gate.named("") for gate in (*wanted.gates, Gate(OTHERS, ())))
+    chains = (one for one in found.chains if one.startswith("gate."))
+    for chain in sorted(one for one in chains if not one.endswith(kept)):
         yield Change(f"remove access rules: chain {chain}", Effect.IN_PLACE, "rules")
 
 

@@ -393,5 +393,8 @@ async def test_plan_compares_the_rules_with_the_kernel(clients, tmp_path):
         assert await asyncio.to_thread(planned, service(f"deny {A}")) == []
         changed = await asyncio.to_thread(planned, service(f"deny {B}"))
         assert changed == [f"set access rules of tcp {VIP4}:80: deny {B}"]
+        for lines in (f"deny {A}\nclient_refusal drop", "client_refusal drop"):
+            (changed,) = await asyncio.to_thread(planned, service(lines))
+            assert changed.startswith("set access rules")
         (removed,) = await asyncio.to_thread(planned, service(""))
         assert removed.startswith("remove access rules")
