@@ -169,7 +169,7 @@ def test_each_kind_of_service_refuses_the_same_clients(tmp_path, capsys):
     "service", [SERVICES[1], SERVICES[2], SERVICES[4]], ids=["FNAT", "cookies", "DR"]
 )
 def test_a_greedy_client_does_not_disturb_another_one(tmp_path, service):
-    """The server has room for 200 connections; without the limits the greedy client takes all."""
+    """The server has room for 200 connections, and the greedy client asks for 500."""
     file = tmp_path / "lvskeeper.conf"
     with contextlib.ExitStack() as stack:
         lab = stack.enter_context(flat_network(1))
