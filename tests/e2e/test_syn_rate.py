@@ -7,7 +7,7 @@ import socket
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -129,7 +129,21 @@ def losing(lab: Laboratory, percent: int) -> Iterator[None]:
     switch.run(["nft", "delete", "table", "netdev", "loss"])
 
 
-def count_hanging() -> Counter[Service]:
+def describe(lab: Laboratory, client: socket.socket, what: str) -> None:
+    """Print what the machines know about a connection that has failed."""
+    port = client.getsockname()[1]
+    found = [
+        space.run(["sh", "-c", f"{command} 2>&1 | grep -A1 -w {port}"], check=False).stdout
+        for space, command in (
+            (lab.client, "ss -Htanio"),
+            (lab.director, "(conntrack -L; conntrack -L -f ipv6; ipvsadm -Lnc)"),
+            (real_servers(lab)[0], "ss -Htanio"),
+        )
+    ]
+    print(f"port {port}: {what}", *found, sep="\n", flush=True)  # noqa: T201 - for the report
+
+
+def count_hanging(failed: Callable[[socket.socket, str], None]) -> Counter[Service]:
     """Make the connections of all services; return those without an answer."""
     waiting = itertools.chain.from_iterable(itertools.repeat(SERVICES, CONNECTIONS))
     hanging: Counter[Service] = Counter()
@@ -157,10 +171,14 @@ def count_hanging() -> Counter[Service]:
                     broken = events & select.EPOLLERR
                     good = not broken and client.recv(1000).startswith((b"220 ", b"HTTP/1.1 200"))
                     hanging[service] += not good
+                    if not good:
+                        error = client.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+                        failed(client, f"{service} ended with error {error}")
             now = time.monotonic()
             for number, (client, service, deadline) in list(open_now.items()):
                 if now > deadline:
                     hanging[service] += 1
+                    failed(client, f"{service} hangs")
                     del open_now[number]
                     client.close()
 
@@ -173,8 +191,10 @@ def overflows() -> int:
 
 def measure(site: Site, loss: int) -> Counter[Service]:
     before = overflows()
+    # With losses some are expected, and to describe them would delay the others.
+    failed = (lambda *_: None) if loss else partial(describe, site.lab)
     with losing(site.lab, loss):
-        hanging = inside(site.lab.client.name, count_hanging)
+        hanging = inside(site.lab.client.name, partial(count_hanging, failed))
     assert overflows() == before, "the machine is too busy: it has lost packets itself"
     for one in SERVICES:
         print(f"{loss}% loss, {one}: {hanging[one]} of {CONNECTIONS} hang")  # noqa: T201 - the figures
