@@ -106,7 +106,7 @@ other_system() {
 
 # Without these programs everything else works, and their tests are skipped with a reason.
 bpf_programs() {
-    packaging/bpf.sh || say "going on without toa, proxy_protocol, check_vip, trace and XDP"
+    packaging/bpf.sh || say "going on without toa, proxy_protocol, fast_path, check_vip, trace and XDP"
 }
 
 virtual_environment() {

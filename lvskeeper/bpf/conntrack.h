@@ -28,8 +28,16 @@ struct nf_conntrack_tuple {
 struct nf_conntrack_tuple_hash {
 	struct nf_conntrack_tuple tuple;
 };
+struct ip_ct_tcp {
+	__u8 state;
+};
+union nf_conntrack_proto {
+	struct ip_ct_tcp tcp;
+};
 struct nf_conn {
 	struct nf_conntrack_tuple_hash tuplehash[2];
+	unsigned long status;
+	union nf_conntrack_proto proto;
 };
 #pragma clang attribute pop
 

@@ -1,11 +1,15 @@
 """The table that ``lvskeeper ipvs`` shows: IPVS with the FULLNAT rules of a stock kernel."""
 
-from typing import Final, final
+import os
+from typing import TYPE_CHECKING, Final, final
 
 from lvskeeper.cli.ipvs_changes import Changes
 from lvskeeper.cli.ipvs_kernel import Kernel
 from lvskeeper.ipvsadm.request import FULLNAT, MASQ, SYNPROXY, Request
 from lvskeeper.ipvsadm.table import FORWARD, Row, ServerReader, Service
+
+if TYPE_CHECKING:
+    from lvskeeper.cli.ipvs_fast_path import FastTraffic
 
 
 @final
@@ -16,6 +20,14 @@ class ShownTable:
         self._kernel: Final = kernel
         self._stock: Final = changes.stock_fullnat()
         self._sort: Final = sort
+        self._fast: FastTraffic | None = None
+
+    def add_fast_path(self, run_dir: str) -> None:
+        """Add the traffic of ``fast_path`` to all counters, if the daemon of *run_dir* has any."""
+        if os.path.exists(f"{run_dir}/fast_path.json"):  # noqa: PTH110 - pathlib is slow
+            from lvskeeper.cli.ipvs_fast_path import FastTraffic
+
+            self._fast = FastTraffic(run_dir)
 
     def services(self, request: Request) -> list[Service]:
         """Return the service that *request* names, else all."""
@@ -25,6 +37,8 @@ class ShownTable:
             found = self._kernel.services()
             if self._sort:
                 found.sort(key=Service.order)
+        if self._fast is not None:
+            found = list(map(self._fast.service, found))
         if self._stock is None:
             return found
         return [
@@ -39,6 +53,8 @@ class ShownTable:
         rows = self._kernel.servers(service, reader)
         if self._sort:
             rows.sort(key=reader.by_place)
+        if self._fast is not None:
+            rows = [self._fast.server(service, row) for row in rows]
         if (
             self._stock is not None
             and reader.wanted[2:3] == (FORWARD,)

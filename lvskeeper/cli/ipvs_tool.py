@@ -56,6 +56,7 @@ class Tool:
         self._errors: Final = errors
         self._names: Final = Resolver()
         self._changes: Final = Changes(kernel, self._report, run_dir)
+        self._run_dir: Final = run_dir
         self._open = False
 
     def run(self, words: Sequence[str], lines: Iterable[str]) -> int:
@@ -175,6 +176,8 @@ class Tool:
         given, write = request.given, self._output.write
         view = listing.view_of(given)
         shown = self._table(request)
+        if view.counters is not None:
+            shown.add_fast_path(self._run_dir)
         if "service-address" not in given:
             write("IP Virtual Server version {} (size={})\n".format(*self._kernel.info()))
         services = shown.services(request)
@@ -192,6 +195,7 @@ class Tool:
         if request.given & {"timeout", "daemon"}:
             raise CommandLineError("--json lists services or connections")
         shown = self._table(request)
+        shown.add_fast_path(self._run_dir)
         services = shown.services(request)
         version, size = self._kernel.info()
         reader = ServerReader(WANTED, counters=True)

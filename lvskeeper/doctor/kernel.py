@@ -13,6 +13,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
+from lvskeeper.daemon.director.sysctls import required_by_fast_path
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.dialect import Dialect, Traits
@@ -67,6 +68,7 @@ OLDEST_KERNELS: Final = {
     "SYN cookies in XDP": "6.0",
     "`toa`: real servers see the client's address behind FULLNAT": "6.1",
     "`proxy_protocol`": "6.1",
+    "`fast_path`": "6.1",
 }
 """The first version of Linux with each feature; docs/operate.md has the same table."""
 
@@ -232,6 +234,7 @@ def sysctls(needs: Needs, root: Path = ROOT) -> Iterator[Finding]:
     wanted = required_for_fullnat(needs.fullnat, cookies=needs.cookies)
     wanted += required_for_replies(needs.forwards - needs.fullnat)
     wanted += (CHECKSUMS,) if needs.checksums else ()
+    wanted += required_by_fast_path(needs.director) if needs.director else ()
     kept = wanted if needs.manages_sysctls else ()
     found = ensure(wanted, set_allowed=False, root=root)
     if needs.fullnat:

@@ -21,6 +21,7 @@ from lvskeeper.doctor import cluster, virtual_addresses
 from lvskeeper.doctor import kernel as doctor_kernel
 from lvskeeper.doctor import network as doctor_net
 from lvskeeper.doctor.clients_way import clients_way
+from lvskeeper.doctor.fast_path import fast_path
 from lvskeeper.doctor.findings import Finding, Needs, Place, Router, ok, problem, warning
 from lvskeeper.doctor.firewalls import firewalls
 from lvskeeper.doctor.proxy_protocol import proxy_programs, proxy_servers
@@ -150,7 +151,7 @@ def examine(needs: Needs, run_dir: Path, *, listen: float) -> list[Finding]:
         doctor_kernel.version, doctor_kernel.modules, doctor_kernel.dialect,
         doctor_kernel.nft_features,
         doctor_kernel.sysctls, doctor_kernel.capabilities, doctor_kernel.conntrack,
-        doctor_kernel.helpers, firewalls, toa, proxy_programs,
+        doctor_kernel.helpers, firewalls, toa, proxy_programs, fast_path,
     ):  # fmt: skip
         found += kernel(needs)
     try:

@@ -62,11 +62,13 @@ class Service(NamedTuple):
     """Timeout of established connections; only FULLNAT kernels of version 3 have it."""
     stats: bytes
     """The attribute with its counters."""
+    whole: Counters = ()
+    """Its counters with traffic that the kernel has not counted, if there is any."""
 
     @property
     def counters(self) -> Counters:
         """The ten counters."""
-        return read_counters(self.stats)
+        return self.whole or read_counters(self.stats)
 
     @property
     def key(self) -> Key:

@@ -82,7 +82,7 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
        "syn_proxy_timestamp syn_proxy_sack defence_udp_drop defence_frag_drop ops "
        "sh-port sh-fallback mh-port mh-fallback inhibit_on_failure alpha omega "
        "sorry_server_inhibit check_vip ha_suspend announce smtp_alert hashed flag-1 flag-2 flag-3 "
-       "expire_quiescent_conn quic",
+       "expire_quiescent_conn quic fast_path",
       "real_server": "inhibit_on_failure alpha smtp_alert",
       "TCP_CHECK": "alpha log_all_failures regex_no_match",
       "HTTP_GET": "alpha log_all_failures fast_recovery enable_sni",

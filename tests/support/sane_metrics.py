@@ -338,6 +338,7 @@ SANE: Mapping[str, Judge] = {
     "lvskeeper_vrrp_fast_failover": each(0, 0),
     "lvskeeper_toa_packets_total": _toa,
     "lvskeeper_proxy_headers_total": each(0, 0),  # no service of this pair sends headers
+    "lvskeeper_fast_path_packets_total": each(0, 0),
     "lvskeeper_state_sync_keeps": by_state(each(1, 1), each(1, 1), alone=each(1, 0)),
     "lvskeeper_state_sync_peer_up": by_state(each(1, 1), each(1, 1), alone=each(1, 0)),
     "lvskeeper_state_sync_running": each(1, 1),

@@ -287,6 +287,7 @@ class Code(Enum):
         "Write one address, network or range per line.",
     )
     ACCESS = "LK0368", "`allow` has no network of the address family of its virtual server."
+    FAST_PATH = "LK0369", "No connection of the virtual server can use `fast_path`."
 
     EXPOSED_KEY = "LK0401", "Other users can read or write the file of a key."
     HMAC = "LK0402", "The keys of an auth_hmac block are invalid."

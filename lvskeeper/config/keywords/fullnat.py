@@ -79,6 +79,12 @@ VIRTUAL: Final = (
         "The other values of DPVS are not supported.",
         "D", v.proxy_protocol, least=2, default="no",
     ),
+    k.flag(
+        "fast_path",
+        "FNAT and NAT: let most packets of established connections skip conntrack, the firewall "
+        "and IPVS. It saves CPU time with many small packets on long connections (Linux 6.1).",
+        "L",
+    ),
 )  # fmt: skip
 
 REAL: Final = (

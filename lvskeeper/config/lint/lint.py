@@ -10,6 +10,7 @@ from lvskeeper.config.lint.checks import mail_rules, tracking_checks
 from lvskeeper.config.lint.clients_way import lint_clients_way
 from lvskeeper.config.lint.cluster import lint_cluster
 from lvskeeper.config.lint.context import Site, known_names, site_of
+from lvskeeper.config.lint.fast_path import fast_path_rules
 from lvskeeper.config.lint.fullnat import lint_fullnat
 from lvskeeper.config.lint.global_defs import lint_globals
 from lvskeeper.config.lint.model_rules import broken_rules
@@ -93,6 +94,7 @@ def _lint_site(
     for rule in RULES:
         yield from rule(site)
     yield from pool_rules(site, pools)
+    yield from fast_path_rules(site)
     if not expires:
         yield from sticks(site)
     if not moves:

@@ -181,6 +181,7 @@ class VirtualServer(Protection, frozen=True):
     toa: int = 0
     """Kind of the TCP option for IPv6, 0 for none."""
     proxy_protocol: bool = False
+    fast_path: bool = False
     syn_proxy: bool | SynRate = False
     ops: bool = False
     sh_port: bool = False

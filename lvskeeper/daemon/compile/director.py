@@ -330,6 +330,7 @@ def _virtual_server(
         announce=server.announce,
         slow_start=server.slow_start if server.lb_algo in WEIGHING else 0.0,
         access=compile_access(server),
+        fast_path=server.fast_path,
     )
 
 

@@ -3,10 +3,12 @@
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Iterable
+from pathlib import Path
 from typing import final
 
 import msgspec
 
+from lvskeeper.daemon.runtime.fast_traffic_file import read_tallies, with_tally
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.kernel_info import DestinationStats
 from lvskeeper.kernel.ipvs.client import IpvsClient
@@ -36,7 +38,10 @@ def reading_client() -> IpvsClient:
 class KernelReader:
     """Reads the kernel of this network namespace, for one snapshot at a time."""
 
-    def __init__(self, make_client: Callable[[], IpvsClient] = reading_client) -> None:
+    def __init__(
+        self, run_dir: Path, make_client: Callable[[], IpvsClient] = reading_client
+    ) -> None:
+        self._run_dir = run_dir
         self._make_client = make_client
         self._reading = asyncio.Lock()
 
@@ -61,11 +66,14 @@ class KernelReader:
         wanted = {name for virtual in virtual_servers for name in virtual.services}
         if not wanted:
             return {}
-        client = self._make_client()
+        client, tallies = self._make_client(), read_tallies(self._run_dir)
         try:
             client.open()
             return {
-                str(key): {str(one.key): _view(one) for one in client.destination_stats(key)}
+                str(key): {
+                    str(one.key): _view(with_tally(one, key, tallies))
+                    for one in client.destination_stats(key)
+                }
                 for key in client.services()
                 if str(key) in wanted
             }

@@ -68,6 +68,7 @@ class ControlServer:
         """
         self._channel = channel
         self._web = web
+        self._run_dir = run_dir
         self._path = run_dir / SOCKET_NAME
         self._requests = PendingRequests(channel, "the daemon")
         self._kernel: KernelReader | None = None
@@ -187,7 +188,7 @@ class ControlServer:
         if self._kernel is None:
             from lvskeeper.daemon.control.kernel_reader import KernelReader
 
-            self._kernel = KernelReader()
+            self._kernel = KernelReader(self._run_dir)
         cluster = self._cluster.summary() if self._cluster is not None else None
         body = await self._kernel.complete(bytes(reply.body), cluster)
         return msgspec.structs.replace(reply, body=msgspec.Raw(body))
@@ -204,7 +205,7 @@ class ControlServer:
 
         history = History()
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(sample_forever(history))
+            tasks.create_task(sample_forever(history, self._run_dir))
             await _first_connection(listener)
             from lvskeeper.daemon.control.status_page import serve_web
 

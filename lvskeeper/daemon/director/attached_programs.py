@@ -2,13 +2,14 @@
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final, Generic, Protocol, TypeVar, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.network.addresses import read_outgoing
 from lvskeeper.kernel.network.device_programs import (
+    LOOPBACK,
     Filters,
     Hook,
     attach,
@@ -28,9 +29,6 @@ ROUTES_SHARE: Final = 0.02
 RETRY_INTERVAL: Final = 60.0
 """Seconds until programs that the kernel refused are tried again."""
 
-LOOPBACK: Final = 1
-"""Index of ``lo`` in each network namespace."""
-
 
 class _Loaded(Protocol):
     def filters(self) -> Filters: ...
@@ -39,6 +37,10 @@ class _Loaded(Protocol):
 
 
 L = TypeVar("L", bound=_Loaded)
+
+
+async def _devices_towards(servers: frozenset[Address]) -> frozenset[int]:
+    return frozenset((await read_outgoing(servers)).values())
 
 
 @final
@@ -55,16 +57,19 @@ class AttachedPrograms(Generic[L]):
         *,
         on_attached: Callable[[int], None] = lambda _: None,
         loopback: bool = True,
+        find_devices: Callable[[frozenset[Address]], Awaitable[frozenset[int]]] = _devices_towards,
     ) -> None:
         """*marker* is a file that exists while programs may be at a device.
 
         *unavailable* makes an event of each new reason why the programs do not work, and its hint.
         *on_attached* gets the number of devices after programs were attached to one.
         Without *loopback*, real servers on this machine need no program.
+        *find_devices* returns the devices that need the programs for some real servers.
         """
         self._hook = hook
         self._marker = marker
         self._load = load
+        self._find_devices = find_devices
         self._on_attached = on_attached
         self._emit = emit
         self._unavailable = unavailable
@@ -125,8 +130,8 @@ class AttachedPrograms(Generic[L]):
             if not self._filled:
                 await asyncio.to_thread(self._fill, self.loaded)
                 self._filled = True
-            found = await read_outgoing(self._servers)
-            await self._place(self.loaded.filters(), frozenset(found.values()) - self._unneeded)
+            devices = await self._find_devices(self._servers)
+            await self._place(self.loaded.filters(), devices - self._unneeded)
         except OperatorError as error:
             self._due = started + RETRY_INTERVAL
             before, self.problem = self.problem, error

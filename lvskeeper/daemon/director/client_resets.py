@@ -5,7 +5,6 @@ import contextlib
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final, final
 
-from lvskeeper.daemon.director.attached_programs import LOOPBACK
 from lvskeeper.daemon.director.desired_ipvs import idle_entries, server_key
 from lvskeeper.daemon.director.ipvs_table import IpvsTable
 from lvskeeper.daemon.director.virtual_servers import VirtualServers
@@ -16,6 +15,7 @@ from lvskeeper.fullnat.client_resets import FailedServer
 from lvskeeper.ipvs.types import DestKey, Entry, Protocol, ServiceKey
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.proc import clients_of
+from lvskeeper.kernel.network.device_programs import LOOPBACK
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.nft.client_resets import ResetTable, nudge
 from lvskeeper.observe.events import health as events

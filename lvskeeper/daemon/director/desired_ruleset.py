@@ -67,12 +67,12 @@ def ruleset_of(
     servers = [server for virtual in with_fullnat for server in virtual.servers]
     mixed = any(server.forward is Forward.DR for server in servers)
     toa = any(server.toa for server in servers)
-    headers = any(virtual.sends_headers for virtual in spec.virtual_servers)
+    programs = any(one.sends_headers or one.fast_path for one in spec.virtual_servers)
     tracked = tracked or any(map(counts_by_conntrack, spec.virtual_servers))
-    one_way = _one_way(spec, every) if tracked or fullnat or proxied or headers else OneWay()
+    one_way = _one_way(spec, every) if tracked or fullnat or proxied or programs else OneWay()
     return Ruleset(
         pools, services, cookies, defences, _hold(spec, pools), one_way, mixed, toa,
-        shared_machine(spec, own), headers,
+        shared_machine(spec, own), programs,
     )  # fmt: skip
 
 
@@ -211,4 +211,4 @@ def needs_conntrack(virtual: VirtualServerSpec) -> bool:
     """Return whether IPVS must keep the connections of *virtual* in conntrack (stock kernels)."""
     defended = virtual.defence.tcp is not TcpDefence.NO and returns_through_director(virtual)
     translated = virtual.syn_proxy is not None or uses_fullnat(virtual) or virtual.sends_headers
-    return translated or defended or counts_by_conntrack(virtual)
+    return translated or defended or virtual.fast_path or counts_by_conntrack(virtual)

@@ -7,7 +7,7 @@ import asyncio
 import errno
 import time
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import AbstractContextManager, nullcontext
 from itertools import islice
@@ -123,6 +123,8 @@ class IpvsTable:
         self._turn = 0
         self.replies: ReplyWatch | None = None
         """Reads the counters in the dumps of :meth:`check_drift`."""
+        self.on_change: Callable[[], None] = lambda: None
+        """Is called after changes were sent to the kernel."""
         self.repairs = 0
         """Total of operations that repaired changes by other programs."""
 
@@ -300,6 +302,7 @@ class IpvsTable:
                     # No other task may see the sysctl in this state.
                     with switched_on(EXPIRE_NODEST):
                         self._client.apply(steps.deleting)
+                    self.on_change()
                     await asyncio.sleep(EXPIRY_TIME if steps.after else 0)
                 finally:
                     await self._apply(steps.after, set())
@@ -491,6 +494,7 @@ class IpvsTable:
             failures = self._client.apply(part)
         except LostAnswerError as error:
             failures = [Failure(item, LOST, f"cannot {item}: {error.message}") for item in part]
+        self.on_change()
         # Destinations change with health, which has its own events.
         reported = [item for item in part if isinstance(item, _OF_SERVICES)]
         failed = {failure.operation for failure in failures}

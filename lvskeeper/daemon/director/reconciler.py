@@ -18,6 +18,7 @@ from lvskeeper.daemon.director.client_access import ClientAccess
 from lvskeeper.daemon.director.client_resets import ClientResets
 from lvskeeper.daemon.director.config_warnings import config_warnings, online_cpus
 from lvskeeper.daemon.director.conntrack_sync import STATE_SYNC_INTERVAL, ConntrackSync
+from lvskeeper.daemon.director.fast_path import COUNT_INTERVAL, FastPath
 from lvskeeper.daemon.director.firewalls import FIREWALL_INTERVAL, Firewalls
 from lvskeeper.daemon.director.health_loop import HealthLoop
 from lvskeeper.daemon.director.ipvs_sync import IpvsSync
@@ -127,8 +128,9 @@ class Reconciler:
         self.refusal_reports = RefusalReports(self.health.on_refusal)
         self.vip_checks = VipChecks(emit, run_dir, self.health.use_marks)
         self.proxy_headers = ProxyHeaders(emit, run_dir)
-        self._at_devices = (self.toa, self.vip_checks, self.proxy_headers)
-        """All that have eBPF programs at the devices to real servers."""
+        self.fast_path = FastPath(emit, run_dir)
+        self._at_devices = (self.toa, self.vip_checks, self.proxy_headers, self.fast_path)
+        """All that have eBPF programs at devices."""
         self._vips = VipPlacement(
             emit, self._host, left.vips, self.health.rest, self._note_addresses
         )
@@ -156,9 +158,11 @@ class Reconciler:
         yield self._watch_ruleset()
         yield self._watch_addresses()
         yield from self.access.tend(self.retrying)
+        yield from self.fast_path.tend()
         for interval, look in (
             (SLOW_TURN, self._check_surroundings),
             (LOOK_INTERVAL, self._count),
+            (COUNT_INTERVAL, self._count_fast_path),
             (STEP_INTERVAL, self._take_steps),
             (RESET_INTERVAL, self._reset_clients),
             (SLOW_TURN, self._remove_unused_addresses),
@@ -171,6 +175,10 @@ class Reconciler:
 
     async def close(self) -> None:
         """Close all connections, and leave the kernel as it is."""
+        if self.table is not None:
+            await self.retrying.guarded(
+                "fast path", partial(self.fast_path.stop, self.table.client)
+            )
         await self.client_resets.close()
         await self.health.close()
         self._host.close()
@@ -268,6 +276,7 @@ class Reconciler:
             # Servers that came up meanwhile follow with the next results, after the table.
             ready = (ready & await served(self.virtual_servers)) - table.unserved(keys)
             await self.nft_ruleset.settle(spec, ready)
+            await self.retrying.guarded("fast path", partial(self.fast_path.apply, spec))
         await self._addresses.release_others(spec.pools, countable=not table.traits.native_fullnat)
         self.sync.configure(spec.sync)
         # If the kernel refuses the sync daemon, the services still work.
@@ -337,6 +346,7 @@ class Reconciler:
             await asyncio.to_thread(client.open)
             self.table = IpvsTable(client, self._emit, RejectFilter())
             self.table.replies = self.replies
+            self.table.on_change = self.fast_path.invalidate
             native = self.table.traits.native_fullnat
             self._emit(
                 events.KernelReady(
@@ -520,6 +530,10 @@ class Reconciler:
         now = asyncio.get_running_loop().time()
         self.counters.look(self._spec, now, self.cookies.answered_in_xdp())
         await self.cookies.look(self._spec, now, flooded=self.counters.flooded)
+
+    async def _count_fast_path(self) -> None:
+        if self.table is not None:
+            await self.fast_path.count(self.table.client)
 
     async def _withdraw_cookies(self, keys: AbstractSet[ServiceKey]) -> None:
         async def withdraw() -> None:

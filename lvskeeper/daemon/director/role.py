@@ -235,6 +235,7 @@ class DirectorRole:
             service_cookies=service_cookies,
             toa=self._reconciler.toa.counters(),
             proxy_headers=self._reconciler.proxy_headers.counters(),
+            fast_path=self._reconciler.fast_path.counters(),
             tally=self._reconciler.health.tally,
             state_sync=self._reconciler.state_sync.view(now),
             overrides=self._reconciler.overrides,

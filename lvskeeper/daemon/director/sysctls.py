@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Final, final
 
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from lvskeeper.daemon.director.desired_ruleset import needs_conntrack, returns_through_director
 from lvskeeper.daemon.director.ping_range import PING_RANGE, allow_ping, pings
@@ -29,6 +30,7 @@ from lvskeeper.kernel.system.sysctls import (
     ensure,
     recommended_for_fullnat,
     required_for_fullnat,
+    required_for_missed_packets,
     required_for_replies,
     strict_filter,
 )
@@ -44,6 +46,9 @@ BELOW: Final = "net/ipv4/vs"
 
 MAX_WAYS: Final = 64
 """Real servers per LIP device whose route is checked; others probably use the same routes."""
+
+TCP_TIMEOUT: Final = 900
+"""Seconds for which IPVS keeps an idle connection, unless `lvs_timeouts` changes that."""
 
 ASKED_FOR: Final = "it differs from `ipvs_sysctls`"
 
@@ -69,6 +74,7 @@ class _Needs(Struct, frozen=True):
     """Whether clients of failed servers are reset."""
     checksums: bool = False
     """Whether the kernel must compute checksums itself (FULLNAT kernels)."""
+    fast_path: tuple[Requirement, ...] = ()
 
 
 @final
@@ -121,6 +127,8 @@ class ManagedSysctls:
         needed += (RESETS,) if self._needs.resets else ()
         needed += SYNCED if self._needs.syncs else ()
         needed += (CHECKSUMS,) if self._needs.checksums else ()
+        names = {item.name for item in needed}
+        needed += tuple(item for item in self._needs.fast_path if item.name not in names)
         self._report_all(self._ensure(needed, set_allowed=spec.manage_sysctls))
         if self._needs.families:
             advice = self._ensure(recommended_for_fullnat(connections), set_allowed=False)
@@ -233,8 +241,21 @@ def _needs_of(spec: DirectorSpec, traits: Traits) -> _Needs:
     )
     return _Needs(
         frozenset(families), cookies, frozenset(forwards - families), servers, pings(spec), shares,
-        syncs, resets,
+        syncs, resets, fast_path=required_by_fast_path(spec),
     )  # fmt: skip
+
+
+def required_by_fast_path(spec: DirectorSpec) -> tuple[Requirement, ...]:
+    """Return the sysctls without which the fast path of *spec* would change more than speed."""
+    if not any(virtual.fast_path for virtual in spec.virtual_servers):
+        return ()
+    needed = required_for_missed_packets(max(spec.timeouts.tcp, TCP_TIMEOUT))
+    if spec.sync is None:
+        return needed
+    # The sync daemon usually waits for a number of packets, which IPVS may never see.
+    late = "`fast_path` stays off, because connections would reach the peer late"
+    asked = {item.name for item in _asked(spec)}
+    return (*needed, *(replace(one, consequence=late) for one in SYNCED if one.name not in asked))
 
 
 def servers_behind(spec: DirectorSpec) -> dict[str, tuple[Address, ...]]:

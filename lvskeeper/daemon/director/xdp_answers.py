@@ -5,11 +5,11 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final, final
 
-from lvskeeper.daemon.director.attached_programs import LOOPBACK
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import XdpMode
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.types import ServiceKey
+from lvskeeper.kernel.network.device_programs import LOOPBACK
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.network.rtnetlink_codec import Link
 from lvskeeper.kernel.network.xdp_cookies import Answer, XdpCookies

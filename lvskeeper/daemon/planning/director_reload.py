@@ -76,6 +76,7 @@ _VIRTUAL: Final[dict[str, Meaning]] = {
     "announce": ("announce", Effect.NOTHING),
     "slow_start": ("slow_start", Effect.NOTHING),
     "access": ("access rules", Effect.IN_PLACE),
+    "fast_path": ("fast_path", Effect.IN_PLACE),
 }
 _IN_TABLE: Final = frozenset(
     {

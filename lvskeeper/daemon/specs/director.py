@@ -171,6 +171,7 @@ class VirtualServerSpec(Struct, frozen=True, omit_defaults=True):
     ordered: bool = False
     """Whether its scheduler must choose the same servers on all nodes of a cluster."""
     access: Access | None = None
+    fast_path: bool = False
 
     @property
     def addresses(self) -> tuple[Address, ...]:

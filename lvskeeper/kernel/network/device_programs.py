@@ -14,6 +14,9 @@ from lvskeeper.errors import ExitStatus, OperatorError
 DEADLINE: Final = 10.0
 """Seconds. Time limit for the requests of one call."""
 
+LOOPBACK: Final = 1
+"""Index of ``lo`` in each network namespace."""
+
 _HANDLE: Final = 1
 _INGRESS, _EGRESS = 0xFFFFFFF2, 0xFFFFFFF3
 _ETHERNET: Final = frozenset({1, 772})

@@ -1,5 +1,6 @@
 """Receives what the kernel reports to netlink multicast groups."""
 
+import asyncio
 import errno
 import socket
 from abc import ABC, abstractmethod
@@ -84,7 +85,7 @@ class Monitor(ABC, Generic[Item]):
             except OSError as error:
                 if error.errno != errno.ENOBUFS:
                     raise
-                self._discard()
+                self.discard()
                 return [Overrun()]
             if port == 0:  # ignore messages that do not come from the kernel
                 news += self._read(data)
@@ -94,7 +95,17 @@ class Monitor(ABC, Generic[Item]):
     def _read(self, data: bytes) -> Iterable[Item]:
         """Return the changes that one datagram reports."""
 
-    def _discard(self) -> None:
+    async def wait(self) -> None:
+        """Wait until there is a message."""
+        loop, readable = asyncio.get_running_loop(), asyncio.Event()
+        loop.add_reader(self, readable.set)
+        try:
+            await readable.wait()
+        finally:
+            loop.remove_reader(self)
+
+    def discard(self) -> None:
+        """Drop all messages that wait."""
         for _ in range(DISCARDED):
             try:
                 self._socket.recv(1)

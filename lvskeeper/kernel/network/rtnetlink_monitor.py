@@ -37,6 +37,7 @@ BUFFER: Final = 4 << 20
 
 _LINKS_AND_ADDRESSES: Final = (1, 5, 9)
 _ROUTES_AND_RULES: Final = (7, 11, 8, 19)
+_NEIGHBOURS_AND_NEXT_HOPS: Final = (3, 32)
 """``RTNLGRP_*``."""
 
 
@@ -118,3 +119,15 @@ class RouteMonitor(Monitor[_Change]):
                     yield RouteNews(route, kind == RTM_DELROUTE, replaces)
             elif kind in {RTM_NEWRULE, RTM_DELRULE} and (rule := decode_rule(data, start, end)):
                 yield RuleNews(rule, kind == RTM_DELRULE)
+
+
+@final
+class PathMonitor(Monitor[None]):
+    """Receives all changes that may give a packet another way, and decodes none of them."""
+
+    def __init__(self) -> None:
+        groups = _LINKS_AND_ADDRESSES + _ROUTES_AND_RULES + _NEIGHBOURS_AND_NEXT_HOPS
+        super().__init__("routes and neighbours", NETLINK_ROUTE, groups, lambda _: None)
+
+    def _read(self, data: bytes) -> Iterator[None]:
+        return (None for _ in messages(data))

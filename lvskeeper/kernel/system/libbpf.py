@@ -134,10 +134,15 @@ class Table:
 
     def total(self, index: int) -> int:
         """Return the sum of all CPUs for the counter *index* of a per-CPU array."""
-        values = (ctypes.c_uint64 * _library().libbpf_num_possible_cpus())()
+        return self.totals(index)[0]
+
+    def totals(self, index: int) -> list[int]:
+        """Return the sums of all CPUs for each counter in element *index* of a per-CPU array."""
+        count = self._value_size // ctypes.sizeof(ctypes.c_uint64)
+        values = (ctypes.c_uint64 * (count * _library().libbpf_num_possible_cpus()))()
         if _library().bpf_map_lookup_elem(self._fd, index.to_bytes(4, "little"), values):
             raise _failure("cannot read an eBPF counter")
-        return sum(values)
+        return [sum(values[at::count]) for at in range(count)]
 
     def close(self) -> None:
         """Close the file descriptor."""

@@ -169,6 +169,24 @@ SYNCED: Final = (
 """Needed if ``state_sync`` must keep connections through DR and TUN."""
 
 
+def required_for_missed_packets(idle: int) -> tuple[Requirement, ...]:
+    """Return what conntrack requires if it sees only some packets of a connection.
+
+    The last packet that it sees may be data, or close the window. It then keeps the connection for
+    300 s only, which must not be less than the *idle* seconds that IPVS allows.
+    """
+    off = "`fast_path` stays off, because"
+    broken = f"{off} conntrack would take packets for invalid"
+    lost = f"{off} conntrack would forget idle connections"
+    tcp = "net/netfilter/nf_conntrack_tcp"
+    return (
+        Requirement(f"{tcp}_be_liberal", 1, broken),
+        Requirement(f"{tcp}_ignore_invalid_rst", 1, broken),
+        Requirement(f"{tcp}_timeout_unacknowledged", idle, lost, at_least=True),
+        Requirement(f"{tcp}_timeout_max_retrans", idle, lost, at_least=True),
+    )
+
+
 CHECKSUMS: Final = Requirement(
     "net/ipv4/vs/csum_offload",
     0,

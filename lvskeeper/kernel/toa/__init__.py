@@ -1,1 +1,1 @@
-"""TOA: eBPF programs that carry a client's address through FULLNAT to the real server."""
+"""eBPF programs that find connections in conntrack: TOA, the PROXY protocol and the fast path."""

@@ -23,7 +23,7 @@ from lvskeeper import __version__
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.network import vip_checks, xdp_cookies
 from lvskeeper.kernel.system.libbpf import Programs, is_bpf_file_system
-from lvskeeper.kernel.toa import director, proxy_protocol
+from lvskeeper.kernel.toa import director, fast_path, proxy_protocol
 
 
 @final
@@ -55,7 +55,10 @@ SYN_COOKIES: Final = ProgramSet(
 PROXY_PROTOCOL: Final = ProgramSet(
     "proxy_protocol", proxy_protocol.load_programs, proxy_protocol.TABLES, proxy_protocol.PROGRAMS
 )
-SETS: Final = (TOA, VIP_CHECK, SYN_COOKIES, PROXY_PROTOCOL)
+FAST_PATH: Final = ProgramSet(
+    "fast_path", lambda _: fast_path.load_programs(), fast_path.TABLES, fast_path.PROGRAMS
+)
+SETS: Final = (TOA, VIP_CHECK, SYN_COOKIES, PROXY_PROTOCOL, FAST_PATH)
 
 
 def pins_of(run_dir: Path, programs: ProgramSet) -> Path:

@@ -102,6 +102,28 @@ class ProxyProtocolMismatch(Event, frozen=True):
 
 
 @final
+class FastPathAttached(Event, frozen=True):
+    """The programs of ``fast_path`` are now at the devices that have addresses."""
+
+    NAME: ClassVar = "fast_path_attached"
+    devices: Annotated[int, "devices with the programs"]
+
+
+@final
+class FastPathUnavailable(Event, frozen=True):
+    """``fast_path`` does not work, so all packets take the kernel's path.
+
+    Clients are served. lvskeeper tries it again every minute.
+    """
+
+    NAME: ClassVar = "fast_path_unavailable"
+    LEVEL: ClassVar = Level.WARNING
+    CURE: ClassVar = "Run `lvskeeper doctor`, which names what is missing."
+    reason: Annotated[str, "why it does not work"]
+    hint: Annotated[str, "what to do, if known"]
+
+
+@final
 class SynProxyMismatch(Event, frozen=True):
     """SYN cookies promise clients a TCP option value that some real servers do not support."""
 

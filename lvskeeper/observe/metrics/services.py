@@ -165,6 +165,12 @@ def _toa(facts: Facts) -> Iterable[Sample]:
         yield (name,), float(value)
 
 
+def _fast_path(facts: Facts) -> Iterable[Sample]:
+    director = facts.snapshot.director
+    for name, value in (director.fast_path or {}).items() if director else ():
+        yield (name,), float(value)
+
+
 def _proxy_headers(facts: Facts) -> Iterable[Sample]:
     director = facts.snapshot.director
     for name, value in (director.proxy_headers or {}).items() if director else ():
@@ -386,6 +392,14 @@ SERVICE_METRICS: Final = (
         "`missing` for a connection that connection tracking does not know.",
         ("result",),
         _proxy_headers,
+        Kind.COUNTER,
+    ),
+    Metric(
+        "lvskeeper_fast_path_packets_total",
+        "Packets that `fast_path` has `forwarded`, those from which it has `learnt` a flow, and "
+        "samples of those that it leaves to the kernel, by reason.",
+        ("result",),
+        _fast_path,
         Kind.COUNTER,
     ),
     _sync("keeps", "1 if a fail-over now would keep connections.", lambda it: it.keeps),

@@ -70,7 +70,7 @@ def _tables(snapshot: Snapshot) -> Iterator[Section]:
     yield Section(vrrp.title, (*vrrp.head, "WHY"), rows, vrrp.age)
     for make in (bfd_section, text.override_section, text.pool_section, text.state_sync_section):
         yield make(snapshot, now)
-    yield from text.client_address_sections(snapshot, now)
+    yield from text.program_sections(snapshot, now)
 
 
 def _section(section: Section) -> Element:

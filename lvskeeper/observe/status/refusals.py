@@ -5,6 +5,7 @@ from typing import Final
 
 from lvskeeper.observe.events.catalogue import SysctlWrong, UpkeepFailed
 from lvskeeper.observe.events.fullnat import (
+    FastPathUnavailable,
     LocalAddressFailed,
     ProxyProtocolUnavailable,
     ToaUnavailable,
@@ -17,6 +18,7 @@ _KEYWORDS: Final = {
     ToaUnavailable: "toa",
     ProxyProtocolUnavailable: "proxy_protocol",
     VipChecksUnavailable: "check_vip",
+    FastPathUnavailable: "fast_path",
 }
 
 
@@ -41,7 +43,12 @@ def view_refusals(
                 yield RefusalView(text, part=(groups or {}).get(address, ""))
             case VipBindFailed(change=change, reason=reason, hint=hint):
                 yield RefusalView(f"{change}: {reason}", hint, change.split()[2].partition("/")[0])
-            case ToaUnavailable() | ProxyProtocolUnavailable() | VipChecksUnavailable():
+            case (
+                ToaUnavailable()
+                | ProxyProtocolUnavailable()
+                | VipChecksUnavailable()
+                | FastPathUnavailable()
+            ):
                 text = f"`{_KEYWORDS[type(event)]}` does not work: {event.reason}"
                 yield RefusalView(text, event.hint)
             case VipRefused(instance=instance, what=what, reason=reason, hint=hint):

@@ -61,7 +61,7 @@ def render_status(snapshot: Snapshot, now: float, *, wide: bool = False) -> str:
     parts += (str(one) for one in access if one.rows)
     if director is not None and director.pools:
         parts.append(str(pool_section(snapshot, now, wide=wide)))
-    parts += map(str, client_address_sections(snapshot, now))
+    parts += map(str, program_sections(snapshot, now))
     if director is not None and director.state_sync is not None:
         parts.append(str(state_sync_section(snapshot, now, wide=wide)))
     return "\n".join(parts)
@@ -427,16 +427,17 @@ def pool_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Secti
     return Section("Local addresses", head, rows, _age(director, now), empty)
 
 
-def client_address_sections(snapshot: Snapshot, now: float) -> Iterator[Section]:
-    """Yield how often the real servers got their clients' addresses, for each way in use."""
+def program_sections(snapshot: Snapshot, now: float) -> Iterator[Section]:
+    """Yield the counters of the eBPF programs that are in use."""
     director = snapshot.director
     if director is None:
         return
-    ways = {
+    programs = {
         "Client addresses (TOA), packets": director.toa,
         "PROXY headers": director.proxy_headers,
+        "Fast path, packets": director.fast_path,
     }
-    for title, counters in ways.items():
+    for title, counters in programs.items():
         if counters is not None:
             head = tuple(name.replace("_", " ").upper() for name in counters)
             yield Section(title, head, [list(map(str, counters.values()))], _age(director, now))

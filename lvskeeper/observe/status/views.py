@@ -376,6 +376,8 @@ class DirectorView(Struct, frozen=True):
     """Counters of TOA; None if no virtual server uses it, or it does not work."""
     proxy_headers: dict[str, int] | None = None
     """The same for ``proxy_protocol``."""
+    fast_path: dict[str, int] | None = None
+    """The same for ``fast_path``."""
     repairs: int = 0
     """Repairs of the IPVS table since the role started."""
     reset_clients: int = 0

@@ -185,6 +185,7 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         ),
         ("toa", "", 254),
         ("proxy_protocol", "v2", True),
+        ("fast_path", "", True),
         ("ops", "", True),
         ("sh-port", "", True),
         ("flag-1", "", True),

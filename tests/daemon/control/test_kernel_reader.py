@@ -1,6 +1,7 @@
 """What the control process adds to a snapshot: addresses of a real namespace, and counters."""
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import msgspec
 import pytest
@@ -30,6 +31,8 @@ pytestmark = [pytest.mark.root, pytest.mark.asyncio]
 VIP, SECOND = "192.0.2.100", "192.0.2.101"
 SERVER = "198.51.100.1:8080"
 
+NO_FILES = Path("/nonexistent")
+
 
 @pytest.fixture(autouse=True)
 def namespace() -> Iterator[None]:
@@ -58,7 +61,7 @@ async def seen(*, with_ipvs: bool = True) -> Snapshot:
         return IpvsClient(ipvs.socket, load=lambda: None, sysctls=ipvs.sysctls)
 
     body = msgspec.json.encode(await it.snapshot())
-    return msgspec.json.decode(await KernelReader(client).complete(body), type=Snapshot)
+    return msgspec.json.decode(await KernelReader(NO_FILES, client).complete(body), type=Snapshot)
 
 
 async def test_addresses_are_where_the_kernel_has_them() -> None:
@@ -77,7 +80,7 @@ async def test_virtual_servers_that_no_client_reaches_are_named_in_one_line() ->
     it = Incident(SITE[SITE.index("virtual_server ") :])
     it.devices = {}
     body = msgspec.json.encode(await it.snapshot())
-    snapshot = msgspec.json.decode(await KernelReader().complete(body), type=Snapshot)
+    snapshot = msgspec.json.decode(await KernelReader(NO_FILES).complete(body), type=Snapshot)
     (mismatch,) = snapshot.mismatches
     assert mismatch.startswith(
         f"clients cannot reach tcp {VIP}:80: this machine does not have {VIP},"

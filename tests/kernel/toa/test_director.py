@@ -1,13 +1,10 @@
 """The director's programs with IPVS or its stand-in, up to the address that a server sees."""
 
 import contextlib
-import ctypes
-import fcntl
 import hashlib
 import ipaddress
 import socket
 import socketserver
-import struct
 import threading
 from ipaddress import ip_network
 from pathlib import Path
@@ -36,6 +33,7 @@ from support.fullnat_net import (
     translating,
 )
 from support.handshake import FORK, Handshake, mac_address, toa
+from support.offloads import set_offload
 from support.toa import NEEDS_PROGRAMS, place
 
 from lvskeeper.fullnat.ruleset import Ruleset, render
@@ -190,16 +188,6 @@ def forger(network):
             return stack.enter_context(contextlib.closing(made))
 
         yield start
-
-
-def set_offload(device, names, *, on):
-    """Switch features of a device in this namespace with SIOCETHTOOL."""
-    commands = {"tx": 0x17, "tso": 0x1F, "gso": 0x24, "gro": 0x2C}
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
-        for name in names:
-            value = ctypes.create_string_buffer(struct.pack("II", commands[name], on))
-            request = struct.pack("16sP16x", device.encode(), ctypes.addressof(value))
-            fcntl.ioctl(sock, 0x8946, request)
 
 
 def checksum_errors(network):

@@ -1,0 +1,51 @@
+"""``fast_path.json``: the director writes it; all that show IPVS's counters add its figures."""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final, Literal, final
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import astuple, replace
+
+from lvskeeper.daemon.runtime.saved_file import save_state, this_kernel
+from lvskeeper.ipvs.fast_traffic import Subject, Tally
+from lvskeeper.ipvs.kernel_info import Counters, DestinationStats
+from lvskeeper.ipvs.types import ServiceKey
+
+FILE: Final = "fast_path.json"
+
+
+@final
+class _Saved(Struct, frozen=True):
+    format: Literal[1]
+    kernel: str
+    tallies: list[tuple[Subject, Tally]]
+
+
+def read_tallies(run_dir: Path) -> dict[Subject, Tally]:
+    """Return the tallies for this boot and network namespace; none without a readable file."""
+    try:
+        saved = msgspec.json.decode((run_dir / FILE).read_bytes(), type=_Saved)
+    except (OSError, msgspec.DecodeError):
+        return {}
+    return dict(saved.tallies) if saved.kernel == this_kernel() else {}
+
+
+def save_tallies(run_dir: Path, tallies: Mapping[Subject, Tally]) -> None:
+    """Replace the file, or remove it without *tallies*. Raises :class:`OperatorError`."""
+    if tallies:
+        saved = _Saved(1, this_kernel(), list(tallies.items()))
+        save_state(run_dir / FILE, msgspec.json.encode(saved))
+    else:
+        (run_dir / FILE).unlink(missing_ok=True)
+
+
+def with_tally(
+    stats: DestinationStats, service: ServiceKey, tallies: Mapping[Subject, Tally]
+) -> DestinationStats:
+    """Return the *stats* of a real server with the traffic of the fast path."""
+    tally = tallies.get((service, stats.key))
+    if tally is None:
+        return stats
+    return replace(stats, counters=Counters(*tally.added_to(astuple(stats.counters))))

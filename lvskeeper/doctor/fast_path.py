@@ -1,0 +1,66 @@
+"""Whether ``fast_path`` can work on this machine."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from lvskeeper.daemon.director.fast_path import servers_of
+from lvskeeper.doctor.findings import Finding, Needs, ok, warning
+from lvskeeper.errors import OperatorError
+from lvskeeper.ipvs.types import Family
+from lvskeeper.kernel.network.device_programs import LOOPBACK
+from lvskeeper.kernel.network.rtnetlink import RouteClient
+from lvskeeper.kernel.system.sysctls import read_number
+from lvskeeper.kernel.toa.fast_path import (
+    MOST_SERVERS,
+    FastPathPrograms,
+    devices_with_addresses,
+)
+from lvskeeper.units import Address, format_address
+
+MOST_ROUTES: Final = 200
+"""Real servers whose route is read."""
+_PART: Final = "fast_path"
+_BRIDGE_FILTERS: Final = {
+    Family.INET: "net/bridge/bridge-nf-call-iptables",
+    Family.INET6: "net/bridge/bridge-nf-call-ip6tables",
+}
+
+
+def fast_path(needs: Needs) -> Iterator[Finding]:
+    """Yield what keeps packets from the fast path; nothing is attached."""
+    servers = list(servers_of(needs.director, only_fast=True)) if needs.director else []
+    if not servers:
+        return
+    try:
+        FastPathPrograms().close()
+        devices = devices_with_addresses()
+        addresses = list(dict.fromkeys(server.address for _, server in servers))
+        found = list(_ways(addresses[:MOST_ROUTES], devices))
+    except OperatorError as error:
+        text = f"all packets will take the kernel's path: {error.message}"
+        hint = error.hint or "it needs Linux 6.1 with BTF (CONFIG_DEBUG_INFO_BTF_MODULES)"
+        yield warning(_PART, text, f"({hint})")
+        return
+    if len(servers) > MOST_SERVERS:
+        text = f"only {MOST_SERVERS:,} of {len(servers):,} real servers will have it"
+        found.append(warning(_PART, text, "(remove the keyword where it gains least)"))
+    names = ", ".join(devices.values())
+    yield from found or [ok(_PART, f"the kernel accepts the eBPF programs, for {names}")]
+
+
+def _ways(servers: list[Address], devices: dict[int, str]) -> Iterator[Finding]:
+    with RouteClient() as client:
+        links = {link.index: link for link in client.links()}
+        ways = {client.way_out(one): one for one in servers}
+    for index in sorted((ways.keys() & links.keys()) - devices.keys()):
+        server = format_address(ways[index])
+        reason = f"{links[index].name} is no Ethernet device with an address"
+        if index == LOOPBACK:
+            reason = "it is this machine"
+        yield warning(_PART, f"packets to {server} will take the kernel's path: {reason}")
+    bridges = ", ".join(name for index, name in devices.items() if links[index].kind == "bridge")
+    for name in sorted({_BRIDGE_FILTERS[Family.of(one)] for one in servers}) if bridges else ():
+        if read_number(name) == 1:
+            dotted = name.replace("/", ".")
+            text = f"replies that arrive at {bridges} will take the kernel's path: {dotted} is 1"
+            yield warning(_PART, text, f"(set {dotted} to 0, unless Docker or a firewall needs it)")
