@@ -4,7 +4,7 @@
 SUDO := $(shell [ "$$(id -u)" = 0 ] || command -v sudo)
 PYTHON := .venv/bin/python
 
-.PHONY: help demo test quick kernels lint bench boots schedules services twins fuzz lock package bundle package-test releases ready-build ready-demo ready-test ready-package clean
+.PHONY: help demo test quick kernels lint bench boots schedules services twins soak fuzz lock package bundle package-test releases ready-build ready-demo ready-test ready-package clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -38,6 +38,10 @@ services: ready-test ## the checks of 500 random services, beside keepalived (20
 
 twins: ready-test ## 500 random VRRP files in keepalived and in lvskeeper (1 hour)
 	@$(SUDO) env LVSKEEPER_TWINS=500 $(PYTHON) -m pytest -p no:cacheprovider -s tests/vrrp/test_twins.py
+
+soak: ready-test ## random connections and changes through a pair, with and without fast_path (2 hours)
+	@$(PYTHON) -m lvskeeper.lab run --memory 3000 --timeout 9000 -- env LVSKEEPER_SOAK=7200 \
+		$(PYTHON) -m pytest -p no:cacheprovider -s tests/e2e/test_fast_path_soak.py
 
 fuzz: ready-test ## a million inputs for the configuration language (half an hour)
 	@PYTHONPATH=tests $(PYTHON) -m fuzz

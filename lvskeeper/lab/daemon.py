@@ -46,7 +46,7 @@ class Daemon:
     """Starts, reloads, kills and stops a daemon. As a context manager it ends the daemon."""
 
     def __init__(self, namespace: Namespace, file: Path, run_dir: Path) -> None:
-        self._namespace = namespace
+        self.namespace: Final = namespace
         self.file: Final = file
         self.run_dir: Final = run_dir
         self.options: Final[list[str]] = []
@@ -119,7 +119,7 @@ class Daemon:
         arguments = [*self.wrapper, "-m", "lvskeeper", "run", "-f", str(self.file)]
         arguments += ["--run-dir", str(self.run_dir)]
         arguments += ["--log-format", "json", "--log-level", "debug", *self.options]
-        self._process = self._namespace.python(*arguments, stderr=subprocess.PIPE)
+        self._process = self.namespace.python(*arguments, stderr=subprocess.PIPE)
         self._reader = threading.Thread(target=self._read, args=(self._process,), daemon=True)
         self._reader.start()
         return self.wait_for("daemon_ready", since=mark, timeout=START_DEADLINE) if wait else None
