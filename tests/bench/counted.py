@@ -1,6 +1,6 @@
 """What is measured in the VM that counts instructions, in one boot of it."""
 
-from bench import forged_syns, ipvs_tool, program, throughput
+from bench import fast_path, forged_syns, ipvs_tool, program, throughput
 
 
 def main() -> None:
@@ -8,6 +8,7 @@ def main() -> None:
     program.main()
     ipvs_tool.main()
     throughput.main()
+    fast_path.main()
     forged_syns.main()
 
 

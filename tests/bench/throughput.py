@@ -130,9 +130,11 @@ def service(number: int) -> ServiceKey:
     return ServiceKey(Family.INET, Protocol.TCP, parse_address(VIPS4[0]), PORT + number)
 
 
-def table(services: int, port: int = SERVER_PORT) -> dict[ServiceKey, Entry]:
+def table(
+    services: int, port: int = SERVER_PORT, servers: int = SERVERS
+) -> dict[ServiceKey, Entry]:
     """Return the IPVS table: every service has the same real servers."""
-    keys = [DestKey(parse_address(real_server(n + 1)[0]), port) for n in range(SERVERS)]
+    keys = [DestKey(parse_address(real_server(n + 1)[0]), port) for n in range(servers)]
     held = {key: Destination(key, Forward.NAT, 1) for key in keys}
     return {key: Entry(Service(key, "rr"), held) for key in map(service, range(services))}
 
@@ -256,7 +258,7 @@ def program(lab: Laboratory, mode: Mode, place: Place) -> None:
     def follow() -> int:
         client = IpvsClient()
         client.open()
-        desired, actual = table(mode.services, mode.port), client.table()
+        desired, actual = table(mode.services, mode.port, len(lab.servers)), client.table()
         failures = client.apply(diff(desired, actual, owned=desired.keys() | actual.keys()))
         client.close()
         return len(failures)
@@ -290,6 +292,14 @@ def load(lab: Laboratory, url: str, seconds: int, *, kept: bool) -> float:
     return 1000 * lasted / count
 
 
+def route_clients(lab: Laboratory) -> None:
+    """Let the client reach the real servers without FULLNAT, too."""
+    for number, space in enumerate(lab.servers, 1):
+        space.ip(f"route add {CLIENTS} via 10.1.{number}.1")
+    lab.router.ip(f"route add {CLIENTS} via 10.0.0.1")
+    lab.client.ip("route add 10.1.0.0/16 via 192.0.2.1")
+
+
 def measure() -> Iterator[tuple[str, Cost]]:
     """Yield each mode's name and cost."""
     with (
@@ -302,9 +312,7 @@ def measure() -> Iterator[tuple[str, Cost]]:
                 nginx_server(space, f"rs{number}", SERVER_PORT, Path(name, f"nginx{number}"))
                 folder = Path(name, f"proxied{number}")
                 nginx_server(space, f"rs{number}", PROXY_PORT, folder, listen="proxy_protocol")
-            space.ip(f"route add {CLIENTS} via 10.1.{number}.1")
-        lab.router.ip(f"route add {CLIENTS} via 10.0.0.1")
-        lab.client.ip("route add 10.1.0.0/16 via 192.0.2.1")
+        route_clients(lab)
         for mode in modes():
             program(lab, mode, place)
             asked = (VIPS4[0], PORT) if mode.services else (real_server(1)[0], SERVER_PORT)
