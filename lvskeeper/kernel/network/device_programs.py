@@ -6,7 +6,7 @@ Programs stay at a device after the end of the process, and a later one replaces
 import asyncio
 import errno
 import importlib
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Final, NamedTuple, TypeVar
 
 from lvskeeper.errors import ExitStatus, OperatorError
@@ -79,6 +79,23 @@ def detach(hook: Hook, devices: Iterable[int]) -> None:
     _run(work)
 
 
+def require_both_sides(devices: Mapping[int, str]) -> None:
+    """Raise :class:`OperatorError` if a qdisc keeps programs from one of the named *devices*."""
+    _run(lambda route: _require_both_sides(route, devices))
+
+
+async def _require_both_sides(route: Any, devices: Mapping[int, str]) -> None:
+    # The qdisc `ingress` has the place of clsact, and would take both filters for received packets.
+    for qdisc in [one async for one in await route.get_qdiscs()]:
+        if qdisc["index"] in devices and qdisc.get_attr("TCA_KIND") == "ingress":
+            raise OperatorError(
+                f"{devices[qdisc['index']]} has the qdisc `ingress`, which has no side for sent "
+                "packets",
+                status=ExitStatus.UNSUPPORTED,
+                hint="Replace it by `clsact`, and add your filters to its side `ingress`.",
+            )
+
+
 async def _attach(route: Any, hook: Hook, filters: Filters, device: int) -> str:
     """Attach *filters* to *device*; return its name if it cannot have them."""
     (link,) = await route.link("get", index=device)
@@ -89,6 +106,7 @@ async def _attach(route: Any, hook: Hook, filters: Filters, device: int) -> str:
     except _netlink_error() as error:
         if error.code != errno.EEXIST:
             raise
+        await _require_both_sides(route, {device: link.get_attr("IFLA_IFNAME")})
     for parent, program in ((_INGRESS, filters.received), (_EGRESS, filters.sent)):
         await route.tc(
             "replace-filter", "bpf", device, _HANDLE, parent=parent, prio=hook.priority, fd=program,
