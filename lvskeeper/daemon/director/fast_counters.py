@@ -75,14 +75,18 @@ class FastCounters:
             seen |= _packets_in_ipvs(service, client)
             await time_slice.yield_if_used()
         before, self._counted = self._counted, time.monotonic()
+        if not self.is_empty:
+            await asyncio.to_thread(self._add, subjects, seen, self._counted - before)
+
+    def _add(self, subjects: set[Subject], seen: dict[Subject, int], seconds: float) -> None:
         self._tallies = {
             key: self._tallies.get(key, Tally()).after(
-                self._new.pop(key, Counts()), self._counted - before, seen.get(key)
+                self._new.pop(key, Counts()), seconds, seen.get(key)
             )
             for key in subjects
         }
         if self._tallies != self._saved:
-            await asyncio.to_thread(self.save)
+            self.save()
 
     def save(self) -> None:
         """Write the tallies to the file. Raises :class:`OperatorError`."""
