@@ -201,33 +201,58 @@ async def test_services_with_a_mark_or_all_ports(site):
 
 
 @WITH_IPVS
-async def test_statistics_are_equal(site):
-    async def listed(port):
-        lines = (await site.ipvs("-Ln", "--stats", "--exact", "-t", f"{VIP}:{port}")).splitlines()
-        return [list(map(int, line.split()[-5:])) for line in lines[-2:]]
+async def test_the_keyword_cuts_no_connection_that_conntrack_does_not_know(site):
+    fast = twin_services(VIP, 94, NAT)
+    await site.configure(fast.replace("fast_path\n", ""))
+    await site.run("sysctl -w net.ipv4.vs.conntrack=0")
+    async with Twins(site.lab.client, VIP, 94) as older:
+        await older.work()
+        await site.configure(fast)
+        async with site.twins(port=94):
+            await asyncio.gather(*(one.exchange(200_000, 200_000) for one in older.both))
+
+
+async def talk(site, meanwhile):
+    """Send the same through both services until *meanwhile* is done; return its result."""
+    twins, task = Twins(site.lab.client, VIP, 90), asyncio.create_task(meanwhile)
+    for one in twins.both:
+        await one.client.open()
+    for count in itertools.count():
+        await asyncio.gather(*(one.exchange(100, 700) for one in twins.both))
+        await asyncio.sleep(0.02)
+        if count >= 400 and task.done():
+            break
+    for one in twins.both:
+        one.client.close()
+    return task.result()
+
+
+@WITH_IPVS
+async def test_statistics_count_each_packet(site):
+    async def listed():
+        """Return packets and bytes of each service and its real server."""
+        lines = (await site.ipvs("-Ln", "--stats", "--exact")).splitlines()
+        return [list(map(int, line.split()[-4:])) for line in lines[-4:]]
+
+    async def count_at_client():
+        chains = "".join(
+            f"chain {hook} {{ type filter hook {hook} priority 0; "
+            f"tcp {side} 90 counter; tcp {side} {90 + PLAIN} counter; }}; "
+            for hook, side in (("output", "dport"), ("input", "sport"))
+        )
+        await site.run(f"nft flush ruleset; nft 'table ip counts {{ {chains} }}'", site.lab.client)
 
     async def compare():
+        """TCP does not acknowledge both connections alike, so the client counts each."""
         await asyncio.sleep(9)
-        metrics = await site.command("metrics")
-        for port in (90, 90 + PLAIN):
-            whole, server = await listed(port)
-            assert whole == server == pytest.approx((await listed(90 + PLAIN))[0], rel=0.01)
+        rules = await site.run("nft list ruleset", site.lab.client)
+        counted = re.findall(r"packets (\d+) bytes (\d+)", rules)
+        metrics, rows = await site.command("metrics"), await listed()
+        for at, port in enumerate((90, 90 + PLAIN)):
+            real = [int(counted[at + side][unit]) for unit in (0, 1) for side in (0, 2)]
+            assert rows[2 * at : 2 * at + 2] == [real, real]
             shown = re.findall(rf"real_server_(?:packets|bytes)_total.*:{port}\".* (\S+)", metrics)
-            assert list(map(float, shown)) == server[1:]
-
-    async def talk(meanwhile):
-        """Send the same through both services until *meanwhile* is done; return its result."""
-        twins, task = Twins(site.lab.client, VIP, 90), asyncio.create_task(meanwhile)
-        for one in twins.both:
-            await one.client.open()
-        for count in itertools.count():
-            await asyncio.gather(*(one.exchange(100, 700) for one in twins.both))
-            await asyncio.sleep(0.02)
-            if count >= 400 and task.done():
-                break
-        for one in twins.both:
-            one.client.close()
-        return task.result()
+            assert list(map(float, shown)) == real
 
     async def steady_rates():
         await asyncio.sleep(25)
@@ -236,19 +261,20 @@ async def test_statistics_are_equal(site):
 
     keep = "global_defs {\nlvs_keep_on_stop\n}\n"
     await site.configure(keep + twin_services(VIP, 90, FNAT))
-    fast, plain = await talk(steady_rates())
+    await count_at_client()
+    fast, plain = await talk(site, steady_rates())
     assert fast == pytest.approx(plain, rel=0.3)
     await compare()
     assert min(fast_packets(site.daemon, f"tcp {VIP}:90")) > 300
     assert await asyncio.to_thread(site.daemon.stop) == 0
     await asyncio.to_thread(site.daemon.start)
-    await talk(asyncio.sleep(0))
+    await talk(site, asyncio.sleep(0))
     await compare()
-    assert (await listed(90))[0][1] > 800
     await site.ipvs("-Z")
-    assert await listed(90) == [[0] * 5] * 2
-    await asyncio.sleep(3)
-    await talk(asyncio.sleep(0))
+    assert await listed() == [[0] * 4] * 4
+    await count_at_client()
+    await asyncio.sleep(9)
+    await talk(site, asyncio.sleep(0))
     await compare()
 
 
@@ -555,6 +581,14 @@ async def test_doctor_names_what_prevents_it(site):
         await site.run("ip link del br0; ip link del tunnel; modprobe -r br_netfilter")
     assert f"packets to {SERVER} will take the kernel's path: tunnel is no Ethernet" in found
     assert "replies that arrive at br0 will take the kernel's path" in found
+    await site.run("ip link add policed up type veth; tc qdisc add dev policed ingress")
+    try:
+        mark = time.monotonic()
+        await site.run("ip addr add 10.9.9.1/24 dev policed")
+        assert "policed has the qdisc `ingress`" in (await findings())[0]
+        await until(lambda: site.daemon.events("fast_path_unavailable", since=mark))
+    finally:
+        await site.run("ip link del policed")
 
 
 @ALSO_WITHOUT
