@@ -4,9 +4,11 @@ import asyncio
 import contextlib
 import itertools
 import json
+import os
 import re
 import socket
 import sys
+import threading
 import time
 
 import pytest
@@ -54,7 +56,6 @@ STAND_IN = f"""table inet standin {{ chain pre {{ type nat hook prerouting prior
     ip daddr {VIP} meta l4proto {{ tcp, udp }} dnat ip to {SERVER}:{PORT}
     ip6 daddr {VIP6} meta l4proto {{ tcp, udp }} dnat ip6 to [{real_server(1)[1]}]:{PORT}
 }}; }}"""
-LVSKEEPER = f"{sys.executable} -m lvskeeper"
 AT_ONCE = 0.5
 """Seconds in which a change reaches all connections; a flow lives four times as long."""
 
@@ -103,7 +104,8 @@ class Site:
         """Run `lvskeeper ipvs`, which expects the runtime directory in its usual place."""
         return await self.run(
             "mount -t tmpfs run /run; mkdir /run/lvskeeper; "
-            f"mount --bind {self.daemon.run_dir} /run/lvskeeper; {LVSKEEPER} ipvs {' '.join(words)}"
+            f"mount --bind {self.daemon.run_dir} /run/lvskeeper; "
+            f"{sys.executable} -m lvskeeper ipvs {' '.join(words)}"
         )
 
     async def served(self):
@@ -392,7 +394,7 @@ def capture(space, device):
         asyncio.get_running_loop().remove_reader(sock)
 
 
-@ALSO_WITHOUT
+@WITH_IPVS
 async def test_frames_are_visible_and_alike_also_if_rules_change_them(site):
     async def headers():
         """Return the MAC addresses, DSCP and TTL of frames to the server, and to the client."""
@@ -506,6 +508,19 @@ async def test_conntrack_keeps_idle_connections_and_notices_their_end(site):
     assert await site.served() <= others
 
 
+@contextlib.contextmanager
+def on_one_cpu():
+    """veth has a queue for each CPU, so packets that two CPUs send change their order anyway."""
+    allowed, threads = os.sched_getaffinity(0), [one.native_id for one in threading.enumerate()]
+    for thread in threads:
+        os.sched_setaffinity(thread, {min(allowed)})
+    try:
+        yield
+    finally:
+        for thread in threads:
+            os.sched_setaffinity(thread, allowed)
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("site", ["stand-in"], indirect=True)
 async def test_a_long_upload_stays_in_order_and_its_reset_reaches_the_server(site):
@@ -514,9 +529,10 @@ async def test_a_long_upload_stays_in_order_and_its_reset_reaches_the_server(sit
     others = await site.served()
     async with site.twins() as twins:
         await twins.fall_silent()
-        for one in twins.both:
-            for _ in range(3000):
-                await one.exchange(1_000_000, 1)
+        with on_one_cpu():
+            for one in twins.both:
+                for _ in range(3000):
+                    await one.exchange(1_000_000, 1)
         shown = await site.run(f"ss -Htin state established {ports(twins)}", site.lab.client)
         assert "reord_seen" not in shown
     await asyncio.sleep(1)
@@ -621,6 +637,7 @@ async def test_connections_outlive_reloads_and_deaths_and_nothing_stays_behind(s
         await twins.work()
     await asyncio.to_thread(daemon.kill)
     assert await filters() == 2
-    await site.run(f"{LVSKEEPER} cleanup --run-dir {daemon.run_dir}")
+    python = " ".join([sys.executable, *daemon.wrapper])
+    await site.run(f"{python} -m lvskeeper cleanup --run-dir {daemon.run_dir}")
     assert await filters() == 0
     assert not list(daemon.run_dir.glob("fast_path*"))
