@@ -85,13 +85,13 @@ class FastCounters:
             )
             for key in subjects
         }
-        if self._tallies != self._saved:
-            self.save()
+        self.save()
 
     def save(self) -> None:
-        """Write the tallies to the file. Raises :class:`OperatorError`."""
-        save_tallies(self._run_dir, self._tallies)
-        self._saved = self._tallies
+        """Write the tallies to the file, if they have changed. Raises :class:`OperatorError`."""
+        if self._tallies != self._saved:
+            save_tallies(self._run_dir, self._tallies)
+            self._saved = self._tallies
 
 
 def _packets_in_ipvs(service: ServiceKey, client: IpvsClient) -> dict[Subject, int]:

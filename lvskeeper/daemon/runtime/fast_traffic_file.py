@@ -1,5 +1,6 @@
 """``fast_path.json``: the director writes it; all that show IPVS's counters add its figures."""
 
+import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, Literal, final
@@ -9,11 +10,13 @@ from msgspec import Struct
 from msgspec.structs import astuple, replace
 
 from lvskeeper.daemon.runtime.saved_file import save_state, this_kernel
-from lvskeeper.ipvs.fast_traffic import Subject, Tally
+from lvskeeper.ipvs.fast_traffic import Counts, Subject, Tally
 from lvskeeper.ipvs.kernel_info import Counters, DestinationStats
 from lvskeeper.ipvs.types import ServiceKey
 
 FILE: Final = "fast_path.json"
+RATES_LAST: Final = 30.0
+"""Seconds. While there is traffic, a living director writes the file more often."""
 
 
 @final
@@ -27,9 +30,14 @@ def read_tallies(run_dir: Path) -> dict[Subject, Tally]:
     """Return the tallies for this boot and network namespace; none without a readable file."""
     try:
         saved = msgspec.json.decode((run_dir / FILE).read_bytes(), type=_Saved)
+        age = time.time() - (run_dir / FILE).stat().st_mtime
     except (OSError, msgspec.DecodeError):
         return {}
-    return dict(saved.tallies) if saved.kernel == this_kernel() else {}
+    if saved.kernel != this_kernel():
+        return {}
+    if age > RATES_LAST:
+        return {key: replace(one, rates=Counts()) for key, one in saved.tallies}
+    return dict(saved.tallies)
 
 
 def save_tallies(run_dir: Path, tallies: Mapping[Subject, Tally]) -> None:

@@ -1,5 +1,7 @@
 """``fast_path.json``."""
 
+import os
+
 import pytest
 from support.ipvs_entries import key
 
@@ -34,3 +36,9 @@ def test_format_1_is_read_and_written(tmp_path):
 def test_a_damaged_file_or_that_of_another_boot_adds_nothing(tmp_path, text):
     (tmp_path / FILE).write_text(text)
     assert read_tallies(tmp_path) == {}
+
+
+def test_the_rates_of_a_dead_director_do_not_last(tmp_path):
+    save_tallies(tmp_path, TALLIES)
+    os.utime(tmp_path / FILE, (0, 0))
+    assert [*read_tallies(tmp_path).values()] == [Tally(Counts(2137, 1055, 144820, 75960), seen=5)]
