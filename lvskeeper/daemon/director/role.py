@@ -291,6 +291,7 @@ class DirectorRole:
         await self._send(answer)
 
     async def _carry_out(self, message: Apply) -> Applied | Failed:
+        gc.collect()  # the freeze below would keep older garbage for ever
         # A new configuration creates no garbage, but the collector would scan it repeatedly.
         with GC.paused():
             try:

@@ -5,6 +5,7 @@ Programs stay at a device after the end of the process, and a later one replaces
 
 import asyncio
 import errno
+import gc
 import importlib
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Final, NamedTuple, TypeVar
@@ -149,6 +150,10 @@ def _run(work: Callable[[Any], Awaitable[T]]) -> T:
         raise OperatorError(
             f"cannot attach eBPF programs: {reason}", status=ExitStatus.KERNEL
         ) from error
+    finally:
+        # pyroute2 leaves cycles. A reload pauses the collector, and then freezes what exists.
+        if not gc.isenabled():
+            gc.collect(0)
 
 
 def _netlink_error() -> Any:
