@@ -12,8 +12,7 @@ from support.vrrp_site import instance, site
 
 from lvskeeper.lab.daemon import Daemon
 
-# Two whole daemons start a dozen Python processes: 220 s in an emulated VM on an idle machine.
-pytestmark = [pytest.mark.root, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.root, pytest.mark.timeout(300)]
 
 PATIENCE = 100.0
 """Seconds: a VM without KVM is slow."""
