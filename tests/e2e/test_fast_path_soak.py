@@ -1,7 +1,7 @@
 """Random traffic through a pair, with and without ``fast_path``, while everything changes.
 
 Each connection has a twin that does the same with the same real server, through a service without
-the keyword. ``make soak`` runs it for two hours; a short run does not judge memory.
+the keyword. ``make soak`` runs it for two hours.
 """
 
 import asyncio
@@ -31,7 +31,6 @@ pytestmark = [
 ]  # fmt: skip
 
 TWINS = 10
-KINDS_OF_CHANGES = 8
 HANGS = 120
 """Seconds; TCP doubles its pauses while a server is away."""
 HEALTH = 8091
@@ -256,9 +255,8 @@ async def test_no_connection_ends_or_hangs_only_with_the_fast_path(tmp_path):
     assert [one for one in soak.findings if "only with " in one] == []
     assert soak.counts["completed"] > 2 * soak.counts["opened during a change"]
     assert sum(fast.values()) > soak.counts["exchanges"] / 4
-    # The daemon imports and allocates some things when it first needs them.
-    if quarter >= KINDS_OF_CHANGES:
-        assert all(after < 1.05 * before for before, after in zip(early, late, strict=True))
+    for before, after in zip(early, late, strict=True):
+        assert after < 1.05 * before
 
 
 async def test_connections_stay_fast_across_fail_overs_in_both_directions(tmp_path):
