@@ -11,6 +11,7 @@ import struct
 import threading
 from functools import partial
 
+from support.asking import family_of
 from support.fullnat_net import namespace
 
 from lvskeeper.lab.topology import real_server
@@ -100,10 +101,6 @@ class Servers:
                 if delay:
                     await asyncio.sleep(delay)
                 writer.write(_PATTERN[:down])
-
-
-def family_of(address):
-    return socket.AF_INET6 if ":" in address else socket.AF_INET
 
 
 class _Client:

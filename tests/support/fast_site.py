@@ -102,9 +102,9 @@ class Talker:
 class Twins:
     """One talker through the service at *port*, and one through its twin."""
 
-    def __init__(self, space, vip, port, protocol="tcp", *, name="", source=""):
+    def __init__(self, space, vip, port, protocol="tcp", *, name=""):
         make = Stream if protocol == "tcp" else Datagrams
-        self.both = [Talker(make(space, vip, one, source)) for one in (port, port + PLAIN)]
+        self.both = [Talker(make(space, vip, one)) for one in (port, port + PLAIN)]
         self.fast, self.plain = self.both
         self.name = name or f"{protocol} {f'[{vip}]' if ':' in vip else vip}:{port}"
         self._tasks = []
