@@ -1,5 +1,6 @@
 """The screen of ``lvskeeper top``, with textual."""
 
+import textwrap
 import time
 from collections.abc import Sequence
 from typing import ClassVar, Final, Protocol, final
@@ -34,6 +35,8 @@ EVENTS: Final = 200
 """Events that are kept on the screen."""
 NARROW: Final = 120
 """On screens with fewer columns, the reason stands next to the state."""
+LEAST_WHY: Final = 15
+"""Columns that a reason has at least, even if they are not all on the screen."""
 HELP: Final = """\
 1 to 8       choose a table
 up, down     choose a line; what fails comes first
@@ -215,7 +218,8 @@ class TopApp(App[None]):
         part = self.query_one(TabbedContent).active
         section = SECTIONS[part](self._snapshot, time.monotonic())
         table = self._table(part)
-        order = _column_order(section.head, narrow=self.size.width < NARROW)
+        narrow = self.size.width < NARROW and "WHY" in section.head
+        order = _column_order(section.head) if narrow else range(len(section.head))
         cursor = table.cursor_row
         before = self._rows[part][cursor][:2] if table.row_count else ()
         head = [section.head[column] for column in order]
@@ -223,20 +227,33 @@ class TopApp(App[None]):
             table.clear(columns=True).add_columns(*head)
         table.clear()
         rows = self._rows[part] = sorted(section.rows, key=_is_well)[:MAX_ROWS]
-        for number, row in enumerate(rows):
-            # The name of a check repeats the server, for which there is no room.
-            cells = (row[column].replace(f" {row[0]}:", ":") for column in order)
-            table.add_row(*(Text(cell or "-", style=_STYLES.get(cell, "")) for cell in cells))
+        # The name of a check repeats the server, for which there is no room.
+        lines = [[row[column].replace(f" {row[0]}:", ":") for column in order] for row in rows]
+        if narrow:
+            _wrap_reasons(head, lines, self.size.width - table.styles.scrollbar_size_vertical)
+        for number, (row, cells) in enumerate(zip(rows, lines, strict=True)):
+            table.add_row(
+                *(Text(cell or "-", style=_STYLES.get(cell, "")) for cell in cells),
+                height=1 + max(cell.count("\n") for cell in cells),
+            )
             if row[:2] == before:
                 cursor = number
         table.move_cursor(row=min(cursor, max(0, len(rows) - 1)))
 
 
-def _column_order(head: Sequence[str], *, narrow: bool) -> list[int]:
-    """Return the columns in the order in which they are shown."""
+def _column_order(head: Sequence[str]) -> list[int]:
+    """Return the columns for a narrow screen: name, state and reason come first."""
     first = [0, *(head.index(name) for name in ("STATE", "WHY") if name in head)]
-    columns = range(len(head))
-    return [*dict.fromkeys([*first, *columns] if narrow and "WHY" in head else columns)]
+    return [*dict.fromkeys([*first, *range(len(head))])]
+
+
+def _wrap_reasons(head: Sequence[str], lines: list[list[str]], width: int) -> None:
+    """Break the reasons in *lines*, so that they end within *width* columns of the screen."""
+    why, padding = head.index("WHY"), 2
+    before = sum(max(len(line[one]) for line in (head, *lines)) + padding for one in range(why))
+    room = max(LEAST_WHY, width - before - padding)
+    for line in lines:
+        line[why] = textwrap.fill(line[why], room)
 
 
 def _is_well(row: Sequence[str]) -> bool:

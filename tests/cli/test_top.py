@@ -165,6 +165,26 @@ async def test_a_small_terminal_shows_why_a_server_is_down_and_a_key_for_help() 
         assert "explain the line" in str(app.screen.query_one("#explanation", Static).content)
 
 
+async def test_a_small_terminal_shows_the_whole_reason_beside_the_longest_address() -> None:
+    address = "2001:db8:1234:5678:9abc:def0:1234:5678"
+    server = f"real_server {address} 8080 {{\nTCP_CHECK {{\n}}\n}}\n"
+    it = Incident(f"virtual_server 2001:db8::1 80 {{\nprotocol TCP\n{server}}}\n")
+    for _ in range(3):
+        it.probe(f"[{address}]:8080", Phase.CONNECT, "connection refused")
+        it.wait(1)
+    app = TopApp(Daemon(it, await it.snapshot()), 3600)
+    async with app.run_test(size=(80, 24)) as pilot:
+        await settle(app, pilot)
+        await pilot.press("3")
+        await settle(app, pilot)
+        screen = [strip.text for strip in app.screen._compositor.render_strips()]
+        top = next(number for number, line in enumerate(screen) if "WHY" in line)
+        assert screen[top + 1].split()[:2] == [f"[{address}]:8080", "DOWN"]
+        column = slice(screen[top].index("WHY"), screen[top].index("VIR"))
+        reason = " ".join(line[column] for line in screen[top + 1 : top + 4])
+        assert " ".join(reason.split()) == "TCP_CHECK: connect: connection refused"
+
+
 async def test_an_environment_of_uv_has_no_pip(tmp_path: Path) -> None:
     (tmp_path / "uv-receipt.toml").touch()
     assert install_command(tmp_path) == f"uv pip install --python {tmp_path}/bin/python3 textual"

@@ -202,7 +202,7 @@ class Incident:
     def probe(self, server: str, phase: Phase, detail: str = "", took: float = 0.004) -> None:
         """Have a probe of each check of a real server that starts and ends now."""
         address, _, port = server.rpartition(":")
-        key = DestKey(parse_address(address), int(port))
+        key = DestKey(parse_address(address.strip("[]")), int(port))
         result = ProbeResult(phase, detail, took)
         for virtual in self.virtual_servers:
             if key not in virtual.pool.servers:
