@@ -13,13 +13,12 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from bench.measure import Row, cpu_of, cpu_of_tree, wait_until
+from bench.measure import Bound, Row, cpu_of, cpu_of_tree, wait_until
 from support.bigconf import generate
 from support.keepalived_program import pid_files
 from support.paths import TESTS
 
 SERVICES, DESTINATIONS = 1_000, 20
-OWN_MODULE = "bench.program_lvskeeper"
 
 
 @contextmanager
@@ -33,19 +32,21 @@ def namespace(name: str) -> Iterator[list[str]]:
         subprocess.run(["ip", "netns", "delete", name], check=True)
 
 
-def run_lvskeeper(inside: Sequence[str], *, what: str) -> list[float]:
-    """Return the CPU seconds of each round of one of our phases, which has its own process."""
+def run_module(inside: Sequence[str], *words: str) -> list[float]:
+    """Return the seconds that a module of the benchmark measures in its own process."""
     environment = {**os.environ, "PYTHONPATH": str(TESTS)}
     done = subprocess.run(
-        [*inside, sys.executable, "-m", OWN_MODULE, what, str(SERVICES), str(DESTINATIONS)],
-        capture_output=True,
-        check=False,
-        env=environment,
+        [*inside, sys.executable, "-m", *words], capture_output=True, check=False, env=environment
     )
     if done.returncode:
         sys.exit(done.stderr.decode())
     rounds: list[float] = json.loads(done.stdout)
     return rounds
+
+
+def run_lvskeeper(inside: Sequence[str], *, what: str) -> list[float]:
+    """Return the CPU seconds of each round of one of our phases."""
+    return run_module(inside, "bench.program_lvskeeper", what, str(SERVICES), str(DESTINATIONS))
 
 
 def keepalived(inside: Sequence[str], file: Path, folder: Path) -> dict[int, float]:
@@ -113,6 +114,7 @@ def main() -> None:
         with namespace("bench-ours") as inside:
             (programmed,) = run_lvskeeper(inside, what="program")
             first, later = run_lvskeeper(inside, what="noop")
+            sampling, pause = run_module(inside, "bench.samples")
             saving = cpu_of([*inside, "ipvsadm", "-Sn"])
             rules = saved_rules(inside)
         with namespace("bench-ipvsadm") as inside:
@@ -130,6 +132,8 @@ def main() -> None:
         Row("P3", f"start, load, program {size}", sum(whole.values()), start, anchor, 2.5, 1.5),
         Row("P4", f"first read and compare of {size}", first, save, saving, 1.5, 0.9),
         Row("P4", f"later read and compare of {size}", later, save, saving, 1.5, 0.9),
+        Row("-", f"sample for the graphs of {size}", sampling, save, saving, 1.5, 0.9),
+        Bound("-", "its share of a core", sampling / pause, saving / pause, 0.0025, save),
     ):
         print(row)
     for who, seconds in (("ours", whole), ("keepalived's", theirs)):

@@ -2,39 +2,37 @@
 
 import asyncio
 import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
 from lvskeeper.daemon.control.kernel_reader import reading_client
 from lvskeeper.daemon.runtime.fast_traffic_file import read_tallies, with_tally
 from lvskeeper.errors import OperatorError
-from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.page.history import HOUR, History, Reading
 
 SHARE: Final = 0.002
 """Share of one core that the samples may take; a large table is read less often."""
 
 
-async def sample_forever(
-    history: History,
-    run_dir: Path,
-    client: Callable[[], IpvsClient] = reading_client,
-    period: float = HOUR.step,
-) -> None:
-    """Add the counters of all services to *history* every *period* seconds."""
+async def sample_forever(history: History, run_dir: Path) -> None:
+    """Add the counters of all services to *history*, once for each slot of the last hour."""
     while True:
-        readings, took = await asyncio.to_thread(_read, run_dir, client)
-        if readings is not None:
-            history.add(readings, time.monotonic())
-        await asyncio.sleep(max(period, took / SHARE))
+        pause = await sample(history, run_dir)
+        await asyncio.sleep(pause)
 
 
-def _read(
-    run_dir: Path, make_client: Callable[[], IpvsClient]
-) -> tuple[dict[str, Reading] | None, float]:
+async def sample(history: History, run_dir: Path) -> float:
+    """Add the counters of all services to *history*; return the seconds until the next sample."""
+    readings, reading = await asyncio.to_thread(_read, run_dir)
+    began = time.thread_time()
+    if readings is not None:
+        history.add(readings, time.monotonic())
+    return max(HOUR.step, (reading + time.thread_time() - began) / SHARE)
+
+
+def _read(run_dir: Path) -> tuple[dict[str, Reading] | None, float]:
     """Return the counters, or ``None`` if the kernel does not answer, and the CPU time used."""
-    began, client = time.thread_time(), make_client()
+    began, client = time.thread_time(), reading_client()
     readings, tallies = {}, read_tallies(run_dir)
     try:
         client.open()
