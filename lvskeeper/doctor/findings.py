@@ -147,9 +147,9 @@ class Needs:
 _MARKS: Final = {Verdict.OK: "ok", Verdict.WARNING: "warning", Verdict.PROBLEM: "PROBLEM"}
 
 
-def ok(topic: str, text: str) -> Finding:
-    """Return a finding without a problem."""
-    return Finding(topic, Verdict.OK, text)
+def ok(topic: str, text: str, command: str = "") -> Finding:
+    """Return a finding without a problem; its *command* is optional for the operator."""
+    return Finding(topic, Verdict.OK, text, command)
 
 
 def warning(topic: str, text: str, command: str = "") -> Finding:

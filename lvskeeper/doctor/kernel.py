@@ -45,6 +45,10 @@ STOP_SAMPLE: Final = "systemctl disable --now conntrackd"
 """Ends the service of the package conntrackd, which no part of lvskeeper uses."""
 
 NEARLY_FULL: Final = 0.8
+SMALL_TABLE: Final = 65536
+"""The kernel's default of ``nf_conntrack_max`` on machines with 1 to 4 GiB."""
+TIME_WAIT: Final = 120
+"""Seconds that conntrack keeps a closed TCP connection."""
 PATIENCE: Final = 10.0
 """Seconds. Time limit of a helper program."""
 
@@ -300,13 +304,17 @@ def conntrack(needs: Needs, root: Path = ROOT) -> Iterator[Finding]:
     text = f"{count} of {limit} connections"
     if limit and count >= limit * NEARLY_FULL:
         yield problem("conntrack", text, f"sysctl -w net.netfilter.nf_conntrack_max={limit * 2}")
-    elif limit < needs.connections:
+    elif not 0 < limit < needs.connections:
+        yield ok("conntrack", text)
+    elif limit < SMALL_TABLE or 2 * count >= limit:
         yield warning(
             "conntrack", f"{text}; the local-address pools may need {needs.connections}",
             f"sysctl -w net.netfilter.nf_conntrack_max={needs.connections}",
         )  # fmt: skip
     else:
-        yield ok("conntrack", text)
+        # Two local addresses and three real servers already have more ports than a default table.
+        rate = f"enough for {limit // TIME_WAIT} short ones a second"
+        yield ok("conntrack", f"{text}, {rate}; the pools have ports for {needs.connections}")
 
 
 def helpers(needs: Needs) -> Iterator[Finding]:

@@ -32,6 +32,7 @@ SYSTEMD_FOLDERS: Final = tuple(
 """Folders in which systemd looks for settings, highest priority first."""
 NETWORK_MANAGER: Final = "NetworkManager"
 """Process names; the kernel truncates them to 15 characters."""
+RESTORED: Final = "; lvskeeper restores them, or you can prevent it"
 NO_ANSWER: Final = 8
 """Value of ``arp_ignore`` that suppresses all replies."""
 
@@ -262,6 +263,7 @@ def managers(
 ) -> Iterator[Finding]:
     """Yield network managers that would remove lvskeeper's addresses from the interfaces.
 
+    This is no warning: it is the default of Ubuntu and RHEL, and lvskeeper restores the addresses.
     *running* are the process names of this network namespace.
     """
     running = programs_here() if running is None else running
@@ -309,9 +311,9 @@ def _networkd(device: str, index: int, root: Path) -> Finding | None:
     if values and values[-1].lower() in {"yes", "static", "true", "1"}:
         return None
     folder = f"/etc/systemd/network/{name}.d"
-    return warning(
+    return ok(
         "managers",
-        f"systemd-networkd manages {device} ({name}) and removes VIPs when it restarts",
+        f"systemd-networkd manages {device} ({name}) and removes VIPs when it restarts{RESTORED}",
         f"mkdir -p {folder} && printf '[Network]\\nKeepConfiguration=yes\\n' "
         f">{folder}/lvskeeper.conf && networkctl reload",
     )
@@ -335,8 +337,9 @@ def _foreign_routes(root: Path) -> Finding | None:
         values = [value for text in texts for value in _values(text, key)]
         if not values or values[-1].lower() not in {"no", "false", "0"}:
             folder = "/etc/systemd/networkd.conf.d"
-            return warning(
-                "managers", "systemd-networkd removes routes and rules of other programs",
+            return ok(
+                "managers",
+                f"systemd-networkd removes routes and rules of other programs{RESTORED}",
                 f"mkdir -p {folder} && printf '[Network]\\nManageForeignRoutes=no\\n"
                 f"ManageForeignRoutingPolicyRules=no\\n' >{folder}/lvskeeper.conf && "
                 "systemctl restart systemd-networkd",
@@ -349,9 +352,9 @@ def _manager(device: str, index: int, root: Path) -> Finding | None:
     state = _assignments(root / f"run/NetworkManager/devices/{index}")
     if state.get("managed", "false") != "true":
         return None
-    return warning(
+    return ok(
         "managers",
-        f"NetworkManager manages {device} and may remove VIPs when it activates the device again",
+        f"NetworkManager manages {device} and removes VIPs when it activates it again{RESTORED}",
         f"nmcli device set {device} managed no",
     )
 

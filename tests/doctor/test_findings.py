@@ -520,6 +520,11 @@ def test_conntrack_has_room_or_not(tmp_path: Path) -> None:
     assert room(10, 1000) is Verdict.OK
     assert room(800, 1000) is Verdict.PROBLEM
     assert room(10, 1000, 5000) is Verdict.WARNING
+    assert room(10, 0, 5000) is Verdict.OK, "0 is no limit"
+    assert room(32768, 65536, 258048) is Verdict.WARNING
+    assert room(10, 65536, 258048) is Verdict.OK, "a fresh machine of 2 GiB with the README's file"
+    (fresh,) = doctor_kernel.conntrack(Needs(connections=258048), tmp_path)
+    assert fresh.text.startswith("10 of 65536 connections, enough for 546 short ones a second")
 
 
 def test_what_is_built_into_the_kernel_is_there() -> None:
@@ -532,6 +537,9 @@ def test_what_is_built_into_the_kernel_is_there() -> None:
 def test_slow_clocks_are_reported(tmp_path: Path) -> None:
     (tmp_path / "current_clocksource").write_text("hpet\n")
     assert only(list(doctor_kernel.clock(tmp_path))).verdict is Verdict.WARNING
+
+
+UNMANAGED = "no network manager removes addresses from eth0"
 
 
 def test_networkd_is_reported_unless_it_keeps_the_addresses(
@@ -562,12 +570,12 @@ def test_networkd_is_reported_unless_it_keeps_the_addresses(
         text = one.command.replace("/etc/", f"{tmp_path}/etc/")
         writing = text.partition(" && networkctl")[0].partition(" && systemctl")[0]
         subprocess.run(["sh", "-ec", writing], check=True)
-    assert only(found("systemd-network")).verdict is Verdict.OK
-    assert only(found()).text == "no network manager removes addresses from eth0"
+    assert only(found("systemd-network")).text == UNMANAGED
+    assert only(found()).text == UNMANAGED
     # A distribution has its settings in its own folder, and a file of the same name in /etc wins
     (tmp_path / "usr/lib").mkdir(parents=True)
     (tmp_path / "etc/systemd").rename(tmp_path / "usr/lib/systemd")
-    assert only(found("systemd-network")).verdict is Verdict.OK
+    assert only(found("systemd-network")).text == UNMANAGED
     masked = tmp_path / "etc/systemd/network/10-lan.network.d/lvskeeper.conf"
     masked.parent.mkdir(parents=True)
     masked.touch()
@@ -580,12 +588,10 @@ def test_network_manager_is_reported_where_it_manages(here: Namespace, tmp_path:
     state.parent.mkdir(parents=True)
     state.write_text("[device]\nmanaged=true\n")
     found = only(list(doctor_net.managers(NEEDS, network, ["NetworkManager"], tmp_path)))
-    assert (found.verdict, found.command) == (
-        Verdict.WARNING, "nmcli device set eth0 managed no",
-    )  # fmt: skip
+    assert (found.verdict, found.command) == (Verdict.OK, "nmcli device set eth0 managed no")
     state.write_text("[device]\nmanaged=false\n")
     found = only(list(doctor_net.managers(NEEDS, network, ["NetworkManager"], tmp_path)))
-    assert found.verdict is Verdict.OK
+    assert found.text == UNMANAGED
 
 
 def test_what_a_dead_daemon_left_is_found_and_cleaned_up(here: Namespace, tmp_path: Path) -> None:
