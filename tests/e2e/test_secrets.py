@@ -101,14 +101,17 @@ def test_no_output_has_a_secret(tmp_path: Path, more: str) -> None:
     folder.mkdir()
     texts = [configuration(tmp_path, priority) + more for priority in (150, 100)]
     with site(folder, *texts) as pair:
-        daemons = {tmp_path / "a": pair.daemon, tmp_path / "b": pair.peer}
+        daemons = {tmp_path / "a": pair.daemon}
+        if not more:  # a backup has the same virtual servers, and takes two minutes in a VM
+            daemons[tmp_path / "b"] = pair.peer
         for web, daemon in daemons.items():
             daemon.options.extend(["--web", f"unix:{web}", "--log-compat", "keepalived"])
             daemon.start()
         pair.daemon.wait_for("script_done", timeout=PATIENCE, subject="instance one")
-        pair.peer.wait_for("script_failed", timeout=PATIENCE, subject="instance one")
         if more:
             pair.daemon.wait_for("real_server_down", timeout=PATIENCE)
+        else:
+            pair.peer.wait_for("script_failed", timeout=PATIENCE, subject="instance one")
         # Each line with a secret has an error, or is shown for one.
         for daemon in daemons.values():
             text = daemon.file.read_text()
