@@ -238,6 +238,8 @@ async def test_no_connection_ends_or_hangs_only_with_the_fast_path(tmp_path):
         soak = Soak(site, servers)
         soak.prepare()
         site.start()
+        for daemon in site.pair.daemons.values():  # rather now than after two hours
+            daemon.wait_for("fast_path_attached", timeout=PATIENCE)
         soak.began = time.monotonic()
         async with asyncio.TaskGroup() as tasks:
             for number in range(TWINS):
