@@ -61,10 +61,11 @@ def test_what_it_removes_returns_and_doctor_does_not_warn(booted: Machine, manag
     booted.run("systemctl", "start", UNIT)
     try:
         becomes_master(booted)
-        losses = journal(booted).count(" vip_lost ")
+        before = len(journal(booted))
         booted.run("sh", "-ec", again)
-        wait_until(lambda: journal(booted).count(" vip_lost ") > losses, "no loss", limit=30)
-        wait_until(lambda: is_whole(booted), lambda: journal(booted)[-3000:], limit=5)
+        loss = re.compile(f'vip_lost .* by=".*{manager}')
+        wait_until(lambda: loss.search(journal(booted), before), lambda: journal(booted), limit=30)
+        wait_until(lambda: is_whole(booted), lambda: journal(booted), limit=5)
         becomes_master(booted)
         found = booted.run("lvskeeper", "doctor", "--listen", "0", check=False).stdout
         assert not re.search(r"^warning +managers", found, re.MULTILINE), found

@@ -483,4 +483,6 @@ def _who(port: int) -> str:
         name = Path("/proc", str(port), "comm").read_text(encoding="utf-8").strip()
     except OSError:
         return f"process {port}, which has ended"
+    if (port, name) == (1, "systemd"):
+        return "process 1 (systemd), which opens the socket of systemd-networkd"
     return f"process {port} ({name})"
