@@ -15,6 +15,8 @@ _INHERITED_CPUS: Final = os.sched_getaffinity(0)
 _MCL_CURRENT: Final = 1
 _MCL_FUTURE: Final = 2
 """``MCL_*`` of ``sys/mman.h``."""
+_LIBRARY: Final = ctypes.CDLL(None, use_errno=True)
+"""Opened once: each handle is a cycle of objects, and a reload freezes these for ever."""
 
 
 @final
@@ -114,8 +116,7 @@ def _set_class(priority: int) -> None:
 
 
 def _lock(*, lock: bool) -> None:
-    library = ctypes.CDLL(None, use_errno=True)
-    failed = library.mlockall(_MCL_CURRENT | _MCL_FUTURE) if lock else library.munlockall()
+    failed = _LIBRARY.mlockall(_MCL_CURRENT | _MCL_FUTURE) if lock else _LIBRARY.munlockall()
     if failed:
         number = ctypes.get_errno()
         raise OSError(number, os.strerror(number))
