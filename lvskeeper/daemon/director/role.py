@@ -65,6 +65,7 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.daemon.specs.director_message import DirectorMessage
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
+from lvskeeper.kernel.system.heap import share_one_heap
 from lvskeeper.kernel.system.namespace import separate_ipvs
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.access_views import DenyResult
@@ -386,6 +387,7 @@ def director_main(
     state_dir: Path | None = None,
 ) -> int:
     """Run the director role on *sock* until its supervisor stops it or ends."""
+    share_one_heap()
     separate_ipvs()
 
     async def main() -> None:

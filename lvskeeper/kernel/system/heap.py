@@ -5,6 +5,7 @@ import ctypes
 from typing import Final
 
 _M_MMAP_THRESHOLD: Final = -3
+_M_ARENA_MAX: Final = -8
 """``malloc.h``"""
 _LARGE: Final = 256 * 1024
 """Bytes."""
@@ -16,5 +17,18 @@ def return_large_blocks() -> None:
     That is glibc's behaviour only until the first large block is freed. Later ones are parts of the
     heap, which keeps their pages: a configuration of 10,000 real servers left 17 MB there.
     """
+    _set(_M_MMAP_THRESHOLD, _LARGE)
+
+
+def share_one_heap() -> None:
+    """Let all new threads use the heap of the main thread.
+
+    Otherwise each thread keeps the memory of its largest job, so a pool grows until every thread
+    has had that job. The router must not call this: its real-time thread would wait for others.
+    """
+    _set(_M_ARENA_MAX, 1)
+
+
+def _set(parameter: int, value: int) -> None:
     with contextlib.suppress(AttributeError):  # other C libraries do not have it
-        ctypes.CDLL(None).mallopt(_M_MMAP_THRESHOLD, _LARGE)
+        ctypes.CDLL(None).mallopt(parameter, value)
