@@ -165,8 +165,10 @@ class Soak:
         pids = [
             Path(f"/proc/{self.site.pair.daemons[1].role(one)}") for one in ("director", "router")
         ]
+        used = [kib(pid / "status", "RssAnon") for pid in pids]
+        report(f"        director and router: {used} KiB")
         return (
-            sum(kib(pid / "status", "RssAnon") for pid in pids),
+            sum(used),
             sum(len(list((pid / "fd").iterdir())) for pid in pids),
             sum(kib(Path("/proc/meminfo"), one) for one in ("SUnreclaim", "VmallocUsed", "Percpu")),
         )
