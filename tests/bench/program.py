@@ -132,13 +132,11 @@ def main() -> None:
         Row("P3", f"start, load, program {size}", sum(whole.values()), start, anchor, 2.5, 1.5),
         Row("P4", f"first read and compare of {size}", first, save, saving, 1.5, 0.9),
         Row("P4", f"later read and compare of {size}", later, save, saving, 1.5, 0.9),
+        Row("-", f"sample for the graphs of {size}", sampling, save, saving, 1.5, 0.9),
         Bound("-", "graphs of the page, share of a core", sampling / pause, saving / pause,
               0.0025, f"{save}, as often"),
     ):  # fmt: skip
         print(row)
-    print(
-        f"     graphs of the page: a sample of {size} takes {sampling:.3f} s, every {pause:.0f} s"
-    )
     for who, seconds in (("ours", whole), ("keepalived's", theirs)):
         parts = " + ".join(f"{part:.2f}" for part in seconds.values())
         print(f"     P3 by process, {who}: {parts} s", flush=True)
