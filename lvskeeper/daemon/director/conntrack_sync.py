@@ -32,7 +32,7 @@ from lvskeeper.fullnat.conntrackd import (
 from lvskeeper.fullnat.sync_readiness import Doubt, Facts, Outlook
 from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd, Request
-from lvskeeper.observe.events import fullnat as fullnat_events
+from lvskeeper.observe.events import state_sync as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.views import StateSyncView
 from lvskeeper.units import format_address, format_duration
@@ -156,7 +156,7 @@ class ConntrackSync:
             return
         figures, doubts = self._figures, self._outlook.doubts
         self._emit(
-            fullnat_events.StateSyncReport(
+            events.StateSyncReport(
                 _tristate(None if doubts is None else not doubts),
                 self._in_words(doubts or ()),
                 _tristate(self._active),
@@ -171,7 +171,7 @@ class ConntrackSync:
     def _report_take_over(self, spec: StateSyncSpec) -> None:
         now = asyncio.get_running_loop().time()
         self._emit(
-            fullnat_events.StateSyncTookOver(
+            events.StateSyncTookOver(
                 self._from_peer(), self._figures.own, self._ipvs.running,
                 self._holds.begin(spec.hold, now), self._in_words(self._outlook.doubts or ()),
             )
@@ -208,9 +208,9 @@ class ConntrackSync:
         if not self._outlook.on_look(facts, now):
             return
         if self._outlook.doubts:
-            self._emit(fullnat_events.StateSyncCuts(self._in_words(self._outlook.doubts)))
+            self._emit(events.StateSyncCuts(self._in_words(self._outlook.doubts)))
         else:
-            self._emit(fullnat_events.StateSyncKeeps(self._figures.own))
+            self._emit(events.StateSyncKeeps(self._figures.own))
 
     def _in_words(self, doubts: Iterable[Doubt]) -> str:
         return "; ".join(self._words(doubts))
@@ -246,7 +246,7 @@ class ConntrackSync:
         self._running, self._lost, self._reason = True, False, ""
         self._started = asyncio.get_running_loop().time()
         self._watch = PeerWatch()
-        self._emit(fullnat_events.StateSyncStarted(how, _link_text(spec)))
+        self._emit(events.StateSyncStarted(how, _link_text(spec)))
         await self._register_own()
         # Request what the peer sent while this conntrackd was not running.
         await self._control.ask(Request.ASK_PEER)
@@ -332,7 +332,7 @@ class ConntrackSync:
                     await asyncio.sleep(POLL)
         self._reap()
         self._running = False
-        self._emit(fullnat_events.StateSyncStopped())
+        self._emit(events.StateSyncStopped())
 
     def _on_loss(self, error: OperatorError, now: float) -> None:
         pause = self._backoff.next(now - self._started if self._running else 0.0)
@@ -341,7 +341,7 @@ class ConntrackSync:
         self._next_try = now + pause
         if not self._lost:
             reason = f"{error.message}. {error.hint}" if error.hint else error.message
-            self._emit(fullnat_events.StateSyncLost(reason, f"in {format_duration(pause)}"))
+            self._emit(events.StateSyncLost(reason, f"in {format_duration(pause)}"))
             self._lost_at = now
         self._lost = True
 
@@ -350,13 +350,11 @@ class ConntrackSync:
         self._looked = now
         news = self._watch.on_figures(figures, now)
         if news is True:
-            self._emit(fullnat_events.StateSyncPeerFound(figures.own))
+            self._emit(events.StateSyncPeerFound(figures.own))
             # The peer may have restarted, or have missed more than conntrackd keeps for repetition.
             await self._register_own()
         elif news is False:
-            self._emit(
-                fullnat_events.StateSyncPeerLost(format_duration(PEER_PATIENCE), figures.own)
-            )
+            self._emit(events.StateSyncPeerLost(format_duration(PEER_PATIENCE), figures.own))
         self._report(figures, now)
         if now >= self._next_refresh:
             await self._refresh(now)
@@ -380,7 +378,7 @@ class ConntrackSync:
             figures.errors - before.errors,
         )
         if any(number > 0 for number in grown) and now - self._reported_at >= QUIET:
-            self._emit(fullnat_events.StateSyncTroubled(*grown))
+            self._emit(events.StateSyncTroubled(*grown))
             self._reported, self._reported_at = figures, now
 
 

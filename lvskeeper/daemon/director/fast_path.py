@@ -25,7 +25,7 @@ from lvskeeper.kernel.nft.monitor import NftMonitor
 from lvskeeper.kernel.system.sysctls import Requirement, ensure
 from lvskeeper.kernel.toa.fast_path import HOOK, FastPathPrograms, devices_with_addresses
 from lvskeeper.kernel.toa.prepare import FAST_PATH, pins_of
-from lvskeeper.observe.events import fullnat as events
+from lvskeeper.observe.events import programs as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import Address
 

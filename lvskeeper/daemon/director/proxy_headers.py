@@ -17,7 +17,7 @@ from lvskeeper.health.pool import PoolEffect, ServerDown, ServerUp
 from lvskeeper.ipvs.types import DestKey, Protocol
 from lvskeeper.kernel.toa.prepare import PROXY_PROTOCOL, pins_of
 from lvskeeper.kernel.toa.proxy_protocol import HOOK, ProxyPrograms
-from lvskeeper.observe.events import fullnat as events
+from lvskeeper.observe.events import programs as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.probes.proxy_mismatch import Mismatch, misses_header, refuses_header
 

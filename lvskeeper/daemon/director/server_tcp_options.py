@@ -14,7 +14,7 @@ from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.fullnat.synproxy import MSS_LIMITS
 from lvskeeper.health.spec import TcpOffer
 from lvskeeper.ipvs.types import DestKey, ServiceKey
-from lvskeeper.observe.events.fullnat import SynProxyMismatch
+from lvskeeper.observe.events.syn_cookies import SynProxyMismatch
 from lvskeeper.observe.logs.render import Emit
 
 _TOO_HIGH: Final = "clients may send more than the server has room for"

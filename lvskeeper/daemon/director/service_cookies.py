@@ -14,7 +14,7 @@ from lvskeeper.daemon.director.xdp_answers import XdpAnswers
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec, XdpMode
 from lvskeeper.fullnat.synproxy import Floods
 from lvskeeper.kernel.network.xdp_cookies import Answer
-from lvskeeper.observe.events import fullnat as events
+from lvskeeper.observe.events import syn_cookies as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.views import CookiesView
 from lvskeeper.units import format_duration

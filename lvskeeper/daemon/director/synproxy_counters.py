@@ -7,7 +7,7 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.fullnat.counters import Snapshot, growth, snapshot
 from lvskeeper.fullnat.flood import FloodEnded, FloodNews, FloodStarted, FloodWatch
 from lvskeeper.kernel.nft.synproxy_stats import read_counters
-from lvskeeper.observe.events import fullnat as events
+from lvskeeper.observe.events import syn_cookies as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
 

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from math import inf
 from typing import Final, TypeAlias, final
 
-from lvskeeper.observe.events import fullnat as events
+from lvskeeper.observe.events import state_sync as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
 

@@ -15,7 +15,7 @@ from lvskeeper.fullnat.toa import ServerPlace, ToaTables
 from lvskeeper.ipvs.types import Family, Forward, ServiceKey
 from lvskeeper.kernel.toa.director import HOOK, DirectorPrograms
 from lvskeeper.kernel.toa.prepare import TOA, pins_of
-from lvskeeper.observe.events import fullnat as events
+from lvskeeper.observe.events import programs as events
 from lvskeeper.observe.logs.render import Emit
 
 _MARKER: Final = "toa"

@@ -14,7 +14,7 @@ from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.network.rtnetlink_codec import Link
 from lvskeeper.kernel.network.xdp_cookies import Answer, XdpCookies
 from lvskeeper.kernel.toa.prepare import SYN_COOKIES, pins_of
-from lvskeeper.observe.events import fullnat as events
+from lvskeeper.observe.events import syn_cookies as events
 from lvskeeper.observe.logs.render import Emit
 
 _MAC_SIZE: Final = 6

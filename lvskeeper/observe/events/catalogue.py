@@ -378,6 +378,9 @@ def catalogue() -> tuple[type[Event], ...]:
     import lvskeeper.observe.events.health
     import lvskeeper.observe.events.notify
     import lvskeeper.observe.events.operator
+    import lvskeeper.observe.events.programs
+    import lvskeeper.observe.events.state_sync
+    import lvskeeper.observe.events.syn_cookies
     import lvskeeper.observe.events.vips
     import lvskeeper.observe.events.vrrp  # noqa: F401 - see above
 

@@ -4,9 +4,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from lvskeeper.observe.events.catalogue import SysctlWrong, UpkeepFailed
-from lvskeeper.observe.events.fullnat import (
+from lvskeeper.observe.events.fullnat import LocalAddressFailed
+from lvskeeper.observe.events.programs import (
     FastPathUnavailable,
-    LocalAddressFailed,
     ProxyProtocolUnavailable,
     ToaUnavailable,
 )

@@ -39,7 +39,7 @@ from lvskeeper.kernel.conntrack.conntrackd import Conntrackd
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.takeover_hold import HoldSwitch
 from lvskeeper.kernel.system.programs import find_program
-from lvskeeper.observe.events import fullnat as fullnat_events
+from lvskeeper.observe.events import state_sync as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.status.views import StateSyncView
 from lvskeeper.units import parse_address
@@ -161,7 +161,7 @@ async def both(pair: Pair, **more: Any) -> AsyncIterator[dict[str, Side]]:
     sides = {name: Side(pair, name, **more) for name in ("a", "b")}
     try:
         await until(
-            lambda: all(side.reported(fullnat_events.StateSyncPeerFound) for side in sides.values())
+            lambda: all(side.reported(events.StateSyncPeerFound) for side in sides.values())
         )
         yield sides
     finally:
@@ -203,12 +203,12 @@ def test_connections_of_all_kinds_survive_a_fail_over_and_the_fail_back(
             pair.serve_by("b")
             with pair.inside("b"):
                 sides["b"].keeper.follow(active=True)
-            (took_over,) = sides["b"].reported(fullnat_events.StateSyncTookOver)
+            (took_over,) = sides["b"].reported(events.StateSyncTookOver)
             assert (took_over.own, took_over.hold, took_over.doubts) == (0, "3.0 s", "")
             # The connections of the sync link count too.
             assert len(flows) <= took_over.known <= len(flows) + 3
             assert await survivors() == len(flows)
-            await until(lambda: sides["b"].reported(fullnat_events.StateSyncHoldEnded))
+            await until(lambda: sides["b"].reported(events.StateSyncHoldEnded))
             await until(lambda: "state_sync_peer_lost" in sides["b"].names)
             pair.replace("a")
             sides["a"] = Side(pair, "a")
@@ -230,9 +230,7 @@ def test_a_conntrackd_that_runs_is_adopted(pair: Pair) -> None:
             await sides["a"].leave()
             sides["a"] = Side(pair, "a")
             await until(lambda: sides["a"].names)
-            assert [one.how for one in sides["a"].reported(fullnat_events.StateSyncStarted)] == [
-                "adopted"
-            ]
+            assert [one.how for one in sides["a"].reported(events.StateSyncStarted)] == ["adopted"]
             assert sides["a"].process() == before
 
     run(work())
@@ -324,7 +322,7 @@ def test_a_big_table_is_taken_as_own(pair: Pair) -> None:
         try:
             await until(lambda: side.keeper.view(0.0) and side.view.age is not None)
             await until(lambda: side.view.own >= 10_000)
-            assert side.reported(fullnat_events.StateSyncStarted)
+            assert side.reported(events.StateSyncStarted)
         finally:
             await side.stop()
 
@@ -433,8 +431,8 @@ def test_a_connection_whose_entry_comes_late_lives_where_its_packets_are_held(
                 assert not any(await asyncio.gather(*alive))
             os.kill(sides["b"].process(), signal.SIGCONT)
             assert await asyncio.gather(*alive) == [held] * len(flows)
-            await until(lambda: sides["b"].reported(fullnat_events.StateSyncHoldEnded))
-            (ended,) = sides["b"].reported(fullnat_events.StateSyncHoldEnded)
+            await until(lambda: sides["b"].reported(events.StateSyncHoldEnded))
+            (ended,) = sides["b"].reported(events.StateSyncHoldEnded)
             assert (ended.servers > 0, ended.clients > 0) == (held, held)
             for flow in flows:
                 await flow.close()
@@ -473,24 +471,24 @@ def test_it_reports_whether_a_fail_over_would_keep_connections(
 
     async def work() -> None:
         async with both(pair) as sides:
-            await until(lambda: sides["a"].reported(fullnat_events.StateSyncKeeps))
-            assert not sides["a"].reported(fullnat_events.StateSyncCuts)
+            await until(lambda: sides["a"].reported(events.StateSyncKeeps))
+            assert not sides["a"].reported(events.StateSyncCuts)
             sides["a"].keeper.report()
             view = sides["a"].view
             assert (view.keeps, view.peer, view.running, view.active) == (True, True, True, None)
             assert view.age is not None
             assert view.age < PATIENCE
             assert view.link == f"{SYNC_DEVICE} {SYNC['a']} to {SYNC['b']}"
-            (report,) = sides["a"].reported(fullnat_events.StateSyncReport)
+            (report,) = sides["a"].reported(events.StateSyncReport)
             assert (report.keeps, report.peer, report.serves) == ("yes", "yes", "unknown")
             await sides["b"].leave()
             os.kill(sides["b"].process(), signal.SIGKILL)
-            await until(lambda: sides["a"].reported(fullnat_events.StateSyncCuts))
-            (cuts,) = sides["a"].reported(fullnat_events.StateSyncCuts)
+            await until(lambda: sides["a"].reported(events.StateSyncCuts))
+            (cuts,) = sides["a"].reported(events.StateSyncCuts)
             assert sides["a"].view.doubts == (cuts.reasons,) == (Doubt.SILENT,)
             assert not sides["a"].view.keeps
             sides["b"] = Side(pair, "b")
-            await until(lambda: len(sides["a"].reported(fullnat_events.StateSyncKeeps)) == 2)
+            await until(lambda: len(sides["a"].reported(events.StateSyncKeeps)) == 2)
 
     run(work())
 
@@ -606,11 +604,9 @@ def test_an_external_conntrackd_is_watched_and_left_alone(pair: Pair) -> None:
             await sides["a"].leave()
             watcher = Side(pair, "a", "watcher")
             watcher.keeper.configure(StateSyncSpec(external=True, socket=str(path)))
-            await until(lambda: watcher.reported(fullnat_events.StateSyncPeerFound))
+            await until(lambda: watcher.reported(events.StateSyncPeerFound))
             await watcher.stop()
-            assert [one.how for one in watcher.reported(fullnat_events.StateSyncStarted)] == [
-                "external"
-            ]
+            assert [one.how for one in watcher.reported(events.StateSyncStarted)] == ["external"]
             assert sides["a"].process() == process
 
     run(work())

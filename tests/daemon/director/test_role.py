@@ -48,7 +48,8 @@ from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.network.addresses import AddressOutcome, add_addresses
 from lvskeeper.kernel.network.netlink import NetlinkSocket
 from lvskeeper.kernel.nft.guard_table import RulesetGuard
-from lvskeeper.observe.events.fullnat import OptionsPassedOver, SynCounters
+from lvskeeper.observe.events.fullnat import OptionsPassedOver
+from lvskeeper.observe.events.syn_cookies import SynCounters
 from lvskeeper.observe.status.views import DirectorView
 
 pytestmark = pytest.mark.root

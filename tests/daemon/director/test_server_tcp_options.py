@@ -13,7 +13,7 @@ from lvskeeper.daemon.specs.director import (
 )
 from lvskeeper.health.spec import TcpOffer
 from lvskeeper.ipvs.types import DestKey, Family, Forward, Protocol, ServiceKey
-from lvskeeper.observe.events.fullnat import SynProxyMismatch
+from lvskeeper.observe.events.syn_cookies import SynProxyMismatch
 from lvskeeper.units import parse_address
 
 if TYPE_CHECKING:

@@ -21,7 +21,7 @@ from lvskeeper.daemon.specs.director import (
 from lvskeeper.fullnat.flood import END_AFTER
 from lvskeeper.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.kernel.nft.synproxy_stats import read_counters
-from lvskeeper.observe.events.fullnat import SynCounters, SynFloodEnded, SynFloodStarted
+from lvskeeper.observe.events.syn_cookies import SynCounters, SynFloodEnded, SynFloodStarted
 from lvskeeper.units import parse_address
 
 if TYPE_CHECKING:

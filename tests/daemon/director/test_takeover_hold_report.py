@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from lvskeeper.daemon.director.takeover_hold_report import Held, TakeoverHoldReport
-from lvskeeper.observe.events.fullnat import StateSyncHoldEnded
+from lvskeeper.observe.events.state_sync import StateSyncHoldEnded
 
 if TYPE_CHECKING:
     from lvskeeper.observe.events.event import Event
