@@ -641,3 +641,9 @@ async def test_connections_outlive_reloads_and_deaths_and_nothing_stays_behind(s
     await site.run(f"{python} -m lvskeeper cleanup --run-dir {daemon.run_dir}")
     assert await filters() == 0
     assert not list(daemon.run_dir.glob("fast_path*"))
+    # Removing the package only stops the daemon.
+    await asyncio.to_thread(daemon.start)
+    assert await filters() == 2
+    assert await asyncio.to_thread(daemon.stop) == 0
+    assert await filters() == 0
+    assert not list(daemon.run_dir.glob("fast_path*"))
