@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
+from collections.abc import Set as AbstractSet
 from pathlib import Path
 from typing import Final, Generic, Protocol, TypeVar, final
 
@@ -130,21 +131,25 @@ class AttachedPrograms(Generic[L]):
             if not self._filled:
                 await asyncio.to_thread(self._fill, self.loaded)
                 self._filled = True
+            # Only what each look repeats counts: a slow load must not delay the next repair.
+            looking = time.monotonic()
             devices = await self._find_devices(self._servers)
-            await self._place(self.loaded.filters(), devices - self._unneeded)
+            there = await asyncio.to_thread(attached_devices, self._hook)
+            cost = time.monotonic() - looking
+            await self._place(self.loaded.filters(), devices - self._unneeded, there)
         except OperatorError as error:
             self._due = started + RETRY_INTERVAL
             before, self.problem = self.problem, error
             if before is None or before.message != error.message:
                 self._emit(self._unavailable(error.message, error.hint))
             return
-        now = time.monotonic()
-        self._due = now + max(ROUTES_INTERVAL, (now - started) / ROUTES_SHARE)
+        self._due = time.monotonic() + max(ROUTES_INTERVAL, cost / ROUTES_SHARE)
         self.problem = None
 
-    async def _place(self, filters: Filters, devices: frozenset[int]) -> None:
-        """Attach *filters* to *devices* only."""
-        there = await asyncio.to_thread(attached_devices, self._hook)
+    async def _place(
+        self, filters: Filters, devices: frozenset[int], there: AbstractSet[int]
+    ) -> None:
+        """Attach *filters* to *devices* only; now they are at the devices *there*."""
         if missing := devices - (there & self._devices):
             self._marker.touch()
             refused = await asyncio.to_thread(attach, self._hook, filters, missing)
