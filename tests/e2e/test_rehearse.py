@@ -57,11 +57,21 @@ class Pair:
         self.site.wait_for_holders(*(HOSTS[name] for name in nodes))
 
     def script(self, *nodes) -> dict:
-        flags = [self.folder / f"{name}.failed" for name in nodes]
+        flags = {name: self.folder / f"{name}.failed" for name in nodes}
+
+        def fail() -> None:
+            # The backup first. The scripts do not run in step, and a backup whose script is the
+            # later one rightly takes over until that has failed too.
+            if "there" in flags:
+                since = time.monotonic()
+                flags["there"].touch()
+                self.site.wait("FAULT", who=THEIRS, since=since)
+            flags["here"].touch()
+
         return self.compare(
             f"script up fails on {'both' if len(nodes) > 1 else nodes[0]}",
-            lambda: [flag.touch() for flag in flags],
-            lambda: [flag.unlink() for flag in flags],
+            fail,
+            lambda: [flag.unlink() for flag in flags.values()],
         )
 
     def link(self) -> dict:
