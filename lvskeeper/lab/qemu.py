@@ -127,6 +127,9 @@ class Vm:
         agent = [os.path.realpath(sys.executable), "-I", "-S", guest.__file__]
         port = str(self._folder / "port")
         qemu = [
+            # Each serial device has one port. With the default of 31, qemu polls over 400
+            # descriptors at each turn of its loop.
+            "-global virtio-serial-device.max_ports=2",
             f"-chardev socket,id=lab,path={port}",
             "-device virtio-serial-pci,id=labserial",
             f"-device virtserialport,bus=labserial.0,chardev=lab,name={guest.PORT}",
