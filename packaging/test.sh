@@ -6,6 +6,8 @@
 # A layer that cannot run is counted as skipped, with its reason.
 set -uo pipefail
 cd "$(dirname "$0")/.."
+# The VM reads the tests that pytest has compiled on the host; it would take long to do that again
+unset PYTHONDONTWRITEBYTECODE
 python=.venv/bin/python
 pytest=("$python" -m pytest -p no:cacheprovider --durations 40 --durations-min 5)
 # Half of them for tests that wait for timers, half for those that compute (tests/conftest.py)
