@@ -21,7 +21,7 @@ from lvskeeper.cli import handover, orders
 from lvskeeper.cli.client import Client
 from lvskeeper.cli.main import main
 from lvskeeper.cli.orders import duration
-from lvskeeper.daemon.director import reconciler
+from lvskeeper.daemon.director import upkeep
 from lvskeeper.daemon.director.role import DirectorRole
 from lvskeeper.daemon.ipc.channel import Channel
 from lvskeeper.errors import ExitStatus, OperatorError
@@ -258,7 +258,7 @@ async def test_a_wait_goes_on_in_the_next_life_of_director_and_daemon(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(orders, "LOOK", 0.05)
-    monkeypatch.setattr(reconciler, "OVERRIDE_INTERVAL", 0.2)
+    monkeypatch.setattr(upkeep, "OVERRIDE_INTERVAL", 0.2)
     busy(tmp_path).touch()
     text, place = configuration(*PORTS), ["--run-dir", str(tmp_path)]
     async with listening(*PORTS):

@@ -1,12 +1,12 @@
-"""Keeps the director's part of the kernel as configured: applies, checks and removes it.
+"""Keeps the director's part of the kernel as configured: applies, updates and removes it.
 
-Each component manages one thing. This module decides in which order they act, and when each checks
-its part.
+Each component manages one thing. This module decides in which order they act. When each checks its
+part is in :mod:`lvskeeper.daemon.director.upkeep`.
 """
 
 import asyncio
 import time
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable
 from collections.abc import Set as AbstractSet
 from functools import partial
 from pathlib import Path
@@ -17,17 +17,17 @@ from lvskeeper.daemon.director.announced_addresses import AnnouncedAddresses
 from lvskeeper.daemon.director.client_access import ClientAccess
 from lvskeeper.daemon.director.client_resets import ClientResets
 from lvskeeper.daemon.director.config_warnings import config_warnings, online_cpus
-from lvskeeper.daemon.director.conntrack_sync import STATE_SYNC_INTERVAL, ConntrackSync
-from lvskeeper.daemon.director.fast_path import COUNT_INTERVAL, FastPath
-from lvskeeper.daemon.director.firewalls import FIREWALL_INTERVAL, Firewalls
+from lvskeeper.daemon.director.conntrack_sync import ConntrackSync
+from lvskeeper.daemon.director.fast_path import FastPath
+from lvskeeper.daemon.director.firewalls import Firewalls
 from lvskeeper.daemon.director.health_loop import HealthLoop
 from lvskeeper.daemon.director.ipvs_sync import IpvsSync
-from lvskeeper.daemon.director.ipvs_table import DRIFT_BUDGET, IpvsTable, Outcome
-from lvskeeper.daemon.director.lip_usage import CAPACITY_INTERVAL, LipUsageMonitor, wanted_entries
+from lvskeeper.daemon.director.ipvs_table import IpvsTable, Outcome
+from lvskeeper.daemon.director.lip_usage import LipUsageMonitor, wanted_entries
 from lvskeeper.daemon.director.local_addresses import LocalAddresses
 from lvskeeper.daemon.director.nft_ruleset import NftRuleset
 from lvskeeper.daemon.director.notifications import DirectorNotifier
-from lvskeeper.daemon.director.overrides import OVERRIDE_INTERVAL, Overrides
+from lvskeeper.daemon.director.overrides import Overrides
 from lvskeeper.daemon.director.ownership import Ownership
 from lvskeeper.daemon.director.proxy_headers import ProxyHeaders
 from lvskeeper.daemon.director.refusal_reports import RefusalReports
@@ -36,7 +36,7 @@ from lvskeeper.daemon.director.server_tcp_options import ServerTcpOptions
 from lvskeeper.daemon.director.service_cookies import ServiceCookies
 from lvskeeper.daemon.director.shared_machine import own_entries
 from lvskeeper.daemon.director.state_file import StateFile
-from lvskeeper.daemon.director.synproxy_counters import LOOK_INTERVAL, SynproxyCounters
+from lvskeeper.daemon.director.synproxy_counters import SynproxyCounters
 from lvskeeper.daemon.director.sysctls import ManagedSysctls
 from lvskeeper.daemon.director.toa_programs import ToaPrograms
 from lvskeeper.daemon.director.vip_checks import VipChecks
@@ -60,30 +60,6 @@ from lvskeeper.observe.status.views import RefusalView
 from lvskeeper.probes.dns import load_reader
 from lvskeeper.units import format_address, format_duration
 
-LOOK_PAUSE: Final = 0.01
-"""Seconds between two checks of a ruleset that changes constantly."""
-DRIFT_INTERVAL: Final = 0.4
-"""Seconds between two checks of the kernel's tables; so a repair takes less than one second."""
-
-DRIFT_SHARE: Final = 0.2
-"""Largest share of one core for these checks; a big table is checked less often."""
-
-DRIFT_MOST: Final = 10.0
-"""Seconds. Longest pause between two checks.
-
-A check that took longer was stalled, or waited for a reload. And the watchdog would take a longer
-pause for a stuck director.
-"""
-
-SLOW_TURN: Final = 2.0
-"""Seconds between two checks of LIPs on devices, of sysctls, and of a refused guard."""
-
-STEP_INTERVAL: Final = 0.5
-"""Seconds between two looks at real servers in a ``slow_start``."""
-
-RESET_INTERVAL: Final = 0.25
-"""Seconds between two looks for servers whose clients must be reset."""
-
 SCRIPT_PATIENCE: Final = 5.0
 """Seconds that scripts have to end at a stop."""
 
@@ -105,14 +81,14 @@ class Reconciler:
         self._make_client = client
         state_file = StateFile(run_dir)
         left = state_file.load()
-        self._spec = DirectorSpec()
+        self.spec = DirectorSpec()
         self.table: IpvsTable | None = None
         """None while nothing in the kernel is needed."""
         self.nft_ruleset = NftRuleset(emit)
         self.access = ClientAccess(emit, state_dir)
         self.toa = ToaPrograms(emit, run_dir)
-        self._host = HostAddresses()
-        self._addresses = LocalAddresses(emit, self._host, left.addresses, self._note_addresses)
+        self.host = HostAddresses()
+        self.addresses = LocalAddresses(emit, self.host, left.addresses, self._note_addresses)
         self._notifier = DirectorNotifier(emit, post)
         self.sync = IpvsSync(emit)
         self.state_sync = ConntrackSync(emit, run_dir, held=self.nft_ruleset.held, ipvs=self.sync)
@@ -123,55 +99,27 @@ class Reconciler:
         self.lip_usage = LipUsageMonitor(emit)
         self.replies = ReplyWatch(emit)
         self._wanted_entries = 0
-        self._server_tcp_options = ServerTcpOptions(emit)
-        self.health = HealthLoop(self._on_effects, self._server_tcp_options.note, emit)
+        self.server_tcp_options = ServerTcpOptions(emit)
+        self.health = HealthLoop(self._on_effects, self.server_tcp_options.note, emit)
         self.refusal_reports = RefusalReports(self.health.on_refusal)
         self.vip_checks = VipChecks(emit, run_dir, self.health.use_marks)
         self.proxy_headers = ProxyHeaders(emit, run_dir)
         self.fast_path = FastPath(emit, run_dir)
-        self._at_devices = (self.toa, self.vip_checks, self.proxy_headers, self.fast_path)
+        self.at_devices = (self.toa, self.vip_checks, self.proxy_headers, self.fast_path)
         """All that have eBPF programs at devices."""
-        self._vips = VipPlacement(
-            emit, self._host, left.vips, self.health.rest, self._note_addresses
-        )
+        self.vips = VipPlacement(emit, self.host, left.vips, self.health.rest, self._note_addresses)
         self.overrides = Overrides(emit, run_dir)
         self.virtual_servers = VirtualServers(emit, self._notifier, self.overrides.book)
         self.client_resets = ClientResets(emit, self.virtual_servers)
-        self.announced = AnnouncedAddresses(emit, run_dir, self._vips, self.virtual_servers)
-        self._flush_wanted = asyncio.Event()
+        self.announced = AnnouncedAddresses(emit, run_dir, self.vips, self.virtual_servers)
+        self.flush_wanted = asyncio.Event()
         self.changing = asyncio.Lock()
         """Held while a new configuration or an order is applied."""
         self.retrying = Retrying(emit)
-        self._owned = Ownership(
-            state_file, left, addresses=self._addresses, vips=self._vips,
+        self.ownership = Ownership(
+            state_file, left, addresses=self.addresses, vips=self.vips,
             virtual_servers=self.virtual_servers, retrying=self.retrying,
         )  # fmt: skip
-        self.rounds = 0
-        """Number of completed table checks, for the watchdog."""
-
-    def tend(self) -> Iterator[Coroutine[object, object, None]]:
-        """Yield the tasks that run all the time."""
-        yield self._flush_forever()
-        yield self.vip_checks.explain_forever()
-        yield self.proxy_headers.examine_forever()
-        yield self._watch_table()
-        yield self._watch_ruleset()
-        yield self._watch_addresses()
-        yield from self.access.tend(self.retrying)
-        yield from self.fast_path.tend()
-        for interval, look in (
-            (SLOW_TURN, self._check_surroundings),
-            (LOOK_INTERVAL, self._count),
-            (COUNT_INTERVAL, self._count_fast_path),
-            (STEP_INTERVAL, self._take_steps),
-            (RESET_INTERVAL, self._reset_clients),
-            (SLOW_TURN, self._remove_unused_addresses),
-            (CAPACITY_INTERVAL, self._look_at_capacity),
-            (OVERRIDE_INTERVAL, self._look_at_overrides),
-            (FIREWALL_INTERVAL, self._look_at_firewalls),
-            (STATE_SYNC_INTERVAL, self.state_sync.look),
-        ):
-            yield self.retrying.repeat(interval, look)
 
     async def close(self) -> None:
         """Close all connections, and leave the kernel as it is."""
@@ -181,12 +129,12 @@ class Reconciler:
             )
         await self.client_resets.close()
         await self.health.close()
-        self._host.close()
+        self.host.close()
         await self._notifier.close(SCRIPT_PATIENCE)
         self.cookies.close()
         self.nft_ruleset.close()
         self.access.close()
-        for programs in self._at_devices:
+        for programs in self.at_devices:
             programs.close()
         self.refusal_reports.close()
         self.lip_usage.close()
@@ -207,8 +155,8 @@ class Reconciler:
             if server.forward is Forward.DR
         }
         if direct:
-            await self._host.refresh()
-        self.nft_ruleset.own = frozenset(filter(self._host.has, direct))
+            await self.host.refresh()
+        self.nft_ruleset.own = frozenset(filter(self.host.has, direct))
         await self.nft_ruleset.prepare(spec)
 
     async def apply(self, spec: DirectorSpec, table: IpvsTable) -> Outcome:
@@ -227,21 +175,23 @@ class Reconciler:
         await asyncio.to_thread(_get_ready, spec)
         traits = table.traits
         await self._set_kernel_options(spec, table)
-        await self._addresses.add(spec.pools)
-        await self._vips.prepare(spec)
+        await self.addresses.add(spec.pools)
+        await self.vips.prepare(spec)
         self._notifier.hold()
         time_slice = TimeSlice()
         async with self.health.hold():
-            leaving, changed = await self.virtual_servers.adopt(spec, table, self._owned.state.past)
-            self._spec = spec
+            leaving, changed = await self.virtual_servers.adopt(
+                spec, table, self.ownership.state.past
+            )
+            self.spec = spec
             self.overrides.follow(spec, asyncio.get_running_loop().time())
             await self.retrying.guarded("overrides", self.overrides.save)
-            self._server_tcp_options.follow(spec)
-            self.health.read_offers(wanted=self._server_tcp_options.wanted)
+            self.server_tcp_options.follow(spec)
+            self.health.read_offers(wanted=self.server_tcp_options.wanted)
             await time_slice.yield_if_used()
             # If the reload ends a pause of checks, it must end for the new pools, not for the old
             # ones.
-            follow = partial(self._vips.follow, spec, self.virtual_servers)
+            follow = partial(self.vips.follow, spec, self.virtual_servers)
             await self.health.replace(self.virtual_servers.pools, follow)
         keys = self._want_own(spec, table).union(*(item.keys for item in spec.virtual_servers))
         await time_slice.yield_if_used()
@@ -250,15 +200,15 @@ class Reconciler:
         )
         # What an earlier director left is owned, too. Remove nothing before the desired state is
         # known.
-        table.forget((table.owned | set(self._owned.state.services)) - keys)
+        table.forget((table.owned | set(self.ownership.state.services)) - keys)
         await time_slice.yield_if_used()
-        await self._owned.note(table)
+        await self.ownership.note(table)
         for item in leaving:
             self._notifier.leaving(item.spec, item.pool)
         await time_slice.yield_if_used()
         ready = await served(self.virtual_servers)
         await self._withdraw_cookies(self.nft_ruleset.serving - ready)
-        await self.retrying.guarded("virtual addresses", self._vips.withdraw)
+        await self.retrying.guarded("virtual addresses", self.vips.withdraw)
         if not table.traits.native_fullnat:
             await self.retrying.guarded("TOA", partial(self.toa.apply, spec))
         await self.retrying.guarded("PROXY protocol", partial(self.proxy_headers.add, spec))
@@ -267,22 +217,22 @@ class Reconciler:
         await self.retrying.guarded("PROXY protocol", partial(self.proxy_headers.settle, spec))
         self._notifier.release()
         await self.retrying.guarded("access rules", self.access.settle)
-        self._vips.hold(self.virtual_servers, table.unserved(keys))
-        await self.retrying.guarded("virtual addresses", self._vips.settle)
+        self.vips.hold(self.virtual_servers, table.unserved(keys))
+        await self.retrying.guarded("virtual addresses", self.vips.settle)
         for warning in config_warnings(spec, table.traits.dialect, online_cpus()):
             self._emit(warning)
         if not table.traits.native_fullnat:
-            self.nft_ruleset.measured = self._server_tcp_options.measured(spec)
+            self.nft_ruleset.measured = self.server_tcp_options.measured(spec)
             # Servers that came up meanwhile follow with the next results, after the table.
             ready = (ready & await served(self.virtual_servers)) - table.unserved(keys)
             await self.nft_ruleset.settle(spec, ready)
             await self.retrying.guarded("fast path", partial(self.fast_path.apply, spec))
-        await self._addresses.release_others(spec.pools, countable=not table.traits.native_fullnat)
+        await self.addresses.release_others(spec.pools, countable=not table.traits.native_fullnat)
         self.sync.configure(spec.sync)
         # If the kernel refuses the sync daemon, the services still work.
         await self.retrying.guarded("sync daemon", self.follow)
-        await self._owned.note_changes(table)
-        await self.retrying.guarded("firewalls", partial(self._examine_firewalls, at_once=True))
+        await self.ownership.note_changes(table)
+        await self.retrying.guarded("firewalls", partial(self.examine_firewalls, at_once=True))
         return outcome
 
     async def _set_kernel_options(self, spec: DirectorSpec, table: IpvsTable) -> None:
@@ -308,15 +258,15 @@ class Reconciler:
     def refusals(self) -> tuple[RefusalView, ...]:
         """What the kernel does not have as asked, besides the IPVS table."""
         events = (
-            *self._sysctls.refusals, *self._addresses.refusals, *self._vips.refusals,
-            *(one for programs in self._at_devices for one in programs.refusals()),
+            *self._sysctls.refusals, *self.addresses.refusals, *self.vips.refusals,
+            *(one for programs in self.at_devices for one in programs.refusals()),
             *self.retrying.failures,
         )  # fmt: skip
         if not events:
             return ()
         groups = {
             format_address(item.address): pool.name
-            for pool in self._spec.pools
+            for pool in self.spec.pools
             for item in pool.addresses
         }
         return tuple(view_refusals(events, groups))
@@ -327,7 +277,7 @@ class Reconciler:
 
     def _has_entries(self, spec: DirectorSpec) -> bool:
         """Return whether *spec* has entries for the kernel, or earlier ones are still there."""
-        left = self._owned.state
+        left = self.ownership.state
         owned = left.services or left.addresses or left.vips
         return bool(spec.virtual_servers or spec.pools or spec.sync or owned)
 
@@ -356,11 +306,11 @@ class Reconciler:
         return self.table
 
     def _note_addresses(self) -> None:
-        self._owned.note_addresses()
+        self.ownership.note_addresses()
 
     def _on_effects(self, name: str, effects: list[PoolEffect[DestKey]]) -> None:
         if self.virtual_servers.on_effects(name, effects):
-            self._flush_wanted.set()
+            self.flush_wanted.set()
         self.vip_checks.on_effects(name, self.virtual_servers.pool(name), effects)
         self.proxy_headers.on_effects(effects)
 
@@ -384,20 +334,20 @@ class Reconciler:
         await self.retrying.guarded("resets of clients", self.client_resets.spare)
         await self.virtual_servers.want(changed, table)
         keys = {key for item in changed for key in item.spec.keys}
-        self._vips.hold(changed, table.unserved(keys))
-        await self.retrying.guarded("virtual addresses", self._vips.withdraw)
+        self.vips.hold(changed, table.unserved(keys))
+        await self.retrying.guarded("virtual addresses", self.vips.withdraw)
         ready = await served(changed)
         await self._withdraw_cookies(keys - ready)
         outcome = await table.sync(keys)
-        self._vips.hold(changed, table.unserved(keys))
-        await self.retrying.guarded("virtual addresses", self._vips.settle)
+        self.vips.hold(changed, table.unserved(keys))
+        await self.retrying.guarded("virtual addresses", self.vips.settle)
         ready = (ready & await served(changed)) - table.unserved(keys)
         await self.retrying.guarded("SYN cookies", partial(self.nft_ruleset.admit, ready))
         if outcome.operations:
             took = format_duration(time.monotonic() - since)
             names = ", ".join(item.spec.name for item in changed)
             self._emit(HealthApplied(names, outcome.operations, outcome.refused, took))
-        await self._owned.note_health(changed)
+        await self.ownership.note_health(changed)
 
     async def follow(self) -> None:
         """Adjust the kernel's sync daemons to the configuration. Raises :class:`OperatorError`."""
@@ -415,13 +365,13 @@ class Reconciler:
         for item in self.virtual_servers.clear():
             self._notifier.leaving(item.spec, item.pool, stopping=True)
         await self.health.replace({})
-        self._spec = DirectorSpec()
+        self.spec = DirectorSpec()
         self.cookies.close()
         left: list[str] = []
         self.sync.configure(None)
         for work in (
-            self._vips.release, self.follow, self._remove_services,
-            *(programs.remove for programs in self._at_devices), self.nft_ruleset.remove,
+            self.vips.release, self.follow, self._remove_services,
+            *(programs.remove for programs in self.at_devices), self.nft_ruleset.remove,
             self.access.remove, self._remove_addresses,
         ):  # fmt: skip
             try:
@@ -434,106 +384,14 @@ class Reconciler:
 
     async def _remove_services(self) -> None:
         table = await self.open_table()
-        table.forget(table.owned | set(self._owned.state.services))
+        table.forget(table.owned | set(self.ownership.state.services))
         await table.sync()
-        await self._owned.save(table)
+        await self.ownership.save(table)
 
     async def _remove_addresses(self) -> None:
-        await self._addresses.remove_all()
+        await self.addresses.remove_all()
         if self.table is not None:
-            await self._owned.save(self.table)
-
-    async def _flush_forever(self) -> None:
-        """Apply the changes by health; results of one turn of the event loop form one batch."""
-        while True:
-            await self._flush_wanted.wait()
-            self._flush_wanted.clear()
-            await self.retrying.guarded("health", self.flush)
-
-    async def _watch_table(self) -> None:
-        """Check the table for drift; the more that costs, the less often."""
-        while True:
-            started = time.monotonic()
-            await self.retrying.guarded("table", self._check_table)
-            self.rounds += 1
-            cost = time.monotonic() - started
-            # A table that is read at once is small. If that took long, the event loop was slow.
-            rest = cost / DRIFT_SHARE if cost > DRIFT_BUDGET else DRIFT_INTERVAL
-            await asyncio.sleep(min(rest, DRIFT_MOST))
-
-    async def _check_table(self) -> None:
-        if self.table is not None:
-            await self.flush()
-            # A reload changes the table step by step, which is no drift, and checks all of it
-            # itself.
-            if self.changing.locked():
-                return
-            if accepted := await self.table.check_drift():
-                # Their SYN cookies may have waited for the kernel to accept them.
-                self.virtual_servers.return_changed(
-                    item for item in self.virtual_servers if not accepted.isdisjoint(item.spec.keys)
-                )
-            await self.replies.look()
-
-    async def _watch_ruleset(self) -> None:
-        """Check the ruleset after each reported change, and regularly without a report."""
-        while True:
-            await self.retrying.guarded("ruleset", self.nft_ruleset.check_drift)
-            await asyncio.sleep(LOOK_PAUSE)
-            await self.nft_ruleset.changed(DRIFT_INTERVAL)
-
-    async def _watch_addresses(self) -> None:
-        """Check the addresses of this host after each reported change."""
-        while True:
-            await self._host.changed()
-            await self.retrying.guarded("addresses", self._check_addresses)
-
-    async def _check_addresses(self) -> None:
-        self.cookies.update_xdp()
-        if self.table is not None and self.virtual_servers and not self.changing.locked():
-            for programs in self._at_devices:
-                programs.expect_change()
-            await self._addresses.add(self._spec.pools)
-            await self._vips.look()
-            await self._owned.note_changes(self.table)
-
-    async def _check_surroundings(self) -> None:
-        if self.table is None or self.changing.locked():
-            return
-        if self.sync.pending:
-            await self.retrying.guarded("sync daemon", self.follow)
-        if not self.virtual_servers:
-            # Without virtual servers nothing was adopted yet. If the first configuration was
-            # refused, a save would lose the state that an earlier director left.
-            return
-        await self.nft_ruleset.guard()
-        for programs in self._at_devices:
-            await programs.look()
-        self._sysctls.check(self._spec, self.table.traits, self._wanted_entries)
-        await self._addresses.add(self._spec.pools)
-        await self._vips.look()
-        if self._server_tcp_options.changed and not self.table.traits.native_fullnat:
-            async with self.changing:
-                self.nft_ruleset.measured = self._server_tcp_options.measured(self._spec)
-                await self.nft_ruleset.settle(self._spec, frozenset())
-        await self._owned.note_changes(self.table)
-
-    async def _reset_clients(self) -> None:
-        if self.table is not None:
-            await self.client_resets.look(self.table)
-
-    async def _take_steps(self) -> None:
-        if self.virtual_servers.take_steps(asyncio.get_running_loop().time()):
-            self._flush_wanted.set()
-
-    async def _count(self) -> None:
-        now = asyncio.get_running_loop().time()
-        self.counters.look(self._spec, now, self.cookies.answered_in_xdp())
-        await self.cookies.look(self._spec, now, flooded=self.counters.flooded)
-
-    async def _count_fast_path(self) -> None:
-        if self.table is not None:
-            await self.fast_path.count(self.table.client)
+            await self.ownership.save(self.table)
 
     async def _withdraw_cookies(self, keys: AbstractSet[ServiceKey]) -> None:
         async def withdraw() -> None:
@@ -542,59 +400,31 @@ class Reconciler:
 
         await self.retrying.guarded("SYN cookies", withdraw)
 
-    async def _look_at_capacity(self) -> None:
-        if self.table is not None:
-            await self.lip_usage.look(self._spec, self.table.client)
-
-    async def _look_at_firewalls(self) -> None:
-        if self.changing.locked():
-            return
-        await self._examine_firewalls()
-        if self.nft_ruleset.tracked is not self.firewalls.tracked:
-            async with self.changing:
-                await self._exempt()
-
-    async def _exempt(self) -> None:
+    async def exempt_from_tracking(self) -> None:
         """Let connection tracking skip DR and TUN services while firewalls may judge by it."""
         tracked, table = self.firewalls.tracked, self.table
         if self.nft_ruleset.tracked is tracked or table is None or table.traits.native_fullnat:
             return
-        await self.nft_ruleset.follow_firewalls(self._spec, tracked=tracked)
+        await self.nft_ruleset.follow_firewalls(self.spec, tracked=tracked)
 
-    async def _examine_firewalls(self, *, at_once: bool = False) -> None:
+    async def examine_firewalls(self, *, at_once: bool = False) -> None:
         """Find the rules that stop clients."""
         if self.table is None or not self.virtual_servers:
             return
-        await self.firewalls.look(self._spec, at_once=at_once)
+        await self.firewalls.look(self.spec, at_once=at_once)
         if at_once:
-            await self._exempt()
+            await self.exempt_from_tracking()
 
     def _track_connections(self, needed: bool) -> None:
         """Set the sysctl that plain NAT needs behind some firewalls."""
         if self._sysctls.firewalled is not needed and self.table is not None:
             self._sysctls.firewalled = needed
-            self._sysctls.check(self._spec, self.table.traits, self._wanted_entries)
+            self.check_sysctls()
 
-    async def _remove_unused_addresses(self) -> None:
-        before = self._addresses.owned
-        await self._addresses.remove_unused()
-        if (
-            self.table is not None
-            and self._addresses.owned != before
-            and not self.changing.locked()
-        ):
-            await self._owned.note(self.table)
-
-    async def _look_at_overrides(self) -> None:
-        if self.table is None or self.changing.locked():
-            return
-        async with self.changing:
-            now = asyncio.get_running_loop().time()
-            changed = await self.overrides.look(self.virtual_servers, self.table.client, now)
-            await self.virtual_servers.reorder(changed)
-            await self.retrying.guarded("overrides", self.overrides.save)
-        await self.flush()
-        await self.overrides.finish_drains()
+    def check_sysctls(self) -> None:
+        """Compare the sysctls with what the configuration needs."""
+        if self.table is not None:
+            self._sysctls.check(self.spec, self.table.traits, self._wanted_entries)
 
 
 def _get_ready(spec: DirectorSpec) -> None:

@@ -25,6 +25,7 @@ from lvskeeper.daemon.director.snapshot import (
     view_health,
 )
 from lvskeeper.daemon.director.tracked_services import TrackedServices
+from lvskeeper.daemon.director.upkeep import Upkeep
 from lvskeeper.daemon.ipc.bfd import MasterChanged, SessionChanged
 from lvskeeper.daemon.ipc.bfd_client import BfdClient
 from lvskeeper.daemon.ipc.channel import (
@@ -122,6 +123,7 @@ class DirectorRole:
         """
         self._channel = channel
         self._reconciler = Reconciler(emit, run_dir, client, self._post, state_dir or run_dir)
+        self._upkeep = Upkeep(self._reconciler)
         self._bfd = (
             BfdClient(asyncio.get_running_loop(), bfd, self._on_session)
             if bfd is not None
@@ -134,7 +136,7 @@ class DirectorRole:
         """Handle messages until the supervisor sends a stop or ends."""
         async with asyncio.TaskGroup() as tasks:
             self._tasks = tasks
-            works = (self._beat(), self._send_services(), *self._reconciler.tend())
+            works = (self._beat(), self._send_services(), *self._upkeep.tend())
             background = [tasks.create_task(work) for work in works]
             await self._receive()
             for task in background:
@@ -330,7 +332,7 @@ class DirectorRole:
         while True:
             table = self._reconciler.table
             good, total = self._reconciler.virtual_servers.count_up(table)
-            await self._send(Heartbeat(self._reconciler.rounds, good, total))
+            await self._send(Heartbeat(self._upkeep.rounds, good, total))
             await asyncio.sleep(BEAT_INTERVAL)
 
     async def _send_services(self) -> None:

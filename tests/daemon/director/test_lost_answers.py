@@ -114,9 +114,9 @@ async def sync_role(here: Site) -> AsyncIterator[tuple[Step, Step]]:
 async def test_a_lost_answer_changes_nothing_in_the_end(
     operation: Any, lost: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.director.reconciler.OVERRIDE_INTERVAL", 0.1)
-    monkeypatch.setattr("lvskeeper.daemon.director.reconciler.DRIFT_INTERVAL", 0.1)
-    monkeypatch.setattr("lvskeeper.daemon.director.reconciler.SLOW_TURN", 0.3)
+    monkeypatch.setattr("lvskeeper.daemon.director.upkeep.OVERRIDE_INTERVAL", 0.1)
+    monkeypatch.setattr("lvskeeper.daemon.director.upkeep.DRIFT_INTERVAL", 0.1)
+    monkeypatch.setattr("lvskeeper.daemon.director.upkeep.SLOW_TURN", 0.3)
     answers = LostAnswers(monkeypatch)
     async with site(FakeIpvs(MAINLINE), tmp_path) as here, operation(here) as steps:
         expected, needed = [state(here)], []
@@ -150,4 +150,4 @@ async def settled(here: Site, before: object) -> tuple[Any, ...]:
 
 
 def rounds(here: Site) -> int:
-    return here.director._reconciler.rounds
+    return here.director._upkeep.rounds

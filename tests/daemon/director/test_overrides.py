@@ -33,7 +33,7 @@ LOCAL = parse_address("127.0.0.1")
 
 @pytest.fixture(autouse=True)
 def often(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.director.reconciler.OVERRIDE_INTERVAL", 0.3)
+    monkeypatch.setattr("lvskeeper.daemon.director.upkeep.OVERRIDE_INTERVAL", 0.3)
 
 
 @pytest.fixture(autouse=True)

@@ -28,9 +28,9 @@ from support.fullnat_net import empty_namespace, run
 from lvskeeper.daemon.director.config_warnings import online_cpus
 from lvskeeper.daemon.director.health_loop import HealthLoop
 from lvskeeper.daemon.director.ipvs_table import IpvsTable, Outcome
-from lvskeeper.daemon.director.reconciler import Reconciler
 from lvskeeper.daemon.director.role import DirectorRole
 from lvskeeper.daemon.director.state_file import StateFile
+from lvskeeper.daemon.director.upkeep import Upkeep
 from lvskeeper.daemon.ipc.channel import (
     Failed,
     Report,
@@ -220,7 +220,7 @@ class Stalling(FakeIpvs):
 async def test_a_look_that_stood_still_does_not_put_the_next_one_off_for_long(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.director.reconciler.DRIFT_MOST", 0.5)
+    monkeypatch.setattr("lvskeeper.daemon.director.upkeep.DRIFT_MOST", 0.5)
     kernel = Stalling(MAINLINE)
     async with listening(*PORTS), site(kernel, tmp_path) as here:
         await here.applied(configuration(*PORTS))
@@ -313,7 +313,7 @@ async def test_local_addresses_and_sysctls_are_brought_back(
 async def test_a_flush_of_the_ruleset_by_another_program_is_repaired_on_its_notification(
     kernel: FakeIpvs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.director.reconciler.DRIFT_INTERVAL", 3600)
+    monkeypatch.setattr("lvskeeper.daemon.director.upkeep.DRIFT_INTERVAL", 3600)
     async with listening(*PORTS), site(kernel, tmp_path) as here:
         await here.applied(FULLNAT)
         before = run("nft -s list table inet lvskeeper")
@@ -327,7 +327,7 @@ async def test_a_flush_of_the_ruleset_by_another_program_is_repaired_on_its_noti
 async def test_a_guard_that_was_refused_is_tried_again_and_reported_once(
     kernel: FakeIpvs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.director.reconciler.SLOW_TURN", 0.05)
+    monkeypatch.setattr("lvskeeper.daemon.director.upkeep.SLOW_TURN", 0.05)
     tries: list[RulesetGuard] = []
     hold = RulesetGuard.hold
 
@@ -434,16 +434,16 @@ async def test_a_refused_first_configuration_forgets_no_owned_entry(
     async with site(kernel, tmp_path) as first:
         await first.applied(configuration(*PORTS))
     saved = StateFile(tmp_path).load()
-    monkeypatch.setattr("lvskeeper.daemon.director.reconciler.SLOW_TURN", 0.05)
-    looks: list[Reconciler] = []
-    look = Reconciler._check_surroundings
+    monkeypatch.setattr("lvskeeper.daemon.director.upkeep.SLOW_TURN", 0.05)
+    looks: list[Upkeep] = []
+    look = Upkeep._check_surroundings
 
-    async def noted(self: Reconciler) -> None:
+    async def noted(self: Upkeep) -> None:
         await look(self)
         looks.append(self)
 
     with monkeypatch.context() as patch:
-        patch.setattr(Reconciler, "_check_surroundings", noted)
+        patch.setattr(Upkeep, "_check_surroundings", noted)
         patch.setenv("PATH", "/nowhere")
         patch.setattr("lvskeeper.kernel.system.programs.SEARCH_PATH", "/nowhere")
         async with site(kernel, tmp_path) as second:
@@ -791,7 +791,7 @@ async def test_the_table_of_keepalived_is_kept_where_the_port_has_no_effect(
         }  # fmt: skip
         async with site(kernel, mine) as here:
             assert (await here.applied(text(PORTS[0], PORTS[0]))).operations == 0
-            await here.until(lambda: here.director._reconciler.rounds > 3)
+            await here.until(lambda: here.director._upkeep.rounds > 3)
             assert kernel.table == before
             assert not here.named("quorum_lost")
             assert not here.named("drift_repaired")

@@ -332,12 +332,12 @@ async def test_a_director_that_needs_no_address_does_not_load_pyroute2(
     monkeypatch.setattr(
         "lvskeeper.kernel.network.addresses._pyroute2", lambda: loads.append(None) or pyroute2
     )
-    monkeypatch.setattr("lvskeeper.daemon.director.reconciler.SLOW_TURN", 0.02)
+    monkeypatch.setattr("lvskeeper.daemon.director.upkeep.SLOW_TURN", 0.02)
     async with site(kernel, tmp_path) as here, listening(PORTS[0]):
         await here.applied(configuration(PORTS[0]))
         assert isinstance(here.director, DirectorRole)
-        turns = here.director._reconciler.rounds + 3
-        await here.until(lambda: here.director._reconciler.rounds >= turns)
+        turns = here.director._upkeep.rounds + 3
+        await here.until(lambda: here.director._upkeep.rounds >= turns)
         assert not loads
         await here.applied(configuration(PORTS[0], extra=BOUND))
         assert loads
