@@ -193,7 +193,10 @@ class Keepalived:
     def pid(self):
         """Return the process that runs the sessions."""
         file = self._folder / "bfd_pid"
-        wait_until(file.exists, "keepalived does not start", limit=PATIENCE)
+        # keepalived 2.3 creates the file empty, before it starts the process.
+        wait_until(
+            lambda: file.exists() and file.read_text(), "keepalived does not start", limit=PATIENCE
+        )
         return int(file.read_text())
 
     def log(self):
@@ -212,7 +215,7 @@ class Keepalived:
         """Kill all its processes, the parent first: it would start another child."""
         self._process.send_signal(signal.SIGSTOP)
         for kind in ("vrrp_", "bfd_"):
-            with contextlib.suppress(OSError):
+            with contextlib.suppress(OSError, ValueError):  # not started yet
                 os.kill(int((self._folder / f"{kind}pid").read_text()), signal.SIGKILL)
         self._process.kill()
         self._process.wait(PATIENCE)
