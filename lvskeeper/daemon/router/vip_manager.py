@@ -65,7 +65,7 @@ class VipManager:
         self._waiting: dict[str, asyncio.TimerHandle] = {}
         """Timers of delayed restorations."""
         self._tried: dict[str, set[AddressName]] = {}
-        """The addresses that the kernel accepted for each owner at the last :meth:`retry`."""
+        """The addresses that the kernel accepted for each owner at the last attempt."""
         self._route_look: asyncio.TimerHandle | None = None
         self._fence: asyncio.TimerHandle | None = None
 
@@ -175,6 +175,8 @@ class VipManager:
         if not wanted and owner not in self._installer.held:
             return None
         result = self._installer.hold(owner, wanted, own=runtime.config.spec.owner)
+        # The notification of an IPv6 address comes later; until then it seems to be missing.
+        self._tried[owner] = set() if result.refusals else {each.name for each in wanted.addresses}
         fault = self._judge(owner, result.refusals)
         if fault is None or fault.kind is not FaultKind.REFUSED:
             self._in_place.add(owner)

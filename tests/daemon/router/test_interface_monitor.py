@@ -20,12 +20,14 @@ from lvskeeper.daemon.router.interface_monitor import SETTLE, InterfaceMonitor
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec, VmacSpec
 from lvskeeper.kernel.network.netlink import NETLINK_ROUTE, KernelSocket
 from lvskeeper.kernel.network.rtnetlink import RouteClient
+from lvskeeper.kernel.network.rtnetlink_monitor import RouteMonitor
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.vips import VipRefused
 from lvskeeper.units import parse_address
 from lvskeeper.vrrp import effects as fx
+from lvskeeper.vrrp.announce import Announcement
 from lvskeeper.vrrp.spec import InstanceSpec
 from lvskeeper.vrrp.states import State
 from lvskeeper.vrrp.types import InstanceKey
@@ -97,6 +99,11 @@ class Router:
 
     def has_reported(self, kind: type[Event]) -> bool:
         return any(isinstance(event, kind) for event in self.events)
+
+    def record_announcements(self, monkeypatch: pytest.MonkeyPatch) -> list[Announcement]:
+        announced: list[Announcement] = []
+        monkeypatch.setattr(self.driver.garp_sender, "announce", announced.extend)
+        return announced
 
     def shows(self, text: str) -> bool:
         return text in self.host.run(["ip", "address", "show", "dev", VMAC.name]).stdout
@@ -175,8 +182,25 @@ async def test_what_cannot_be_held_at_a_take_over_is_held_at_the_next_upkeep(
         assert it.driver.state(one.spec.key) is State.MASTER
         assert not it.shows("192.0.2.100/32")
         it.line.cut = False
+        announced = it.record_announcements(monkeypatch)
         it.guard.upkeep()
         assert it.shows("192.0.2.100/32")
+        assert announced
+
+
+async def test_an_upkeep_before_the_notification_of_a_take_over_announces_nothing_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with router(tmp_path, monkeypatch) as it:
+        one = config()
+        it.begin(one)
+        # The kernel reports a new IPv6 address a moment after it has accepted it.
+        monkeypatch.setattr(RouteMonitor, "drain", lambda _: [])
+        await until(lambda: it.driver.state(one.spec.key) is State.MASTER)
+        await asyncio.sleep(INTERVAL)  # the burst ends
+        announced = it.record_announcements(monkeypatch)
+        it.guard.upkeep()
+        assert announced == []
 
 
 async def test_an_address_that_a_dhcp_client_renews_moves_nothing(
