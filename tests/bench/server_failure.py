@@ -230,6 +230,9 @@ def director(lab: Laboratory, who: str, services: list[Service], folder: Path) -
 
 def column(who: str) -> dict[Service, dict[str, str]]:
     """Measure all services that *who* can serve, at the same time."""
+    # Each thread that waits for the interpreter wakes up at this interval. With the default,
+    # hundreds of them take all processors of an emulated machine from the director.
+    sys.setswitchinterval(1.0)
     services = [one for one in SERVICES if who != "keepalived" or one.kind != "FNAT"]
     with tempfile.TemporaryDirectory() as name, flat_network(3) as lab:
         folder = Path(name)
