@@ -169,6 +169,7 @@ def owners(folder: Path) -> None:
     mine = ("state MASTER",)
     we_own = Duel("we_own", 1, 255, 100, here=mine)
     they_own = Duel("they_own", 2, 100, 255, there=("state MASTER",))
+    # A long interval, so that a regular advert rarely crosses the first one of keepalived.
     last_word = Duel("last_word", 5, 100, 200, interval=1, here=("higher_prio_send_advert",))
     no_word = Duel("no_word", 6, 100, 200, interval=1, here=("higher_prio_send_advert no",))
     their_word = Duel("their_word", 7, 200, 100, there=("higher_prio_send_advert",))
@@ -201,11 +202,7 @@ def owners(folder: Path) -> None:
 def _expect_words(pair: Match, duel: Duel, count: int) -> None:
     """Expect *count* adverts of lvskeeper after the first advert of the stronger router."""
     first, _ = pair.adverts(duel, THEIRS)[0]
-    later = [at for at, _ in pair.adverts(duel, OWN, since=first)]
-    before = max(at for at, _ in pair.adverts(duel, OWN) if at < first)
-    # A regular advert that was due just then may have crossed theirs.
-    due = bool(later) and later[0] - before > 0.9 * duel.interval
-    assert len(later) in {count, count + due}
+    assert len(pair.adverts(duel, OWN, since=first)) == count
 
 
 def two_owners(folder: Path) -> None:
