@@ -131,7 +131,7 @@ class AttachedPrograms(Generic[L]):
             if not self._filled:
                 await asyncio.to_thread(self._fill, self.loaded)
                 self._filled = True
-            # Only what each look repeats counts: a slow load must not delay the next repair.
+            # Time only the search, so that a slow load does not delay the next repair.
             looking = time.monotonic()
             devices = await self._find_devices(self._servers)
             there = await asyncio.to_thread(attached_devices, self._hook)
@@ -149,7 +149,7 @@ class AttachedPrograms(Generic[L]):
     async def _place(
         self, filters: Filters, devices: frozenset[int], there: AbstractSet[int]
     ) -> None:
-        """Attach *filters* to *devices* only; now they are at the devices *there*."""
+        """Attach *filters* to *devices* only. *there* are the devices that have them already."""
         if missing := devices - (there & self._devices):
             self._marker.touch()
             refused = await asyncio.to_thread(attach, self._hook, filters, missing)
