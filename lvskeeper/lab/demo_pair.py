@@ -214,6 +214,8 @@ class PairDemonstration:
             (seen.announced.at - mark, f"first gratuitous ARP: {VIP4} is at {new}"),
             (seen.answered - mark, f"first answer through {new}"),
         ]
+        if bfd:
+            lines.append((acted - mark, f"the cut is made: both links of {old} are down"))
         for at, text in sorted(lines):
             self.stage.say(f"   {at:+6.2f} s  {text}")
         for event in logged:
