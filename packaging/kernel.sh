@@ -62,7 +62,7 @@ if [ ! -e "$kernels/$version/boot/vmlinuz-$version" ]; then
     # Linux 7 comes in parts: linux-binary-VERSION, linux-modules-VERSION and linux-base-VERSION
     parts=$(own_apt apt-cache depends "$package" |
         awk -v end="-$version" '$1 == "Depends:" && index($2, end) { print $2 }')
-    # shellcheck disable=SC2086
+    # shellcheck disable=SC2086 # one word a package
     (cd $kernels/.new/package && own_apt apt-get download "$package" $parts 2>"$apt/log") ||
         give_up "$package did not come: $(head -n 1 "$apt/log")"
     for part in $kernels/.new/package/*.deb; do
