@@ -33,7 +33,7 @@ def run(machine: Machine, release: str, target: str) -> bool:
     """Run a target of make, report how it ended, and return whether it passed."""
     file, started = LOGS / f"{release}-{target}.log", time.monotonic()
     with file.open("w") as log:
-        status = machine.enter("make", "-C", "/root/lvskeeper", target, log=log)
+        status = machine.enter("env", "-C", "/root/lvskeeper", "make", target, log=log)
     last = (file.read_text().splitlines() or [""])[-1]
     print(f"{release} {target}: {'FAILED' if status else 'ok'}, "
           f"{(time.monotonic() - started) / 60:.0f} min, {file.relative_to(ROOT)}: {last}",
