@@ -20,15 +20,16 @@ TOOL = (
 
 CONNECTIONS = 1_000_000
 LIST_CONNECTIONS = """
-import resource, sys
+import sys, time
 from lvskeeper.cli.ipvs_tool import Tool
 from lvskeeper.cli.ipvs_kernel import Kernel
 from lvskeeper.ipvsadm import connections
 connections.PATH = sys.argv[1]
 Kernel.open = lambda self: None
 Tool("ipvsadm", Kernel(), sys.stdout, sys.stderr).run(["-Lnc"], ())
-used = resource.getrusage(resource.RUSAGE_SELF)
-print(used.ru_utime + used.ru_stime, used.ru_maxrss / 1024, file=sys.stderr)
+# Not ru_maxrss, which starts at the size of the parent process
+peak = open("/proc/self/status").read().split("VmHWM:")[1].split()[0]
+print(time.process_time(), int(peak) / 1024, file=sys.stderr)
 """
 
 RUNS = 20
