@@ -6,6 +6,7 @@ half a second later. The first server of each service fails just after one of it
 """
 
 import contextlib
+import os
 import signal
 import socket
 import subprocess
@@ -130,19 +131,28 @@ class Clients:
     """Seconds from a request to its answer, with all errors in between."""
     waiting: dict[int, float] = field(default_factory=dict)
     """By client: when it began to ask."""
+    late: float = 0.0
+    """Seconds by which a client overslept at most. A busy machine lengthens the waits, too."""
     ended: bool = False
 
     def run(self, number: int) -> None:
         """Be one client, in a thread: asyncio would keep an emulated machine too busy."""
+        # Threads that share the interpreter cost less on one processor, and leave the rest free.
+        os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
         time.sleep(number * 2 * PAUSE / CLIENTS)
         while not self.ended:
             try:
                 self._visit(number)
             except OSError:
                 self.errors.append(number)
-                time.sleep(AFTER_ERROR)
+                self._rest(AFTER_ERROR)
             else:
-                time.sleep(PAUSE)
+                self._rest(PAUSE)
+
+    def _rest(self, seconds: float) -> None:
+        end = time.monotonic() + seconds
+        time.sleep(seconds)
+        self.late = max(self.late, time.monotonic() - end)
 
     def _visit(self, number: int) -> None:
         self.waiting.setdefault(number, time.monotonic())
@@ -150,7 +160,7 @@ class Clients:
             connection.settimeout(PATIENCE)
             connection.connect((VIPS4[self.service.alias], self.service.port))
             self.servers.append(self._ask(number, connection))
-            time.sleep(PAUSE)
+            self._rest(PAUSE)
             self._ask(number, connection)
 
     def _ask(self, number: int, connection: socket.socket) -> str:
@@ -204,7 +214,7 @@ def measure(service: Service, server: WebServer, ramp: float) -> dict[str, str]:
     clients.ended = True
     for thread in threads:
         thread.join()
-    return cells | {"returns": f"{max(shares):.0%}"}
+    return cells | {"returns": f"{max(shares):.0%}", "overslept": f"{clients.late:.1f} s"}
 
 
 @contextlib.contextmanager
@@ -255,9 +265,10 @@ def main() -> None:
     """Print the table."""
     columns = {who: column(who) for who in ("keepalived", "lvskeeper", "with the options")}
     print(f"     clients of {CLIENTS} with an error, longest wait; share of a server that returns")
+    print("     overslept: how late a client woke from a pause; waits can be too long by as much")
     print(f"     {'':16}" + "".join(f"{who:>18}" for who in columns))
     for service in SERVICES:
-        for row in ("refuses", "stops", "hangs", "returns"):
+        for row in ("refuses", "stops", "hangs", "returns", "overslept"):
             cells = (found.get(service, {}).get(row, "-") for found in columns.values())
             print(f"     {service.kind:6}{row:10}" + "".join(f"{cell:>18}" for cell in cells))
 
