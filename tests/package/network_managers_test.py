@@ -42,6 +42,9 @@ def booted(package: Path) -> Iterator[Machine]:
         machine.boot()
         # Without udev, both manage interfaces only if sysfs is read-only.
         machine.run("mount", "-o", "remount,bind,ro", "/sys")
+        # The manager adds it, as on a real machine. networkd 252 fails, and then hangs, if its
+        # address is there already without a broadcast address.
+        machine.run("ip", "address", "delete", "192.0.2.1/24", "dev", "eth0")
         yield machine
 
 
