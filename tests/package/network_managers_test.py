@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.debian_box import Machine
+from support.debian_box import Machine, host_release
 from support.packaged import CONFIG, FILE, UNIT, addresses, becomes_master, journal
 from support.waiting import wait_until
 
@@ -19,10 +19,12 @@ NETWORK = "[Match]\nName=eth0\n[Network]\nAddress=192.0.2.1/24\n"
 ROUTES = (
     "virtual_routes {\n198.51.100.0/24 dev eth0\n}\nvirtual_rules {\nfrom 192.0.2.10 table 7\n}\n"
 )
+# Without udev, networkd 252 sets up a link at its start before it has read the link's addresses.
+RECONFIGURE = " && networkctl reconfigure eth0" if host_release() == "bookworm" else ""
 MANAGERS = {
     "systemd-networkd": (
         f"printf '{NETWORK}' >/etc/systemd/network/10-lan.network",
-        "systemctl restart systemd-networkd",
+        f"systemctl restart systemd-networkd{RECONFIGURE}",
     ),
     "NetworkManager": (
         "nmcli connection add con-name lan type ethernet ifname eth0 ip4 192.0.2.1/24",
