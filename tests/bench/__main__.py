@@ -72,8 +72,7 @@ def main() -> int:
     cluster.main()
     module = ["env", f"PYTHONPATH={tests}", sys.executable, "-m"]
     status = run_where_ipvs_is([*module, "bench.server_failure"], Machine(timeout=1800))
-    # The limit only ends a VM that hangs. Counting takes about an hour on a slow machine.
-    machine = Machine(cpus=1, memory_mib=2048, icount=True, timeout=3 * 3600)
+    machine = Machine(cpus=1, memory_mib=2048, icount=True, timeout=3600)
     status |= run_where_ipvs_is([*module, "bench.counted"], machine)
     print(f"took {time.monotonic() - started:.0f} s")
     return status
