@@ -132,7 +132,7 @@ class Clients:
     waiting: dict[int, float] = field(default_factory=dict)
     """By client: when it began to ask."""
     late: float = 0.0
-    """Seconds by which a client overslept at most. A busy machine lengthens the waits, too."""
+    """The longest time in seconds that a client overslept; it shows how busy the machine was."""
     ended: bool = False
 
     def run(self, number: int) -> None:
@@ -265,7 +265,7 @@ def main() -> None:
     """Print the table."""
     columns = {who: column(who) for who in ("keepalived", "lvskeeper", "with the options")}
     print(f"     clients of {CLIENTS} with an error, longest wait; share of a server that returns")
-    print("     overslept: how late a client woke from a pause; waits can be too long by as much")
+    print("     overslept: the longest delay of a client after a pause; such delays add to waits")
     print(f"     {'':16}" + "".join(f"{who:>18}" for who in columns))
     for service in SERVICES:
         for row in ("refuses", "stops", "hangs", "returns", "overslept"):
