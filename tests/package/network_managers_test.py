@@ -19,7 +19,7 @@ NETWORK = "[Match]\nName=eth0\n[Network]\nAddress=192.0.2.1/24\n"
 ROUTES = (
     "virtual_routes {\n198.51.100.0/24 dev eth0\n}\nvirtual_rules {\nfrom 192.0.2.10 table 7\n}\n"
 )
-# Without udev, networkd 252 sets up a link at its start before it has read the link's addresses.
+# In this machine, which has no udev, a restart of networkd 252 alone removes no address.
 RECONFIGURE = " && networkctl reconfigure eth0" if host_release() == "bookworm" else ""
 MANAGERS = {
     "systemd-networkd": (
@@ -44,8 +44,8 @@ def booted(package: Path) -> Iterator[Machine]:
         machine.boot()
         # Without udev, both manage interfaces only if sysfs is read-only.
         machine.run("mount", "-o", "remount,bind,ro", "/sys")
-        # The manager adds it, as on a real machine. networkd 252 fails, and then hangs, if its
-        # address is there already without a broadcast address.
+        # The manager must add the address, as on a real machine. networkd 252 hangs if the
+        # address already exists without a broadcast address.
         machine.run("ip", "address", "delete", "192.0.2.1/24", "dev", "eth0")
         yield machine
 

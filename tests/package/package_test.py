@@ -212,7 +212,7 @@ def test_a_reload_fails_where_it_is_refused(booted: Machine) -> None:
 
 def test_a_daemon_that_is_killed_leaves_no_address_and_comes_back(booted: Machine) -> None:
     main = show(booted, "MainPID")
-    # systemd kills one process after the other, and the router could release the address between.
+    # systemd kills one process at a time. A router that still runs would release the address.
     booted.run("systemctl", "kill", "--kill-whom=all", "--signal=STOP", UNIT)
     booted.run("systemctl", "kill", "--kill-whom=all", "--signal=KILL", UNIT)
     wait_until(lambda: "192.0.2.10" not in addresses(booted), "it stayed", limit=30)
