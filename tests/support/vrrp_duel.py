@@ -30,6 +30,7 @@ from support.vrrp_net import (
 )
 from support.vrrp_watch import check_frames
 
+from lvskeeper.cli.client import Client
 from lvskeeper.lab.daemon import Daemon, LoggedEvent
 from lvskeeper.units import Address, format_address, parse_address
 from lvskeeper.vrrp.auth import Authentication, AuthKind
@@ -316,16 +317,12 @@ class Match:
         # A turn of the loop takes the time before it takes the packets
         assert expected - 0.01 < first - last < 2 * expected + SLACK, (duel.name, first - last)
 
-    def expect_burst(self, duel: Duel, *, after: float, once: bool = True) -> None:
+    def expect_burst(self, duel: Duel, *, after: float) -> None:
         """Check that our first advert since *after* is followed by one burst of announcements.
 
-        Unless it is to come *once*, more of them may follow, as they do where an advert of the old
-        master crossed our first one, or came while our addresses were added.
+        More of them may follow only if the daemon has read an advert since it became master.
         """
         (first, _), *_ = self.adverts(duel, OWN, since=after)
-        took, unit = self.events(duel, "vips_held")[-1].fields["took"].split()
-        began = first - float(took) * {"ms": 0.001, "s": 1.0}[unit]
-        once = once and not self.adverts(duel, THEIRS, since=began)
         repeat = AnnounceSpec().repeat
 
         def burst(vip: Address) -> list[float]:
@@ -341,7 +338,15 @@ class Match:
         )
         for vip in duel.vips:
             assert burst(vip)[0] < SLACK, (duel.name, burst(vip))
-            assert len(burst(vip)) == repeat or not once, (duel.name, burst(vip))
+            assert len(burst(vip)) == repeat or self._read_as_master(duel), (duel.name, burst(vip))
+
+    def _read_as_master(self, duel: Duel) -> bool:
+        # The wire does not show it: an advert can wait in the socket during the whole take-over.
+        router = Client(self.daemon.run_dir).snapshot().router
+        assert router is not None
+        (view,) = [one for one in router.instances if one.name == duel.name]
+        assert view.state == State.MASTER.value
+        return any(peer.age <= view.for_seconds for peer in view.peers)
 
     def check(self) -> None:
         """Check what holds in every story, once it is over."""

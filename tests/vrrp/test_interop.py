@@ -83,7 +83,7 @@ def _stand_still(pair: Match) -> None:
         assert pair.events(duel, "vrrp_lower_heard", state="MASTER"), duel.name
         assert pair.adverts(duel, THEIRS, since=now)[0][0] < thawed
         pair.expect_gap(duel, OWN, after=now, expected=duel.down(100))
-        pair.expect_burst(duel, after=thawed, once=False)
+        pair.expect_burst(duel, after=thawed)
 
 
 def theirs_is_stronger(folder: Path) -> None:
