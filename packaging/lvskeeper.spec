@@ -72,6 +72,7 @@ fi
 /usr/bin/lvskeeper
 /usr/lib/lvskeeper
 /usr/lib/systemd/system/lvskeeper.service
+/usr/lib/systemd/system/run-lvskeeper-bpf.mount
 /usr/lib/sysusers.d/lvskeeper.conf
 /usr/lib/tmpfiles.d/lvskeeper.conf
 /usr/lib/modules-load.d/lvskeeper.conf

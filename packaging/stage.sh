@@ -51,6 +51,7 @@ put 640 packaging/lvskeeper.conf /etc/lvskeeper/lvskeeper.conf
 put 644 packaging/systemd/lvskeeper.default /etc/default/lvskeeper
 put 644 packaging/systemd/lvskeeper.logrotate /etc/logrotate.d/lvskeeper
 put 644 packaging/systemd/lvskeeper.service /usr/lib/systemd/system/lvskeeper.service
+put 644 packaging/systemd/run-lvskeeper-bpf.mount /usr/lib/systemd/system/run-lvskeeper-bpf.mount
 put 644 packaging/systemd/lvskeeper.sysusers /usr/lib/sysusers.d/lvskeeper.conf
 put 644 packaging/systemd/lvskeeper.tmpfiles /usr/lib/tmpfiles.d/lvskeeper.conf
 put 644 packaging/systemd/lvskeeper.modules /usr/lib/modules-load.d/lvskeeper.conf
