@@ -50,3 +50,12 @@ class OperatorError(Exception):
 
     def __str__(self) -> str:
         return f"{self.message}\nhint: {self.hint}" if self.hint else self.message
+
+
+def for_operator(error: OperatorError | OSError) -> OperatorError:
+    """Return *error* as the operator must see it."""
+    if isinstance(error, OperatorError):
+        return error
+    reason = error.strerror or str(error) or type(error).__name__
+    status = ExitStatus.PERMISSION if isinstance(error, PermissionError) else ExitStatus.KERNEL
+    return OperatorError(f"{error.filename}: {reason}" if error.filename else reason, status=status)

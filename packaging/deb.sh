@@ -29,8 +29,8 @@ Version: $version
 Architecture: $architecture
 Maintainer: the authors of lvskeeper <lvskeeper@localhost>
 Installed-Size: $size
-Depends: python3 (>= $this), python3 (<< $next), iproute2, kmod, nftables, libpcre2-8-0, systemd | systemd-standalone-sysusers
-Recommends: ipvsadm, libbpf1, libnftables1
+Depends: python3 (>= $this), python3 (<< $next), iproute2, kmod, nftables, libbpf1, libpcre2-8-0, systemd | systemd-standalone-sysusers
+Recommends: ipvsadm, libnftables1
 Suggests: conntrackd, keepalived
 Section: net
 Priority: optional

@@ -7,7 +7,7 @@
 %global __requires_exclude_from ^/usr/lib/lvskeeper/.*$
 %global __provides_exclude_from ^/usr/lib/lvskeeper/.*$
 Name: lvskeeper
-Version: %(awk -F'"' '/^__version__/ {print $2}' %{_sourcedir}/lvskeeper/__init__.py)
+Version: %(/usr/bin/python3 %{_sourcedir}/packaging/version.py)
 Release: 1
 Summary: High availability for Linux Virtual Server
 License: Apache-2.0
@@ -34,6 +34,8 @@ END
 # The package ipvsadm keeps its own program: update-alternatives replaces no file
 update-alternatives --install /usr/sbin/ipvsadm ipvsadm /usr/lib/lvskeeper/bin/ipvsadm 10 >/dev/null 2>&1 || :
 if [ -d /run/systemd/system ]; then
+    # Version 0.1.0 may have pinned eBPF programs there
+    umount --quiet /run/lvskeeper/bpf 2>/dev/null || :
     systemd-tmpfiles --create lvskeeper.conf || :
     systemctl daemon-reload
 fi
@@ -52,7 +54,7 @@ if [ "$1" = 0 ]; then
 fi
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
     systemctl --quiet disable --now lvskeeper.service || :
-    umount --quiet /run/lvskeeper/bpf || :
+    systemctl --quiet stop lvskeeper-bpf.socket || :
 fi
 
 %postun
@@ -72,7 +74,9 @@ fi
 /usr/bin/lvskeeper
 /usr/lib/lvskeeper
 /usr/lib/systemd/system/lvskeeper.service
-/usr/lib/systemd/system/run-lvskeeper-bpf.mount
+/usr/lib/systemd/system/lvskeeper.service.wants
+/usr/lib/systemd/system/lvskeeper-bpf.socket
+/usr/lib/systemd/system/lvskeeper-bpf@.service
 /usr/lib/sysusers.d/lvskeeper.conf
 /usr/lib/tmpfiles.d/lvskeeper.conf
 /usr/lib/modules-load.d/lvskeeper.conf

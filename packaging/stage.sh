@@ -51,7 +51,11 @@ put 640 packaging/lvskeeper.conf /etc/lvskeeper/lvskeeper.conf
 put 644 packaging/systemd/lvskeeper.default /etc/default/lvskeeper
 put 644 packaging/systemd/lvskeeper.logrotate /etc/logrotate.d/lvskeeper
 put 644 packaging/systemd/lvskeeper.service /usr/lib/systemd/system/lvskeeper.service
-put 644 packaging/systemd/run-lvskeeper-bpf.mount /usr/lib/systemd/system/run-lvskeeper-bpf.mount
+put 644 packaging/systemd/lvskeeper-bpf.socket /usr/lib/systemd/system/lvskeeper-bpf.socket
+put 644 packaging/systemd/lvskeeper-bpf@.service /usr/lib/systemd/system/lvskeeper-bpf@.service
+# Also for an administrator's copy of an earlier lvskeeper.service
+mkdir -p "$stage/usr/lib/systemd/system/lvskeeper.service.wants"
+ln -s ../lvskeeper-bpf.socket "$stage/usr/lib/systemd/system/lvskeeper.service.wants/"
 put 644 packaging/systemd/lvskeeper.sysusers /usr/lib/sysusers.d/lvskeeper.conf
 put 644 packaging/systemd/lvskeeper.tmpfiles /usr/lib/tmpfiles.d/lvskeeper.conf
 put 644 packaging/systemd/lvskeeper.modules /usr/lib/modules-load.d/lvskeeper.conf

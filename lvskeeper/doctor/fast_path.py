@@ -7,7 +7,7 @@ from lvskeeper.daemon.director.fast_path import servers_of
 from lvskeeper.doctor.findings import Finding, Needs, ok, warning
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.types import Family
-from lvskeeper.kernel.network.device_programs import LOOPBACK, require_both_sides
+from lvskeeper.kernel.network.device_programs import LOOPBACK, require_room
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.kernel.toa.fast_path import (
@@ -34,7 +34,7 @@ def fast_path(needs: Needs) -> Iterator[Finding]:
     try:
         FastPathPrograms().close()
         devices = devices_with_addresses()
-        require_both_sides(devices)
+        require_room(devices)
         addresses = list(dict.fromkeys(server.address for _, server in servers))
         found = list(_ways(addresses[:MOST_ROUTES], devices))
     except OperatorError as error:

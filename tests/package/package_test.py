@@ -126,16 +126,6 @@ def test_it_is_ready_when_the_unit_has_started_and_runs_as_its_own_user(booted: 
     assert "VI_1" in booted.run("lvskeeper", "status").stdout
 
 
-def test_the_daemon_sees_the_programs_that_root_has_loaded(booted: Machine) -> None:
-    booted.install("libbpf1")
-    (booted.root / "etc/lvskeeper/more.conf").write_text("check_vip\n")
-    booted.run("systemctl", "restart", UNIT)
-    (booted.root / "etc/lvskeeper/more.conf").unlink()
-    as_daemon = ("nsenter", "-m", "-t", show(booted, "MainPID"), "setpriv", "--reuid=lvskeeper")
-    pins = booted.run(*as_daemon, "sh", "-c", "ls /run/lvskeeper/bpf/check_vip_*").stdout
-    assert "to_server" in pins.split()
-
-
 def test_doctor_finds_no_problem(booted: Machine) -> None:
     done = booted.run("lvskeeper", "doctor", "--listen", "1", check=False)
     assert done.returncode in {0, 1}, done.stdout

@@ -12,6 +12,7 @@ from support.paths import ROOT
 
 from lvskeeper.cli.main import COMMANDS, build_parser
 from lvskeeper.errors import ExitStatus
+from lvskeeper.kernel.system.bpf_loader import SOCKET, SOCKET_UNIT, obtain
 
 PACKAGING = ROOT / "packaging"
 UNIT = (PACKAGING / "systemd/lvskeeper.service").read_text()
@@ -29,13 +30,23 @@ def test_the_unit_gives_the_capabilities_that_the_tests_run_with() -> None:
 def test_the_unit_calls_commands_that_exist() -> None:
     calls = [*setting("ExecStart"), *setting("ExecReload"), *setting("ExecStopPost")]
     for call in calls:
-        if call.startswith("-+"):
-            assert re.fullmatch(r"-\+/usr/lib/lvskeeper/bin/python3 -I -m (\S+)( /?\S+){3}", call)
-            continue
         program, *words = call.removeprefix("-").split()
         assert program == "/usr/bin/lvskeeper"
         assert words[0] in COMMANDS
         build_parser(only=words[0]).parse_args([word for word in words if "$" not in word])
+
+
+def test_the_loader_listens_where_the_daemon_asks() -> None:
+    assert SOCKET_UNIT in " ".join(setting("Wants")).split()
+    listener = (PACKAGING / "systemd" / SOCKET_UNIT).read_text().splitlines()
+    assert f"ListenSequentialPacket={SOCKET}" in listener
+    assert f"SocketUser={setting('User')[0]}" in listener
+    loader = (PACKAGING / "systemd/lvskeeper-bpf@.service").read_text()
+    assert f" -m {obtain.__module__}\n" in loader
+
+
+def test_no_command_of_the_unit_runs_as_root() -> None:
+    assert not re.search(r"^Exec\w+=[-@:]*[+!]", UNIT, re.MULTILINE)
 
 
 def test_what_no_restart_mends_ends_it() -> None:

@@ -1,13 +1,16 @@
 """Keeps eBPF programs at the devices that lead to some of the real servers."""
 
 import asyncio
+import contextlib
+import os
 import time
 from collections.abc import Awaitable, Callable
 from collections.abc import Set as AbstractSet
 from pathlib import Path
 from typing import Final, Generic, Protocol, TypeVar, final
 
-from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.daemon.runtime.retry import Retrying
+from lvskeeper.errors import OperatorError, for_operator
 from lvskeeper.kernel.network.addresses import read_outgoing
 from lvskeeper.kernel.network.device_programs import (
     LOOPBACK,
@@ -16,6 +19,8 @@ from lvskeeper.kernel.network.device_programs import (
     attach,
     attached_devices,
     detach,
+    not_ethernet,
+    require_room,
 )
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.logs.render import Emit
@@ -38,6 +43,7 @@ class _Loaded(Protocol):
 
 
 L = TypeVar("L", bound=_Loaded)
+T = TypeVar("T")
 
 
 async def _devices_towards(servers: frozenset[Address]) -> frozenset[int]:
@@ -77,18 +83,43 @@ class AttachedPrograms(Generic[L]):
         self._unneeded = frozenset({0} if loopback else {0, LOOPBACK})
         self.loaded: L | None = None
         """The programs; ``None`` while none are needed, or if they cannot be loaded."""
+        self._reserved: L | None = None
+        self._retrying = Retrying(emit)
         self._fill: Callable[[L], None] | None = None
         self._filled = False
         self._servers: frozenset[Address] = frozenset()
         self._devices: frozenset[int] = frozenset()
+        self._placed = False
+        """Whether this process has attached programs; the marker may be missing."""
         self._lock = asyncio.Lock()
         self._due = 0.0
         self.problem: OperatorError | None = None
         """Why the last attempt failed."""
 
-    def refusals(self) -> tuple[Event, ...]:
-        """Return the event of the last attempt, if that failed."""
-        return (self._unavailable(self.problem.message, self.problem.hint),) if self.problem else ()
+    def refusals(self) -> tuple[object, ...]:
+        """Return the events of all that failed the last time."""
+        problem = self.problem
+        last = (self._unavailable(problem.message, problem.hint),) if problem else ()
+        return (*last, *self._retrying.failures)
+
+    def use(self, what: str, work: Callable[[L], T]) -> T | None:
+        """Return the result of *work*; ``None`` without programs, or after reporting a failure."""
+        loaded = self.loaded
+        return None if loaded is None else self._retrying.attempt(what, lambda: work(loaded))
+
+    async def reserve(self, servers: frozenset[Address]) -> None:
+        """Get what :meth:`want` will need, and change nothing. Raises :class:`OperatorError`."""
+        async with self._lock:
+            if self.loaded is None and self._reserved is None:
+                self._reserved = await asyncio.to_thread(self._load)
+            devices = await self._find_devices(servers) - self._unneeded
+            await asyncio.to_thread(require_room, devices)
+
+    def release(self) -> None:
+        """Close the programs of :meth:`reserve`, unless :meth:`want` has taken them."""
+        if self._reserved is not None:
+            self._reserved.close()
+            self._reserved = None
 
     async def want(self, fill: Callable[[L], None], servers: frozenset[Address]) -> None:
         """Attach the programs where packets leave to *servers*; *fill* writes their maps."""
@@ -112,9 +143,12 @@ class AttachedPrograms(Generic[L]):
         async with self._lock:
             self.close()
             self._fill, self._devices, self.problem = None, frozenset(), None
-            if self._marker.exists():
+            self._retrying = Retrying(self._emit)
+            if self._placed or os.path.lexists(self._marker):  # noqa: ASYNC240 - a file in memory
                 await asyncio.to_thread(lambda: detach(self._hook, attached_devices(self._hook)))
-                self._marker.unlink()
+                self._placed = False
+                with contextlib.suppress(OSError):  # then the next start looks in vain
+                    self._marker.unlink()
 
     def close(self) -> None:
         """Release the programs; those at devices work on."""
@@ -127,7 +161,9 @@ class AttachedPrograms(Generic[L]):
         started = time.monotonic()
         try:
             if self.loaded is None:
-                self.loaded = await asyncio.to_thread(self._load)
+                if self._reserved is None:
+                    self._reserved = await asyncio.to_thread(self._load)
+                self.loaded, self._reserved = self._reserved, None
             if not self._filled:
                 await asyncio.to_thread(self._fill, self.loaded)
                 self._filled = True
@@ -137,7 +173,8 @@ class AttachedPrograms(Generic[L]):
             there = await asyncio.to_thread(attached_devices, self._hook)
             cost = time.monotonic() - looking
             await self._place(self.loaded.filters(), devices - self._unneeded, there)
-        except OperatorError as error:
+        except (OperatorError, OSError) as failure:
+            error = for_operator(failure)
             self._due = started + RETRY_INTERVAL
             before, self.problem = self.problem, error
             if before is None or before.message != error.message:
@@ -150,13 +187,13 @@ class AttachedPrograms(Generic[L]):
         self, filters: Filters, devices: frozenset[int], there: AbstractSet[int]
     ) -> None:
         """Attach *filters* to *devices* only. *there* are the devices that have them already."""
+        if devices:
+            self._retrying.attempt("marker", self._marker.touch)
         if missing := devices - (there & self._devices):
-            self._marker.touch()
+            self._placed = True
             refused = await asyncio.to_thread(attach, self._hook, filters, missing)
             if refused:
-                raise OperatorError(
-                    f"not an Ethernet device: {', '.join(refused)}", status=ExitStatus.UNSUPPORTED
-                )
+                raise not_ethernet(refused)
             self._on_attached(len(devices))
         self._devices = devices
         if others := there - devices:

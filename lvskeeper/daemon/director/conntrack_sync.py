@@ -19,7 +19,7 @@ from lvskeeper.daemon.director.takeover_hold_report import Held, TakeoverHoldRep
 from lvskeeper.daemon.runtime.backoff import Backoff
 from lvskeeper.daemon.runtime.saved_file import write_whole
 from lvskeeper.daemon.specs.director import StateSyncSpec
-from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.errors import ExitStatus, OperatorError, for_operator
 from lvskeeper.fullnat.conntrackd import (
     PEER_PATIENCE,
     Figures,
@@ -198,8 +198,8 @@ class ConntrackSync:
                 await self._take_figures(now)
                 if self._turned:
                     await self._register_own()
-            except OperatorError as error:
-                self._on_loss(error, now)
+            except (OperatorError, OSError) as error:
+                self._on_loss(for_operator(error), now)
             self._judge(now)
 
     def _judge(self, now: float) -> None:

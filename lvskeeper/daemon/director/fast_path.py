@@ -13,6 +13,7 @@ from typing import Any, Final, final
 
 from lvskeeper.daemon.director.attached_programs import AttachedPrograms
 from lvskeeper.daemon.director.fast_counters import FastCounters
+from lvskeeper.daemon.director.needed_programs import need_of
 from lvskeeper.daemon.director.sysctls import required_by_fast_path
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
@@ -22,9 +23,9 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.network.netlink_monitor import Monitor
 from lvskeeper.kernel.network.rtnetlink_monitor import PathMonitor
 from lvskeeper.kernel.nft.monitor import NftMonitor
+from lvskeeper.kernel.system.program_sets import FAST_PATH
 from lvskeeper.kernel.system.sysctls import Requirement, ensure
 from lvskeeper.kernel.toa.fast_path import HOOK, FastPathPrograms, devices_with_addresses
-from lvskeeper.kernel.toa.prepare import FAST_PATH, pins_of
 from lvskeeper.observe.events import programs as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import Address
@@ -58,10 +59,10 @@ class FastPath:
         self._spec = DirectorSpec()
         self._required: tuple[Requirement, ...] = ()
         self._counters = FastCounters(run_dir)
-        self._programs: AttachedPrograms[FastPathPrograms] = AttachedPrograms(
+        self.programs: AttachedPrograms[FastPathPrograms] = AttachedPrograms(
             HOOK,
             run_dir / FAST_PATH.keyword,
-            partial(FastPathPrograms, pins_of(run_dir, FAST_PATH)),
+            partial(FastPathPrograms, run_dir),
             emit,
             events.FastPathUnavailable,
             on_attached=lambda devices: emit(events.FastPathAttached(devices)),
@@ -71,8 +72,8 @@ class FastPath:
         """Held while a thread uses the counters."""
         self._wanted = asyncio.Event()
         self._count_due = 0.0
-        self.expect_change: Final = self._programs.expect_change
-        self.refusals: Final = self._programs.refusals
+        self.expect_change: Final = self.programs.expect_change
+        self.refusals: Final = self.programs.refusals
 
     def tend(self) -> Iterator[Coroutine[object, object, None]]:
         """Yield the tasks that run all the time."""
@@ -88,25 +89,24 @@ class FastPath:
             if not self._counters.is_empty:
                 self._counters.keep(servers_of(spec, only_fast=False))
             self._required = required_by_fast_path(spec)
-            if any(virtual.fast_path for virtual in spec.virtual_servers):
+            if need_of(FAST_PATH, spec) is not None:
                 self._wanted.set()
-                await self._programs.want(self._fill, frozenset())
+                await self.programs.want(self._fill, frozenset())
                 self.invalidate()
                 self._permit()
             else:
                 self._wanted.clear()
                 self._counters.release()
-                await self._programs.remove()
+                await self.programs.remove()
 
     async def look(self) -> None:
         """Follow the devices, and restore programs that another program removed."""
         async with self._lock:
-            await self._programs.look()
+            await self.programs.look()
 
     def invalidate(self) -> None:
         """Let the kernel judge the next packets of all connections, because it has changed."""
-        if self._programs.loaded is not None:
-            self._programs.loaded.invalidate()
+        self.programs.use("permit", FastPathPrograms.invalidate)
 
     async def count(self, client: IpvsClient) -> None:
         """Publish the traffic for readers of IPVS's counters. Raises :class:`OperatorError`."""
@@ -119,22 +119,19 @@ class FastPath:
 
     def counters(self) -> dict[str, int] | None:
         """Return the counters; ``None`` if no virtual server has the keyword, or it cannot work."""
-        if self._programs.loaded is not None:
-            with contextlib.suppress(OperatorError):
-                return self._programs.loaded.counters()
-        return None
+        return self.programs.use("counters", FastPathPrograms.counters)
 
     async def stop(self, client: IpvsClient) -> None:
         """Stop the programs, and publish their last traffic. Raises :class:`OperatorError`."""
         self._wanted.clear()
-        if self._programs.loaded is not None:
-            self._programs.loaded.permit(0)
+        if self.programs.loaded is not None:
+            self.programs.loaded.permit(0)
             self._count_due = 0.0
             await self.count(client)
 
     def close(self) -> None:
         """Release the programs; they stay at the devices."""
-        self._programs.close()
+        self.programs.close()
 
     async def remove(self) -> None:
         """Remove the programs, even if an earlier director attached them."""
@@ -147,14 +144,17 @@ class FastPath:
         programs.fill(services, places)
 
     async def _collect(self) -> None:
-        if self._programs.loaded is not None:
-            await asyncio.to_thread(self._counters.collect, self._programs.loaded)
+        if self.programs.loaded is not None:
+            await asyncio.to_thread(self._counters.collect, self.programs.loaded)
 
     def _permit(self) -> None:
         """Extend the permit, unless conntrack would break connections whose packets it misses."""
-        if self._programs.loaded is not None:
+
+        def permit(programs: FastPathPrograms) -> None:
             found = ensure(self._required, set_allowed=False)
-            self._programs.loaded.permit(PERMIT if all(one.ok for one in found) else 0)
+            programs.permit(PERMIT if all(one.ok for one in found) else 0)
+
+        self.programs.use("permit", permit)
 
     async def _permit_forever(self) -> None:
         while await self._wanted.wait():
@@ -164,7 +164,7 @@ class FastPath:
     async def _watch(self, open_monitor: Callable[[], Monitor[Any]]) -> None:
         """Invalidate the flows after each reported change. Without reports they soon expire."""
         while await self._wanted.wait():
-            with contextlib.suppress(OperatorError), open_monitor() as monitor:
+            with contextlib.suppress(OperatorError, OSError), open_monitor() as monitor:
                 while self._wanted.is_set():
                     await monitor.wait()
                     monitor.discard()

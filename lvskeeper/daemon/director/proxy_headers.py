@@ -4,18 +4,17 @@ It also finds servers that disagree with the configuration about the header.
 """
 
 import asyncio
-import contextlib
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from pathlib import Path
 from typing import Final, TypeAlias, final
 
 from lvskeeper.daemon.director.attached_programs import AttachedPrograms
+from lvskeeper.daemon.director.needed_programs import need_of
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.errors import OperatorError
 from lvskeeper.health.pool import PoolEffect, ServerDown, ServerUp
 from lvskeeper.ipvs.types import DestKey, Protocol
-from lvskeeper.kernel.toa.prepare import PROXY_PROTOCOL, pins_of
+from lvskeeper.kernel.system.program_sets import PROXY_PROTOCOL
 from lvskeeper.kernel.toa.proxy_protocol import HOOK, ProxyPrograms
 from lvskeeper.observe.events import programs as events
 from lvskeeper.observe.logs.render import Emit
@@ -29,7 +28,7 @@ Question: TypeAlias = Callable[[], Awaitable[Mismatch | None]]
 
 def header_servers(spec: DirectorSpec) -> dict[DestKey, bool]:
     """Return the servers that expect the header, and exceptions from those with all ports."""
-    if not any(virtual.sends_headers for virtual in spec.virtual_servers):
+    if need_of(PROXY_PROTOCOL, spec) is None:
         return {}
     found = {
         DestKey(server.address, server.port or key.port): server.proxy_protocol
@@ -48,21 +47,21 @@ class ProxyHeaders:
     def __init__(self, emit: Emit, run_dir: Path) -> None:
         self._emit = emit
         self._servers: dict[DestKey, bool] = {}
-        self._programs: AttachedPrograms[ProxyPrograms] = AttachedPrograms(
+        self.programs: AttachedPrograms[ProxyPrograms] = AttachedPrograms(
             HOOK,
             run_dir / PROXY_PROTOCOL.keyword,
-            partial(ProxyPrograms, run_dir, pins_of(run_dir, PROXY_PROTOCOL)),
+            partial(ProxyPrograms, run_dir),
             emit,
             events.ProxyProtocolUnavailable,
         )
         self._questions: dict[DestKey, Question] = {}
         self._asked = asyncio.Event()
         self._mismatches: dict[DestKey, Mismatch] = {}
-        self.look: Final = self._programs.look
-        self.expect_change: Final = self._programs.expect_change
-        self.close: Final = self._programs.close
-        self.remove: Final = self._programs.remove
-        self.refusals: Final = self._programs.refusals
+        self.look: Final = self.programs.look
+        self.expect_change: Final = self.programs.expect_change
+        self.close: Final = self.programs.close
+        self.remove: Final = self.programs.remove
+        self.refusals: Final = self.programs.refusals
 
     async def add(self, spec: DirectorSpec) -> None:
         """Send headers to the servers of *spec* too, before they get into the IPVS table."""
@@ -76,20 +75,17 @@ class ProxyHeaders:
     async def _send_to(self, servers: dict[DestKey, bool]) -> None:
         before, self._servers = self._servers, servers
         if not any(servers.values()):
-            await self._programs.remove()
+            await self.programs.remove()
             return
         addresses = frozenset(key.address for key, expects in servers.items() if expects)
-        await self._programs.want(lambda programs: programs.fill(servers), addresses)
+        await self.programs.want(lambda programs: programs.fill(servers), addresses)
         for key, expects in servers.items():
             if expects and key.port and not before.get(key):
                 self._ask(key, partial(refuses_header, key))
 
     def counters(self) -> dict[str, int] | None:
         """Return the counters; ``None`` if no server gets headers, or that does not work."""
-        if self._programs.loaded is not None:
-            with contextlib.suppress(OperatorError):
-                return self._programs.loaded.counters()
-        return None
+        return self.programs.use("counters", ProxyPrograms.counters)
 
     def on_effects(self, effects: Iterable[PoolEffect[DestKey]]) -> None:
         """Examine servers that go down or come up, if the configuration uses the keyword."""
@@ -112,7 +108,10 @@ class ProxyHeaders:
             await self._asked.wait()
             self._asked.clear()
             while group := list(self._questions)[:MOST_QUESTIONS]:
-                found = await asyncio.gather(*(self._questions.pop(key)() for key in group))
+                try:
+                    found = await asyncio.gather(*(self._questions.pop(key)() for key in group))
+                except OSError:
+                    continue  # the next change of a server asks again
                 for key, new in zip(group, found, strict=True):
                     old = self._mismatches.pop(key, None)
                     if new is not None:

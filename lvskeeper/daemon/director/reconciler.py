@@ -5,6 +5,7 @@ part is in :mod:`lvskeeper.daemon.director.upkeep`.
 """
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Callable
 from collections.abc import Set as AbstractSet
@@ -18,6 +19,7 @@ from lvskeeper.daemon.director.client_access import ClientAccess
 from lvskeeper.daemon.director.client_resets import ClientResets
 from lvskeeper.daemon.director.config_warnings import config_warnings, online_cpus
 from lvskeeper.daemon.director.conntrack_sync import ConntrackSync
+from lvskeeper.daemon.director.device_features import DeviceFeatures
 from lvskeeper.daemon.director.fast_path import FastPath
 from lvskeeper.daemon.director.firewalls import Firewalls
 from lvskeeper.daemon.director.health_loop import HealthLoop
@@ -35,7 +37,7 @@ from lvskeeper.daemon.director.reply_watch import ReplyWatch
 from lvskeeper.daemon.director.server_tcp_options import ServerTcpOptions
 from lvskeeper.daemon.director.service_cookies import ServiceCookies
 from lvskeeper.daemon.director.shared_machine import own_entries
-from lvskeeper.daemon.director.state_file import StateFile
+from lvskeeper.daemon.director.state_file import OwnedState, StateFile
 from lvskeeper.daemon.director.synproxy_counters import SynproxyCounters
 from lvskeeper.daemon.director.sysctls import ManagedSysctls
 from lvskeeper.daemon.director.toa_programs import ToaPrograms
@@ -44,14 +46,16 @@ from lvskeeper.daemon.director.vip_placement import VipPlacement
 from lvskeeper.daemon.director.virtual_servers import VirtualServers, VirtualServerState, served
 from lvskeeper.daemon.ipc.channel import Mail
 from lvskeeper.daemon.runtime.retry import Retrying
+from lvskeeper.daemon.runtime.saved_file import unreadable_states
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.errors import OperatorError
+from lvskeeper.errors import OperatorError, for_operator
 from lvskeeper.health.pool import PoolEffect
 from lvskeeper.ipvs.kernel_info import Timeouts
 from lvskeeper.ipvs.types import DestKey, Forward, ServiceKey
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.nft.reject_filter import RejectFilter
+from lvskeeper.kernel.system.program_sets import FAST_PATH, PROXY_PROTOCOL, TOA, VIP_CHECK
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events.health import HealthApplied
 from lvskeeper.observe.logs.render import Emit
@@ -80,7 +84,16 @@ class Reconciler:
         self._emit = emit
         self._make_client = client
         state_file = StateFile(run_dir)
-        left = state_file.load()
+        self._unread = [
+            events.UpkeepFailed(error.message, error.hint)
+            for folder in dict.fromkeys((run_dir, state_dir))
+            for error in unreadable_states(folder)
+        ]
+        for event in self._unread:
+            emit(event)
+        left = OwnedState()
+        with contextlib.suppress(OperatorError):  # reported above
+            left = state_file.load()
         self.spec = DirectorSpec()
         self.table: IpvsTable | None = None
         """None while nothing in the kernel is needed."""
@@ -105,8 +118,10 @@ class Reconciler:
         self.vip_checks = VipChecks(emit, run_dir, self.health.use_marks)
         self.proxy_headers = ProxyHeaders(emit, run_dir)
         self.fast_path = FastPath(emit, run_dir)
-        self.at_devices = (self.toa, self.vip_checks, self.proxy_headers, self.fast_path)
-        """All that have eBPF programs at devices."""
+        self.at_devices = DeviceFeatures({
+            TOA: self.toa, VIP_CHECK: self.vip_checks, PROXY_PROTOCOL: self.proxy_headers,
+            FAST_PATH: self.fast_path,
+        })  # fmt: skip
         self.vips = VipPlacement(emit, self.host, left.vips, self.health.rest, self._note_addresses)
         self.overrides = Overrides(emit, run_dir)
         self.virtual_servers = VirtualServers(emit, self._notifier, self.overrides.book)
@@ -141,6 +156,10 @@ class Reconciler:
         self.firewalls.close()
         self.overrides.close()
 
+    def forget_unread(self) -> None:
+        """End the report of state files that could not be read at the start."""
+        self._unread = []
+
     async def prepare(self, spec: DirectorSpec, table: IpvsTable) -> None:
         """Prepare nftables for *spec*; :meth:`apply` follows. Raises :class:`OperatorError`."""
         if not table.traits.native_fullnat:
@@ -163,7 +182,7 @@ class Reconciler:
         """Apply *spec* to the kernel: sysctls and LIPs, then the table, then the removals."""
         self.replies.follow(spec)
         self.client_resets.configure(spec)
-        await self.vip_checks.apply(spec)
+        await self.retrying.guarded("check_vip", partial(self.vip_checks.apply, spec))
         await self.refusal_reports.follow(spec)
         try:
             return await self._apply(spec, table)
@@ -260,7 +279,7 @@ class Reconciler:
         events = (
             *self._sysctls.refusals, *self.addresses.refusals, *self.vips.refusals,
             *(one for programs in self.at_devices for one in programs.refusals()),
-            *self.retrying.failures,
+            *self.cookies.problems, *self.retrying.failures, *self._unread,
         )  # fmt: skip
         if not events:
             return ()
@@ -323,7 +342,7 @@ class Reconciler:
             return
         try:
             await self._flush(changed, since, self.table)
-        except OperatorError:
+        except (OperatorError, OSError):
             # The steps after the table, such as SYN cookies, must be repeated, too.
             self.virtual_servers.return_changed(changed)
             raise
@@ -376,8 +395,8 @@ class Reconciler:
         ):  # fmt: skip
             try:
                 await work()
-            except OperatorError as error:
-                left.append(error.message)
+            except (OperatorError, OSError) as error:
+                left.append(for_operator(error).message)
         if self.table is not None and self.table.owned:
             left.append(f"services: {', '.join(map(str, sorted(self.table.owned)))}")
         return tuple(left)

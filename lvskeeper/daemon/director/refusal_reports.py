@@ -41,7 +41,7 @@ class RefusalReports:
                 asyncio.get_running_loop().add_reader(self._watch, self._watch.drain)
             if self._watch is not None:
                 await asyncio.to_thread(self._watch.watch, servers)
-        except OperatorError:
+        except (OperatorError, OSError):
             self.close()
 
     def close(self) -> None:

@@ -64,13 +64,18 @@ from lvskeeper.daemon.runtime.gc_pause import GC
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.daemon.specs.director_message import DirectorMessage
-from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.errors import ExitStatus, OperatorError, for_operator
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.system.heap import share_one_heap
 from lvskeeper.kernel.system.namespace import separate_ipvs
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.access_views import DenyResult
-from lvskeeper.observe.status.views import DirectorView, HandoverProgressView, OverridesView
+from lvskeeper.observe.status.views import (
+    CookiesView,
+    DirectorView,
+    HandoverProgressView,
+    OverridesView,
+)
 
 if TYPE_CHECKING:
     from typing import TypeAlias
@@ -188,6 +193,9 @@ class DirectorRole:
             view = await self._view(asked)
         except RequestError as error:
             problem = error.problem
+        except (OperatorError, OSError) as failure:
+            failed = for_operator(failure)
+            problem = RequestError("internal", failed.message, failed.hint).problem
         if isinstance(view, DirectorView):
             body = await encode_view(view)
         else:
@@ -227,8 +235,13 @@ class DirectorRole:
         return view
 
     async def _look(self, now: float) -> DirectorView:
-        specs = (virtual.spec for virtual in self._reconciler.virtual_servers)
-        service_cookies = await self._reconciler.cookies.view(specs)
+        service_cookies: dict[str, CookiesView] = {}
+
+        async def count_cookies() -> None:
+            specs = (virtual.spec for virtual in self._reconciler.virtual_servers)
+            service_cookies.update(await self._reconciler.cookies.view(specs))
+
+        await self._reconciler.retrying.guarded("counters of SYN cookies", count_cookies)
         return await view_director(
             self._reconciler.virtual_servers,
             now,
@@ -239,6 +252,7 @@ class DirectorRole:
             toa=self._reconciler.toa.counters(),
             proxy_headers=self._reconciler.proxy_headers.counters(),
             fast_path=self._reconciler.fast_path.counters(),
+            programs=self._reconciler.at_devices.working(),
             tally=self._reconciler.health.tally,
             state_sync=self._reconciler.state_sync.view(now),
             overrides=self._reconciler.overrides,
@@ -311,11 +325,16 @@ class DirectorRole:
             outcome = Outcome(0, 0)
             if self._reconciler.needs_table(spec):
                 table = await self._reconciler.open_table()
-                await self._reconciler.prepare(spec, table)
-                intact = False
-                outcome = await self._reconciler.apply(spec, table)
-        except OperatorError as error:
+                native = table.traits.native_fullnat
+                async with self._reconciler.at_devices.change(spec, native, strict=message.reload):
+                    await self._reconciler.prepare(spec, table)
+                    intact = False
+                    outcome = await self._reconciler.apply(spec, table)
+        except (OperatorError, OSError) as failure:
+            error = for_operator(failure)
             return Failed(message.generation, error.message, error.hint, error.status, intact)
+        if message.reload:
+            self._reconciler.forget_unread()
         self._reconciler.state_sync.configure(spec.state_sync)
         self._tracked_services.tracked = dict(spec.tracked)
         return Applied(

@@ -5,15 +5,17 @@ The rules in the kernel decide alone, so a flood gets cookies also while the dae
 
 import asyncio
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, final
 
+from lvskeeper.daemon.director.needed_programs import need_of
 from lvskeeper.daemon.director.nft_ruleset import NftRuleset
 from lvskeeper.daemon.director.xdp_answers import XdpAnswers
-from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec, XdpMode
+from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.fullnat.synproxy import Floods
 from lvskeeper.kernel.network.xdp_cookies import Answer
+from lvskeeper.kernel.system.program_sets import SYN_COOKIES
 from lvskeeper.observe.events import syn_cookies as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.views import CookiesView
@@ -44,6 +46,11 @@ class ServiceCookies:
         self._helped: list[ServiceKey] = []
         """The services whose flood has lasted long enough for XDP."""
 
+    @property
+    def problems(self) -> Iterator[object]:
+        """The events of what keeps XDP from helping."""
+        return self._xdp.problems
+
     def answered_in_xdp(self) -> int:
         """Return the SYNs that the kernel's own counters lack."""
         return sum(self._xdp.answered().values())
@@ -69,10 +76,11 @@ class ServiceCookies:
             if on and was and now - since >= XDP_AFTER and (options.above or flooded):
                 self._helped.append(key)
         self._states = states
-        if spec.syn_proxy_xdp is XdpMode.NO:
+        if self._helped and need_of(SYN_COOKIES, spec) is not None:
+            await self._xdp.load(now)
+        else:
             self._helped = []
-        if self._helped:
-            await self._xdp.load()
+            self._xdp.rest()
         self.update_xdp()
 
     def update_xdp(self) -> None:

@@ -58,6 +58,7 @@ async def view_director(
     toa: dict[str, int] | None = None,
     proxy_headers: dict[str, int] | None = None,
     fast_path: dict[str, int] | None = None,
+    programs: Mapping[str, tuple[str, ...]] | None = None,
     tally: ProbeTally | None = None,
     state_sync: StateSyncView | None = None,
     overrides: Overrides | None = None,
@@ -101,6 +102,7 @@ async def view_director(
         blocking=blocking,
         refusals=refusals,
         access=access,
+        programs=None if programs is None else dict(programs),
     )
 
 

@@ -3,23 +3,19 @@
 If they cannot work, the real servers see LIPs, and everything else continues.
 """
 
-import contextlib
 from functools import partial
 from pathlib import Path
 from typing import Final, final
 
 from lvskeeper.daemon.director.attached_programs import AttachedPrograms
+from lvskeeper.daemon.director.needed_programs import need_of
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.errors import OperatorError
 from lvskeeper.fullnat.toa import ServerPlace, ToaTables
 from lvskeeper.ipvs.types import Family, Forward, ServiceKey
+from lvskeeper.kernel.system.program_sets import TOA
 from lvskeeper.kernel.toa.director import HOOK, DirectorPrograms
-from lvskeeper.kernel.toa.prepare import TOA, pins_of
 from lvskeeper.observe.events import programs as events
 from lvskeeper.observe.logs.render import Emit
-
-_MARKER: Final = "toa"
-"""File in the runtime directory that exists while programs may be at a device."""
 
 
 def toa_tables(spec: DirectorSpec) -> ToaTables:
@@ -51,40 +47,31 @@ class ToaPrograms:
     def __init__(self, emit: Emit, run_dir: Path) -> None:
         self._emit = emit
         self._wanted = ToaTables()
-        self._programs: AttachedPrograms[DirectorPrograms] = AttachedPrograms(
+        self.programs: AttachedPrograms[DirectorPrograms] = AttachedPrograms(
             HOOK,
-            run_dir / _MARKER,
-            partial(DirectorPrograms, pins_of(run_dir, TOA)),
+            run_dir / TOA.keyword,
+            partial(DirectorPrograms, run_dir),
             emit,
             events.ToaUnavailable,
             on_attached=self._on_attached,
         )
-        self.look: Final = self._programs.look
-        self.expect_change: Final = self._programs.expect_change
-        self.close: Final = self._programs.close
-        self.remove: Final = self._programs.remove
-        self.refusals: Final = self._programs.refusals
+        self.look: Final = self.programs.look
+        self.expect_change: Final = self.programs.expect_change
+        self.close: Final = self.programs.close
+        self.remove: Final = self.programs.remove
+        self.refusals: Final = self.programs.refusals
 
     async def apply(self, spec: DirectorSpec) -> None:
         """Change the programs to what *spec* needs; report if they cannot work."""
-        wanted = self._wanted = toa_tables(spec)
-        if not wanted.services:
-            await self._programs.remove()
+        if (need := need_of(TOA, spec)) is None:
+            await self.programs.remove()
             return
-        servers = frozenset(
-            server.address
-            for virtual in spec.virtual_servers
-            for server in virtual.servers
-            if server.toa
-        )
-        await self._programs.want(lambda programs: programs.fill(wanted), servers)
+        wanted = self._wanted = toa_tables(spec)
+        await self.programs.want(lambda programs: programs.fill(wanted), need.servers)
 
     def counters(self) -> dict[str, int] | None:
         """Return the counters; ``None`` if no virtual server uses TOA, or it does not work."""
-        if self._programs.loaded is not None:
-            with contextlib.suppress(OperatorError):
-                return self._programs.loaded.counters()
-        return None
+        return self.programs.use("counters", DirectorPrograms.counters)
 
     def _on_attached(self, devices: int) -> None:
         self._emit(events.ToaAttached(len(self._wanted.services), devices))

@@ -4,6 +4,7 @@ If a server fails there, but not at its own address, this finds out why.
 """
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
@@ -11,6 +12,7 @@ from pathlib import Path
 from typing import Final, final
 
 from lvskeeper.daemon.director.attached_programs import AttachedPrograms
+from lvskeeper.daemon.director.needed_programs import need_of
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.health.checker import Checker
 from lvskeeper.health.pool import Pool, PoolEffect, ProbeFailed, ServerDown
@@ -18,16 +20,13 @@ from lvskeeper.health.spec import CheckSpec, ClientsWay
 from lvskeeper.health.vip_findings import comparisons, find_cause, is_about_vip
 from lvskeeper.ipvs.types import DestKey
 from lvskeeper.kernel.network.vip_checks import HOOK, VipCheckPrograms, give_marks
-from lvskeeper.kernel.toa.prepare import VIP_CHECK, pins_of
+from lvskeeper.kernel.system.program_sets import VIP_CHECK
 from lvskeeper.observe.events import vips as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.probes.ask import ask
 
 MOST_QUESTIONS: Final = 32
 """Servers that are examined at a time; after a common fault, the others wait."""
-
-_MARKER: Final = "check_vip"
-"""File in the runtime directory that exists while programs may be at a device."""
 
 
 @final
@@ -41,45 +40,43 @@ class VipChecks:
         self._emit = emit
         self._use_marks = use_marks
         self._marks: dict[ClientsWay, int] = {}
-        self._programs: AttachedPrograms[VipCheckPrograms] = AttachedPrograms(
+        self.programs: AttachedPrograms[VipCheckPrograms] = AttachedPrograms(
             HOOK,
-            run_dir / _MARKER,
-            partial(VipCheckPrograms, pins_of(run_dir, VIP_CHECK)),
+            run_dir / VIP_CHECK.keyword,
+            partial(VipCheckPrograms, run_dir),
             emit,
             events.VipChecksUnavailable,
             loopback=False,
         )
         self._failed: asyncio.Queue[tuple[str, DestKey, Checker]] = asyncio.Queue()
-        self.look: Final = self._programs.look
-        self.expect_change: Final = self._programs.expect_change
-        self.close: Final = self._programs.close
-        self.remove: Final = self._programs.remove
-        self.refusals: Final = self._programs.refusals
+        self.look: Final = self.programs.look
+        self.expect_change: Final = self.programs.expect_change
+        self.close: Final = self.programs.close
+        self.remove: Final = self.programs.remove
+        self.refusals: Final = self.programs.refusals
 
     async def apply(self, spec: DirectorSpec) -> None:
         """Prepare for the checks of *spec*, which have not started yet."""
-        checks = [
-            check
+        if (need := need_of(VIP_CHECK, spec)) is None:
+            self._use_marks({})
+            await self.programs.remove()
+            return
+        ways = dict.fromkeys(
+            check.way
             for virtual in spec.virtual_servers
             for server in virtual.real_servers
             for check in server.checks
             if check.way is not None
-        ]
-        if not checks:
-            self._use_marks({})
-            await self._programs.remove()
-            return
-        ways = dict.fromkeys(check.way for check in checks if check.way is not None)
+        )
         marks = self._marks = give_marks(ways, self._marks)
         self._use_marks(marks)
-        servers = frozenset(check.address for check in checks)
-        await self._programs.want(lambda programs: programs.fill(marks), servers)
+        await self.programs.want(lambda programs: programs.fill(marks), need.servers)
 
     def on_effects(
         self, name: str, pool: Pool[DestKey], effects: Iterable[PoolEffect[DestKey]]
     ) -> None:
         """Have the cause found for each server of the virtual server *name* that went down."""
-        if self._programs.problem:
+        if self.programs.problem:
             return
         for effect in effects:
             match effect:
@@ -99,7 +96,8 @@ class VipChecks:
             group = [await self._failed.get()]
             while len(group) < MOST_QUESTIONS and not self._failed.empty():
                 group.append(self._failed.get_nowait())
-            await asyncio.gather(*(self._explain(*one) for one in group))
+            with contextlib.suppress(OSError):  # the failure is reported, only its cause is not
+                await asyncio.gather(*(self._explain(*one) for one in group))
 
     async def _explain(self, name: str, key: DestKey, checker: Checker) -> None:
         spec, failure, started = checker.spec, checker.last, time.monotonic()
@@ -114,7 +112,7 @@ class VipChecks:
         self._emit(events.VipUnanswered(name, str(key), str(spec), found.text, found.command))
 
     def _refuses(self, spec: CheckSpec, since: float) -> bool:
-        programs = self._programs.loaded
+        programs = self.programs.loaded
         if programs is None or spec.way is None:
             return False
         return programs.refuses(spec.address, spec.way, since)

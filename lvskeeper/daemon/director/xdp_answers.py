@@ -1,19 +1,19 @@
 """Lets XDP answer the SYNs of floods, at the devices where they arrive and only while they last."""
 
 import asyncio
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Final, final
 
+from lvskeeper.daemon.director.attached_programs import RETRY_INTERVAL
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import XdpMode
-from lvskeeper.errors import OperatorError
+from lvskeeper.errors import OperatorError, for_operator
 from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.network.device_programs import LOOPBACK
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.network.rtnetlink_codec import Link
 from lvskeeper.kernel.network.xdp_cookies import Answer, XdpCookies
-from lvskeeper.kernel.toa.prepare import SYN_COOKIES, pins_of
 from lvskeeper.observe.events import syn_cookies as events
 from lvskeeper.observe.logs.render import Emit
 
@@ -26,9 +26,9 @@ class XdpAnswers:
 
     def __init__(self, emit: Emit, run_dir: Path) -> None:
         self._emit = emit
-        self._pins = pins_of(run_dir, SYN_COOKIES)
+        self._run_dir = run_dir
         self._program: XdpCookies | None = None
-        self._unloadable = False
+        self._next_try = 0.0
         self._problems = ReportedProblems()
         self._names: dict[int, str] = {}
         self.services: frozenset[ServiceKey] = frozenset()
@@ -38,14 +38,26 @@ class XdpAnswers:
         """Return how many SYNs it has answered."""
         return self._program.answered() if self._program else {}
 
-    async def load(self) -> None:
-        """Load the program for a flood; a kernel that refuses it is asked once."""
-        if self._program is None and not self._unloadable:
+    @property
+    def problems(self) -> Iterator[object]:
+        """The events of what keeps XDP from helping in the present flood."""
+        return self._problems.current
+
+    async def load(self, now: float) -> None:
+        """Load the program for a flood; after a failure, try again only once a minute."""
+        if self._program is None and now >= self._next_try:
+            found = {}
             try:
-                self._program = await asyncio.to_thread(XdpCookies, self._pins)
-            except OperatorError as error:
-                self._unloadable = True
-                self._emit(events.XdpUnavailable(error.message))
+                self._program = await asyncio.to_thread(XdpCookies, self._run_dir)
+            except (OperatorError, OSError) as error:
+                self._next_try = now + RETRY_INTERVAL
+                reason = for_operator(error).message
+                found[reason] = events.XdpUnavailable(reason)
+            self._report("", found)
+
+    def rest(self) -> None:
+        """Forget the problems, because no flood needs XDP now."""
+        self._problems, self._next_try = ReportedProblems(), 0.0
 
     def answer(
         self,
@@ -93,7 +105,10 @@ class XdpAnswers:
             if link.index not in self._names:
                 self._names[link.index] = link.name
                 self._emit(events.XdpChanged(link.name, "attached"))
-        for event in self._problems.update(link.name, found):
+        self._report(link.name, found)
+
+    def _report(self, owner: str, found: Mapping[str, events.XdpUnavailable]) -> None:
+        for event in self._problems.update(owner, found):
             self._emit(event)
 
     def close(self) -> None:

@@ -36,6 +36,8 @@ class Apply(msgspec.Struct, frozen=True, tag=True):
 
     generation: int
     spec: msgspec.Raw
+    reload: bool = False
+    """An operator asks for it, so the role may refuse it. A start or a rollback must go on."""
 
 
 @final

@@ -2,12 +2,14 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
-from typing import final
+from typing import TypeVar, final
 
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
-from lvskeeper.errors import OperatorError
+from lvskeeper.errors import OperatorError, for_operator
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
+
+T = TypeVar("T")
 
 
 @final
@@ -27,13 +29,26 @@ class Retrying:
         """Do *work* and return whether it succeeded; report a failure once until *what* works."""
         try:
             await work()
-        except OperatorError as error:
-            failure = events.UpkeepFailed(error.message, error.hint)
-            for event in self._problems.update(what, {"failure": failure}):
-                self._emit(event)
+        except (OperatorError, OSError) as error:
+            self._report(what, for_operator(error))
             return False
         self._problems.update(what, {})
         return True
+
+    def attempt(self, what: str, work: Callable[[], T]) -> T | None:
+        """Return the result of *work*, or ``None`` after a failure; see :meth:`guarded`."""
+        try:
+            result = work()
+        except (OperatorError, OSError) as error:
+            self._report(what, for_operator(error))
+            return None
+        self._problems.update(what, {})
+        return result
+
+    def _report(self, what: str, error: OperatorError) -> None:
+        failure = events.UpkeepFailed(error.message, error.hint)
+        for event in self._problems.update(what, {"failure": failure}):
+            self._emit(event)
 
     async def repeat(self, pause: float, work: Callable[[], Awaitable[None]]) -> None:
         """Do *work* forever, with a pause of *pause* seconds after each time."""

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+from collections.abc import Iterator
 from pathlib import Path
 
 from lvskeeper.errors import ExitStatus, OperatorError
@@ -48,6 +49,21 @@ def save_state(path: Path, content: bytes) -> None:
             status=ExitStatus.KERNEL,
             hint="The runtime directory must be writable and have free space; /run is usual.",
         ) from error
+
+
+def unreadable_states(folder: Path) -> Iterator[OperatorError]:
+    """Yield an error for each state file in *folder* that cannot be read."""
+    for path in sorted(folder.glob("*.json")):
+        try:
+            path.open("rb").close()
+        except FileNotFoundError:
+            pass
+        except OSError as error:
+            yield OperatorError(
+                f"{path}: {error.strerror}; the daemon has started without what it stored there",
+                status=ExitStatus.PERMISSION,
+                hint="Look for earlier services and orders. `lvskeeper reload` ends this report.",
+            )
 
 
 def this_kernel() -> str:

@@ -39,7 +39,7 @@ class ConfigApplier:
         self._sync = news
         self._role_manager.send(self._role_manager.director, news)
 
-    async def apply(self, loaded: Loaded) -> Applied | Failed:
+    async def apply(self, loaded: Loaded, *, reload: bool = False) -> Applied | Failed:
         """Send each role its part of *loaded* and return the sum of their results.
 
         If one role fails, the roles before it get their old configuration back. A director that
@@ -59,7 +59,7 @@ class ConfigApplier:
                 before = self._idle_spec  # it had ended, because it had nothing to do
             if spec == NOTHING:
                 continue
-            answer = await self._send_spec(slot, spec)
+            answer = await self._send_spec(slot, spec, reload=reload)
             if isinstance(answer, Failed):
                 if not answer.intact:
                     slot.spec = before  # a new process undoes what this one has done
@@ -85,7 +85,9 @@ class ConfigApplier:
             elif slot is not self._role_manager.director:
                 await self._stop_role(slot)  # a director leaves its entries to the next start
 
-    async def _send_spec(self, slot: RoleSlot, spec: msgspec.Raw) -> Applied | Failed:
+    async def _send_spec(
+        self, slot: RoleSlot, spec: msgspec.Raw, *, reload: bool = False
+    ) -> Applied | Failed:
         """Send *spec* to the role of *slot* and return its answer.
 
         A role that applied only a part is killed, so that a new process starts over.
@@ -102,7 +104,7 @@ class ConfigApplier:
                 intact=True,
             )
         try:
-            answer = await role.ask(Apply(self._generation, spec), APPLY_LIMIT)
+            answer = await role.ask(Apply(self._generation, spec, reload), APPLY_LIMIT)
         except (ConnectionError, TimeoutError) as error:
             answer = Failed(
                 self._generation,

@@ -387,11 +387,12 @@ class Supervisor:
             return None
         self._warn(loaded)
         began = time.monotonic()
-        answer = await self._config_applier.apply(loaded)
+        answer = await self._config_applier.apply(loaded, reload=not order.rollback)
         if isinstance(answer, Failed):
             self._emit(events.ApplyFailed(answer.message, answer.hint))
             self._reloads.on_failed(order)
-            order.settle(ReloadView(applied=False, message=answer.message))
+            message = f"{answer.message} ({answer.hint})" if answer.hint else answer.message
+            order.settle(ReloadView(applied=False, message=message))
             return None
         self._reloads.on_applied(loaded, order)
         await self._apply_access_rules()

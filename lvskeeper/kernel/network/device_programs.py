@@ -7,7 +7,7 @@ import asyncio
 import errno
 import gc
 import importlib
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from typing import Any, Final, NamedTuple, TypeVar
 
 from lvskeeper.errors import ExitStatus, OperatorError
@@ -17,6 +17,9 @@ DEADLINE: Final = 10.0
 
 LOOPBACK: Final = 1
 """Index of ``lo`` in each network namespace."""
+
+OWN: Final = "lvskeeper_"
+"""How the names of lvskeeper's programs at devices begin."""
 
 _HANDLE: Final = 1
 _INGRESS, _EGRESS = 0xFFFFFFF2, 0xFFFFFFF3
@@ -66,6 +69,24 @@ def attached_devices(hook: Hook) -> frozenset[int]:
     return _run(work)
 
 
+def own_hooks() -> dict[Hook, set[int]]:
+    """Return the places of the programs of any version of lvskeeper, each with its devices.
+
+    Raises :class:`OperatorError`.
+    """
+
+    async def work(route: Any) -> dict[Hook, set[int]]:
+        found: dict[Hook, set[int]] = {}
+        for qdisc in [one async for one in await route.get_qdiscs()]:
+            if qdisc.get_attr("TCA_KIND") == "clsact":
+                for _, hook in await _filters(route, qdisc["index"]):
+                    if hook.name.startswith(OWN):
+                        found.setdefault(hook, set()).add(qdisc["index"])
+        return found
+
+    return _run(work)
+
+
 def detach(hook: Hook, devices: Iterable[int]) -> None:
     """Remove the programs at *hook* from *devices*, and clsact if nothing else uses it."""
 
@@ -80,9 +101,23 @@ def detach(hook: Hook, devices: Iterable[int]) -> None:
     _run(work)
 
 
-def require_both_sides(devices: Mapping[int, str]) -> None:
-    """Raise :class:`OperatorError` if a qdisc keeps programs from one of the named *devices*."""
-    _run(lambda route: _require_both_sides(route, devices))
+def require_room(devices: Collection[int]) -> None:
+    """Raise :class:`OperatorError` if one of *devices* cannot have programs; change nothing."""
+
+    async def work(route: Any) -> None:
+        links = [one async for one in await route.link("dump") if one["index"] in devices]
+        names = {one["index"]: one.get_attr("IFLA_IFNAME") for one in links}
+        if others := [names[one["index"]] for one in links if one["ifi_type"] not in _ETHERNET]:
+            raise not_ethernet(others)
+        await _require_both_sides(route, names)
+
+    _run(work)
+
+
+def not_ethernet(names: Iterable[str]) -> OperatorError:
+    """Return the error for devices without Ethernet headers."""
+    message = f"not an Ethernet device: {', '.join(names)}"
+    return OperatorError(message, status=ExitStatus.UNSUPPORTED)
 
 
 async def _require_both_sides(route: Any, devices: Mapping[int, str]) -> None:
@@ -127,12 +162,19 @@ async def _detach(route: Any, hook: Hook, device: int) -> None:
 
 async def _sides(route: Any, hook: Hook, device: int) -> list[int]:
     """Return the sides of *device* that have a program at *hook*."""
+    return [parent for parent, one in await _filters(route, device) if one.name == hook.name]
+
+
+async def _filters(route: Any, device: int) -> list[tuple[int, Hook]]:
+    """Return the side and the place of each eBPF program at *device*."""
     return [
-        parent for parent in (_INGRESS, _EGRESS)
+        (parent, Hook(name, one["info"] >> 16))
+        for parent in (_INGRESS, _EGRESS)
         async for one in await route.get_filters(index=device, parent=parent)
-        if (options := one.get_attr("TCA_OPTIONS"))
-        and options.get_attr("TCA_BPF_NAME") == hook.name
-    ]  # fmt: skip
+        if one.get_attr("TCA_KIND") == "bpf"
+        and (options := one.get_attr("TCA_OPTIONS"))
+        and (name := options.get_attr("TCA_BPF_NAME"))
+    ]
 
 
 def _run(work: Callable[[Any], Awaitable[T]]) -> T:

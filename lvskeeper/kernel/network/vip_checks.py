@@ -11,12 +11,12 @@ from typing import Final, final
 
 from lvskeeper.health.spec import ClientsWay, Tunnel
 from lvskeeper.kernel.network.device_programs import Filters, Hook
-from lvskeeper.kernel.system.libbpf import PinnedPrograms, Programs
+from lvskeeper.kernel.system.bpf_loader import obtain
+from lvskeeper.kernel.system.program_sets import VIP_CHECK
 from lvskeeper.units import Address, mapped_address
 
 HOOK: Final = Hook("lvskeeper_vip_check", 4712)
 ONCE_HOOK: Final = Hook("lvskeeper_doctor", 4713)
-TABLES: Final = ("ways", "endings", "virtual_addresses", "refusals")
 PROGRAMS: Final = ("from_server", "to_server")
 
 MARK: Final = 0x4C560000
@@ -51,9 +51,8 @@ def give_marks(
 class VipCheckPrograms:
     """The programs and their maps. Raises :class:`OperatorError` if this kernel cannot run them."""
 
-    def __init__(self, pins: Path | None = None) -> None:
-        """Load the programs, or use those in the folder *pins* if it exists."""
-        found = PinnedPrograms(pins) if pins and pins.exists() else Programs("vip_check")
+    def __init__(self, run_dir: Path | None = None) -> None:
+        found = obtain(VIP_CHECK, run_dir)
         self._programs: Final = found
         self._ways: Final = found.table("ways", 4, _WAY_SIZE)
         self._endings: Final = found.table("endings", 4, _ENDINGS_SIZE)
@@ -87,8 +86,6 @@ class VipCheckPrograms:
 
     def close(self) -> None:
         """Close the file descriptors. Attached programs work on."""
-        for table in (self._ways, self._endings, self._addresses, self._refusals):
-            table.close()
         self._programs.close()
 
 

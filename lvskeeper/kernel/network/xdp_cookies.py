@@ -12,10 +12,11 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.fullnat.synproxy import SynProxy
 from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.network.rtnetlink_codec import Link
-from lvskeeper.kernel.system.libbpf import PinnedPrograms, Programs, attach_xdp
+from lvskeeper.kernel.system.bpf_loader import obtain
+from lvskeeper.kernel.system.libbpf import attach_xdp
+from lvskeeper.kernel.system.program_sets import SYN_COOKIES
 from lvskeeper.units import mapped_address
 
-TABLES: Final = ("services", "macs", "answered")
 PROGRAMS: Final = ("answer_syns",)
 MOST_SERVICES: Final = 4096
 TICK: Final = 2**27 / 1e9
@@ -40,16 +41,15 @@ class XdpCookies:
     It leaves the devices when this process ends, and nftables then answers alone.
     """
 
-    def __init__(self, pins: Path | None = None) -> None:
-        """Load the program, or use the one in the folder *pins* if it exists."""
-        found = PinnedPrograms(pins) if pins and pins.exists() else Programs("syn_cookies")
+    def __init__(self, run_dir: Path | None = None) -> None:
+        found = obtain(SYN_COOKIES, run_dir)
         self._programs: Final = found
         self._services: Final = found.table("services", 20, _OFFER.size)
         self._macs: Final = found.table("macs", 4, _MAC_SIZE)
         self._answered: Final = found.table("answered", 4, 8)
-        self._written: dict[bytes, bytes] = dict.fromkeys(self._services.keys(), b"")
-        self._counters: Final[dict[ServiceKey, tuple[int, int]]] = {}
-        """By service: the index of its counter, and what an earlier process has left in it."""
+        self._written: dict[bytes, bytes] = {}
+        self._counters: Final[dict[ServiceKey, int]] = {}
+        """By service: the index of its counter."""
         self._links: Final[dict[int, int]] = {}
         """By index of the device: the descriptor that keeps the program there."""
 
@@ -63,12 +63,11 @@ class XdpCookies:
         wanted = {_key(key): bytes(_OFFER.size) for key in others}
         for key, (options, passing) in services.items():
             if key not in self._counters and len(self._counters) < MOST_SERVICES:
-                index = len(self._counters)
-                self._counters[key] = index, self._answered.total(index)
+                self._counters[key] = len(self._counters)
             if key in self._counters:
                 wanted[_key(key)] = _OFFER.pack(
                     options.mss, options.wscale, options.timestamp, options.sack,
-                    self._counters[key][0], ceil(passing * TICK),
+                    self._counters[key], ceil(passing * TICK),
                 )  # fmt: skip
         for name, value in wanted.items():
             if self._written.get(name) != value:
@@ -95,17 +94,12 @@ class XdpCookies:
 
     def answered(self) -> dict[ServiceKey, int]:
         """Return how many SYNs the program has answered."""
-        return {
-            key: self._answered.total(index) - before
-            for key, (index, before) in self._counters.items()
-        }
+        return {key: self._answered.total(index) for key, index in self._counters.items()}
 
     def close(self) -> None:
         """Remove the program from all devices, and close its maps."""
-        for index in self.devices:
-            self.detach(index)
-        for table in (self._services, self._macs, self._answered):
-            table.close()
+        while self._links:
+            os.close(self._links.popitem()[1])
         self._programs.close()
 
 

@@ -30,10 +30,10 @@ _LOWER: Final = 3
 """``PR_CAP_AMBIENT_*`` of ``linux/prctl.h``."""
 
 
-def effective() -> frozenset[str]:
-    """Return the effective capabilities of this process, for example ``NET_ADMIN``."""
-    status = Path("/proc/self/status").read_text(encoding="ascii", errors="replace")
-    mask = next(int(line.split()[1], 16) for line in status.splitlines() if "CapEff" in line)
+def effective(process: int | str = "self") -> frozenset[str]:
+    """Return the effective capabilities of *process*, for example ``NET_ADMIN``."""
+    status = Path(f"/proc/{process}/status").read_text(encoding="ascii", errors="replace")
+    mask = int(status.partition("\nCapEff:")[2].split()[0], 16)
     return frozenset(name for number, name in enumerate(NAMES) if mask >> number & 1)
 
 

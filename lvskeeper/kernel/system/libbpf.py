@@ -8,9 +8,9 @@ import errno
 import functools
 import os
 import struct
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Any, Final, NamedTuple, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 
@@ -29,8 +29,8 @@ _XDP_GENERIC, _XDP_DRIVER = 2, 4
 _LINK_OPTIONS: Final = struct.Struct("NI4x")
 """The begin of ``struct bpf_link_create_opts``: its size, and the flags."""
 
-_MAP_INFO: Final = struct.Struct("=4xI16x16s")
-"""The begin of ``struct bpf_map_info``: the map's number and name."""
+_MAP_INFO: Final = struct.Struct("=4xIII8x16s")
+"""The begin of ``struct bpf_map_info``: number, sizes of key and value, and name."""
 
 _ENUM: Final = 6
 """``BTF_KIND_ENUM``"""
@@ -50,6 +50,10 @@ _SIGNATURES: Final[dict[str, tuple[Any, list[Any]]]] = {
     "bpf_object__close": (None, [_POINTER]),
     "bpf_object__find_map_by_name": (_POINTER, [_POINTER, _TEXT]),
     "bpf_object__find_program_by_name": (_POINTER, [_POINTER, _TEXT]),
+    "bpf_object__next_map": (_POINTER, [_POINTER, _POINTER]),
+    "bpf_object__next_program": (_POINTER, [_POINTER, _POINTER]),
+    "bpf_map__name": (_TEXT, [_POINTER]),
+    "bpf_program__name": (_TEXT, [_POINTER]),
     "bpf_map__set_pin_path": (_INT, [_POINTER, _TEXT]),
     "bpf_map__reuse_fd": (_INT, [_POINTER, _INT]),
     "bpf_map_get_fd_by_id": (_INT, [ctypes.c_uint32]),
@@ -74,7 +78,6 @@ _SIGNATURES: Final[dict[str, tuple[Any, list[Any]]]] = {
     "btf__name_by_offset": (_TEXT, [_POINTER, ctypes.c_uint32]),
     "btf__free": (None, [_POINTER]),
     "bpf_obj_get": (_INT, [_TEXT]),
-    "bpf_obj_pin": (_INT, [_INT, _TEXT]),
     "bpf_map_lookup_elem": (_INT, [_INT, _TEXT, _POINTER]),
     "bpf_map_update_elem": (_INT, [_INT, _TEXT, _TEXT, ctypes.c_uint64]),
     "bpf_map_delete_elem": (_INT, [_INT, _TEXT]),
@@ -94,12 +97,10 @@ class Table:
     @classmethod
     def pinned(cls, path: Path, key_size: int, value_size: int) -> "Table":
         """Open the map at *path*. Raises :class:`OperatorError`."""
-        return cls(_open_pin(path), key_size, value_size)
-
-    @property
-    def number(self) -> int:
-        """The kernel's number of the map; see *inherited* of :class:`Programs`."""
-        return _map_info(self._fd)[0]
+        fd: int = _library().bpf_obj_get(os.fsencode(path))
+        if fd < 0:
+            raise _failure(f"cannot open {path}")
+        return cls(fd, key_size, value_size)
 
     def replace(self, wanted: Mapping[bytes, int]) -> None:
         """Change a map of numbers to *wanted*; elements that stay are never missing."""
@@ -170,14 +171,7 @@ class Programs:
         *constants* are the values of its ``const volatile`` variables. *inherited* has the name and
         number of a map of earlier programs; it is used again if it still exists.
         """
-        path = PROGRAMS / f"{name}.bpf.o"
-        if not path.exists():
-            raise OperatorError(
-                "the eBPF programs are not compiled in this installation",
-                status=ExitStatus.UNSUPPORTED,
-                hint="Install the distribution package, or clang and libbpf-dev, and run "
-                "packaging/bpf.sh.",
-            )
+        path = require_installed(name)
         library = _library()
         _lines.clear()
         self._links: Final[list[int]] = []
@@ -203,7 +197,7 @@ class Programs:
     def _inherit(self, name: str, number: int) -> None:
         fd = _library().bpf_map_get_fd_by_id(number)
         if fd >= 0:
-            if _map_info(fd)[1] == name:
+            if _map_info(fd).name == name:
                 _library().bpf_map__reuse_fd(self._map(name), fd)
             os.close(fd)
 
@@ -253,13 +247,18 @@ class Programs:
         """Return the ring buffer *name*, which passes each event to *receiver*."""
         return Ring(_library().bpf_map__fd(self._map(name)), receiver)
 
-    def pin(self, tables: Iterable[str], programs: Iterable[str], folder: Path) -> None:
-        """Make maps and programs usable for others through *folder*; see PinnedPrograms."""
-        library = _library()
-        pins = {name: library.bpf_map__fd(self._map(name)) for name in tables}
-        for name, fd in (pins | {name: self.program_fd(name) for name in programs}).items():
-            if library.bpf_obj_pin(fd, os.fsencode(folder / name)):
-                raise _failure(f"cannot pin {folder / name}")
+    def descriptors(self) -> "Descriptors":
+        """Return all maps and programs; they stay usable after :meth:`close`."""
+        return Descriptors(dict(self._all("map")), dict(self._all("program")))
+
+    def _all(self, kind: str) -> Iterator[tuple[str, int]]:
+        following, name, fd = (
+            getattr(_library(), f"bpf_{function}")
+            for function in (f"object__next_{kind}", f"{kind}__name", f"{kind}__fd")
+        )
+        one = None
+        while one := following(self._object, one):
+            yield name(one).decode(), os.dup(fd(one))
 
     def close(self) -> None:
         """Free the object. Programs at devices and cgroups, and pinned maps, stay in the kernel."""
@@ -301,27 +300,57 @@ class Ring:
 
 
 @final
-class PinnedPrograms:
-    """Programs and maps that a privileged process has loaded and pinned in *folder*."""
+class Descriptors:
+    """Loaded maps and programs by their names; it owns the descriptors, also for its tables."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder: Final = folder
-        self._programs: Final[dict[str, int]] = {}
+    def __init__(self, maps: dict[str, int], programs: dict[str, int]) -> None:
+        self.maps: Final = maps
+        self.programs: Final = programs
 
     def table(self, name: str, key_size: int, value_size: int) -> Table:
-        """Return the map *name*."""
-        return Table.pinned(self._folder / name, key_size, value_size)
+        """Return the map *name*. Raises :class:`OperatorError`, and has then closed everything."""
+        try:
+            info = _map_info(self.maps[name]) if name in self.maps else None
+        except OperatorError as error:
+            self.close()
+            hint = "Before Linux 5.19 only root may use eBPF maps: set `User=root` for the service."
+            raise OperatorError(error.message, status=error.status, hint=hint) from error
+        if info is None or (info.key_size, info.value_size) != (key_size, value_size):
+            self.close()
+            raise OperatorError(
+                f"the eBPF map {name} belongs to another version of lvskeeper",
+                status=ExitStatus.UNSUPPORTED,
+                hint="Restart lvskeeper.",
+            )
+        return Table(self.maps[name], key_size, value_size)
+
+    def number(self, name: str) -> int:
+        """Return the kernel's number of a map; see *inherited* of :class:`Programs`."""
+        return _map_info(self.maps[name]).number
 
     def program_fd(self, name: str) -> int:
-        """Return the file descriptor of a program, which belongs to this object."""
-        if name not in self._programs:
-            self._programs[name] = _open_pin(self._folder / name)
-        return self._programs[name]
+        """Return the file descriptor of a program."""
+        return self.programs[name]
 
     def close(self) -> None:
-        """Close the file descriptors of the programs."""
-        while self._programs:
-            os.close(self._programs.popitem()[1])
+        """Close all descriptors. Programs at devices work on, with their maps."""
+        for descriptors in (self.maps, self.programs):
+            while descriptors:
+                os.close(descriptors.popitem()[1])
+
+
+def require_installed(name: str) -> Path:
+    """Return the object file *name*; raise :class:`OperatorError` if it or libbpf is missing."""
+    path = PROGRAMS / f"{name}.bpf.o"
+    if not path.exists():
+        raise OperatorError(
+            "the eBPF programs are not compiled in this installation",
+            status=ExitStatus.UNSUPPORTED,
+            hint="Install clang and libbpf-dev (libbpf-devel with rpm), then install lvskeeper "
+            "again.",
+        )
+    _library()
+    return path
 
 
 def attach_xdp(program: int, device: int, *, driver: bool) -> int:
@@ -358,19 +387,20 @@ def enum_names(name: str) -> dict[int, str]:
         library.btf__free(types)
 
 
-def _map_info(fd: int) -> tuple[int, str]:
-    """Return the number and the name of a map; 0 and nothing if the kernel refuses."""
+class _MapInfo(NamedTuple):
+    number: int
+    key_size: int
+    value_size: int
+    name: str
+
+
+def _map_info(fd: int) -> _MapInfo:
     info, size = ctypes.create_string_buffer(_MAP_INFO.size), ctypes.c_uint32(_MAP_INFO.size)
-    _library().bpf_obj_get_info_by_fd(fd, info, ctypes.byref(size))
-    number, name = _MAP_INFO.unpack(info.raw)
-    return number, name.rstrip(b"\0").decode()
-
-
-def _open_pin(path: Path) -> int:
-    fd: int = _library().bpf_obj_get(os.fsencode(path))
-    if fd < 0:
-        raise _failure(f"cannot open {path}")
-    return fd
+    _lines.clear()
+    if _library().bpf_obj_get_info_by_fd(fd, info, ctypes.byref(size)):
+        raise _failure("cannot use an eBPF map")
+    number, key_size, value_size, name = _MAP_INFO.unpack(info.raw)
+    return _MapInfo(number, key_size, value_size, name.rstrip(b"\0").decode())
 
 
 def is_bpf_file_system(folder: Path) -> bool:
@@ -426,7 +456,7 @@ def _library() -> ctypes.CDLL:
         raise OperatorError(
             f"{LIBRARY} is missing or too old: {error}",
             status=ExitStatus.UNSUPPORTED,
-            hint="Install libbpf1.",
+            hint="Install libbpf1 (libbpf with rpm).",
         ) from error
     library.libbpf_set_print(_print)
     return library

@@ -4,26 +4,20 @@ The programs hold their maps, and the devices hold the programs. So they work on
 the process, and the next director replaces them in one step.
 """
 
-import contextlib
-import subprocess
-from collections.abc import Callable
 from pathlib import Path
 from typing import Final, final
 
-from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.toa import ServerPlace, ToaTables
 from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.network.device_programs import Filters, Hook
-from lvskeeper.kernel.system.libbpf import PinnedPrograms, Programs
+from lvskeeper.kernel.system.bpf_loader import obtain
+from lvskeeper.kernel.system.program_sets import TOA
 from lvskeeper.units import mapped_address
 
 COUNTERS: Final = ("inserted", "no_room", "above_mtu", "segmented", "no_conntrack", "forged")
 """In the order of ``enum counter`` in ``toa_director.bpf.c``."""
 
-TABLES: Final = ("local", "services", "exceptions", "counters")
-
 HOOK: Final = Hook("lvskeeper_toa", 4711)
-_CONNTRACK: Final = Path("/proc/sys/net/netfilter")
 PROGRAMS: Final = ("from_server", "to_server")
 _ADDRESS_SIZE: Final = 16
 _SERVICE_SIZE: Final = 24
@@ -34,9 +28,8 @@ _EXCEPTION_SIZE: Final = 44
 class DirectorPrograms:
     """The programs and their maps. Raises :class:`OperatorError` if this kernel cannot run them."""
 
-    def __init__(self, pins: Path | None = None) -> None:
-        """Load the programs, or use those in the folder *pins* if it exists; see prepare.py."""
-        self._programs: Final = pinned_or_loaded(pins, load_programs)
+    def __init__(self, run_dir: Path | None = None) -> None:
+        self._programs: Final = obtain(TOA, run_dir)
         self._local: Final = self._programs.table("local", _ADDRESS_SIZE, 4)
         self._services: Final = self._programs.table("services", _SERVICE_SIZE, 4)
         self._exceptions: Final = self._programs.table("exceptions", _EXCEPTION_SIZE, 4)
@@ -59,39 +52,7 @@ class DirectorPrograms:
 
     def close(self) -> None:
         """Close the file descriptors. Attached programs work on."""
-        for table in (self._local, self._services, self._exceptions, self._counters):
-            table.close()
         self._programs.close()
-
-
-def load_programs() -> Programs:
-    """Load the programs. Raises :class:`OperatorError`."""
-    require_conntrack()
-    return Programs("toa_director")
-
-
-def require_conntrack() -> None:
-    """Load the module that knows the clients. Raises :class:`OperatorError`."""
-    if not _CONNTRACK.exists():
-        with contextlib.suppress(OSError):
-            subprocess.run(["modprobe", "--quiet", "nf_conntrack"], check=False)
-    if not _CONNTRACK.exists():
-        raise OperatorError(
-            "conntrack is not loaded", status=ExitStatus.UNSUPPORTED, hint="modprobe nf_conntrack"
-        )
-
-
-def pinned_or_loaded(pins: Path | None, load: Callable[[], Programs]) -> Programs | PinnedPrograms:
-    """Return the programs in the folder *pins* if it exists, else *load* them."""
-    if pins and pins.exists():
-        return PinnedPrograms(pins)
-    try:
-        return load()
-    except OperatorError as error:
-        if error.status is not ExitStatus.PERMISSION:
-            raise
-        hint = "Run `systemctl reload lvskeeper`, which loads them as root."
-        raise OperatorError(error.message, status=error.status, hint=hint) from error
 
 
 def _service(key: ServiceKey) -> bytes:

@@ -11,13 +11,12 @@ from lvskeeper.ipvs.fast_traffic import Counts, Server
 from lvskeeper.ipvs.types import Family, ServiceKey
 from lvskeeper.kernel.network.device_programs import LOOPBACK, Filters, Hook
 from lvskeeper.kernel.network.rtnetlink import RouteClient
-from lvskeeper.kernel.system.libbpf import Programs
-from lvskeeper.kernel.toa.director import pinned_or_loaded, require_conntrack
+from lvskeeper.kernel.system.bpf_loader import obtain
+from lvskeeper.kernel.system.program_sets import FAST_PATH
 from lvskeeper.units import mapped_address
 
 COUNTERS: Final = ("forwarded", "learnt", "too_long", "unsuitable", "other_route")
 """In the order of ``enum counter``."""
-TABLES: Final = ("services", "servers", "traffic", "permits", "counters")
 PROGRAMS: Final = ("forward", "learn")
 HOOK: Final = Hook("lvskeeper_fast_path", 0xFFFF)
 """The last place, because later filters would not see the packets that it forwards."""
@@ -44,9 +43,8 @@ class FastPathPrograms:
     They forward nothing until :meth:`permit`.
     """
 
-    def __init__(self, pins: Path | None = None) -> None:
-        """Load the programs, or use the pinned ones if the folder *pins* exists; see prepare.py."""
-        self._programs: Final = pinned_or_loaded(pins, load_programs)
+    def __init__(self, run_dir: Path | None = None) -> None:
+        self._programs: Final = obtain(FAST_PATH, run_dir)
         self._services: Final = self._programs.table("services", _SERVICE_SIZE, 4)
         self._servers: Final = self._programs.table("servers", _SERVER_SIZE, 4)
         self._traffic: Final = self._programs.table("traffic", 4, 8 * len(Counts._fields))
@@ -94,15 +92,7 @@ class FastPathPrograms:
 
     def close(self) -> None:
         """Close the file descriptors. Attached programs work on until the permit ends."""
-        for table in (self._services, self._servers, self._traffic, self._permits, self._counters):
-            table.close()
         self._programs.close()
-
-
-def load_programs() -> Programs:
-    """Load the programs. Raises :class:`OperatorError`."""
-    require_conntrack()
-    return Programs("fast_path")
 
 
 def devices_with_addresses() -> dict[int, str]:

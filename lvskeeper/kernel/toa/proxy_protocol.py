@@ -6,21 +6,19 @@ handshakes in progress, whose number is in a file of the runtime directory.
 
 import contextlib
 from collections.abc import Mapping
-from functools import partial
 from pathlib import Path
 from typing import Final, final
 
 from lvskeeper.ipvs.types import DestKey
 from lvskeeper.kernel.network.device_programs import Filters, Hook
-from lvskeeper.kernel.system.libbpf import Programs
-from lvskeeper.kernel.toa.director import pinned_or_loaded, require_conntrack
+from lvskeeper.kernel.system.bpf_loader import obtain
+from lvskeeper.kernel.system.program_sets import PROXY_PROTOCOL
 from lvskeeper.units import mapped_address
 
 COUNTERS: Final = ("sent", "repeated", "missing")
 """In the order of ``enum counter`` in ``proxy_protocol.bpf.c``."""
 
-OPENINGS: Final = "proxy_openings"
-TABLES: Final = ("servers", OPENINGS, "counters")
+OPENINGS: Final = PROXY_PROTOCOL.inherits
 PROGRAMS: Final = ("from_server", "to_server")
 HOOK: Final = Hook("lvskeeper_proxy", 4714)
 _ENDPOINT_SIZE: Final = 20
@@ -30,16 +28,14 @@ _ENDPOINT_SIZE: Final = 20
 class ProxyPrograms:
     """The programs and their maps. Raises :class:`OperatorError` if this kernel cannot run them."""
 
-    def __init__(self, run_dir: Path | None = None, pins: Path | None = None) -> None:
-        """Load the programs, or use the pinned ones if the folder *pins* exists; see prepare.py."""
-        self._programs: Final = pinned_or_loaded(pins, partial(load_programs, run_dir))
+    def __init__(self, run_dir: Path | None = None) -> None:
+        self._programs: Final = obtain(PROXY_PROTOCOL, run_dir, _earlier_openings(run_dir))
         self._servers: Final = self._programs.table("servers", _ENDPOINT_SIZE, 4)
         self._counters: Final = self._programs.table("counters", 4, 8)
         if run_dir is not None:
-            openings = self._programs.table(OPENINGS, 0, 0)
             # Without the file, only the handshakes during the next restart are lost.
-            with contextlib.closing(openings), contextlib.suppress(OSError):
-                (run_dir / OPENINGS).write_text(str(openings.number))
+            with contextlib.suppress(OSError):
+                (run_dir / OPENINGS).write_text(str(self._programs.number(OPENINGS)))
 
     def fill(self, servers: Mapping[DestKey, bool]) -> None:
         """Set which *servers* expect the header; port 0 stands for all other ports."""
@@ -58,16 +54,11 @@ class ProxyPrograms:
 
     def close(self) -> None:
         """Close the file descriptors. Attached programs work on."""
-        self._servers.close()
-        self._counters.close()
         self._programs.close()
 
 
-def load_programs(run_dir: Path | None) -> Programs:
-    """Load the programs. Raises :class:`OperatorError`."""
-    require_conntrack()
-    inherited = None
+def _earlier_openings(run_dir: Path | None) -> int:
     if run_dir is not None:
         with contextlib.suppress(OSError, ValueError), (run_dir / OPENINGS).open("rb") as file:
-            inherited = OPENINGS, int(file.read(10))
-    return Programs("proxy_protocol", inherited=inherited)
+            return abs(int(file.read(10)))
+    return 0

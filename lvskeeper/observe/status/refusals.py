@@ -10,6 +10,7 @@ from lvskeeper.observe.events.programs import (
     ProxyProtocolUnavailable,
     ToaUnavailable,
 )
+from lvskeeper.observe.events.syn_cookies import XdpUnavailable
 from lvskeeper.observe.events.vips import VipBindFailed, VipChecksUnavailable, VipRefused
 from lvskeeper.observe.events.vrrp import SchedulingFailed
 from lvskeeper.observe.status.views import RefusalView
@@ -51,6 +52,9 @@ def view_refusals(
             ):
                 text = f"`{_KEYWORDS[type(event)]}` does not work: {event.reason}"
                 yield RefusalView(text, event.hint)
+            case XdpUnavailable(reason=reason):
+                text = f"nftables answers a SYN flood without XDP: {reason}"
+                yield RefusalView(text, "`syn_proxy_xdp no` does without it")
             case VipRefused(instance=instance, what=what, reason=reason, hint=hint):
                 yield RefusalView(f"{what}: {reason}", hint, instance)
             case SchedulingFailed(what=what, reason=reason):

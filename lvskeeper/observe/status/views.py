@@ -395,6 +395,8 @@ class DirectorView(Struct, frozen=True):
     """What the director lacks besides :attr:`VirtualView.refused`."""
     access: AccessView | None = None
     """``None`` without access rules and orders of ``lvskeeper deny``."""
+    programs: dict[str, tuple[str, ...]] | None = None
+    """By keyword: the virtual and real servers for which its eBPF programs are at the devices."""
 
 
 @final

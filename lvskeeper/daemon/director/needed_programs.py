@@ -1,0 +1,68 @@
+"""Which eBPF programs a configuration needs, for the director and for all commands."""
+
+from collections.abc import Callable, Mapping
+from typing import Final, NamedTuple
+
+from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec, XdpMode
+from lvskeeper.kernel.system.program_sets import (
+    FAST_PATH,
+    PROXY_PROTOCOL,
+    SETS,
+    SYN_COOKIES,
+    TOA,
+    VIP_CHECK,
+    ProgramSet,
+)
+from lvskeeper.units import Address, format_endpoint
+
+
+class Need(NamedTuple):
+    """What needs a set of programs."""
+
+    users: frozenset[str]
+    """Virtual servers; single real servers where only some of a virtual server need them."""
+    servers: frozenset[Address]
+    """The programs belong at the devices that lead to these."""
+
+
+_OF_SERVICE: Final[Mapping[ProgramSet, Callable[[VirtualServerSpec], object]]] = {
+    FAST_PATH: lambda virtual: virtual.fast_path,
+    SYN_COOKIES: lambda virtual: virtual.syn_proxy,
+}
+_OF_SERVER: Final[Mapping[ProgramSet, Callable[[RealServerSpec], list[Address]]]] = {
+    TOA: lambda server: [server.address] if server.toa else [],
+    PROXY_PROTOCOL: lambda server: [server.address] if server.proxy_protocol else [],
+    VIP_CHECK: lambda server: [one.address for one in server.checks if one.way is not None],
+}
+_BUILT_IN: Final = frozenset({TOA, FAST_PATH, SYN_COOKIES})
+"""A FULLNAT kernel does their work itself, or has no use for them."""
+
+
+def needed_programs(spec: DirectorSpec, *, native: bool) -> dict[ProgramSet, Need]:
+    """Return the programs that *spec* needs; *native* stands for a FULLNAT kernel."""
+    return {
+        one: need
+        for one in SETS
+        if not (native and one in _BUILT_IN) and (need := need_of(one, spec)) is not None
+    }
+
+
+def need_of(programs: ProgramSet, spec: DirectorSpec) -> Need | None:
+    """Return what in *spec* needs *programs* on a stock kernel; ``None`` if nothing does."""
+    if programs is SYN_COOKIES and spec.syn_proxy_xdp is XdpMode.NO:
+        return None
+    users: set[str] = set()
+    servers: set[Address] = set()
+    for virtual in spec.virtual_servers:
+        if programs in _OF_SERVICE:
+            users.update([virtual.name] if _OF_SERVICE[programs](virtual) else ())
+        elif using := list(filter(targets := _OF_SERVER[programs], virtual.servers)):
+            servers.update(*map(targets, using))
+            users.update(_names(virtual, using))
+    return Need(frozenset(users), frozenset(servers)) if users else None
+
+
+def _names(virtual: VirtualServerSpec, using: list[RealServerSpec]) -> list[str]:
+    if len(using) == len(virtual.servers):
+        return [virtual.name]
+    return [f"{format_endpoint(one.address, one.port)} of {virtual.name}" for one in using]
