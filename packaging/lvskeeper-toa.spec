@@ -3,7 +3,7 @@
 # The tree is that of the Debian package (packaging/toa-stage.sh).
 %global __os_install_post %{nil}
 Name: lvskeeper-toa
-Version: %(awk -F'"' '/^__version__/ {print $2}' %{_sourcedir}/lvskeeper/__init__.py)
+Version: %(/usr/bin/python3 %{_sourcedir}/packaging/version.py)
 Release: 1
 Summary: Client addresses for real servers behind FULLNAT
 License: Apache-2.0

@@ -3,7 +3,7 @@
 set -euo pipefail
 target=$(realpath "${1:?directory}")
 cd "$(dirname "$0")/.."
-version=$(awk -F'"' '/^__version__/ {print $2}' lvskeeper/__init__.py)
+version=$(python3 packaging/version.py)
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
 chmod 755 "$stage"

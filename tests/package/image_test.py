@@ -19,10 +19,9 @@ from typing import Final
 
 import pytest
 from support.debian_box import ROOT, base, host_release
-from support.packaged import CONFIG
+from support.packaged import CONFIG, build_version
 from support.waiting import wait_until
 
-from lvskeeper import __version__
 from lvskeeper.errors import ExitStatus
 from lvskeeper.lab.netns import Namespace, delete, laboratory_prefix, run_ip
 
@@ -181,7 +180,7 @@ def test_it_has_its_command_its_user_and_nothing_of_its_making(image: Image, sit
         "lvskeeper", "/tmp:", "/var/lib/apt/lists:", "/usr/sbin/conntrackd",
     ]  # fmt: skip
     version = site.namespace.run(image.run(site, "lvskeeper", "--version"))
-    assert version.stdout == f"lvskeeper {__version__}\n"
+    assert version.stdout == f"lvskeeper {build_version()}\n"
 
 
 def test_check_and_doctor_speak_of_the_mounted_file(image: Image, site: Site) -> None:

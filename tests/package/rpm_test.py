@@ -20,13 +20,12 @@ from support.packaged import (
     UNIT,
     addresses,
     becomes_master,
+    build_version,
     journal,
     rpm_command,
     show,
     with_director,
 )
-
-from lvskeeper import __version__
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(1200)]
 
@@ -95,9 +94,9 @@ def first(tmp_path_factory: pytest.TempPathFactory) -> Release:
 @pytest.fixture(scope="module")
 def second(first: Release, tmp_path_factory: pytest.TempPathFactory) -> Path:
     source = tmp_path_factory.mktemp("next")
-    for name in ("lvskeeper/__init__.py", "packaging/systemd/lvskeeper.sysusers"):
-        (source / name).parent.mkdir(parents=True)
-        shutil.copy(ROOT / name, source / name)
+    (source / "packaging/systemd").mkdir(parents=True)
+    shutil.copy(ROOT / "packaging/systemd/lvskeeper.sysusers", source / "packaging/systemd")
+    (source / "packaging/version.py").write_text(f"print({build_version()!r})")
     script = source / "packaging/stage.sh"
     script.write_text(STAGE.format(tree=first.tree, file=FILE))
     script.chmod(0o755)
@@ -152,7 +151,7 @@ def test_it_needs_what_it_uses_and_names_no_library_of_its_own(first: Release) -
     account = {"user(lvskeeper)", "group(lvskeeper)"} & provided
     assert needs - account == {
         "/bin/sh", "iproute", "kmod", "nftables", "pcre2", "systemd",
-        f"config(lvskeeper) = {__version__}-1",
+        f"config(lvskeeper) = {build_version()}-1",
         f"python(abi) = {sys.version_info.major}.{sys.version_info.minor}",
     }  # fmt: skip
     # The account is made before there are files for it to own
@@ -220,7 +219,7 @@ def test_what_was_installed_is_whole_has_its_user_and_was_not_started(installed:
 
 
 def test_its_commands_work_there(installed: Machine) -> None:
-    assert installed.run("lvskeeper", "--version").stdout == f"lvskeeper {__version__}\n"
+    assert installed.run("lvskeeper", "--version").stdout == f"lvskeeper {build_version()}\n"
     examples = installed.root / "usr/share/doc/lvskeeper/examples"
     checked = [one for one in examples.iterdir() if one.suffix in {".conf", ".yaml"}]
     assert len(checked) >= 6
@@ -257,7 +256,9 @@ def test_an_upgrade_keeps_what_is_served_and_what_was_edited(
     with with_director(started):
         done = started.run(*RPM, "-U", "--nodeps", "/root/second.rpm")
         assert f"/{FILE}.rpmnew" in done.stderr
-        assert started.run(*RPM, "-q", "lvskeeper").stdout.startswith(f"lvskeeper-{__version__}-2.")
+        assert started.run(*RPM, "-q", "lvskeeper").stdout.startswith(
+            f"lvskeeper-{build_version()}-2."
+        )
         assert show(started, "ActiveState") == "active"
         assert show(started, "MainPID") not in {main, "0"}
         # With services in the kernel they would have stayed there

@@ -1,12 +1,14 @@
 """What the tests of all packages ask of the booted machine in which they are installed."""
 
 import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
 from typing import Final
 
 from support.debian_box import Machine
+from support.paths import ROOT
 from support.waiting import wait_until
 
 CONFIG: Final = """
@@ -36,6 +38,13 @@ def rpm_command() -> tuple[str, ...]:
     command = ("rpm", "--force-debian")
     known = subprocess.run([*command, "--version"], check=False, capture_output=True)
     return command if known.returncode == 0 else command[:1]
+
+
+@cache
+def build_version() -> str:
+    """Return the version that a package of this tree gets."""
+    command = [sys.executable, ROOT / "packaging/version.py"]
+    return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
 
 def show(machine: Machine, name: str) -> str:
