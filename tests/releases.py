@@ -3,30 +3,17 @@
 ``python -m releases trixie test`` runs one of them in one release. It clones the current commit.
 """
 
-import subprocess
 import sys
 import time
-from pathlib import Path
 from typing import Final
 
 from support.debian_box import Machine
+from support.debian_builds import clone_into
 from support.paths import ROOT
 
 RELEASES: Final = ("bookworm", "trixie")
 TARGETS: Final = ("test", "demo", "package-test", "bench")
 LOGS: Final = ROOT / ".cache/releases"
-CERTIFICATES: Final = "usr/local/share/ca-certificates"
-"""Of a proxy, through which the machine may get its packages."""
-
-
-def prepare(machine: Machine) -> None:
-    """Install what the README names, and clone the repository."""
-    own = Path("/", CERTIFICATES)
-    subprocess.run(["cp", "-r", f"{own}/.", machine.root / CERTIFICATES], check=own.exists())
-    machine.chroot("update-ca-certificates")
-    machine.install("git", "make")
-    clone = machine.root / "root/lvskeeper"
-    subprocess.run(["git", "clone", "--quiet", "--no-local", ROOT, clone], check=True)
 
 
 def run(machine: Machine, release: str, target: str) -> bool:
@@ -51,7 +38,7 @@ def main() -> int:
     passed = []
     for release in [one for one in RELEASES if one in words] or RELEASES:
         with Machine(release) as machine:
-            prepare(machine)
+            clone_into(machine)
             targets = [one for one in TARGETS if one in words] or TARGETS
             passed += [run(machine, release, target) for target in targets]
     return 0 if all(passed) else 1

@@ -1,0 +1,60 @@
+"""Debian packages of lvskeeper, of any commit and for any release, built once."""
+
+import platform
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+from typing import Final
+
+from support.debian_box import Machine, host_release
+from support.paths import ROOT
+
+CACHE: Final = ROOT / ".cache/service"
+CERTIFICATES: Final = "usr/local/share/ca-certificates"
+"""Of a proxy, through which the machine may get its packages."""
+
+
+def clone_into(machine: Machine) -> Path:
+    """Install what the README names, and clone the repository; return the clone."""
+    own = Path("/", CERTIFICATES)
+    subprocess.run(["cp", "-r", f"{own}/.", machine.root / CERTIFICATES], check=own.exists())
+    machine.chroot("update-ca-certificates")
+    machine.install("git", "make")
+    clone = machine.root / "root/lvskeeper"
+    _git("clone", "--quiet", "--no-local", ROOT, clone)
+    return clone
+
+
+def package_of(commit: str, release: str) -> Path:
+    """Return what ``make package`` builds from *commit* in *release*."""
+    commit = _git("-C", ROOT, "rev-parse", "--short=12", f"{commit}^{{commit}}")
+    file = CACHE / f"lvskeeper-{release}-{commit}.deb"
+    if file.exists():
+        return file
+    CACHE.mkdir(parents=True, exist_ok=True)
+    log = CACHE / f"build-{release}.log"
+    with log.open("w") as output:
+        if release == host_release() and platform.freedesktop_os_release()["ID"] == "debian":
+            with tempfile.TemporaryDirectory(prefix="lvskeeper-build-") as clone:
+                _git("clone", "--quiet", ROOT, clone)
+                _git("-C", clone, "checkout", "--quiet", commit)
+                command = ["make", "-C", clone, "package"]
+                subprocess.run(command, check=False, stdout=output, stderr=output)
+                return _keep(Path(clone), file, log)
+        with Machine(release) as machine:
+            inner = clone_into(machine)
+            _git("-C", inner, "checkout", "--quiet", commit)
+            machine.enter("make", "-C", "/root/lvskeeper", "package", log=output)
+            return _keep(inner, file, log)
+
+
+def _keep(clone: Path, file: Path, log: Path) -> Path:
+    built = list(clone.glob("dist/lvskeeper_*.deb"))
+    assert built, f"`make package` failed: see {log}"
+    return Path(shutil.copy(built[0], file.with_suffix(".new"))).replace(file)
+
+
+def _git(*words: str | Path) -> str:
+    done = subprocess.run(["git", *words], check=True, stdout=subprocess.PIPE, text=True)
+    return done.stdout.strip()
