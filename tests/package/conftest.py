@@ -5,7 +5,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from support.debian_box import ROOT
+from support.debian_box import ROOT, host_release
+from support.debian_builds import package_of
 
 
 @pytest.fixture(scope="session")
@@ -17,3 +18,17 @@ def package() -> Path:
         [ROOT / "packaging/deb.sh"], check=True, stdout=subprocess.PIPE, text=True
     )
     return ROOT / done.stdout.splitlines()[-1]
+
+
+@pytest.fixture(scope="session")
+def release() -> str:
+    """Return the Debian release of the machines that boot their own kernel."""
+    return os.environ.get("LVSKEEPER_RELEASE") or host_release()
+
+
+@pytest.fixture(scope="session")
+def release_package(release: str, request: pytest.FixtureRequest) -> Path:
+    """Return the package for that release. Another release builds it from the current commit."""
+    if release == host_release() or os.environ.get("LVSKEEPER_DEB"):
+        return request.getfixturevalue("package")
+    return package_of("HEAD", release)

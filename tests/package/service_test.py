@@ -1,0 +1,293 @@
+"""The installed service on Debian's own kernel serves real clients. ``make package-test``.
+
+Each test boots a clean Debian in qemu, in which apt has installed the package. It needs root, and
+the network for Debian's packages. ``LVSKEEPER_RELEASE=trixie`` chooses another release, and
+``LVSKEEPER_DEB`` a ready package. ``python -m debian_machine`` boots the same machine by hand.
+"""
+
+import contextlib
+import platform
+import re
+import threading
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import pytest
+from support import ebpf_site
+from support.conf_sites import CONF, SITES, service_files, site_of
+from support.debian_builds import package_of
+from support.debian_disk import Disk, disk_with
+from support.debian_vm import booted_once
+from support.ebpf_site import (
+    KEYWORDS,
+    MOVING,
+    PLAIN,
+    all_are_off,
+    all_are_on,
+    configuration,
+    ebpf_director,
+    headers_are_on,
+)
+from support.installed_director import InstalledDirector, installed_director, who
+from support.paths import ROOT
+
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.timeout(3600),
+    pytest.mark.skipif(platform.machine() != "x86_64", reason="the machine is an x86-64"),
+]
+
+FILE: Final = "/etc/lvskeeper/lvskeeper.conf"
+START: Final = "systemctl enable --now lvskeeper"
+OLD_COMMIT: Final = "1cb8859e"
+"""The last release before the loader of eBPF programs had a unit."""
+ROLLBACK_SECONDS: Final = 60
+
+
+@pytest.fixture(scope="module")
+def disk(release_package: Path, release: str) -> Iterator[Disk]:
+    with booted_once(disk_with(release_package, release)) as booted:
+        yield booted
+
+
+@pytest.fixture
+def director(disk: Disk) -> Iterator[InstalledDirector]:
+    with ebpf_director(disk) as made:
+        yield made
+
+
+def test_each_service_file_has_a_site_and_each_site_a_file() -> None:
+    assert {name.rpartition(".")[0] for name in service_files()} == set(SITES)
+
+
+def test_the_first_configuration_of_the_readme_is_a_service_file() -> None:
+    section = (ROOT / "README.md").read_text().partition("## First configuration")[2]
+    shown = section.split("```\n")[1]
+    assert shown == re.sub(r"\A(#.*\n|\n)+", "", (CONF / "first.conf").read_text())
+
+
+@pytest.mark.parametrize("name", service_files())
+def test_a_file_serves_after_a_start_a_kill_and_a_reboot(disk: Disk, name: str) -> None:
+    file = CONF / name
+    with installed_director(disk, site_of(name)) as director:
+        files = {f"/etc/lvskeeper/{one.name}": one.read_text() for one in file.parent.glob("*.*")}
+        if file.suffix == ".conf":
+            files[FILE] = file.read_text()
+        else:
+            files["/etc/default/lvskeeper"] = f'LVSKEEPER_OPTIONS="-f /etc/lvskeeper/{file.name}"\n'
+        director.vm.write(files)
+        director.vm.run(START)
+        works(director)
+
+        director.kill_director()
+        works(director)
+        director.is_well(kills=1)
+
+        # A twin needs nothing at a boot that its first file does not need
+        if file.suffix == ".conf" and name != "pair/director2.conf":
+            director.reboot()
+            works(director)
+            director.is_well()
+
+
+def works(director: InstalledDirector) -> None:
+    director.serves()
+    director.checks_servers()
+    director.wait(
+        lambda: re.search(r"real servers (\d+)/\1\b", director.unit("StatusText")),
+        "a real server is down",
+    )
+
+
+def test_keywords_work_after_a_start_a_kill_and_a_reboot(director: InstalledDirector) -> None:
+    director.vm.write({FILE: configuration(**KEYWORDS)})
+    director.vm.run(START)
+    all_are_on(director)
+    director.is_well()
+
+    director.kill_director()
+    all_are_on(director)
+    director.is_well(kills=1)
+
+    director.reboot()
+    all_are_on(director)
+    director.is_well()
+    stop_leaves_nothing(director)
+
+
+def test_reload_switches_keywords_on_and_off(director: InstalledDirector) -> None:
+    director.vm.write({FILE: configuration()})
+    director.vm.run(START)
+    pid = director.director_pid()
+    all_are_off(director)
+
+    reload(director, configuration(**KEYWORDS))
+    all_are_on(director)
+    reload(director, configuration())
+    all_are_off(director)
+    assert director.director_pid() == pid
+    director.is_well()
+
+    # The new process gets programs that the daemon did not have at its start
+    reload(director, configuration(**KEYWORDS))
+    headers_are_on(director)
+    director.kill_director()
+    all_are_on(director)
+    director.is_well(kills=1)
+
+
+def test_reload_with_confirm_rolls_keywords_back_or_keeps_them(director: InstalledDirector) -> None:
+    director.vm.write({FILE: configuration()})
+    director.vm.run(START)
+    pid = director.director_pid()
+
+    reload(director, configuration(**KEYWORDS), f"--confirm {ROLLBACK_SECONDS}s")
+    headers_are_on(director)
+    director.wait(lambda: "reload_rolled_back" in director.journal(), "no rollback")
+    all_are_off(director)
+
+    reload(director, configuration(**KEYWORDS), f"--confirm {ROLLBACK_SECONDS}s")
+    deadline = time.monotonic() + ROLLBACK_SECONDS
+    director.vm.run("lvskeeper confirm")
+    all_are_on(director)
+    director.wait(lambda: director.ask(PLAIN) and time.monotonic() > deadline, "no deadline")
+    headers_are_on(director)
+    assert director.journal().count("reload_rolled_back") == 1
+
+    # A rollback brings the keywords back, too
+    reload(director, configuration(), "--confirm 10s")
+    director.wait(lambda: director.journal().count("reload_rolled_back") == 2, "no rollback")
+    all_are_on(director)
+    assert director.director_pid() == pid
+    director.is_well()
+
+
+def test_reload_without_the_loader_changes_nothing(director: InstalledDirector) -> None:
+    director.vm.write({FILE: configuration()})
+    director.vm.run(START)
+    director.serves()
+    director.vm.run("systemctl stop lvskeeper-bpf.socket")
+    assert director.unit("ActiveState") == "active"
+    table = "ipvsadm -Sn | sort"
+    before, pid = director.vm.run(table), director.director_pid()
+    assert "-s rr" in before
+
+    # The other scheduler would show a part of the file that was applied
+    wanted = configuration(**KEYWORDS).replace("lb_algo rr", "lb_algo wlc")
+    director.vm.write({FILE: wanted})
+    status, output = director.vm.call("lvskeeper reload")
+    assert status != 0, output
+    assert "lvskeeper-bpf.socket" in output
+    assert director.vm.run(table) == before
+    all_are_off(director)
+
+    director.vm.run("systemctl start lvskeeper-bpf.socket")
+    reload(director, wanted)
+    headers_are_on(director)
+    assert "-s rr" not in director.vm.run(table)
+    assert director.director_pid() == pid
+
+
+def test_keywords_work_for_one_host_in_the_file_of_keepalived(director: InstalledDirector) -> None:
+    file = "/etc/keepalived/keepalived.conf"
+    director.vm.write({
+        file: configuration(**{name: f"@director1 {line}" for name, line in KEYWORDS.items()}),
+        "/etc/default/lvskeeper": f'LVSKEEPER_OPTIONS="-f {file}"\n',
+    })  # fmt: skip
+    director.vm.run(START)
+    all_are_on(director)
+    director.is_well()
+
+
+def test_an_upgrade_and_the_way_back_keep_connections(release_package: Path, release: str) -> None:
+    old = package_of(OLD_COMMIT, release)
+    with ebpf_director(disk_with(old, release)) as director:
+        vm = director.vm
+        vm.write({
+            "/tmp/old.deb": old.read_bytes(), "/tmp/new.deb": release_package.read_bytes(),
+            # The old package cannot start with the keywords
+            FILE: configuration(),
+        })  # fmt: skip
+        vm.run(START)
+        director.serves()
+        first = version(director)
+
+        with steady_clients(director):
+            install(director, "/tmp/new.deb")
+        assert vm.call(f"dpkg --compare-versions {version(director)} gt {first}")[0] == 0
+        reload(director, configuration(**KEYWORDS))
+        all_are_on(director)
+        director.is_well()
+        stop_leaves_nothing(director)
+
+        vm.write({FILE: configuration()})
+        vm.run("systemctl start lvskeeper")
+        director.serves()
+        with steady_clients(director):
+            install(director, "--allow-downgrades /tmp/old.deb")
+        assert version(director) == first
+        director.serves()
+        director.is_well()
+
+
+def reload(director: InstalledDirector, text: str, options: str = "") -> None:
+    director.vm.write({FILE: text})
+    director.vm.run(f"lvskeeper reload {options}")
+
+
+def version(director: InstalledDirector) -> str:
+    return director.vm.run("dpkg-query -W -f '${Version}' lvskeeper")
+
+
+def install(director: InstalledDirector, words: str) -> None:
+    """Install a package: a new daemon takes over the table, checks, and gets its address again."""
+    before, adopted = director.unit("MainPID"), director.journal().count("table_adopted")
+    director.vm.run(f"DEBIAN_FRONTEND=noninteractive apt install -y {words}")
+    assert director.unit("ActiveState") == "active"
+    assert director.unit("MainPID") != before
+    director.checks_servers()
+    director.wait(lambda: f" {MOVING}/" in director.vm.run("ip address"), "no master")
+    assert director.journal().count("table_adopted") > adopted
+
+
+@contextlib.contextmanager
+def steady_clients(director: InstalledDirector) -> Iterator[None]:
+    """Ask on one open connection and on new connections all the time. No request may fail."""
+    stop, failures, served = threading.Event(), [], []
+
+    def ask() -> None:
+        while not stop.wait(0.2):
+            try:
+                served.append((who(connection), director.ask(PLAIN)))
+            except OSError as error:
+                failures.append(f"{time.strftime('%T')} {error!r}")
+
+    with director.connect(PLAIN) as connection:
+        who(connection)
+        thread = threading.Thread(target=ask)
+        thread.start()
+        try:
+            yield
+        finally:
+            stop.set()
+            thread.join()
+        assert not failures
+        assert len(served) > 10
+        who(connection)
+
+
+def stop_leaves_nothing(director: InstalledDirector) -> None:
+    """Stop the unit while all keywords are at work, and a client is denied."""
+    vm = director.vm
+    vm.run("lvskeeper deny 192.0.2.250 --for 1h")
+    with ebpf_site.flood(director):
+        director.wait(lambda: "xdp" in vm.run("ip link"), "XDP does not help in the flood")
+        assert "lvskeeper" in vm.run("nft list tables")
+        assert any("bpf" in line for line in ebpf_site.programs(director))
+        vm.run("systemctl stop lvskeeper")
+    assert "lvskeeper" not in vm.run("nft list tables")
+    assert ebpf_site.programs(director) == []
+    assert not re.findall(r"^(?:TCP|UDP|FWM) .*", vm.run("cat /proc/net/ip_vs"), re.MULTILINE)
+    assert not re.findall(rf" ({MOVING}|10\.0\.0\.20\d)/", vm.run("ip address"))
