@@ -110,13 +110,13 @@ class Site:
                 if isinstance(answer, Response):
                     return answer
 
-    async def apply(self, text: str) -> Applied | Failed | Stopped:
+    async def apply(self, text: str, *, reload: bool = False) -> Applied | Failed | Stopped:
         file = self.folder / "site.conf"
         file.write_text(text)
         loaded = load_file(str(file))
         assert not loaded.errors
         self.generation += 1
-        return await self.ask(Apply(self.generation, loaded.spec))
+        return await self.ask(Apply(self.generation, loaded.spec, reload))
 
     async def applied(self, text: str) -> Applied:
         answer = await self.apply(text)

@@ -6,11 +6,11 @@ from contextlib import asynccontextmanager
 from typing import TypeAlias, final
 
 from lvskeeper.daemon.director.fast_path import FastPath
-from lvskeeper.daemon.director.needed_programs import Need, needed_programs
 from lvskeeper.daemon.director.proxy_headers import ProxyHeaders
 from lvskeeper.daemon.director.toa_programs import ToaPrograms
 from lvskeeper.daemon.director.vip_checks import VipChecks
 from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.daemon.specs.needed_programs import Need, needed_programs
 from lvskeeper.errors import OperatorError, for_operator
 from lvskeeper.kernel.system.program_sets import ProgramSet
 

@@ -13,9 +13,9 @@ from typing import Any, Final, final
 
 from lvskeeper.daemon.director.attached_programs import AttachedPrograms
 from lvskeeper.daemon.director.fast_counters import FastCounters
-from lvskeeper.daemon.director.needed_programs import need_of
 from lvskeeper.daemon.director.sysctls import required_by_fast_path
 from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.daemon.specs.needed_programs import need_of
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.fast_traffic import Server
 from lvskeeper.ipvs.types import DestKey, Forward

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Final, TypeAlias, final
 
 from lvskeeper.daemon.director.attached_programs import AttachedPrograms
-from lvskeeper.daemon.director.needed_programs import need_of
 from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.daemon.specs.needed_programs import need_of
 from lvskeeper.health.pool import PoolEffect, ServerDown, ServerUp
 from lvskeeper.ipvs.types import DestKey, Protocol
 from lvskeeper.kernel.system.program_sets import PROXY_PROTOCOL

@@ -25,6 +25,7 @@ from lvskeeper.daemon.director.firewalls import Firewalls
 from lvskeeper.daemon.director.health_loop import HealthLoop
 from lvskeeper.daemon.director.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.ipvs_table import IpvsTable, Outcome
+from lvskeeper.daemon.director.leftovers import find_leftovers, remove_leftovers
 from lvskeeper.daemon.director.lip_usage import LipUsageMonitor, wanted_entries
 from lvskeeper.daemon.director.local_addresses import LocalAddresses
 from lvskeeper.daemon.director.nft_ruleset import NftRuleset
@@ -54,6 +55,7 @@ from lvskeeper.health.pool import PoolEffect
 from lvskeeper.ipvs.kernel_info import Timeouts
 from lvskeeper.ipvs.types import DestKey, Forward, ServiceKey
 from lvskeeper.kernel.ipvs.client import IpvsClient
+from lvskeeper.kernel.nft import vip_firewall
 from lvskeeper.kernel.nft.reject_filter import RejectFilter
 from lvskeeper.kernel.system.program_sets import FAST_PATH, PROXY_PROTOCOL, TOA, VIP_CHECK
 from lvskeeper.observe.events import catalogue as events
@@ -82,6 +84,7 @@ class Reconciler:
     ) -> None:
         """*client* creates the IPVS client when it is first needed, *post* sends a mail."""
         self._emit = emit
+        self._run_dir = run_dir
         self._make_client = client
         state_file = StateFile(run_dir)
         self._unread = [
@@ -391,7 +394,7 @@ class Reconciler:
         for work in (
             self.vips.release, self.follow, self._remove_services,
             *(programs.remove for programs in self.at_devices), self.nft_ruleset.remove,
-            self.access.remove, self._remove_addresses,
+            self.access.remove, self._remove_leftovers, self._remove_addresses,
         ):  # fmt: skip
             try:
                 await work()
@@ -406,6 +409,11 @@ class Reconciler:
         table.forget(table.owned | set(self.ownership.state.services))
         await table.sync()
         await self.ownership.save(table)
+
+    async def _remove_leftovers(self) -> None:
+        # The router removes its own table, and may belong to another daemon.
+        found = await asyncio.to_thread(find_leftovers, {vip_firewall.TABLE})
+        await remove_leftovers(found, self._run_dir)
 
     async def _remove_addresses(self) -> None:
         await self.addresses.remove_all()

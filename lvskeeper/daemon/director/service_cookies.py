@@ -9,10 +9,10 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, final
 
-from lvskeeper.daemon.director.needed_programs import need_of
 from lvskeeper.daemon.director.nft_ruleset import NftRuleset
 from lvskeeper.daemon.director.xdp_answers import XdpAnswers
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
+from lvskeeper.daemon.specs.needed_programs import need_of
 from lvskeeper.fullnat.synproxy import Floods
 from lvskeeper.kernel.network.xdp_cookies import Answer
 from lvskeeper.kernel.system.program_sets import SYN_COOKIES

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Final, final
 
 from lvskeeper.daemon.director.attached_programs import AttachedPrograms
-from lvskeeper.daemon.director.needed_programs import need_of
 from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.daemon.specs.needed_programs import need_of
 from lvskeeper.fullnat.toa import ServerPlace, ToaTables
 from lvskeeper.ipvs.types import Family, Forward, ServiceKey
 from lvskeeper.kernel.system.program_sets import TOA

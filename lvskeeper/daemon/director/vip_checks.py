@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Final, final
 
 from lvskeeper.daemon.director.attached_programs import AttachedPrograms
-from lvskeeper.daemon.director.needed_programs import need_of
 from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.daemon.specs.needed_programs import need_of
 from lvskeeper.health.checker import Checker
 from lvskeeper.health.pool import Pool, PoolEffect, ProbeFailed, ServerDown
 from lvskeeper.health.spec import CheckSpec, ClientsWay

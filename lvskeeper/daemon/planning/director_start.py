@@ -25,6 +25,7 @@ from lvskeeper.daemon.director.override_file import OverrideFile
 from lvskeeper.daemon.director.shared_machine import own_entries
 from lvskeeper.daemon.director.state_file import OwnedState, StateFile
 from lvskeeper.daemon.planning.change import Change, Effect, effect_of
+from lvskeeper.daemon.planning.programs import Working, program_changes
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.fullnat.ruleset import adopting
@@ -55,11 +56,16 @@ def is_idle(spec: DirectorSpec, run_dir: Path) -> bool:
 
 
 def plan(
-    spec: DirectorSpec, client: IpvsClient, run_dir: Path, health: Health | None = None
+    spec: DirectorSpec,
+    client: IpvsClient,
+    run_dir: Path,
+    health: Health | None = None,
+    working: Working | None = None,
 ) -> list[Change]:
     """Return what a daemon with *spec* would do to this kernel, in the order of the daemon.
 
-    Without *health*, derive it from the current table, as a starting daemon does.
+    Without *health*, derive it from the current table, as a starting daemon does. *working* is from
+    the daemon that runs.
     """
     owned = StateFile(run_dir).load()
     book = OverrideFile(run_dir).load()
@@ -86,6 +92,8 @@ def plan(
     if not client.traits.native_fullnat:
         changes += _ruleset(spec, _served(spec, known), own)
     changes += _access(spec)
+    served = [one.name for one in spec.virtual_servers if not actual.keys().isdisjoint(one.keys)]
+    changes += program_changes(spec, working, native=client.traits.native_fullnat, present=served)
     groups = local_pools(spec)
     desired: dict[ServiceKey, Entry] = {}
     for virtual in spec.virtual_servers:

@@ -22,6 +22,9 @@ from lvskeeper.kernel.system.older_kernels import open_exit_descriptor
 _LEFT_TO_PARENT: Final = (signal.SIGINT, signal.SIGHUP, signal.SIGTERM)
 """The supervisor handles these signals and informs its children over their channels."""
 
+PROCESS_PREFIX: Final = "lvs:"
+"""How the names of the child processes begin."""
+
 _PR_SET_PDEATHSIG: Final = 1
 """``linux/prctl.h``"""
 
@@ -93,7 +96,7 @@ def fork_child(
 def _name_process(name: str) -> None:
     """Set the name that ``ps -o comm`` and ``top`` show; the kernel keeps 15 characters."""
     with contextlib.suppress(OSError):
-        Path("/proc/self/comm").write_text(f"lvs:{name}", encoding="ascii")
+        Path("/proc/self/comm").write_text(f"{PROCESS_PREFIX}{name}", encoding="ascii")
 
 
 def _run_child(

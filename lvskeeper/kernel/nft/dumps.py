@@ -3,6 +3,7 @@
 A listing by nft would take a hundred times as long. The numbers are from ``nf_tables.h``.
 """
 
+import contextlib
 import errno
 from collections import Counter
 from collections.abc import Iterator
@@ -12,6 +13,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError
 from lvskeeper.kernel.nft.nfnetlink import (
     FIRST,
+    GET_TABLE,
     INET,
     NFTABLES,
     TABLE_NAME,
@@ -24,6 +26,7 @@ from lvskeeper.netlink import NLM_F_DUMP, CodecError, attribute, walk
 _GET_CHAIN, _GET_RULE, _GET_SET, _GET_ELEMENTS, _GET_OBJECT = 4, 7, 10, 13, 19
 _NAME: Final = 2
 """Of a set, of an object, and of the chain of a rule."""
+_TABLE_OWNER: Final = 7
 _CHAIN_NAME, _ELEMENTS, _OBJECT_DATA = 3, 3, 4
 _KEY, _EXPIRATION, _EXPRESSION = 1, 5, 7
 _VALUE, _EXPRESSION_DATA, _COUNTER_PACKETS = 1, 2, 2
@@ -107,6 +110,19 @@ class TableReader:
             if not (isinstance(error, NetlinkError) and error.number == errno.ENOENT):
                 message = f"cannot read the nftables table {self._name}: {error}"
                 raise OperatorError(message, status=ExitStatus.KERNEL) from error
+
+
+def lasting_tables() -> list[str]:
+    """Return the tables that do not end with a process. Raises :class:`OperatorError`."""
+    with contextlib.closing(NetlinkChannel(open_netfilter_socket)) as channel:
+        try:
+            sequence = channel.sequence()
+            parts = channel.dump(request(GET_TABLE, NLM_F_DUMP, sequence, INET), sequence)
+            tables = [attributes(data, start + FIRST, end) for data, start, end in parts]
+        except (NetlinkError, NetlinkLostError, CodecError, OSError) as error:
+            message = f"cannot list the tables of nftables: {error}"
+            raise OperatorError(message, status=ExitStatus.KERNEL) from error
+    return [_text(one[TABLE_NAME]) for one in tables if _TABLE_OWNER not in one]
 
 
 def _text(data: bytes) -> str:

@@ -1,0 +1,64 @@
+"""Tables and programs that any version of lvskeeper has left in the kernel, found by their names.
+
+State files cannot name them: a version that was installed before may have had other features.
+"""
+
+import asyncio
+import contextlib
+import re
+from collections.abc import Collection
+from pathlib import Path
+from typing import NamedTuple
+
+from lvskeeper.errors import OperatorError
+from lvskeeper.firewall.listing import OWN
+from lvskeeper.fullnat.nft_parts import FAMILY
+from lvskeeper.kernel.network.device_programs import Hook, detach, own_hooks
+from lvskeeper.kernel.nft.client import Nft
+from lvskeeper.kernel.nft.dumps import lasting_tables
+from lvskeeper.kernel.system.libbpf import is_bpf_file_system
+
+
+class Leftovers(NamedTuple):
+    """What is there."""
+
+    tables: tuple[str, ...]
+    hooks: dict[Hook, set[int]]
+    """The devices of each."""
+
+    @property
+    def names(self) -> list[str]:
+        """A few words for each."""
+        programs = sorted({f"eBPF programs {hook.name}" for hook in self.hooks})
+        return [*(f"table {FAMILY} {name}" for name in self.tables), *programs]
+
+
+def find_leftovers(spared: Collection[str] = ()) -> Leftovers:
+    """Return all but the tables *spared*. It blocks, and raises :class:`OperatorError`."""
+    tables: list[str] = []
+    with contextlib.suppress(OperatorError):  # a kernel without nftables, or no right to change it
+        tables = [
+            name
+            for name in lasting_tables()
+            if re.fullmatch(rf"{OWN}(_\w+)?", name, re.ASCII) and name not in spared
+        ]
+    return Leftovers(tuple(sorted(tables)), own_hooks())
+
+
+async def remove_leftovers(found: Leftovers, run_dir: Path) -> None:
+    """Remove *found* from the kernel. Raises :class:`OperatorError`."""
+    for hook, devices in found.hooks.items():
+        await asyncio.to_thread(detach, hook, devices)
+    _unpin(run_dir / "bpf")
+    if found.tables:
+        with contextlib.closing(Nft(None)) as nft:
+            # After "add", "delete" succeeds whether the table is still there or not
+            names = [f"table {FAMILY} {name}" for name in found.tables]
+            await nft.apply("".join(f"add {name}\ndelete {name}\n" for name in names))
+
+
+def _unpin(folder: Path) -> None:
+    """Free the programs that version 0.1.0 has loaded for the daemon."""
+    with contextlib.suppress(OSError):
+        for pin in folder.glob("*_0_1_0/*") if is_bpf_file_system(folder) else ():
+            pin.unlink()
