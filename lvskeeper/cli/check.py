@@ -7,6 +7,7 @@ import sys
 from typing import TYPE_CHECKING
 
 from lvskeeper.cli.defaults import DEFAULT_FILE
+from lvskeeper.cli.service_view import DEFAULT, host_for
 from lvskeeper.units import format_count
 
 if TYPE_CHECKING:
@@ -40,8 +41,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def add_file(parser: argparse.ArgumentParser, what: str) -> None:
     """Declare the configuration file, which is *what*."""
     parser.add_argument(
-        "file", metavar="FILE", nargs="?", default=str(DEFAULT_FILE),
-        help=f"{what} (default: %(default)s)",
+        "file", metavar="FILE", nargs="?", help=f"{what} (default: {DEFAULT})",
     )  # fmt: skip
 
 
@@ -104,16 +104,18 @@ def _check(args: argparse.Namespace) -> int:
     # Imported late: they cost as much as all the rest of a command.
     from lvskeeper.config.every_node import load_for_every_node
     from lvskeeper.config.load import load
-    from lvskeeper.daemon.compile.local_host import LocalHost, compile_regex
+    from lvskeeper.daemon.compile.local_host import compile_regex
     from lvskeeper.errors import ExitStatus
     from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 
-    files = LocalFiles(copies=args.elsewhere)
+    host = None if args.elsewhere else host_for(args)
+    args.file = args.file or str(DEFAULT_FILE)
 
     def read(node: str, here: bool) -> "Loaded":
+        files = host.files if host is not None and here else LocalFiles(copies=args.elsewhere)
         return load(
             args.file, files, local_surroundings(node), allow_empty=args.allow_empty, off=args.off,
-            compat=bool(args.compat), host=LocalHost() if here and not args.elsewhere else None,
+            compat=bool(args.compat), host=host if here else None,
             compile_regex=compile_regex,
         )  # fmt: skip
 

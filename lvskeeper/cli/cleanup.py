@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from lvskeeper.cli.defaults import DEFAULT_RUN_DIR
 from lvskeeper.cli.output import add_output, print_json
-from lvskeeper.errors import ExitStatus
+from lvskeeper.errors import ExitStatus, OperatorError
 
 if TYPE_CHECKING:
     from lvskeeper.daemon.supervisor.cleanup import Mains
@@ -28,8 +28,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "now; services and their connections continue without a daemon",
     )  # fmt: skip
     parser.epilog = (
-        "It does nothing while a daemon runs, and removes only what the state files name. Exit "
-        "status: 0 nothing is left, 5 the kernel refused to remove something."
+        "It does nothing while a daemon runs. It removes what the state files name, and the "
+        "nftables tables and eBPF programs of any version: their names are lvskeeper and "
+        "lvskeeper_*. Exit status: 0 nothing is left, 5 the kernel refused to remove something."
     )
 
 
@@ -52,13 +53,32 @@ def run(args: argparse.Namespace) -> int:
     if RoleName.DIRECTOR in roles:
         choose_ipvs_namespace(namespaces.ipvs)
     left = asyncio.run(clean_up(args.run_dir, roles, _mains(args.run_dir))) if roles else ()
+    swept = [] if args.vips else _sweep(args.run_dir, "" if roles else namespaces.daemon)
     if args.output == "json":
-        print_json({"roles": [name.value for name in roles], "left": left})
-    elif not roles:
-        print("nothing to remove")
+        print_json({"roles": [name.value for name in roles], "left": left, "removed": swept})
+    elif swept or not roles:
+        print("\n".join(f"removed {name}" for name in swept) or "nothing to remove")
     for reason in left:
         print(f"lvskeeper cleanup: {reason}", file=sys.stderr)
     return ExitStatus.KERNEL if left else ExitStatus.OK
+
+
+def _sweep(run_dir: Path, namespace: str) -> list[str]:
+    """Remove the tables and programs that no state file names; return their names."""
+    from lvskeeper.daemon.director.leftovers import find_leftovers, remove_leftovers
+    from lvskeeper.doctor.needs import another_daemon_runs
+    from lvskeeper.kernel.system.namespace import enter_namespace
+
+    try:
+        if namespace:
+            enter_namespace(namespace)
+    except OperatorError:
+        return []  # it is gone, with all that was in it
+    if another_daemon_runs():
+        return []
+    found = find_leftovers()
+    asyncio.run(remove_leftovers(found, run_dir))
+    return found.names
 
 
 def _mains(run_dir: Path) -> "Mains":

@@ -1,7 +1,6 @@
 """``lvskeeper doctor``: check whether this machine is ready, and say how to fix it."""
 
 import argparse
-import contextlib
 import sys
 from dataclasses import replace
 from functools import partial
@@ -9,13 +8,17 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from lvskeeper.cli.check import add_reading, load_options
-from lvskeeper.cli.defaults import DEFAULT_FILE, DEFAULT_RUN_DIR
+from lvskeeper.cli.defaults import DEFAULT_RUN_DIR
 from lvskeeper.cli.output import add_output, print_json, use_colors
+from lvskeeper.cli.service_view import DEFAULT, host_for
 from lvskeeper.errors import ExitStatus, OperatorError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from lvskeeper.config.diagnostics.codes import Code
+    from lvskeeper.daemon.compile.local_host import LocalHost
+    from lvskeeper.daemon.compile.service import Service
     from lvskeeper.doctor.findings import Finding, Needs
 
 LISTEN: Final = 3.0
@@ -26,7 +29,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declare the options of ``doctor``."""
     parser.add_argument(
         "-f", "--file", type=Path, metavar="FILE",
-        help=f"check the machine for this configuration (default: {DEFAULT_FILE}, if it exists)",
+        help=f"check the machine for this configuration (default: {DEFAULT})",
     )  # fmt: skip
     parser.add_argument(
         "--run-dir", type=Path, default=DEFAULT_RUN_DIR, metavar="DIR",
@@ -48,7 +51,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Print one line per finding; return the exit status."""
-    parts = _needs(args)
+    named = args.file is not None
+    host = host_for(args)
+    parts = _needs(args, host, named=named)
     if parts is None:
         return ExitStatus.CONFIG
     from lvskeeper.doctor.findings import Verdict, render
@@ -58,8 +63,8 @@ def run(args: argparse.Namespace) -> int:
     found = []
     for needs, namespace in parts:
         with inside_ipvs_namespace(namespace):
-            found += examine(needs, args.run_dir, listen=args.listen)
-    findings = [*dict.fromkeys(found), *_daemon(args.run_dir)]
+            found += examine(needs, args.run_dir, listen=args.listen, service=host.service)
+    findings = [*dict.fromkeys(found), *_daemon(args.run_dir, host.service)]
     if args.output == "json":
         lines = [
             {"topic": one.topic, "verdict": one.verdict.value, "text": one.text,
@@ -75,38 +80,40 @@ def run(args: argparse.Namespace) -> int:
     return ExitStatus.ATTENTION if Verdict.WARNING in verdicts else ExitStatus.OK
 
 
-def _daemon(run_dir: Path) -> "Iterator[Finding]":
-    """Yield what a running daemon reports about its addresses, its master and state sync."""
+def _daemon(run_dir: Path, service: "Service | None") -> "Iterator[Finding]":
+    """Yield what a running daemon and systemd report."""
     from lvskeeper.cli.client import Client
-    from lvskeeper.doctor.findings import carried, problem
-    from lvskeeper.doctor.weights import weights
-    from lvskeeper.observe.status.kernel_state import misplaced_vips
+    from lvskeeper.doctor.daemon import restarts, running
+    from lvskeeper.doctor.findings import problem
 
-    with contextlib.suppress(OperatorError):
+    age = None
+    try:
         snapshot = Client(run_dir).snapshot()
-        for text in misplaced_vips(snapshot):
-            yield problem("VIPs", text, "(lvskeeper explain instance NAME)")
-        if snapshot.router is not None:
-            yield from weights(snapshot.router.instances)
-        if snapshot.director is not None and snapshot.director.state_sync is not None:
-            yield carried(snapshot.director.state_sync)
+    except OperatorError as error:
+        if error.status is ExitStatus.TIMED_OUT:
+            yield problem("daemon", error.message, f"({error.hint})")
+    else:
+        age = snapshot.daemon.age
+        yield from running(snapshot)
+    if service is not None and run_dir == DEFAULT_RUN_DIR:
+        yield from restarts(service, age)
 
 
-def _needs(args: argparse.Namespace) -> "list[tuple[Needs, str | None]] | None":
+def _needs(
+    args: argparse.Namespace, host: "LocalHost", *, named: bool
+) -> "list[tuple[Needs, str | None]] | None":
     """Return the needs of the file; ``None`` if it is refused, after printing the errors.
 
     If IPVS has a network namespace of its own, its needs come separately, with that namespace.
     """
     from lvskeeper.doctor.findings import Needs
 
-    file = args.file or _default_file()
-    if file is None:
+    if not (named or _exists(Path(args.file))):
         return [(Needs(), None)]
     import msgspec
 
     from lvskeeper.config.diagnostics.codes import Code
     from lvskeeper.daemon.compile.load import load_file
-    from lvskeeper.daemon.compile.local_host import LocalHost
     from lvskeeper.daemon.ipc.requests import NOTHING
     from lvskeeper.daemon.specs.bfd import BfdSpec
     from lvskeeper.daemon.specs.director import DirectorSpec
@@ -114,8 +121,9 @@ def _needs(args: argparse.Namespace) -> "list[tuple[Needs, str | None]] | None":
     from lvskeeper.daemon.specs.router import RouterSpec
     from lvskeeper.doctor.needs import needs_of
 
-    read = partial(load_file, str(file), load_options(args))
-    loaded = read(host=LocalHost())
+    read = partial(load_file, str(args.file), load_options(args))
+    loaded = read(host=host)
+    errors, diagnostics = loaded.errors, (*loaded.errors, *loaded.warnings)
     if loaded.errors:
         loaded = read()  # the checks below find what is missing here
     if loaded.errors:
@@ -133,26 +141,38 @@ def _needs(args: argparse.Namespace) -> "list[tuple[Needs, str | None]] | None":
     bfd = None
     if loaded.bfd != NOTHING:
         bfd = msgspec.json.decode(loaded.bfd, type=BfdSpec)
-    weak = tuple(one for one in loaded.warnings if f"[{Code.WEAK_FILE.number}]" in one)
-    refused = tuple(one for one in loaded.warnings if f"[{Code.KERNEL_REFUSES.number}]" in one)
-    cluster = loaded.control.cluster
-    if namespaces.ipvs is None:
-        empty = not director.virtual_servers and router is None and bfd is None
-        needs = Needs() if empty else needs_of(director, router, bfd)
-        return [(replace(needs, weak_files=weak, refused=refused, cluster=cluster), None)]
-    of_router = needs_of(DirectorSpec(), router, bfd)
-    return [
-        (replace(of_router, weak_files=weak, refused=refused, cluster=cluster), None),
-        (needs_of(director, None), namespaces.ipvs),
-    ]
+    empty = not director.virtual_servers and router is None and bfd is None
+    here = director if namespaces.ipvs is None else DirectorSpec()
+    needs = Needs() if empty and namespaces.ipvs is None else needs_of(here, router, bfd)
+    apart = [] if namespaces.ipvs is None else [(needs_of(director, None), namespaces.ipvs)]
+    tracked = {one.argv[0] for part, _ in ((needs, None), *apart) for one in part.scripts}
+
+    needs = replace(
+        needs,
+        cluster=loaded.control.cluster,
+        weak_files=_with_code(diagnostics, Code.WEAK_FILE),
+        refused=_with_code(diagnostics, Code.KERNEL_REFUSES),
+        unreadable=_with_code(errors, Code.UNREADABLE, Code.ADDRESS_LIST, Code.INCLUDE_MISSING)
+        + _with_code(diagnostics, Code.CERTIFICATE),
+        other_scripts=tuple(
+            one
+            for one in _with_code(diagnostics, Code.SCRIPT)
+            if not (host.service and any(name in one for name in tracked))
+        ),
+    )
+    return [(needs, None), *apart]
 
 
-def _default_file() -> Path | None:
-    """Return the packaged file if it exists, even if this user may not read it."""
+def _with_code(diagnostics: tuple[str, ...], *codes: "Code") -> tuple[str, ...]:
+    return tuple(one for one in diagnostics if any(f"[{code.number}]" in one for code in codes))
+
+
+def _exists(file: Path) -> bool:
+    """Return whether *file* exists, even if this user may not read it."""
     try:
-        DEFAULT_FILE.stat()
+        file.stat()
     except (FileNotFoundError, NotADirectoryError):
-        return None
+        return False
     except OSError:
         pass  # the attempt to read it reports the problem
-    return DEFAULT_FILE
+    return True

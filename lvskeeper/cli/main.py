@@ -40,6 +40,7 @@ COMMANDS: Final = {
     "trace": "follow a client through this director, and say what stops it",
     "doctor": "check whether this machine is ready, and say how to fix what is not",
     "cleanup": "remove what a dead daemon left in the kernel",
+    "setup": "install the systemd service, after an installation with pip or pipx",
     "toa": "on a real server: let applications see the client behind FULLNAT",
     "ipvs": "manage the kernel's IPVS table with the commands of ipvsadm",
     "demo": "watch lvskeeper work in a laboratory that leaves no trace",

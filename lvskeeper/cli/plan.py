@@ -13,12 +13,14 @@ from msgspec.structs import asdict
 
 from lvskeeper.cli.check import add_file, add_reading, load_options
 from lvskeeper.cli.client import Client
+from lvskeeper.cli.service_view import host_for
 from lvskeeper.errors import ExitStatus, OperatorError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from typing import TypeAlias
 
+    from lvskeeper.daemon.compile.local_host import LocalHost
     from lvskeeper.daemon.planning.change import Change
     from lvskeeper.daemon.specs.bfd import BfdSpec
     from lvskeeper.daemon.specs.common import Namespaces
@@ -72,12 +74,13 @@ def run(args: argparse.Namespace) -> int:
     """Print one line per change; return the exit status."""
     remarks: list[str] = []
     refusals: list[str] = []
-    specs = _load(args.file, args, None if args.against else refusals)
+    host = host_for(args)
+    specs = _load(args.file, args, None if args.against else host, refusals)
     if specs is None:
         return ExitStatus.CONFIG
     before = None
     if args.against is not None:
-        before = _load(args.against, args)
+        before = _load(args.against, args, None, refusals)
         if before is None:
             return ExitStatus.CONFIG
         changes = _compare(before, specs)
@@ -104,31 +107,32 @@ def run(args: argparse.Namespace) -> int:
     return ExitStatus.OK
 
 
-def _load(file: str, args: argparse.Namespace, refusals: list[str] | None = None) -> "Specs | None":
+def _load(
+    file: str, args: argparse.Namespace, host: "LocalHost | None", refusals: list[str]
+) -> "Specs | None":
     """Return the specs of *file* for the roles; ``None`` if it is refused, with its errors printed.
 
-    With *refusals* the file is held against this machine: they get why a reload would refuse what a
-    start takes.
+    With *host* the file is held against this machine: *refusals* get why a reload would refuse what
+    a start takes.
     """
     import msgspec
 
     from lvskeeper.config.diagnostics.codes import Code
     from lvskeeper.daemon.compile.load import load_file
-    from lvskeeper.daemon.compile.local_host import LocalHost
     from lvskeeper.daemon.ipc.requests import NOTHING
     from lvskeeper.daemon.specs.bfd import BfdSpec
     from lvskeeper.daemon.specs.director_message import read_director
     from lvskeeper.daemon.specs.router import RouterSpec
 
     read = partial(load_file, file, load_options(args))
-    loaded = read(host=None if refusals is None else LocalHost())
-    if loaded.errors and refusals is not None:
+    loaded = read(host=host)
+    if loaded.errors and host is not None:
         refusals += [f"a reload refuses this file: {error}" for error in loaded.errors]
         loaded = read()
     if loaded.errors:
         sys.stderr.write(loaded.report)
         return None
-    if refusals is not None:
+    if host is not None:
         refusals += (one for one in loaded.warnings if f"[{Code.KERNEL_REFUSES.number}]" in one)
     router = None
     if loaded.router != NOTHING:
@@ -197,16 +201,18 @@ def _of_kernel(specs: "Specs", run_dir: Path) -> "tuple[list[Change], list[str]]
     if namespaces.daemon:
         enter_namespace(namespaces.daemon)
     instances: Sequence[InstanceView] | None = None
+    working = None
     with suppress(OperatorError):
-        running = Client(run_dir).snapshot().router
-        instances = running.instances if running else ()
+        running = Client(run_dir).snapshot()
+        instances = running.router.instances if running.router else ()
+        working = running.director.programs if running.director else None
     changes: list[Change] = []
     remarks: list[str] = []
     if not is_idle(spec, run_dir):
         with inside_ipvs_namespace(namespaces.ipvs):
             client = IpvsClient()
             client.open()
-            changes = plan(spec, client, run_dir)
+            changes = plan(spec, client, run_dir, working=working)
             held = [one.addresses for one in router.instances] if router else []
             moving = {one.address for addresses in held for one in addresses}
             remarks = notes(spec, native=client.traits.native_fullnat, moving=moving)

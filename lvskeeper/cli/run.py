@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from lvskeeper.cli.check import add_reading, load_options
 from lvskeeper.cli.defaults import DEFAULT_FILE, DEFAULT_RUN_DIR, add_state_dir, state_dir_of
 from lvskeeper.cli.keepalived_options import SIGNALS, add_keepalived
+from lvskeeper.cli.service_view import host_for
 from lvskeeper.errors import ExitStatus, OperatorError
 
 if TYPE_CHECKING:
@@ -269,10 +270,10 @@ def _log_settings(args: argparse.Namespace, writer: int) -> "LogSettings":
 
 
 def _test(args: argparse.Namespace) -> int:
-    """Check the file like ``keepalived -t``: print nothing about a good one."""
+    """Examine what ``check`` examines; like ``keepalived -t``, print nothing about a good file."""
     from lvskeeper.daemon.compile.load import load_file
 
-    loaded = load_file(str(args.file), load_options(args))
+    loaded = load_file(str(args.file), load_options(args), host=host_for(args))
     if args.config_test:
         try:
             Path(args.config_test).write_text(loaded.report, encoding="utf-8")

@@ -25,6 +25,7 @@ from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, Severity, error
 from lvskeeper.config.diagnostics.source import NOWHERE, Files, Source, Span, Surroundings
 from lvskeeper.config.diagnostics.suppressed import without
+from lvskeeper.config.lint.installation import lint_certificates, lint_programs
 from lvskeeper.config.lint.lint import lint
 from lvskeeper.config.lint.scripts import Host, lint_files, lint_host, lint_kernel, lint_namespace
 from lvskeeper.config.model.config import Config
@@ -202,13 +203,15 @@ def _fails(diagnostics: Sequence[Diagnostic]) -> bool:
 
 
 def _whole(config: Config, built: Built, host: Host | None, path: str) -> list[Diagnostic]:
-    """Check whether a valid *config* is empty, and what the kernel of *host* refuses of it.
+    """Check whether a valid *config* is empty, and what of it cannot work on *host*.
 
     Without a *path*, it may be empty.
     """
     if config.empty and path:
         return [_empty(path)]
-    return _once([*lint_kernel(config, built, host)]) if host is not None else []
+    if host is None:
+        return []
+    return _once([*lint_kernel(config, built, host), *lint_programs(config, built, host)])
 
 
 def _apply_rules(path: str, built: Built, tree: Tree, host: Host | None) -> list[Diagnostic]:
@@ -220,6 +223,7 @@ def _apply_rules(path: str, built: Built, tree: Tree, host: Host | None) -> list
     found += lint(built, host)
     if host is not None:
         found += lint_host(built, tree.directives, host)
+        found += lint_certificates(built, tree.directives, host)
     return found
 
 

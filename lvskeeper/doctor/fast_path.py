@@ -1,4 +1,4 @@
-"""Whether ``fast_path`` can work on this machine."""
+"""Whether the devices and routes of this machine suit ``fast_path``."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -12,7 +12,6 @@ from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.kernel.toa.fast_path import (
     MOST_SERVERS,
-    FastPathPrograms,
     devices_with_addresses,
 )
 from lvskeeper.units import Address, format_address
@@ -32,21 +31,19 @@ def fast_path(needs: Needs) -> Iterator[Finding]:
     if not servers:
         return
     try:
-        FastPathPrograms().close()
         devices = devices_with_addresses()
         require_room(devices)
         addresses = list(dict.fromkeys(server.address for _, server in servers))
         found = list(_ways(addresses[:MOST_ROUTES], devices))
     except OperatorError as error:
         text = f"packets will take the kernel's path: {error.message}"
-        hint = error.hint or "it needs Linux 6.1 with BTF (CONFIG_DEBUG_INFO_BTF_MODULES)"
-        yield warning(_PART, text, f"({hint})")
+        yield warning(_PART, text, f"({error.hint})" if error.hint else "")
         return
     if len(servers) > MOST_SERVERS:
         text = f"only {MOST_SERVERS:,} of {len(servers):,} real servers will have it"
         found.append(warning(_PART, text, "(remove the keyword where it gains least)"))
     names = ", ".join(devices.values())
-    yield from found or [ok(_PART, f"the kernel accepts the eBPF programs, for {names}")]
+    yield from found or [ok(_PART, f"the programs will be at {names}")]
 
 
 def _ways(servers: list[Address], devices: dict[int, str]) -> Iterator[Finding]:

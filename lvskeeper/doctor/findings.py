@@ -129,6 +129,10 @@ class Needs:
     cluster: ClusterSpec | None = None
     weak_files: tuple[str, ...] = ()
     """Warnings of files of the configuration that others than root can write."""
+    unreadable: tuple[str, ...] = ()
+    """Diagnostics of includes, lists, keys and certificates that the service cannot read."""
+    other_scripts: tuple[str, ...] = ()
+    """Diagnostics of scripts that are not in :attr:`scripts`, such as scripts for notifications."""
     director: DirectorSpec | None = None
     """The virtual servers, for the firewalls that they must pass."""
     refused: tuple[str, ...] = ()

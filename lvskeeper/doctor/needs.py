@@ -3,14 +3,18 @@
 import asyncio
 import fcntl
 from collections.abc import Iterable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from lvskeeper.bfd.packet import MULTIHOP_PORT, SINGLE_HOP_PORT
+from lvskeeper.daemon.compile.service import Service
 from lvskeeper.daemon.director.desired_ruleset import needs_conntrack
+from lvskeeper.daemon.director.leftovers import find_leftovers
 from lvskeeper.daemon.director.lip_usage import wanted_entries
 from lvskeeper.daemon.director.sysctls import servers_behind
 from lvskeeper.daemon.router.vip_firewall import blocked_by
+from lvskeeper.daemon.runtime.fork import PROCESS_PREFIX
 from lvskeeper.daemon.specs.bfd import BfdSpec
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
@@ -24,17 +28,15 @@ from lvskeeper.doctor.clients_way import clients_way
 from lvskeeper.doctor.fast_path import fast_path
 from lvskeeper.doctor.findings import Finding, Needs, Place, Router, ok, problem, warning
 from lvskeeper.doctor.firewalls import firewalls
-from lvskeeper.doctor.proxy_protocol import proxy_programs, proxy_servers
+from lvskeeper.doctor.programs import programs as ebpf_programs
+from lvskeeper.doctor.proxy_protocol import proxy_servers
 from lvskeeper.doctor.scripts import scripts
-from lvskeeper.doctor.toa import toa
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.types import Family, Forward
 from lvskeeper.kernel.network.addresses import read_network
-from lvskeeper.kernel.nft.client import Generation
 from lvskeeper.units import Address
 from lvskeeper.vrrp.virtual_resources import HeldAddress
 
-OUR_TABLES: Final = ("lvskeeper", "lvskeeper_guard", "lvskeeper_vrrp")
 OTHERS: Final = frozenset({"keepalived", "ldirectord", "vrrpd", "ucarp"})
 """Process names of other programs that manage IPVS or VRRP."""
 
@@ -143,7 +145,9 @@ def _families(virtuals: Iterable[VirtualServerSpec]) -> set[Family]:
     return {key.family for virtual in virtuals for key in virtual.keys}
 
 
-def examine(needs: Needs, run_dir: Path, *, listen: float) -> list[Finding]:
+def examine(
+    needs: Needs, run_dir: Path, *, listen: float, service: Service | None = None
+) -> list[Finding]:
     """Run all checks; *listen* is the number of seconds to wait for adverts."""
     found: list[Finding] = []
     needs = doctor_kernel.of_dialect(needs)
@@ -151,7 +155,7 @@ def examine(needs: Needs, run_dir: Path, *, listen: float) -> list[Finding]:
         doctor_kernel.version, doctor_kernel.modules, doctor_kernel.dialect,
         doctor_kernel.nft_features,
         doctor_kernel.sysctls, doctor_kernel.capabilities, doctor_kernel.conntrack,
-        doctor_kernel.helpers, firewalls, toa, proxy_programs, fast_path,
+        doctor_kernel.helpers, firewalls, partial(ebpf_programs, service=service), fast_path,
     ):  # fmt: skip
         found += kernel(needs)
     try:
@@ -174,7 +178,7 @@ def examine(needs: Needs, run_dir: Path, *, listen: float) -> list[Finding]:
     except OperatorError as error:
         found.append(problem("network", error.message, f"({error.hint})" if error.hint else ""))
     found += (problem("VIPs", one) for one in needs.refused)
-    found += scripts(needs)
+    found += scripts(needs, service)
     found += cluster.nodes(needs)
     found += doctor_kernel.clock()
     found += leftovers(run_dir)
@@ -189,24 +193,25 @@ def leftovers(run_dir: Path) -> Iterator[Finding]:
         return
     try:
         roles = left_behind(run_dir)
+        found = [] if another_daemon_runs() else find_leftovers().names
     except OperatorError as error:
         yield warning("leftovers", error.message, f"({error.hint})")
         return
+    cleanup = f"lvskeeper cleanup --run-dir {run_dir}"
     if roles:
         whose = " and ".join(f"the {name}'s entries" for name in roles)
-        yield warning(
-            "leftovers", f"no daemon runs, but the kernel still has {whose} of an earlier one",
-            f"lvskeeper cleanup --run-dir {run_dir}",
-        )  # fmt: skip
-    tables = _tables()
-    if tables and not roles:
-        names = ", ".join(tables)
-        yield warning(
-            "leftovers", f"no daemon runs, but nftables still has these tables: {names}",
-            "; ".join(f"nft delete table inet {name}" for name in tables),
-        )  # fmt: skip
-    if not roles and not tables:
+        text = f"no daemon runs, but the kernel still has {whose} of an earlier one"
+        yield warning("leftovers", text, cleanup)
+    elif found:
+        text = f"no daemon runs, but the kernel still has {', '.join(found)}"
+        yield warning("leftovers", text, cleanup)
+    else:
         yield ok("leftovers", "none")
+
+
+def another_daemon_runs() -> bool:
+    """Return whether a daemon with any runtime directory works in this network namespace."""
+    return any(name.startswith(PROCESS_PREFIX) for name in doctor_net.programs_here())
 
 
 def others() -> Iterator[Finding]:
@@ -229,16 +234,3 @@ def _owner(run_dir: Path) -> str:
     except OSError:
         return ""
     return ""
-
-
-def _tables() -> list[str]:
-    try:
-        nftables = Generation()
-    except OperatorError:
-        return []
-    try:
-        return [name for name in OUR_TABLES if nftables.has_table(name)]
-    except OperatorError:
-        return []
-    finally:
-        nftables.close()

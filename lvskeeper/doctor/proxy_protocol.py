@@ -1,4 +1,4 @@
-"""Whether this kernel can send PROXY headers, and whether the real servers agree about them."""
+"""Whether the real servers agree with the configuration about PROXY headers."""
 
 import asyncio
 from collections.abc import Iterator
@@ -7,28 +7,13 @@ from typing import Final
 
 from lvskeeper.daemon.director.proxy_headers import header_servers
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.doctor.findings import Finding, Needs, ok, problem
-from lvskeeper.errors import OperatorError
+from lvskeeper.doctor.findings import Finding, Needs, problem
 from lvskeeper.ipvs.types import DestKey
-from lvskeeper.kernel.toa.proxy_protocol import ProxyPrograms
 from lvskeeper.probes.proxy_mismatch import Mismatch, misses_header, refuses_header
 
 MOST: Final = 200
 """Real servers with the keyword that are examined, and checks of the others."""
 _PART: Final = "proxy_protocol"
-
-
-def proxy_programs(needs: Needs) -> Iterator[Finding]:
-    """Yield whether the kernel accepts the eBPF programs; nothing is attached."""
-    if needs.director is None or not header_servers(needs.director):
-        return
-    try:
-        ProxyPrograms().close()
-    except OperatorError as error:
-        text = f"real servers will get no header, and refuse all clients: {error.message}"
-        yield problem(_PART, text, f"({error.hint})" if error.hint else "")
-    else:
-        yield ok(_PART, "the kernel accepts the eBPF programs")
 
 
 def proxy_servers(needs: Needs) -> Iterator[Finding]:

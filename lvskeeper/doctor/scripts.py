@@ -1,9 +1,9 @@
-"""Check whether the systemd service can run the tracked scripts."""
+"""Check whether the systemd service can read its files and run its scripts."""
 
 from collections.abc import Iterator
 from typing import Final
 
-from lvskeeper.daemon.scripts.service import Service, read_service
+from lvskeeper.daemon.compile.service import Service
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 
 DROP_IN: Final = "/usr/share/doc/lvskeeper/script-users.conf"
@@ -15,7 +15,8 @@ def scripts(needs: Needs, service: Service | None = None) -> Iterator[Finding]:
     """Yield tracked scripts and files that the service cannot use; they would cause a FAULT."""
     for text in needs.weak_files:
         yield warning("files", text, "(chown root and chmod go-w for the place that is named)")
-    service = service or read_service()
+    yield from (problem("files", text, "lvskeeper check") for text in needs.unreadable)
+    yield from (warning("scripts", text, "lvskeeper check") for text in needs.other_scripts)
     if service is None or not (needs.scripts or needs.files):
         return
     sound = True
@@ -28,7 +29,7 @@ def scripts(needs: Needs, service: Service | None = None) -> Iterator[Finding]:
     commands = dict.fromkeys(one.argv for one in needs.scripts)
     found = [
         *map(service.command_problem, commands),
-        *(service.unseen([one]) for one in needs.files),
+        *(service.unseen([one]) or _unreadable(one, service) for one in needs.files),
     ]
     for why in filter(None, found):
         sound = False
@@ -39,3 +40,8 @@ def scripts(needs: Needs, service: Service | None = None) -> Iterator[Finding]:
         )
     if sound:
         yield ok("scripts", f"the service can run all tracked scripts as {service.user}")
+
+
+def _unreadable(path: str, service: Service) -> str:
+    why = service.read_problem(path)
+    return why and f"cannot read {path}: {why}"

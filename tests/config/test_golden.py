@@ -14,6 +14,7 @@ from lvskeeper.config.every_node import load_for_every_node
 from lvskeeper.config.load import Loaded, load
 from lvskeeper.daemon.rehearsal.files import load_nodes, nodes_of
 from lvskeeper.daemon.rehearsal.rehearsal import Rehearsal
+from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.probes.pcre import compiled
 
 BAD = GOLDEN / "config" / "bad"
@@ -25,6 +26,9 @@ HOST = MemoryHost(
     {"/usr/local/bin/alive": "/usr/local/bin/alive is writable by everybody"},
 )
 HOST.users["www-data"] = "the service cannot run it as www-data, only as lvskeeper"
+HOST.lacking["fast_path"] = OperatorError(
+    "libbpf.so.1 is missing or too old", status=ExitStatus.UNSUPPORTED, hint="Install libbpf1."
+)
 
 
 WEAK = {"advice.conf": "advice.conf is writable by everybody"}
@@ -33,7 +37,7 @@ WEAK = {"advice.conf": "advice.conf is writable by everybody"}
 def load_bad(name: str) -> Loaded:
     texts = {path.name: path.read_text(errors="replace") for path in BAD.iterdir()}
     files = MemoryFiles(texts, exposed=["open.key", "advice.conf"], weak=WEAK)
-    on_host = {"absent.conf", "advice.conf", "kernel.conf", "namespace.conf"}
+    on_host = {"absent.conf", "advice.conf", "kernel.conf", "namespace.conf", "programs.conf"}
     host = HOST if name in on_host else None
 
     def read(node: str, here: bool) -> Loaded:

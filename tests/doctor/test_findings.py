@@ -627,9 +627,21 @@ def test_what_a_dead_daemon_left_is_found_and_cleaned_up(here: Namespace, tmp_pa
 def test_our_tables_without_a_daemon_are_reported(here: Namespace, tmp_path: Path) -> None:
     here.run(["nft", "add", "table", "inet", "lvskeeper_vrrp"])
     found = only(ask(here, lambda: leftovers(tmp_path)))
-    assert found.command == "nft delete table inet lvskeeper_vrrp"
-    cured(here, found)
+    assert found.text.endswith("still has table inet lvskeeper_vrrp")
+    here.run([sys.executable, "-m", *found.command.split()])
     assert only(ask(here, lambda: leftovers(tmp_path))).verdict is Verdict.OK
+
+
+def test_cleanup_leaves_the_tables_of_a_daemon_with_another_folder(
+    here: Namespace, tmp_path: Path
+) -> None:
+    file = tmp_path / "one.conf"
+    file.write_text(CONFIG)
+    with Daemon(here, file, tmp_path / "run") as daemon:
+        daemon.start()
+        here.run(["nft", "add", "table", "inet", "lvskeeper_access"])
+        here.run([sys.executable, "-m", "lvskeeper", "cleanup", "--run-dir", str(tmp_path)])
+        assert "lvskeeper_access" in here.run(["nft", "list", "tables"]).stdout
 
 
 def test_the_command_reports_all_and_ends_with_a_status(here: Namespace, tmp_path: Path) -> None:

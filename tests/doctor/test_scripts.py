@@ -1,6 +1,6 @@
 """What doctor says of scripts before the packaged service runs them."""
 
-from lvskeeper.daemon.scripts.service import parse_service
+from lvskeeper.daemon.compile.service import parse_service
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.doctor.findings import Needs, Verdict
 from lvskeeper.doctor.scripts import scripts

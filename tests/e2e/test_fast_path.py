@@ -585,7 +585,8 @@ async def test_doctor_names_what_prevents_it(site):
 
     await site.configure(USUAL)
     assert await findings() == [
-        "ok fast_path the kernel accepts the eBPF programs, for front, back"
+        "ok fast_path the kernel accepts the eBPF programs",
+        "ok fast_path the programs will be at front, back",
     ]
     await site.run(
         "modprobe br_netfilter; ip link add br0 up type bridge; ip addr add 10.9.9.1/24 dev br0; "
@@ -601,7 +602,7 @@ async def test_doctor_names_what_prevents_it(site):
     try:
         mark = time.monotonic()
         await site.run("ip addr add 10.9.9.1/24 dev policed")
-        assert "policed has the qdisc `ingress`" in (await findings())[0]
+        assert "policed has the qdisc `ingress`" in (await findings())[1]
         await until(lambda: site.daemon.events("fast_path_unavailable", since=mark))
     finally:
         await site.run("ip link del policed")

@@ -210,6 +210,65 @@ def test_a_reload_fails_where_it_is_refused(booted: Machine) -> None:
     assert "192.0.2.12/24" not in addresses(booted)
 
 
+SERVICE = """virtual_server 192.0.2.10 80 {{
+    protocol TCP
+    lb_kind NAT
+    {}
+    real_server 192.0.2.21 80 {{
+    }}
+}}
+"""
+
+
+def test_check_and_doctor_judge_files_as_the_service(booted: Machine) -> None:
+    (booted.root / "root/deny.txt").write_text("203.0.113.0/24\n")
+    part = booted.root / "etc/lvskeeper/part.conf"
+    part.touch(0o640)
+    file = booted.root / FILE
+    for line, why in (
+        ("deny file /root/deny.txt", "/root is empty for the service"),
+        ("include part.conf", "the service runs as lvskeeper, who may not read it"),
+    ):
+        file.write_text(CONFIG + SERVICE.format(line))
+        for command, status in (("check", 2), ("run -t", 2), ("doctor --listen 0", 4)):
+            done = booted.run("lvskeeper", *command.split(), check=False)
+            assert (done.returncode, why in done.stdout + done.stderr) == (status, True), done
+        assert booted.run("lvskeeper", "reload", check=False).returncode == 2
+    cure = re.search(r"\((chgrp .*?)\)", done.stdout)
+    booted.run("sh", "-c", cure[1])
+    booted.run("lvskeeper", "check")
+    part.unlink()
+    file.write_text(CONFIG)
+
+
+def test_doctor_asks_the_loader_of_the_service(booted: Machine) -> None:
+    (booted.root / "root/new.conf").write_text(SERVICE.format("proxy_protocol v2"))
+
+    def doctor() -> str:
+        words = ("doctor", "--listen", "0", "-f", "/root/new.conf")
+        return booted.run("lvskeeper", *words, check=False).stdout
+
+    assert re.search("ok +proxy_protocol +the service gets the eBPF programs", doctor())
+    booted.run("systemctl", "stop", "lvskeeper-bpf.socket")
+    assert re.search("PROBLEM +proxy_protocol .*the loader does not answer", doctor())
+    booted.run("systemctl", "start", "lvskeeper-bpf.socket")
+
+
+def test_doctor_reports_a_service_that_keeps_restarting(booted: Machine) -> None:
+    drop_in = booted.root / "etc/systemd/system/lvskeeper.service.d/broken.conf"
+    drop_in.parent.mkdir()
+    drop_in.write_text("[Service]\nExecStartPre=/bin/false\n")
+    booted.run("systemctl", "daemon-reload")
+    booted.run("systemctl", "restart", "--no-block", UNIT)
+    wait_until(lambda: int(show(booted, "NRestarts")) > 1, "no restarts", limit=60)
+    done = booted.run("lvskeeper", "doctor", "--listen", "0", check=False)
+    shutil.rmtree(drop_in.parent)
+    booted.run("systemctl", "daemon-reload")
+    booted.run("systemctl", "restart", UNIT)
+    assert re.search(r"PROBLEM +service +lvskeeper.service is not up after \d+ rest", done.stdout)
+    becomes_master(booted)
+
+
 def test_a_daemon_that_is_killed_leaves_no_address_and_comes_back(booted: Machine) -> None:
     main = show(booted, "MainPID")
     # systemd kills one process at a time. A router that still runs would release the address.

@@ -62,6 +62,7 @@ class MemoryHost:
         self.speed = speed
         self.sysctls: dict[str, int] = {}
         self.users: dict[str, str] = {}
+        self.lacking: dict[str, OperatorError] = {}
 
     def enter_namespace(self, name: str) -> None:
         if name == "missing":
@@ -97,8 +98,11 @@ class MemoryHost:
     def problem(self, argv: Sequence[str]) -> str:
         return self.broken.get(argv[0], "")
 
-    def file_problem(self, _path: str, **_: bool) -> None:
-        return None
+    def file_problem(self, path: str, **_: bool) -> tuple[str, str, str] | None:
+        if not path.startswith("/root/"):
+            return None
+        why = f"cannot read {path}: /root is empty for the service"
+        return "UNREADABLE", why, "Correct the path, or let the daemon's user read the file."
 
     def refused(self, config: Config) -> list[Refused]:
         """Refuse each route to 203.0.113.0/24; like a real host, compile *config* first."""
@@ -112,6 +116,13 @@ class MemoryHost:
             for number, entry in enumerate(one.virtual_routes)
             if entry.destination[0] == 203
         ]  # fmt: skip
+
+    def lacking_programs(self, config: Config) -> dict[str, OperatorError]:
+        return {
+            keyword: why
+            for keyword, why in self.lacking.items()
+            if any(getattr(one, keyword) for one in config.served)
+        }
 
     def user_problem(self, user: str) -> str:
         return self.users.get(user, "")

@@ -288,6 +288,11 @@ class Code(Enum):
     )
     ACCESS = "LK0368", "`allow` has no network of the address family of its virtual server."
     FAST_PATH = "LK0369", "No connection of the virtual server can use `fast_path`."
+    NO_PROGRAMS = (
+        "LK0370",
+        "A keyword needs eBPF programs or libbpf, and this installation lacks them.",
+    )
+    CERTIFICATE = "LK0371", "The daemon cannot read a certificate or key of `SSL_GET`."
 
     EXPOSED_KEY = "LK0401", "Other users can read or write the file of a key."
     HMAC = "LK0402", "The keys of an auth_hmac block are invalid."

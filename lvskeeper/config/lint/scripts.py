@@ -1,6 +1,6 @@
 """Rules that need the machine: scripts, interfaces, addresses and link speeds."""
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
@@ -126,6 +126,10 @@ class Host(Protocol):
 
     def refused(self, config: Config) -> Collection[Refused]:
         """Return what the kernel would refuse to the instances of *config*, as far as known."""
+        ...
+
+    def lacking_programs(self, config: Config) -> Mapping[str, OperatorError]:
+        """Return the keywords of *config* whose eBPF programs this installation lacks, and why."""
         ...
 
     def user_problem(self, user: str) -> str:

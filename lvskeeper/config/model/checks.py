@@ -105,6 +105,12 @@ class SslGet(Http, frozen=True):
     expiry_warning: int = 0
     """Days before the expiry; 0: no warning."""
 
+    def files(self, common: Ssl) -> tuple[str, str, str]:
+        """Return the files in use: CA, certificate and key. The last two are from one block."""
+        pair = self if self.certificate else common
+        key = pair.key if pair.certificate else ""
+        return (self.ca or common.ca) if self.verify else "", pair.certificate, key
+
 
 @final
 class MiscCheck(Timed, frozen=True, kw_only=True):

@@ -325,14 +325,13 @@ def _sni(check: SslGet, host: str) -> str:
 
 
 def _tls(check: SslGet, ssl: Ssl) -> health.Tls:
-    """Return the TLS settings. Key and certificate come from the same block."""
-    own = bool(check.certificate)
+    ca, certificate, key = check.files(ssl)
     return health.Tls(
         verify=check.verify,
-        ca=check.ca or ssl.ca,
-        certificate=check.certificate if own else ssl.certificate,
-        key=check.key if own else ssl.key,
-        password="" if own else ssl.password,
+        ca=ca,
+        certificate=certificate,
+        key=key,
+        password="" if check.certificate else ssl.password,
         minimum=check.tls_minimum,
         strict_close=check.tls_compliant,
         expiry=check.expiry_warning,

@@ -63,8 +63,9 @@ def load_file(
         off = (*off, Code.SCRIPT_SECURITY.number)  # no script of this process runs as root
 
     def read(node: str, here: bool) -> ConfigLoaded:
+        files = host.files if host is not None and here else LocalFiles()
         return load(
-            path, LocalFiles(), local_surroundings(node), allow_empty=options.allow_empty, off=off,
+            path, files, local_surroundings(node), allow_empty=options.allow_empty, off=off,
             compat=options.compat, host=host if here else None, compile_regex=compile_regex,
             last_load=last and last.load,
         )  # fmt: skip

@@ -12,15 +12,17 @@ from typing import TYPE_CHECKING, Final, final
 
 from lvskeeper.daemon.specs.common import Namespaces
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.system.program_sets import SETS, ProgramSet
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.units import Address, format_address
 
 if TYPE_CHECKING:
     from ipaddress import IPv4Network
 
+    from lvskeeper.config.diagnostics.source import Files
     from lvskeeper.config.lint.scripts import Refused
     from lvskeeper.config.model.config import Config
-    from lvskeeper.daemon.scripts.service import Service
+    from lvskeeper.daemon.compile.service import Service
 
 NET: Final = Path("/sys/class/net")
 ROUTES: Final = Path("/proc/thread-self/net/route")
@@ -34,6 +36,10 @@ class LocalHost:
 
     def __init__(self, running: Namespaces | None = None) -> None:
         """Make it; *running* are the namespaces of a daemon that reads its file again."""
+        from lvskeeper.kernel.system.config_files import LocalFiles
+
+        self.files: Files = LocalFiles()
+        """The files, as the daemon can read them."""
         self._running = running
         self._moved = False
         self._ipvs: str | None = None
@@ -142,7 +148,7 @@ class LocalHost:
             # Path.is_file hides PermissionError from Python 3.14 on
             if not stat.S_ISREG(path.stat().st_mode) or not os.access(path, os.X_OK):
                 return f"{path} is not {'executable' if path.is_file() else 'a file'}"
-            of_service = self._service.command_problem(argv) if self._service else ""
+            of_service = self.service.command_problem(argv) if self.service else ""
             return weak_place(str(path)) or of_service
         except (FileNotFoundError, NotADirectoryError):
             return f"{path} does not exist"
@@ -179,12 +185,10 @@ class LocalHost:
     def file_problem(self, path: str, *, secret: bool) -> tuple[str, str, str] | None:
         """Return why a file cannot be used: the name of a code, the reason and a hint."""
         from lvskeeper.config.builder.findings import safe_mode
-        from lvskeeper.kernel.system.config_files import LocalFiles
 
-        files = LocalFiles()
         try:
-            files.read_text(path)
-            exposed = secret and files.exposed(path)
+            self.files.read_text(path)
+            exposed = secret and self.files.exposed(path)
         except OSError as error:
             hint = "Correct the path, or let the daemon's user read the file."
             return "UNREADABLE", f"cannot read {path}: {error.strerror or error}", hint
@@ -200,15 +204,48 @@ class LocalHost:
 
         return refused_entries(config)
 
+    def lacking_programs(self, config: "Config") -> dict[str, OperatorError]:
+        """Return the keywords of *config* whose eBPF programs this installation lacks, and why."""
+        blocks = [one for server in config.served for one in (server, *server.settings)]
+        # Most files have no such keyword, and a check must be quick.
+        lacking = {
+            one: why
+            for one in SETS
+            if not one.optional
+            and any(getattr(block, one.keyword, None) for block in blocks)
+            and (why := _not_installed(one))
+        }
+        if not lacking:
+            return {}
+        from lvskeeper.daemon.compile.director import compile_director
+        from lvskeeper.daemon.specs.needed_programs import needed_programs
+        from lvskeeper.kernel.nft.synproxy_stats import EXTENDED, ROOT
+
+        # Before ip_vs is loaded, only its age shows that a kernel may be a FULLNAT kernel.
+        native = (ROOT / EXTENDED).exists() or os.uname().release.startswith(("2.", "3."))
+        needed = needed_programs(compile_director(config), native=native)
+        return {one.keyword: why for one, why in lacking.items() if one in needed}
+
     def user_problem(self, user: str) -> str:
         """Return how the packaged service runs a script of *user*, if not as that user."""
-        return self._service.user_problem(user) if self._service else ""
+        return self.service.user_problem(user) if self.service else ""
 
     @cached_property
-    def _service(self) -> "Service | None":
-        from lvskeeper.daemon.scripts.service import read_service
+    def service(self) -> "Service | None":
+        """The installed service, if there is one."""
+        from lvskeeper.daemon.compile.service import read_service
 
         return read_service()
+
+
+def _not_installed(programs: ProgramSet) -> OperatorError | None:
+    from lvskeeper.kernel.system.libbpf import require_installed
+
+    try:
+        require_installed(programs.name)
+    except OperatorError as error:
+        return error
+    return None
 
 
 def _inside(ipvs: str | None) -> AbstractContextManager[object]:

@@ -40,6 +40,7 @@ from lvskeeper.observe.events.event_ring import EventsView
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.nodes import DirectorHealth
 from lvskeeper.observe.status.snapshot import (
+    DEATHS_KEPT,
     DaemonView,
     Problem,
     RecordingView,
@@ -300,7 +301,7 @@ def _view_of_idle(question: RoleQuestion) -> msgspec.Struct | None:
 
 
 def _role_view(slot: RoleSlot, now: float, *, needed: bool) -> RoleView:
-    role = slot.role
+    role, deaths = slot.role, sum(now - one < DEATHS_KEPT for one in slot.deaths)
     if role is None:
-        return RoleView(slot.name, None, None, None, needed)
-    return RoleView(slot.name, role.pid, now - role.born, now - role.last_sign, needed)
+        return RoleView(slot.name, None, None, None, needed, deaths)
+    return RoleView(slot.name, role.pid, now - role.born, now - role.last_sign, needed, deaths)

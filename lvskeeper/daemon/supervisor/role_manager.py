@@ -5,6 +5,7 @@ import contextlib
 import importlib
 import socket
 import time
+from collections import deque
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Final, final
 
@@ -27,6 +28,9 @@ SHARED: Final = (
 )
 """Modules that several child processes need. The supervisor imports them once, before it forks."""
 
+MOST_DEATHS: Final = 100
+"""Deaths of a role that are remembered."""
+
 STOP_LIMIT: Final = 20.0
 """Seconds. How long a role may take to remove lvskeeper's entries from the kernel."""
 
@@ -46,6 +50,8 @@ class RoleSlot(Struct):
     pause: float = 0.0
     """Seconds until the next process starts in place of the last one."""
     died: bool = False
+    deaths: deque[float] = field(default_factory=lambda: deque(maxlen=MOST_DEATHS))
+    """When its last processes died, in monotonic seconds."""
     starting: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Held while the process is being started."""
 
@@ -154,6 +160,7 @@ class RoleManager:
             pause = format_duration(slot.pause)
             self._emit(events.RoleDied(role.name, describe_status(status), pause))
             slot.died = True
+            slot.deaths.append(time.monotonic())
             self._on_death()
             if slot is not self.director and slot.spec != NOTHING:
                 # The supervisor may be busy for minutes, but the old addresses must go now, and

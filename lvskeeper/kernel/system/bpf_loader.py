@@ -7,6 +7,7 @@ connection, with the socket as standard input.
 """
 
 import contextlib
+import errno
 import json
 import os
 import socket
@@ -76,12 +77,12 @@ def _connect(connection: socket.socket, run_dir: Path | None) -> None:
     if run_dir is not None and not connection.connect_ex(os.fspath(run_dir / OWN_SOCKET)):
         return
     if number := connection.connect_ex(os.fspath(SOCKET)):
+        hint = f"Run `systemctl restart {SOCKET_UNIT}`. Without systemd, run it as root"
         raise OperatorError(
             "this process may not load eBPF programs, and the loader does not answer at "
             f"{SOCKET}: {os.strerror(number)}",
             status=ExitStatus.PERMISSION,
-            hint=f"Run `systemctl restart {SOCKET_UNIT}`. Without systemd, run lvskeeper as root "
-            "with CAP_SYS_ADMIN.",
+            hint="Run it as root." if number == errno.EACCES else f"{hint} with CAP_SYS_ADMIN.",
         )
 
 

@@ -4,7 +4,7 @@ import codecs
 import errno
 import os
 import stat
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from glob import glob, has_magic
 from pathlib import Path
 from typing import Final, final
@@ -26,14 +26,19 @@ def _check_name(path: str) -> None:
         raise OSError(errno.EINVAL, "the name holds a NUL character", path)
 
 
+def searched_folders(pattern: str) -> Iterator[tuple[str, bool]]:
+    """Yield a pattern for each level of folders in *pattern*, and whether these are listed."""
+    for plain in expand_braces(pattern):
+        parts = plain.split("/")
+        for number, part in enumerate(parts):
+            yield "/".join((*parts[:number], "")) if number else ".", has_magic(part)
+
+
 def _check_folders(pattern: str) -> None:
     """Raise ``OSError`` if *pattern* searches a folder that cannot be read."""
-    parts = pattern.split("/")
-    for number, part in enumerate(parts):
-        above = "/".join((*parts[:number], "")) if number else "."
-        needed = os.R_OK | os.X_OK if has_magic(part) else os.X_OK
+    for above, listed in searched_folders(pattern):
         for folder in glob(above):  # noqa: PTH207 - patterns may be absolute
-            if not os.access(folder, needed, effective_ids=True):
+            if not os.access(folder, os.X_OK | (os.R_OK if listed else 0), effective_ids=True):
                 raise OSError(errno.EACCES, f"no permission to read {folder}", folder)
 
 
@@ -63,8 +68,7 @@ class LocalFiles:
         """
         _check_name(pattern)
         patterns = expand_braces(pattern)
-        for plain in patterns:
-            _check_folders(plain)
+        _check_folders(pattern)
         found = {path for plain in patterns for path in glob(plain)}  # noqa: PTH207 - patterns may be absolute
         return sorted(path for path in found if not Path(path).is_dir())
 

@@ -14,6 +14,9 @@ from lvskeeper.observe.status.views import BfdView, DirectorView, RefusalView, R
 API_VERSION: Final = 1
 """Version in the paths of the control socket; it increases when a field changes its meaning."""
 
+DEATHS_KEPT: Final = 300.0
+"""Seconds for which the death of a role counts."""
+
 SOCKET_NAME: Final = "control.sock"
 """File name of the control socket in the runtime directory."""
 
@@ -31,6 +34,8 @@ class RoleView(msgspec.Struct, frozen=True):
     """Seconds since its last heartbeat; it sends one per second."""
     needed: bool = True
     """Whether the configuration has something for it to do."""
+    deaths: int = 0
+    """How often it has died in the last :data:`DEATHS_KEPT` seconds."""
 
 
 @final

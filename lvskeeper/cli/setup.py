@@ -1,0 +1,119 @@
+"""``lvskeeper setup``: give an installation by pip or pipx the service of the packages."""
+
+import argparse
+import os
+import re
+import subprocess
+import sys
+import sysconfig
+from pathlib import Path
+from typing import Final
+
+from lvskeeper.cli.defaults import DEFAULT_FILE
+from lvskeeper.errors import ExitStatus, OperatorError
+
+_PACKAGE: Final = Path(__file__).parents[1]
+_PREFIX: Final = Path("/usr/local/lib")
+_OTHER_FILES: Final = {
+    "lvskeeper.sysusers": _PREFIX / "sysusers.d/lvskeeper.conf",
+    "lvskeeper.tmpfiles": _PREFIX / "tmpfiles.d/lvskeeper.conf",
+    "lvskeeper.modules": _PREFIX / "modules-load.d/lvskeeper.conf",
+}
+_EDITABLE: Final = {
+    "lvskeeper.default": Path("/etc/default/lvskeeper"),
+    "lvskeeper.logrotate": Path("/etc/logrotate.d/lvskeeper"),
+}
+"""They are written only once, and never removed."""
+_ELSEWHERE: Final = "Install it as root with PIPX_HOME=/opt/pipx and umask 022; see the README."
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declare the options of ``setup``."""
+    parser.add_argument(
+        "--remove", action="store_true",
+        help="stop the service, and remove its units; the user, configuration and logs stay",
+    )  # fmt: skip
+    parser.epilog = (
+        f"It writes the systemd units below {_PREFIX}, and creates the user lvskeeper and the "
+        "folders. It starts nothing. Run it again after each upgrade. The .deb and the rpm do not "
+        "need it."
+    )
+
+
+def run(args: argparse.Namespace) -> int:
+    """Install or remove the service; return the exit status."""
+    from lvskeeper.daemon.compile.service import LOCAL, PACKAGED, UNIT
+    from lvskeeper.kernel.system.bpf_loader import SOCKET_UNIT
+
+    if os.geteuid() != 0:
+        raise OperatorError("it needs root", status=ExitStatus.PERMISSION, hint="Run it as root.")
+    if not Path("/run/systemd/system").is_dir():
+        hint = "Let your init system start `lvskeeper run`."
+        raise OperatorError("systemd does not run here", status=ExitStatus.UNSUPPORTED, hint=hint)
+    files = {name: LOCAL / name for name in (UNIT, SOCKET_UNIT, "lvskeeper-bpf@.service")}
+    files |= _OTHER_FILES
+    if args.remove:
+        if files[UNIT].exists():
+            _call("systemctl", "--quiet", "disable", "--now", UNIT, SOCKET_UNIT)
+        for path in filter(Path.exists, files.values()):
+            path.unlink()
+            print(f"removed {path}")
+        _call("systemctl", "daemon-reload")
+        return ExitStatus.OK
+    if (PACKAGED / UNIT).exists():
+        raise OperatorError(
+            f"the package lvskeeper has installed {PACKAGED / UNIT} already",
+            status=ExitStatus.REFUSED,
+            hint="Use that service, or remove the package first.",
+        )
+    _install(files | {name: path for name, path in _EDITABLE.items() if not path.exists()})
+    print(f"next: write {DEFAULT_FILE}, run `lvskeeper check` and `systemctl enable --now {UNIT}`")
+    return ExitStatus.OK
+
+
+def _install(files: dict[str, Path]) -> None:
+    command = Path(sysconfig.get_path("scripts"), "lvskeeper")
+    for path in (command, Path(sys.executable), _PACKAGE / "__init__.py"):
+        _require_usable(path)
+    # An editable installation has no copy of its own.
+    source = next(
+        filter(Path.is_dir, (_PACKAGE / "systemd", _PACKAGE.parent / "packaging/systemd"))
+    )
+    os.umask(0o022)
+    for name, path in files.items():
+        text = (source / name).read_text(encoding="utf-8")
+        text = text.replace("/usr/bin/lvskeeper", str(command))
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text.replace("/usr/lib/lvskeeper/bin/python3", sys.executable))
+        print(f"wrote {path}")
+    DEFAULT_FILE.parent.mkdir(exist_ok=True)
+    _call("systemd-sysusers", str(_OTHER_FILES["lvskeeper.sysusers"]))
+    _call("systemd-tmpfiles", "--create", str(_OTHER_FILES["lvskeeper.tmpfiles"]))
+    _call("systemctl", "daemon-reload")
+
+
+def _require_usable(path: Path) -> None:
+    """Refuse a file that the service cannot use, or that others could change for the loader."""
+    from lvskeeper.daemon.compile.service import HIDDEN, Service
+    from lvskeeper.kernel.system.weak_place import weak_place
+
+    # The service's user does not exist yet, and the loader has another one each time.
+    anybody = Service("daemon", hidden=sum(HIDDEN.values(), ()))
+    if not path.exists():
+        why = "it does not exist"
+    elif not re.fullmatch(r"[\w/.+-]+", str(path), re.ASCII):
+        why = "its path has special characters"
+    else:
+        why = weak_place(str(path))
+        if not why and anybody.read_problem(str(path)):
+            why = "it is in a home or temporary folder, or not all users may read it"
+    if why:
+        message = f"the service cannot use {path}: {why}"
+        raise OperatorError(message, status=ExitStatus.REFUSED, hint=_ELSEWHERE)
+
+
+def _call(*argv: str) -> None:
+    try:
+        subprocess.run(argv, check=True)  # noqa: S603 - fixed arguments
+    except (OSError, subprocess.CalledProcessError) as error:
+        raise OperatorError(f"{argv[0]} failed: {error}", status=ExitStatus.KERNEL) from error

@@ -1,0 +1,66 @@
+"""Rules for what a file needs besides itself on this machine: eBPF programs and certificates."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from lvskeeper.config.builder.builder import Built
+from lvskeeper.config.diagnostics.codes import Code
+from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
+from lvskeeper.config.diagnostics.source import Span
+from lvskeeper.config.lint.context import place
+from lvskeeper.config.lint.scripts import Host
+from lvskeeper.config.model.checks import SslGet
+from lvskeeper.config.model.config import Config
+from lvskeeper.config.syntax.directive import Directive
+
+_TLS_FILES: Final = ("ca", "certificate", "key")
+
+
+def lint_programs(config: Config, built: Built, host: Host) -> Iterator[Diagnostic]:
+    """Find the first use of each keyword whose eBPF programs this installation lacks.
+
+    *config* is the valid configuration that was made of *built*.
+    """
+    for keyword, why in host.lacking_programs(config).items():
+        message = f"{keyword} cannot work here: {why.message}"
+        hint = f"{why.hint} Or remove the keyword."
+        yield error(Code.NO_PROGRAMS, next(_uses(built, keyword)), message, hint, logged=False)
+
+
+def _uses(built: Built, keyword: str) -> Iterator[Span]:
+    origin = built.origin
+    for server, at, real in zip(
+        built.config.virtual_servers, origin.virtual_servers, origin.real_servers, strict=True
+    ):
+        if getattr(server, keyword):
+            yield place(at, keyword, word=0)
+        for one, line in zip(server.real_servers, real, strict=True):
+            if getattr(one.settings, keyword, None):
+                yield place(line, keyword, word=0)
+
+
+def lint_certificates(
+    built: Built, directives: Sequence[Directive], host: Host
+) -> Iterator[Diagnostic]:
+    """Find files of ``SSL_GET`` that cannot be read. The daemon starts, so these are warnings."""
+    checks = [
+        check
+        for server in built.config.virtual_servers
+        for settings in server.settings
+        for check in settings.checks
+        if isinstance(check, SslGet)
+    ]
+    paths = {path for check in checks for path in check.files(built.config.ssl) if path}
+    # The daemon runs in the root directory
+    problems = {path: host.file_problem(f"/{path.lstrip('/')}", secret=False) for path in paths}
+    for line in _tls_lines(directives) if any(problems.values()) else ():
+        if problem := problems.pop(line.words[1], None):
+            _, why, hint = problem
+            yield warning(Code.CERTIFICATE, line.span(1), f"SSL_GET cannot run: {why}", hint)
+
+
+def _tls_lines(directives: Sequence[Directive], *, inside: bool = False) -> Iterator[Directive]:
+    for one in directives:
+        if inside and one.words[0] in _TLS_FILES and len(one.words) > 1:
+            yield one
+        yield from _tls_lines(one.children or (), inside=one.words[0] in {"SSL", "SSL_GET"})

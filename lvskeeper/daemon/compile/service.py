@@ -1,0 +1,247 @@
+"""The installed service as systemd starts it: its user, its options, and the files that it sees.
+
+``check``, ``plan`` and ``doctor`` run as root, but must speak for the service.
+"""
+
+import contextlib
+import os
+import re
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Final, final
+
+from msgspec import Struct
+
+UNIT: Final = "lvskeeper.service"
+PACKAGED: Final = Path("/usr/lib/systemd/system")
+LOCAL: Final = Path("/usr/local/lib/systemd/system")
+"""Where ``lvskeeper setup`` puts the units."""
+PATIENCE: Final = 10.0
+"""Seconds. Time limit for systemctl."""
+HIDDEN: Final = {
+    "ProtectHome": ("/home", "/root", "/run/user"),
+    "PrivateTmp": ("/tmp", "/var/tmp"),  # noqa: S108 - named, not used
+}
+"""Folders that are empty for the service, by the unit setting that hides them."""
+_BOUND: Final = ("BindPaths", "BindReadOnlyPaths")
+_PROPERTIES: Final = (
+    "LoadState", "ActiveState", "SubState", "UnitFileState", "NRestarts", "ExecMainStatus",
+    "ExecStart", "Environment", "EnvironmentFiles", "User", "Group", "SupplementaryGroups",
+    "AmbientCapabilities", *HIDDEN, *_BOUND,
+)  # fmt: skip
+
+
+@final
+class UnitState(Struct, frozen=True):
+    """What systemd has done with a unit."""
+
+    active: str = "inactive"
+    sub: str = "dead"
+    enabled: bool = False
+    restarts: int = 0
+    """Automatic ones since an operator last started it."""
+    status: int = 0
+    """The last exit status, or the number of the signal."""
+
+
+@final
+class Service(Struct, frozen=True):
+    """The service as systemd would start it."""
+
+    user: str = "root"
+    groups: tuple[str, ...] = ()
+    """Groups that the unit adds to the user's own."""
+    capabilities: frozenset[str] = frozenset()
+    hidden: tuple[str, ...] = ()
+    """Folders whose content it does not see."""
+    bound: tuple[str, ...] = ()
+    """Places in these folders that it sees."""
+    options: tuple[str, ...] = ()
+    """The words after ``lvskeeper run``."""
+    state: UnitState = UnitState()
+
+    def user_problem(self, user: str) -> str:
+        """Return the problem of a script that must run as *user*; empty if it works."""
+        if user in {"", self.user} or self.user == "root" or "cap_setuid" in self.capabilities:
+            return ""
+        if user == "root":
+            return f"the service runs it as {self.user}, not as root"
+        return f"the service cannot run it as {user}, only as {self.user}"
+
+    def unseen(self, words: Sequence[str]) -> str:
+        """Return the first file in *words* that the service does not see, and why."""
+        for word in words:
+            for path in re.findall(r"(?<![\w./-])/[^\s\"';|&)]+", word):
+                if folder := self._hiding(path):
+                    return f"the service does not see {path}: {folder} is empty for it"
+        return ""
+
+    def command_problem(self, argv: Sequence[str]) -> str:
+        """Return why the service cannot run *argv*, or which file of it the service cannot see."""
+        import shutil
+
+        from lvskeeper.daemon.scripts.child import PATH
+
+        if why := self.unseen(argv):
+            return why
+        path = shutil.which(argv[0], path=PATH) if "/" not in argv[0] else f"/{argv[0]}"
+        if not path:
+            return ""
+        try:
+            with Path(path).open("rb") as file:
+                # An interpreter must be able to read a script
+                needed = os.X_OK | (os.R_OK if file.read(2) == b"#!" else 0)
+        except OSError:
+            return ""  # unknown, or reported by another check
+        if folder := self._hiding(os.path.realpath(path)):
+            return f"the service does not see {os.path.realpath(path)}: {folder} is empty for it"
+        with self._as_user() as switched:
+            if switched and not os.access(path, needed, effective_ids=True):
+                return f"the service runs as {self.user}, who may not execute {argv[0]}"
+        return ""
+
+    def read_problem(self, path: str) -> str:
+        """Return why the service cannot read the file or folder *path*; empty if it can."""
+        places = (Path(os.path.normpath(Path(path).absolute())), Path(os.path.realpath(path)))
+        for place in places:
+            if folder := self._hiding(str(place)):
+                return f"{folder} is empty for the service"
+        if not self.capabilities.isdisjoint({"cap_dac_override", "cap_dac_read_search"}):
+            return ""
+        steps = [(one, os.X_OK) for place in places for one in reversed(place.parents)]
+        steps = [(one, needed) for one, needed in (*steps, (places[1], os.R_OK)) if one.exists()]
+        with self._as_user() as switched:
+            for place, needed in steps if switched else ():
+                if not os.access(place, needed, effective_ids=True):
+                    name = shlex.quote(str(place))
+                    return (
+                        f"the service runs as {self.user}, who may not read it "
+                        f"(chgrp {self.user} {name} && chmod g+rX {name})"
+                    )
+        return ""
+
+    def _hiding(self, path: str) -> str:
+        """Return the folder that hides *path*; empty if none does."""
+        if any(Path(path).is_relative_to(one) for one in self.bound):
+            return ""
+        return next((one for one in self.hidden if path.startswith(f"{one}/")), "")
+
+    @contextlib.contextmanager
+    def _as_user(self) -> Iterator[bool]:
+        """Run the block as the service's user; yield whether this process can do that."""
+        import grp
+        import pwd
+
+        before = os.geteuid(), os.getegid(), os.getgroups()
+        try:
+            entry = pwd.getpwnam(self.user)
+            more = (int(one) if one.isdigit() else grp.getgrnam(one).gr_gid for one in self.groups)
+            os.setgroups([*os.getgrouplist(self.user, entry.pw_gid), *more])
+        except (KeyError, OSError):
+            yield False
+            return
+        try:
+            os.setegid(entry.pw_gid)
+            os.seteuid(entry.pw_uid)
+            yield True
+        finally:
+            os.seteuid(before[0])
+            os.setegid(before[1])
+            os.setgroups(before[2])
+
+
+def read_service() -> Service | None:
+    """Read the service with its drop-ins from systemd; ``None`` if it is not installed."""
+    folders = (PACKAGED, LOCAL, Path("/etc/systemd/system"))
+    if not any((folder / UNIT).exists() for folder in folders):
+        return None
+    return parse_service(_show(UNIT))
+
+
+def read_state(unit: str) -> UnitState | None:
+    """Return the state of *unit*; ``None`` if it is missing or masked."""
+    values = _values(_show(unit))
+    return _state(values) if values.get("LoadState") == "loaded" else None
+
+
+def parse_service(text: str) -> Service | None:
+    """Parse the output of ``systemctl show``; return ``None`` if the unit is not loaded."""
+    values = _values(text)
+    if values.get("LoadState") != "loaded":
+        return None
+    hidden = (
+        folder for name, folders in HIDDEN.items() for folder in folders
+        if values.get(name) in {"yes", "tmpfs", "disconnected"}
+    )  # fmt: skip
+    bound = (one for name in _BOUND for one in re.findall(r":(/[^:\s]*)", values.get(name, "")))
+    return Service(
+        values.get("User") or "root",
+        tuple(f"{values.get('Group', '')} {values.get('SupplementaryGroups', '')}".split()),
+        frozenset(values.get("AmbientCapabilities", "").split()),
+        tuple(hidden),
+        tuple(bound),
+        _options(values),
+        _state(values),
+    )
+
+
+def _show(unit: str) -> str:
+    import subprocess
+
+    try:
+        return subprocess.run(  # noqa: S603 - fixed arguments
+            ["systemctl", "show", f"--property={','.join(_PROPERTIES)}", unit],  # noqa: S607 - as users call it
+            check=False, capture_output=True, text=True, errors="replace", timeout=PATIENCE,
+        ).stdout  # fmt: skip
+    except (OSError, subprocess.SubprocessError):
+        return ""
+
+
+def _values(text: str) -> dict[str, str]:
+    """Return the properties; several lines with one name are joined."""
+    values: dict[str, str] = {}
+    for name, _, value in (line.partition("=") for line in text.splitlines()):
+        values[name] = f"{values[name]}\n{value}" if name in values else value
+    return values
+
+
+def _state(values: Mapping[str, str]) -> UnitState:
+    return UnitState(
+        values.get("ActiveState", "inactive"),
+        values.get("SubState", "dead"),
+        values.get("UnitFileState", "").startswith("enabled"),
+        int(values.get("NRestarts") or 0),
+        int(values.get("ExecMainStatus") or 0),
+    )
+
+
+def _options(values: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the words of ``ExecStart`` after ``run``, with variables replaced as systemd does."""
+    assignments = _split(values.get("Environment", ""))
+    variables = dict(one.split("=", 1) for one in assignments if "=" in one)
+    for line in values.get("EnvironmentFiles", "").splitlines():
+        with contextlib.suppress(OSError):
+            variables |= _variables(Path(line.rpartition(" (")[0]).read_text(errors="replace"))
+    command = re.search(r"argv\[\]=.*? run (.*?) ; ignore_errors", values.get("ExecStart", ""))
+    words: list[str] = []
+    for word in command[1].split() if command else ():
+        if re.fullmatch(r"\$\w+", word):
+            words += _split(variables.get(word[1:], ""))
+        else:
+            words.append(re.sub(r"\$\{(\w+)\}", lambda name: variables.get(name[1], ""), word))
+    return tuple(words)
+
+
+def _variables(text: str) -> Iterator[tuple[str, str]]:
+    """Yield the assignments in the *text* of an ``EnvironmentFile``."""
+    assignment = r"""^[ \t]*(\w+)[ \t]*=[ \t]*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|([^\n]*))"""
+    for name, *values in re.findall(assignment, text.replace("\\\n", ""), re.MULTILINE):
+        yield name, "".join(values).replace('\\"', '"')
+
+
+def _split(text: str) -> list[str]:
+    try:
+        return shlex.split(text)
+    except ValueError:
+        return text.split()

@@ -1,0 +1,59 @@
+"""Whether the service can have the eBPF programs that its file needs; nothing is attached."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from lvskeeper.daemon.compile.service import Service, read_state
+from lvskeeper.daemon.specs.needed_programs import needed_programs
+from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
+from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.system.bpf_loader import SOCKET_UNIT, ask_loader, obtain
+from lvskeeper.kernel.system.program_sets import (
+    FAST_PATH,
+    PROXY_PROTOCOL,
+    SYN_COOKIES,
+    TOA,
+    VIP_CHECK,
+    ProgramSet,
+)
+
+_WITHOUT: Final = {
+    TOA: (warning, "real servers will see local addresses, not their clients"),
+    VIP_CHECK: (warning, "checks will not notice real servers without the virtual address"),
+    PROXY_PROTOCOL: (problem, "real servers will get no header, and refuse all clients"),
+    FAST_PATH: (warning, "packets will take the kernel's path"),
+    SYN_COOKIES: (warning, "nftables will answer a SYN flood without XDP, with more CPU time"),
+}
+"""What happens without the programs."""
+_KERNEL: Final = "it needs a kernel with BTF, also for modules; docs/operate.md has the versions"
+
+
+def programs(needs: Needs, service: Service | None = None) -> Iterator[Finding]:
+    """Yield for each needed set of programs whether the daemon of *service* gets it."""
+    for one in needed_programs(needs.director, native=needs.native) if needs.director else ():
+        try:
+            text = _try(one, service)
+        except OperatorError as error:
+            finding, consequence = _WITHOUT[one]
+            yield finding(
+                one.keyword, f"{consequence}: {error.message}", f"({error.hint or _KERNEL})"
+            )
+        else:
+            yield ok(one.keyword, text)
+
+
+def _try(wanted: ProgramSet, service: Service | None) -> str:
+    if service is not None and service.user != "root":
+        state = read_state(SOCKET_UNIT)
+        if state is None:
+            raise OperatorError(
+                f"{SOCKET_UNIT} is masked or missing, and the service may not load programs itself",
+                status=ExitStatus.UNSUPPORTED,
+                hint=f"Run `systemctl unmask {SOCKET_UNIT}`; after pip or pipx `lvskeeper setup`.",
+            )
+        # Otherwise the start of the service starts the socket, too.
+        if "active" in {state.active, service.state.active}:
+            ask_loader(wanted).close()
+            return "the service gets the eBPF programs from its loader"
+    obtain(wanted).close()
+    return "the kernel accepts the eBPF programs"

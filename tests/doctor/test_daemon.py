@@ -1,0 +1,70 @@
+"""What doctor says of a daemon that lacks something, or keeps dying."""
+
+import os
+import signal
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+from support.waiting import wait_until
+
+from lvskeeper.cli.client import Client
+from lvskeeper.daemon.compile.service import Service, UnitState
+from lvskeeper.doctor.daemon import restarts, running
+from lvskeeper.doctor.findings import Verdict
+from lvskeeper.lab.daemon import Daemon
+from lvskeeper.observe.status.views import RefusalView
+
+ROUTER = """vrrp_instance web {
+    interface front
+    virtual_router_id 51
+    virtual_ipaddress {
+        192.0.2.100
+    }
+}
+"""
+
+
+@pytest.mark.parametrize(
+    ("state", "age", "text"),
+    [
+        (UnitState(), None, ""),
+        (UnitState("activating", "start"), None, ""),
+        (UnitState("active", "running", restarts=1), 5.0, ""),
+        (UnitState("active", "running", restarts=9), 86_400.0, ""),
+        (UnitState("active", "running", restarts=9), 5.0, "restarted lvskeeper.service 9 times"),
+        (UnitState("activating", "start", restarts=4), None, "not up after 4 restarts"),
+        (UnitState("activating", "auto-restart", restarts=1), None, "not up after 1 restart"),
+        (UnitState("failed", "failed", status=2), None, "has failed with status 2"),
+    ],
+)
+def test_a_service_that_systemd_cannot_keep_up(state: UnitState, age: float, text: str) -> None:
+    found = [(one.verdict, text in one.text) for one in restarts(Service(state=state), age)]
+    assert found == ([(Verdict.PROBLEM, True)] if text else [])
+
+
+@pytest.mark.root
+def test_a_process_that_keeps_dying_and_what_the_daemon_lacks(laboratory, tmp_path: Path) -> None:
+    file = tmp_path / "router.conf"
+    file.write_text(ROUTER)
+    client = Client(tmp_path / "run")
+
+    def router() -> int | None:
+        return next(one.pid for one in client.snapshot().daemon.roles if one.name == "router")
+
+    def problems(snapshot) -> list[str]:
+        return [one.text for one in running(snapshot) if one.topic == "daemon"]
+
+    with Daemon(laboratory.director, file, tmp_path / "run") as daemon:
+        daemon.start()
+        for deaths in range(1, 4):
+            assert not problems(client.snapshot())
+            os.kill(router(), signal.SIGKILL)
+            wait_until(lambda n=deaths: len(daemon.events("role_revived")) == n, limit=60)
+        snapshot = client.snapshot()
+    assert problems(snapshot) == ["the router process has died 3 times in the last 5 min 0 s"]
+    lacking = replace(snapshot.router, refusals=(RefusalView("`toa` does not work"),))
+    older = replace(snapshot.daemon, version="0.0.9", roles=())
+    version, refusal = problems(replace(snapshot, router=lacking, daemon=older))
+    assert version.startswith("version 0.0.9 runs, but ")
+    assert refusal == "it runs, but `toa` does not work"
