@@ -55,10 +55,10 @@ package: ready-build ## build the wheel and the Debian package into dist/
 bundle: ready-build ## build dist/lvskeeper-VERSION-x86_64.tar.gz, which brings its own Python, for old systems
 	@packaging/bundle.sh
 
-package-test: ready-package ## install .deb and rpm in clean machines, upgrade, remove; run the image (10 minutes)
+package-test: ready-package ## install each package in a clean machine, serve clients, upgrade, remove (1 hour)
 	@$(SUDO) $(PYTHON) -m pytest -p no:cacheprovider tests/package/*_test.py
 
-releases: ready-package ## test, demo, package-test and bench in clean Debian 12 and 13, for a night (5 hours)
+releases: ready-package ## test, demo, package-test and bench in clean Debian 12 and 13, for a night (7 hours)
 	@$(SUDO) env PYTHONPATH=tests $(PYTHON) -m releases
 
 ready-build:

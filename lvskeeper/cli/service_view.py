@@ -50,6 +50,6 @@ def _parse(options: tuple[str, ...]) -> argparse.Namespace | None:
 
         parser = argparse.ArgumentParser(add_help=False, exit_on_error=False)
         run.add_arguments(parser)
-        with contextlib.suppress(argparse.ArgumentError):
+        with contextlib.suppress(argparse.ArgumentError, SystemExit):
             return parser.parse_known_args(options)[0]
     return None

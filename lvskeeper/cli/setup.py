@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from lvskeeper.cli.defaults import DEFAULT_FILE
+from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.errors import ExitStatus, OperatorError
 
 _PACKAGE: Final = Path(__file__).parents[1]
@@ -33,6 +34,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--remove", action="store_true",
         help="stop the service, and remove its units; the user, configuration and logs stay",
     )  # fmt: skip
+    add_output(parser)
     parser.epilog = (
         f"It writes the systemd units below {_PREFIX}, and creates the user lvskeeper and the "
         "folders. It starts nothing. Run it again after each upgrade. The .deb and the rpm do not "
@@ -55,10 +57,11 @@ def run(args: argparse.Namespace) -> int:
     if args.remove:
         if files[UNIT].exists():
             _call("systemctl", "--quiet", "disable", "--now", UNIT, SOCKET_UNIT)
-        for path in filter(Path.exists, files.values()):
+        present = list(filter(Path.exists, files.values()))
+        for path in present:
             path.unlink()
-            print(f"removed {path}")
         _call("systemctl", "daemon-reload")
+        _report(args, "removed", present, "" if present else "nothing to remove")
         return ExitStatus.OK
     if (PACKAGED / UNIT).exists():
         raise OperatorError(
@@ -66,9 +69,18 @@ def run(args: argparse.Namespace) -> int:
             status=ExitStatus.REFUSED,
             hint="Use that service, or remove the package first.",
         )
-    _install(files | {name: path for name, path in _EDITABLE.items() if not path.exists()})
-    print(f"next: write {DEFAULT_FILE}, run `lvskeeper check` and `systemctl enable --now {UNIT}`")
+    files |= {name: path for name, path in _EDITABLE.items() if not path.exists()}
+    _install(files)
+    advice = f"next: write {DEFAULT_FILE}, then `systemctl enable --now lvskeeper`"
+    _report(args, "written", list(files.values()), advice)
     return ExitStatus.OK
+
+
+def _report(args: argparse.Namespace, what: str, paths: list[Path], last: str) -> None:
+    if args.output == "json":
+        print_json({what: list(map(str, paths))})
+    else:
+        print("\n".join([*(f"{what}: {path}" for path in paths), last]).rstrip())
 
 
 def _install(files: dict[str, Path]) -> None:
@@ -85,7 +97,6 @@ def _install(files: dict[str, Path]) -> None:
         text = text.replace("/usr/bin/lvskeeper", str(command))
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text.replace("/usr/lib/lvskeeper/bin/python3", sys.executable))
-        print(f"wrote {path}")
     DEFAULT_FILE.parent.mkdir(exist_ok=True)
     _call("systemd-sysusers", str(_OTHER_FILES["lvskeeper.sysusers"]))
     _call("systemd-tmpfiles", "--create", str(_OTHER_FILES["lvskeeper.tmpfiles"]))

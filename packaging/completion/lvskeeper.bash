@@ -151,6 +151,7 @@ _lvskeeper() {
         'doctor:--compat') COMPREPLY=($(compgen -W 'keepalived' -- "$cur")); return ;;
         'cleanup:--run-dir') _lvskeeper_files -d; return ;;
         'cleanup:-o' | 'cleanup:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
+        'setup:-o' | 'setup:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'toa:--trust') :; return ;;
         'toa:--cgroup') _lvskeeper_files -d; return ;;
         'toa:--pins') _lvskeeper_files -d; return ;;
@@ -379,7 +380,7 @@ _lvskeeper() {
             ;;
         'setup')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --remove' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --remove -o --output' -- "$cur"))
             else
                 :
             fi

@@ -227,6 +227,7 @@ complete -c lvskeeper -n '__fish_seen_subcommand_from cleanup' -s o -l output -x
 complete -c lvskeeper -n '__fish_seen_subcommand_from cleanup' -l vips -d 'remove only addresses, routes, rules and devices of VRRP, which the peer has by now'
 complete -c lvskeeper -n '__fish_seen_subcommand_from setup' -s h -l help -d 'show this help message and exit'
 complete -c lvskeeper -n '__fish_seen_subcommand_from setup' -l remove -d 'stop the service, and remove its units'
+complete -c lvskeeper -n '__fish_seen_subcommand_from setup' -s o -l output -x -a 'text json' -d 'form of the output'
 complete -c lvskeeper -n '__fish_seen_subcommand_from toa' -s h -l help -d 'show this help message and exit'
 complete -c lvskeeper -n '__fish_seen_subcommand_from toa' -l trust -x -d 'enable: local addresses (LIPs) of the directors, or networks of them'
 complete -c lvskeeper -n '__fish_seen_subcommand_from toa' -l cgroup -x -a '(__fish_complete_directories)' -d 'enable: only for applications below this cgroup'

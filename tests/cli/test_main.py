@@ -120,10 +120,9 @@ def test_a_user_who_may_not_read_the_packaged_file_gets_a_hint(tmp_path):
     assert "hint: Run the command as root." in done.stderr
 
 
-def test_a_packaged_file_whose_folder_is_a_file_does_not_exist(tmp_path, monkeypatch):
+def test_a_packaged_file_whose_folder_is_a_file_does_not_exist(tmp_path):
     (tmp_path / "lvskeeper").touch()
-    monkeypatch.setattr(doctor, "DEFAULT_FILE", tmp_path / "lvskeeper/lvskeeper.conf")
-    assert doctor._default_file() is None
+    assert not doctor._exists(tmp_path / "lvskeeper/lvskeeper.conf")
 
 
 @pytest.mark.root

@@ -136,10 +136,12 @@ class InstalledDirector:
         return " ".join(re.findall(r"\d+", found))
 
     def kill_director(self) -> None:
-        """Kill the director process, and wait for its successor."""
+        """Kill the director process, and wait until its successor has the configuration."""
         old = self.director_pid()
         self.vm.run(f"kill -9 {int(old)}")
         self.wait(lambda: self.director_pid() not in {"", old}, "no new director process")
+        revived = "journalctl -b -f -n all -u lvskeeper -o cat"
+        self.vm.run(f"grep -q -m1 role_revived <(timeout {PATIENCE:.0f} {revived} 2>&1)")
 
     def reboot(self) -> None:
         """Reboot, and wait until systemd has started the unit on its own."""

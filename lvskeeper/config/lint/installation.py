@@ -50,7 +50,10 @@ def lint_certificates(
         for check in settings.checks
         if isinstance(check, SslGet)
     ]
-    paths = {path for check in checks for path in check.files(built.config.ssl) if path}
+    paths: set[str] = set()
+    for check in checks:
+        ca, certificate, key = check.files(built.config.ssl)
+        paths.update(filter(None, (ca if check.verify else "", certificate, certificate and key)))
     # The daemon runs in the root directory
     problems = {path: host.file_problem(f"/{path.lstrip('/')}", secret=False) for path in paths}
     for line in _tls_lines(directives) if any(problems.values()) else ():

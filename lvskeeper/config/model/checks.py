@@ -106,10 +106,9 @@ class SslGet(Http, frozen=True):
     """Days before the expiry; 0: no warning."""
 
     def files(self, common: Ssl) -> tuple[str, str, str]:
-        """Return the files in use: CA, certificate and key. The last two are from one block."""
+        """Return its CA, certificate and key. The last two come from the same block."""
         pair = self if self.certificate else common
-        key = pair.key if pair.certificate else ""
-        return (self.ca or common.ca) if self.verify else "", pair.certificate, key
+        return self.ca or common.ca, pair.certificate, pair.key
 
 
 @final

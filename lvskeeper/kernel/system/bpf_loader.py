@@ -151,4 +151,5 @@ def _require_conntrack() -> None:
 
 
 if __name__ == "__main__":
-    answer(socket.socket(fileno=0))
+    with contextlib.suppress(ConnectionError, FileNotFoundError):  # the daemon has ended
+        answer(socket.socket(fileno=0))
