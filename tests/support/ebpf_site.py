@@ -28,6 +28,8 @@ MOVING: Final = "192.0.2.9"
 LACKING: Final = "10.0.0.12"
 """A real server with DR that listens, and lacks the virtual address."""
 FLOOD_RATE: Final = 100
+_RATE: Final = "limit rate over 10/second"
+"""The rule of the keyword. Other rules stay without it, for the open connections."""
 SITE: Final = Site(
     (TOA, PROXY, FAST, COOKIES, PLAIN),
     ("eth0 192.0.2.1/24", "eth1 10.0.0.1/24", f"lo {VIP}/32 198.51.100.2/32"),
@@ -107,6 +109,7 @@ def all_are_on(director: InstalledDirector) -> None:
     director.wait(lambda: not _has_lacking_server(director), "`check_vip` takes no server out")
     for _ in range(4):
         assert director.ask(DIRECT)["peer"] == "192.0.2.10"
+    assert _RATE in director.vm.run("nft list ruleset")
     with flood(director):
         director.wait(lambda: _has_xdp(director), "XDP does not help in the flood")
         director.wait(lambda: '"xdp":true' in _status(director).replace(" ", ""), "XDP is idle")
@@ -121,7 +124,7 @@ def all_are_off(director: InstalledDirector) -> None:
     director.serves()
     assert director.ask(TOA)["toa"] is None
     assert director.ask(PROXY)["proxy"] is None
-    assert "synproxy" not in director.vm.run("nft list ruleset")
+    assert _RATE not in director.vm.run("nft list ruleset")
     director.wait(lambda: _has_lacking_server(director), "the check still uses the VIP")
 
 
