@@ -118,7 +118,7 @@ class InstalledDirector:
         journal = self.journal()
         assert "daemon_ready" in journal
         assert not re.findall(r".*(?:Traceback|_unavailable).*", journal)
-        assert len(re.findall(r"\brole_died\b", journal)) == kills
+        assert len(re.findall(r"^role_died ", journal, re.MULTILINE)) == kills
         assert self.unit("NRestarts") == "0"
         return status
 
