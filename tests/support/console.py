@@ -24,7 +24,7 @@ _VARYING: Final = (
     (r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d+", "TIME"),
     (r"\b\d+(?:\.\d+)? (?:ms|s|min|h|d)\b(?: \d+ (?:s|min|h)\b)?", "AGE"),
     (r"\bpid \d+", "PID"),
-    (r"\blvskeeper \d+\.\d+\.\d+(?: on [^ ,]+)?", "VERSION"),
+    (r"\blvskeeper \d+\.\d+\.[\w.+]+(?: on [^ ,]+)?", "VERSION"),
     (r"^On \S+:$", "HOST"),
 )
 

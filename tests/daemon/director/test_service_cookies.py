@@ -27,7 +27,7 @@ from support.speaker import SACK, TIMESTAMPS, WSCALE, Agreed
 from support.toa import NEEDS_PROGRAMS
 from support.xdp import receiving_xdp
 
-from lvskeeper.daemon.director import service_cookies
+from lvskeeper.daemon.director import service_cookies, xdp_answers
 from lvskeeper.fullnat.nft_parts import FLOOD_TIME
 from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.lab.longlived import connect_in
@@ -350,3 +350,26 @@ async def test_a_cookie_of_xdp_does_not_get_a_client_past_the_access_rules(
         with pytest.raises(ConnectionResetError):
             ask(lab.client, VIP4, 80)
         assert here.director._reconciler.cookies.answered_in_xdp() == 1
+
+
+async def test_xdp_that_cannot_load_is_a_problem_while_the_flood_lasts(
+    lab: Laboratory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(_run_dir: Path) -> None:
+        raise PermissionError(13, "Permission denied", "/run/lvskeeper/bpf")
+
+    def problems() -> list[str]:
+        return [one.text for one in here.director._reconciler.refusals if "XDP" in one.text]
+
+    monkeypatch.setattr(service_cookies, "XDP_AFTER", 0.0)
+    monkeypatch.setattr(xdp_answers, "XdpCookies", fail)
+    async with running(lab, tmp_path, text()) as here:
+        with flooding(lab, VIP4):
+            await here.until(problems)
+            assert problems() == [
+                "nftables answers a SYN flood without XDP: /run/lvskeeper/bpf: Permission denied"
+            ]
+            assert ask(lab.client, VIP4, 80).server == PROXIED
+            await here.applied(text(head="syn_proxy_xdp no"))
+            await here.until(lambda: not problems())
+        assert len(here.named("xdp_unavailable")) == 1
