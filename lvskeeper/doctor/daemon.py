@@ -13,6 +13,8 @@ from lvskeeper.units import format_count, format_duration
 
 OFTEN: Final = 3
 """So many restarts are no single accident."""
+_BETWEEN: Final = frozenset({"activating", "deactivating"})
+"""The unit is in the second state while ``ExecStopPost`` runs after a failure."""
 _LOG: Final = f"journalctl -u {UNIT} -n 50"
 
 
@@ -43,7 +45,7 @@ def restarts(service: Service, age: float | None) -> Iterator[Finding]:
     if state.active == "failed":
         text = f"{UNIT} has failed with status {state.status}, and systemd does not start it again"
         yield problem("service", text, _LOG)
-    elif state.sub == "auto-restart" or (state.active == "activating" and state.restarts):
+    elif state.sub == "auto-restart" or (state.active in _BETWEEN and state.restarts):
         text = f"{UNIT} is not up after {format_count(state.restarts, 'restart')} by systemd"
         yield problem("service", text, _LOG)
     elif state.active == "active" and state.restarts >= OFTEN and (age or 0.0) < DEATHS_KEPT:

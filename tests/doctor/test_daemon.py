@@ -35,6 +35,7 @@ ROUTER = """vrrp_instance web {
         (UnitState("active", "running", restarts=9), 5.0, "restarted lvskeeper.service 9 times"),
         (UnitState("activating", "start", restarts=4), None, "not up after 4 restarts"),
         (UnitState("activating", "auto-restart", restarts=1), None, "not up after 1 restart"),
+        (UnitState("deactivating", "stop-post", restarts=2), None, "not up after 2 restarts"),
         (UnitState("failed", "failed", status=2), None, "has failed with status 2"),
     ],
 )

@@ -8,6 +8,8 @@ from typing import Final
 
 from support.paths import ROOT
 
+from lvskeeper.doctor.scripts import DROP_IN, FOLDER
+
 CONF: Final = ROOT / "conf"
 SUCCESS: Final = "#!/bin/sh\n"
 
@@ -90,6 +92,7 @@ _PAIR: Final = Site(
     _each("10.1.{}.2/32", 1, 2, 3) + _each("fd01:{}::2/128", 1, 2, 3),
     servers=("back 10.0.0.254/24 fd00::fe/64",),
     client=("front 192.0.2.10/24 2001:db8:c::10/64",),
+    commands=f"install -D -m 644 -t {FOLDER} {DROP_IN}; systemctl daemon-reload",
 )  # fmt: skip
 
 SITES: Final = {
@@ -160,6 +163,7 @@ SITES: Final = {
         _PAIR,
         services=("tcp 198.51.100.1 80",),
         real_servers=_PAIR.real_servers[:3],
+        commands=":",
         client=("front 192.0.2.10/24", "route add 198.51.100.1 via 192.0.2.1"),
     ),
 }  # fmt: skip
