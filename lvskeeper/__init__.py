@@ -1,8 +1,8 @@
 """lvskeeper: high availability for Linux Virtual Server."""
 
 try:
-    # The build writes it. Not through pathlib, whose import would slow down every command.
-    with open(f"{__path__[0]}/VERSION", "rb") as _file:  # noqa: PTH123
+    # The build writes it.
+    with open(f"{__path__[0]}/VERSION", "rb") as _file:  # noqa: PTH123 - pathlib is slow
         __version__ = _file.read().decode()
 except FileNotFoundError:
     __version__ = "0.1.0+source"

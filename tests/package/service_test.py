@@ -36,7 +36,7 @@ from support.paths import ROOT
 pytestmark = [
     pytest.mark.root,
     pytest.mark.timeout(3600),
-    pytest.mark.skipif(platform.machine() != "x86_64", reason="the machine is an x86-64"),
+    pytest.mark.skipif(platform.machine() != "x86_64", reason="needs an x86-64 host"),
 ]
 
 FILE: Final = "/etc/lvskeeper/lvskeeper.conf"

@@ -215,11 +215,6 @@ class Programs:
         """Return the map *name*; it stays usable after :meth:`close`."""
         return Table(os.dup(_library().bpf_map__fd(self._map(name))), key_size, value_size)
 
-    def program_fd(self, name: str) -> int:
-        """Return the file descriptor of a program, which belongs to this object."""
-        fd: int = _library().bpf_program__fd(self._program(name))
-        return fd
-
     def attach(self, name: str, cgroup: int, pin: Path) -> None:
         """Attach a program to *cgroup*, and keep it attached for as long as *pin* exists.
 
