@@ -18,6 +18,7 @@ from lvskeeper.lab.topology import Laboratory
 
 # Let their assertions show the compared values, as assertions in tests do
 pytest.register_assert_rewrite("support")
+pytest_plugins = ["support.steady_clock"]
 
 open_checkout()
 

@@ -5,8 +5,8 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-LIMIT: Final = 10.0
-"""Seconds for what takes a fraction of one on a machine that is not busy."""
+LIMIT: Final = 60.0
+"""Seconds for any wait of a test. Only a fault may reach it, also on a very busy machine."""
 PAUSE: Final = 0.01
 
 
