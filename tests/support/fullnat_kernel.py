@@ -23,7 +23,9 @@ from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace, run_ip
 from lvskeeper.lab.servers import Server, start_servers
 
-KERNEL: Final = ROOT.parent / "shared/kernels/fullnat-2.6.32/bzImage-v3"
+VARIABLE: Final = "LVSKEEPER_FULLNAT_KERNEL"
+KERNEL: Final = os.environ.get(VARIABLE, "")
+"""The path of a bzImage of Linux 2.6.32 with the FULLNAT patch v3."""
 QEMU: Final = "qemu-system-x86_64"
 TREE: Final = ROOT / ".cache/bundle/root"
 GUEST: Final = TESTS / "support/fullnat_guest.py"
@@ -45,8 +47,10 @@ START: Final = 240.0
 
 def missing() -> str:
     """Return why these directors cannot run here, or nothing."""
-    if not KERNEL.exists():
-        return f"needs the FULLNAT kernel {KERNEL}"
+    if not KERNEL:
+        return f"needs {VARIABLE}: the path of a bzImage of Linux 2.6.32 with the FULLNAT patch v3"
+    if not Path(KERNEL).is_file():
+        return f"needs the FULLNAT kernel: {VARIABLE} names {KERNEL}, which is no file"
     for program in (QEMU, "micromamba"):
         if shutil.which(program) is None:
             return f"needs {program}"
@@ -76,7 +80,7 @@ class Director:
             self._machine = self._switch.popen(
                 [
                     QEMU, "-accel", "tcg,thread=multi", "-cpu", "qemu64", "-m", "768", "-nographic",
-                    "-no-reboot", "-kernel", str(KERNEL),
+                    "-no-reboot", "-kernel", KERNEL,
                     "-drive", f"file={self._image},if=virtio,format=raw,snapshot=on",
                     "-device", f"e1000,netdev=net,mac=52:54:00:00:00:0{self._number}",
                     "-netdev", f"tap,id=net,ifname={device},script=no,downscript=no",
@@ -267,7 +271,8 @@ def fullnat_site(folder: Path) -> Iterator[FullnatSite]:
 def make_image(folder: Path) -> Path:
     """Return the disk of a director, with the product as it is now."""
     made = TREE / "opt/lvskeeper/bin/lvskeeper"
-    sources = [ROOT / "pyproject.toml", *(ROOT / "lvskeeper").rglob("*.py")]
+    build = ("pyproject.toml", "packaging/bundle.sh", "packaging/hatch_build.py")
+    sources = [*(ROOT / name for name in build), *(ROOT / "lvskeeper").rglob("*.py")]
     if not made.exists() or made.stat().st_mtime < max(one.stat().st_mtime for one in sources):
         bundle = [ROOT / "packaging/bundle.sh", "tree"]
         subprocess.run(bundle, check=True, stdout=subprocess.DEVNULL)
