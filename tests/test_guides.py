@@ -109,7 +109,9 @@ def test_the_impacts_of_a_plan_match_the_program() -> None:
 
 
 def test_the_files_that_they_name_are_there() -> None:
-    for target in re.findall(r"`(packaging/\S+|tests/\S+)`", ALL):
+    named = set(re.findall(r"`((?:packaging|tests)/[^\s`]+)", ALL))
+    assert {"packaging/bootstrap.sh", "tests/e2e/test_first_hour.py"} <= named
+    for target in named:
         assert (DOCS.parent / target).exists(), target
 
 
