@@ -8,9 +8,10 @@ from typing import Final
 
 import pytest
 from support.stories import Story, side_by_side
-from support.vrrp_lan import OWN, PATIENCE, THEIRS
+from support.vrrp_lan import OWN, THEIRS
 from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, Site, instance, site
+from support.waiting import LIMIT
 
 pytestmark = pytest.mark.root
 
@@ -29,7 +30,7 @@ def _start_both(it: Site) -> None:
     it.wait("MASTER")
     it.peer.start()
     it.wait("BACKUP", who=THEIRS)
-    it.peer.wait_for("bfd_session_up", timeout=PATIENCE)
+    it.peer.wait_for("bfd_session_up", timeout=LIMIT)
     it.wait_for_holders(OWN)
 
 
@@ -54,7 +55,7 @@ def frozen_master_with_ipv6_and_a_vmac(folder: Path) -> None:
         it.daemon.start()
         it.wait("MASTER")
         it.peer.start()
-        it.peer.wait_for("bfd_session_up", timeout=PATIENCE)
+        it.peer.wait_for("bfd_session_up", timeout=LIMIT)
         it.daemon.freeze()
         assert it.wait("MASTER", who=THEIRS).fields["cause"] == BFD
 
@@ -86,7 +87,7 @@ def only_bfd_packets_are_lost(folder: Path) -> None:
     with site(folder, STRONG, WEAK) as it:
         _start_both(it)
         it.lan.theirs.run(["nft", DROP])
-        alarm = it.peer.wait_for("vrrp_bfd_false_alarm", timeout=PATIENCE)
+        alarm = it.peer.wait_for("vrrp_bfd_false_alarm", timeout=LIMIT)
         assert alarm.fields["master"] == "192.0.2.1"
         it.wait_for_holders(OWN)
 
@@ -102,11 +103,11 @@ def tracked_session(folder: Path) -> None:
         it.wait("FAULT", name="two")
         it.peer.start()
         it.wait("BACKUP", name="two")
-        up = it.daemon.wait_for("vrrp_priority_changed", timeout=PATIENCE, instance="one", new=150)
+        up = it.daemon.wait_for("vrrp_priority_changed", timeout=LIMIT, instance="one", new=150)
         it.peer.kill()  # an orderly end would say nothing about the path
         it.wait("FAULT", name="two", since=up.seen)
         down = it.daemon.wait_for(
-            "vrrp_priority_changed", timeout=PATIENCE, since=up.seen, instance="one", new=100
+            "vrrp_priority_changed", timeout=LIMIT, since=up.seen, instance="one", new=100
         )
         assert down.at > up.at
 

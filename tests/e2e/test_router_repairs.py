@@ -11,6 +11,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
+from itertools import groupby
 from pathlib import Path
 from typing import Final
 
@@ -19,6 +20,7 @@ from support.fullnat_net import namespace
 from support.stories import Story, side_by_side
 from support.vrrp_lan import Announced, Wire, lan, wait_until
 from support.vrrp_net import DEVICE
+from support.waiting import LIMIT
 
 from lvskeeper.daemon.router.role import UPKEEP_INTERVAL
 from lvskeeper.daemon.router.vip_manager import ROUTE_PAUSE
@@ -27,6 +29,7 @@ from lvskeeper.kernel.nft.client import SEARCH_PATH
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import parse_address
+from lvskeeper.vrrp.validate import Received
 
 pytestmark = pytest.mark.root
 
@@ -38,7 +41,7 @@ MOVING: Final = "192.0.2.102"
 
 NEWS: Final = 8_000
 """Twice as many changes overflow the notifications of a frozen router."""
-_ETH_P_ARP: Final = 0x0806
+_ETH_P_IP, _ETH_P_ARP, _VRRP = 0x0800, 0x0806, 112
 
 
 def instance(name: str, vrid: int, vips: tuple[str, ...], *more: str, priority: int = 100) -> str:
@@ -107,6 +110,15 @@ def machine(folder: Path, text: str) -> Iterator[Machine]:
         assert daemon.noise == ""
 
 
+def listening(host: Namespace, device: str, kind: int) -> socket.socket:
+    """Return a socket that receives the frames of *kind* that reach *device*."""
+    with namespace(host.name):
+        made = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
+    made.bind((device, kind))
+    made.settimeout(LIMIT)
+    return made
+
+
 def address_moved(folder: Path) -> None:
     """A VIP that a reload gives to another instance goes with that one, in both directions."""
     first = instance("one", 1, (VIP, MOVING)) + instance("two", 2, (SECOND,))
@@ -171,12 +183,9 @@ def renamed(folder: Path) -> None:
         it.host.ip(f"link add {DEVICE} type veth peer name far", "link set far up")
         it.host.ip(f"link set {DEVICE} up", f"addr add 192.0.2.9/24 dev {DEVICE}")
         it.has("192.0.2.9", VIP)
-        ears = it.host.popen(
-            ["timeout", "30", "tshark", "-c", "1", "-i", "far", "-f", "ip proto 112"],
-            stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
-        )  # fmt: skip
-        received, _ = ears.communicate()
-        assert "192.0.2.9" in received, received
+        with listening(it.host, "far", _ETH_P_IP) as ears:
+            advert = next(one for one in iter(partial(ears.recv, 64), b"") if one[23] == _VRRP)
+        assert advert[26:30] == parse_address("192.0.2.9")
         assert it.daemon.stop() == 0
         it.has("192.0.2.9")
 
@@ -184,13 +193,20 @@ def renamed(folder: Path) -> None:
 def vmac_switched_off(folder: Path) -> None:
     """A VMAC that somebody switches off is on again within a second, with its addresses."""
     text = instance("one", 1, (VIP,), "use_vmac") + instance("six", 2, ("fe80::7",), "use_vmac")
-    with machine(folder, text) as it:
+    with machine(folder, text + instance("clock", 3, (SECOND,))) as it:
         it.has(VIP, device="vrrp.1")
-        it.daemon.wait_for("vrrp_state_changed", instance="six", new="MASTER")
+        for name in ("one", "six", "clock"):
+            it.daemon.wait_for("vrrp_state_changed", instance=name, new="MASTER")
         since = time.monotonic()
         it.host.ip("link set vrrp.1 down", "link set vrrp.2 down")
+        off = time.time()
         wait_until(lambda: it.is_up("vrrp.1") and it.is_up("vrrp.2"), "they stay down")
-        assert time.monotonic() - since < 2
+        for vrid in (1, 2):
+            it.wire.wait_for_advert(vrid=vrid, since=off)
+            # The adverts of the third instance count the time in which the router ran
+            sent = [one.what.vrid for one in it.wire.settled() if isinstance(one.what, Received)]
+            runs = groupby(one for one in sent if one in {vrid, 3})
+            assert max(len([*run]) for one, run in runs if one == 3) < 20
         it.has(VIP, device="vrrp.1")
         shown = ["ip", "-6", "address", "show", "dev", "vrrp.2"]
         wait_until(lambda: it.host.run(shown).stdout.count("fe80::") == 2, "they stay away")
@@ -310,10 +326,8 @@ def untracked(folder: Path) -> None:
     with machine(folder, text) as it:
         it.has(OWN, VIP, SECOND)
         it.host.ip(f"addr del {VIP}/32 dev {DEVICE}")
-        until = time.monotonic() + 1.5 * UPKEEP_INTERVAL
-        while time.monotonic() < until:
-            assert VIP not in it.addresses()[DEVICE]
-            time.sleep(0.1)
+        it.wire.let_run(1.5 * UPKEEP_INTERVAL)
+        assert VIP not in it.addresses()[DEVICE]
         assert it.daemon.stop() == 0
 
 
@@ -360,11 +374,7 @@ def side_link_back(folder: Path) -> None:
     once = ("garp_master_repeat 1", "garp_master_delay 0")
     with machine(folder, instance("idle", 9, ())) as it:
         it.host.ip("link add side type veth peer name far", "link set far up")
-        with namespace(it.host.name):
-            ears = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETH_P_ARP))
-        with ears:
-            ears.bind(("far", _ETH_P_ARP))
-            ears.settimeout(3)
+        with listening(it.host, "far", _ETH_P_ARP) as ears:
             it.go_on(instance("one", 1, (VIP, f"{beside}/24 dev side"), *once))
             it.daemon.wait_for("vrrp_faults_changed", faults="interface down (side)")
             it.has(OWN)
@@ -381,7 +391,7 @@ def route_refused(folder: Path) -> None:
     with machine(folder, instance("one", 1, (VIP,), routes)) as it:
         it.daemon.wait_for("vip_refused")
         it.host.ip("link add other type veth peer name far", "link set far up")
-        time.sleep(2 * ROUTE_PAUSE)
+        it.wire.let_run(2 * ROUTE_PAUSE)
         it.host.ip("link set other up", "addr add 198.51.100.2/24 dev other")
         shown = ["ip", "route", "show", "203.0.113.0/24"]
         wait_until(lambda: "198.51.100.1" in it.host.run(shown).stdout, "no route")
@@ -438,19 +448,27 @@ def test_a_reload_that_waits_for_nft_delays_no_stop(
     nft = shutil.which("nft", path=f"{os.environ['PATH']}:{SEARCH_PATH}")
     fake, hang, asked = tmp_path / "bin/nft", tmp_path / "hang", tmp_path / "asked"
     fake.parent.mkdir()
-    fake.write_text(f'#!/bin/sh\n[ -e {hang} ] || exec {nft} "$@"\ntouch {asked}\nexec sleep 60\n')
+    fake.write_text(
+        f'#!/bin/sh\n[ -e {hang} ] || exec {nft} "$@"\ndate +%s.%N >>{asked}\nexec sleep 600\n'
+    )
     fake.chmod(0o755)
     monkeypatch.setenv("PATH", f"{fake.parent}:{os.environ['PATH']}")
     with machine(tmp_path, instance("one", 1, (VIP,), "no_accept")) as it:
         it.has(OWN, VIP)
         hang.touch()
         it.daemon.file.write_text(instance("one", 1, (VIP, SECOND), "no_accept"))
-        it.daemon.reload()
-        wait_until(asked.exists, "nft is not asked")
-        since = time.monotonic()
+        since = it.daemon.reload()
+        wait_until(lambda: asked.exists() and asked.read_text(), "nft is not asked")
         assert it.daemon.stop() == 0
-        (left,) = it.daemon.events("vrrp_state_changed", new="INIT")
-        assert left.seen - since < 3
+        # It resigns before the reload has ended, and before it asks nft to remove the table
+        assert it.daemon.events("reload_applied", since=since) == []
+        (resigned,) = [
+            frame.at for frame in it.wire.settled()
+            if isinstance(frame.what, Received) and frame.what.message.priority == 0
+        ]  # fmt: skip
+        calls = [float(line) for line in asked.read_text().split()]
+        assert [at < resigned for at in calls] == [True, False]
+        assert len(it.daemon.events("vrrp_state_changed", new="INIT")) == 1
         it.has(OWN)
         (event,) = it.daemon.events("upkeep_failed")
         assert "nft did not remove our table" in event.fields["message"]

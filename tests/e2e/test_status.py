@@ -10,9 +10,10 @@ from pathlib import Path
 
 import pytest
 from support.commands import Done, command
-from support.vrrp_lan import PATIENCE, wait_until
+from support.vrrp_lan import wait_until
 from support.vrrp_net import DEVICE
 from support.vrrp_site import Site, instance, site
+from support.waiting import LIMIT
 
 pytestmark = pytest.mark.root
 
@@ -29,7 +30,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         made.wait("MASTER")
         made.peer.start()
         made.wait("BACKUP", who="peer")
-        made.peer.wait_for("vrrp_master_learned", timeout=PATIENCE)
+        made.peer.wait_for("vrrp_master_learned", timeout=LIMIT)
         yield made
 
 

@@ -11,12 +11,11 @@ import pytest
 from support.stories import Story, side_by_side
 from support.vrrp_lan import OWN, THEIRS, wait_until
 from support.vrrp_net import DEVICE, inside
-from support.vrrp_site import VIP, Site, instance, site
+from support.vrrp_site import VIP, instance, site
 
 from lvskeeper.daemon.router.claim_listener import PAUSE
 from lvskeeper.kernel.network.neighbours import NeighbourAnnouncer
 from lvskeeper.units import format_address, parse_address
-from lvskeeper.vrrp.validate import Received
 
 pytestmark = pytest.mark.root
 
@@ -86,23 +85,22 @@ def port_that_forwards_late(folder: Path) -> None:
 def taken_over_by_a_stronger_master(folder: Path) -> None:
     """Its announcement comes after its advert: no claim, and no reason to answer."""
     here = instance("one", *ONCE, priority=100)
-    there = instance("one", *ONCE, "preempt_delay 1", priority=200)
+    there = instance("one", *ONCE, priority=200)
     with site(folder, here, there) as it:
         it.daemon.start()
         it.wait("MASTER")
         it.wait_for_holders(OWN)
-        time.sleep(2 * PAUSE)
-        it.peer.start()
-        it.wait("BACKUP", who=THEIRS)
-        now, since = time.time(), time.monotonic()
+        it.let_run(2 * PAUSE)
         # It finds advert and announcement at the same time
-        frozen = it.daemon.freeze(it.daemon.role("router"))
+        frozen = it.daemon.freeze()
+        now, since = time.time(), time.monotonic()
+        it.peer.start()
         it.wait("MASTER", who=THEIRS)
         wait_until(lambda: it.announcements(since=now, host=THEIRS) != [], "it is not announced")
         it.daemon.thaw(frozen)
         it.wait("BACKUP", since=since)
         it.wait_for_holders(THEIRS)
-        time.sleep(2 * PAUSE)
+        it.let_run(2 * PAUSE)
         assert it.daemon.events("vip_claimed") == []
         assert it.announcements(since=now) == []
 
@@ -121,15 +119,17 @@ def virtual_mac_taken_over(folder: Path) -> None:
             it.wait("MASTER", name=name)
         now, since = time.time(), time.monotonic()
         it.peer.start()
-        for name, vrid in (("four", 5), ("six", 6)):
+        for name, vrid, vip in (("four", 5, VIP), ("six", 6, vips[1])):
             it.wait("MASTER", name=name, who=THEIRS)
             it.wait("BACKUP", name=name, since=since)
             assert it.daemon.events("vrrp_send_failed") == []
             mac = f"00:00:5e:00:0{1 if vrid == 5 else 2}:0{vrid}"
-            first = min(_adverts(it, THEIRS, vrid, now))
+            first = it.lan.wire.wait_for_advert(THEIRS, vrid, since=now)
+            it.lan.wire.wait_for_advert(OWN, vrid, since=first)
+            last = it.adverts(since=first, vrid=vrid)[-1]
             wait_until(
-                lambda: max(_adverts(it, OWN, vrid, now)) > first,
-                "there was no last advert",
+                lambda: it.announcements(since=last, vip=vip, host=THEIRS),
+                "the new master does not answer the last advert",
             )
             (port,) = {
                 line.split()[2]
@@ -139,18 +139,6 @@ def virtual_mac_taken_over(folder: Path) -> None:
                 if line.startswith(mac)
             }
             assert port == THEIRS
-
-
-def _adverts(it: Site, host: str, vrid: int, since: float) -> list[float]:
-    """Return when *host* sent adverts since a time of day."""
-    return [
-        frame.at
-        for frame in it.lan.wire.settled()
-        if frame.host == host
-        and frame.at >= since
-        and isinstance(frame.what, Received)
-        and frame.what.vrid == vrid
-    ]
 
 
 STORIES: Final[tuple[Story, ...]] = (

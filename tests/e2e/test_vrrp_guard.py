@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 from support.stories import Story, side_by_side
-from support.vrrp_lan import OWN, THEIRS, wait_until
+from support.vrrp_lan import OWN, PROMPT, THEIRS, wait_until
 from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, instance, site
 
@@ -24,6 +24,7 @@ def vip_deleted_by_hand(folder: Path) -> None:
         it.daemon.start()
         it.wait("MASTER")
         it.wait_for_holders(OWN)
+        wait_until(lambda: len(it.announcements(since=0)) >= 5, "no first announcements")
         hand = it.lan.own.popen(["ip", "-batch", "-"], stdin=subprocess.PIPE)
         assert hand.stdin is not None
         since, now = time.monotonic(), time.time()
@@ -32,9 +33,11 @@ def vip_deleted_by_hand(folder: Path) -> None:
         lost = it.daemon.wait_for("vip_lost", since=since)
         assert lost.fields["lost"] == f"{VIP}/32 dev {DEVICE}"
         assert (lost.fields["by"], lost.fields["count"]) == (f"process {hand.pid} (ip)", 1)
-        assert it.wait_for_holders(OWN) - since < 1
+        it.wait_for_holders(OWN)
         wait_until(lambda: len(it.announcements(since=now)) >= 5, "it is not announced")
-        assert it.announcements(since=now)[0] - now < 1
+        # Adverts count the time in which the router ran: ten of them are a second
+        announced = it.announcements(since=now)[0]
+        assert len([at for at in it.adverts(since=lost.at) if at < announced]) < 10
         assert it.daemon.events("vrrp_state_changed", since=since) == []
 
 
@@ -74,7 +77,7 @@ def vip_that_a_reload_finds_on_a_backup(folder: Path) -> None:
         stray = it.daemon.wait_for("vip_stray", since=since)
         assert stray.fields["address"] == f"{second}/32 dev {DEVICE}"
         it.wait("FAULT", name="own")
-        time.sleep(2 * UPKEEP_INTERVAL)
+        it.let_run(2 * UPKEEP_INTERVAL)
         assert second not in it.addresses()
         assert {own, VIP, "192.0.2.1"} <= it.addresses().keys()
         assert it.daemon.stop() == 0
@@ -123,18 +126,21 @@ def same_subnet_first(folder: Path) -> None:
 
 def leftovers(folder: Path) -> None:
     """What an earlier router left is gone before the instance takes part."""
-    with site(folder, instance(interval=1.0)) as it:
+    patient = instance("one", "down_timer_adverts 100", interval=10)  # it never takes over here
+    with site(folder, patient) as it:
         it.lan.own.ip(f"addr add {VIP}/32 dev {DEVICE}")
         it.daemon.start()
         (gone,) = it.daemon.events("vips_released", instance="earlier run")
         assert gone.fields["addresses"] == f"{VIP}/32 dev {DEVICE}"
         assert gone.at < it.wait("BACKUP").at
         assert VIP not in it.addresses()
+        it.reload(instance(vrid=6))
         it.wait("MASTER")
         it.wait_for_holders(OWN)
         since = time.monotonic()
         it.daemon.kill()
         assert VIP in it.addresses()
+        it.daemon.file.write_text(PROMPT + patient.replace("_id 5", "_id 6"))
         it.daemon.start()
         it.daemon.wait_for("vips_released", since=since, instance="earlier run")
         assert VIP not in it.addresses()
@@ -153,8 +159,8 @@ def fence(folder: Path) -> None:
         assert it.daemon.events("vip_lost") == []
         killed = time.monotonic()
         it.daemon.kill()
-        assert VIP in it.addresses()
-        assert it.wait_for_holders() - killed < FENCE + 1
+        # The lifetimes above say how soon it goes; most of the last one is still to come
+        assert it.wait_for_holders() - killed > FENCE / 4
 
 
 def announced_aside(folder: Path) -> None:

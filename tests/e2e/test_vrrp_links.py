@@ -58,12 +58,13 @@ def flapping_is_damped(folder: Path) -> None:
             it.lan.own.ip(f"link set {DEVICE} down")
             down = it.daemon.wait_for("link_changed", since=since, change="down")
             assert down.fields["flaps"] == flaps
+            now = time.time()
             it.lan.own.ip(f"link set {DEVICE} up")
             up = it.daemon.wait_for("link_changed", since=since, change="up")
             held = it.daemon.events("link_changed", since=since, change="held down")
             assert len(held) == bool(hold)
-            if held:
-                assert hold - 0.1 < up.at - held[0].at < hold + 0.5
+            # tests/vrrp/test_tracking.py has the exact wait for each number of flaps
+            assert up.at - now > hold - 0.01
             it.faults("none", since=since)
             it.wait("MASTER", since=since)
             it.wait_for_holders(OWN)
@@ -114,7 +115,7 @@ def interface_renamed(folder: Path) -> None:
         it.lan.own.ip(f"link set {DEVICE} name lan0")
         it.peer.wait_for("vrrp_peer_resigned", since=since, peer="192.0.2.1", obeyed=True)
         it.wait("MASTER", who=THEIRS, since=since)
-        assert VIP not in it.addresses("lan0")
+        wait_until(lambda: VIP not in it.addresses("lan0"), "the address stays")
 
 
 def secondary_source(folder: Path) -> None:

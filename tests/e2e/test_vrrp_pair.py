@@ -42,7 +42,10 @@ def frozen_as_a_whole(folder: Path) -> None:
         it.wait_for_holders(OWN)
         wait_until(lambda: len(it.announcements(since=now)) >= 5, "it is not announced")
         # Each announced once before it knew of the other: the last announcement counts
-        assert it.announcements(since=now)[-1] > it.announcements(since=0, host=THEIRS)[-1]
+        wait_until(
+            lambda: it.announcements(since=now)[-1] > it.announcements(since=0, host=THEIRS)[-1],
+            "the last announcement is the backup's",
+        )
         assert it.daemon.events("vrrp_state_changed", "role_died", since=since) == []
 
 
@@ -100,7 +103,9 @@ def received_one_way(folder: Path) -> None:
         lasted = re.fullmatch(r"([\d.]+) (m?s)", ended.fields["lasted"])
         assert lasted, ended
         seconds = float(lasted[1]) * (0.001 if lasted[2] == "ms" else 1)
-        assert abs(seconds - (ended.at - began.at)) < 0.1
+        rival = it.adverts(since=0, host=THEIRS)
+        # From the rival's first advert until three adverts after its last; the text is rounded
+        assert rival[-1] + 0.3 - began.at - 0.1 < seconds < ended.at - rival[0] + 0.1
         it.wait_for_holders(OWN)
         assert len(it.daemon.events("vrrp_contention_began")) == 1
         assert it.daemon.events("vrrp_state_changed", since=since) == []

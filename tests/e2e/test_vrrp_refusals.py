@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 from support.stories import Story, side_by_side
-from support.vrrp_lan import OWN, PATIENCE, THEIRS
+from support.vrrp_lan import OWN, THEIRS
 from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, Site, instance, site
 from support.waiting import wait_until
@@ -90,7 +90,7 @@ def gives_way_to_a_healthy_peer(folder: Path) -> None:
         assert refused.fields["what"] == "add route 203.0.113.0/24 via 198.51.100.9"
         # What it cannot hold it tries again, and that is seen nowhere
         it.lan.own.ip("addr add 203.0.113.9/32 dev lo", "addr del 203.0.113.9/32 dev lo")
-        time.sleep(2)
+        it.let_run(2, THEIRS)
         assert it.priorities(since=now) == []
         assert it.announcements(since=now) == []
         assert it.peer.events("vrrp_state_changed", since=since) == []
@@ -105,15 +105,17 @@ def serves_what_both_can(folder: Path) -> None:
     """Neither director can install the route: one has the address, until one of them can."""
     with site(folder, *_both(ROUTES)) as it:
         it.daemon.start()
+        it.wait("MASTER")
         it.peer.start()
-        wait_until(lambda: len(it.lan.holders(parse_address(VIP))) == 1, it.story, limit=PATIENCE)
+        it.wait("BACKUP", who=THEIRS)
+        wait_until(lambda: len(it.lan.holders(parse_address(VIP))) == 1, it.story)
         it.impairments(REFUSED)
         (holder,) = it.lan.holders(parse_address(VIP))
         other = THEIRS if holder == OWN else OWN
         since = time.monotonic()
         number = 1 if other == OWN else 2
         host = it.lan.own if other == OWN else it.lan.theirs
-        time.sleep(2)
+        it.let_run(2, holder)
         assert it.lan.holders(parse_address(VIP)) == [holder]
         # The other one becomes healthy, and takes over
         host.ip(f"addr add 198.51.100.{number}/24 dev {DEVICE}")
@@ -148,7 +150,8 @@ def ipv6_switched_off(folder: Path) -> None:
         assert cause in why, why
         # Without IPv6 on both, the IPv4 address stays
         it.lan.theirs.run(off)
-        time.sleep(2)
+        it.peer.wait_for("vrrp_impaired", since=since)
+        it.let_run(2)
         assert len(it.lan.holders(parse_address(VIP))) == 1
         since = time.monotonic()
         it.lan.own.run(["sysctl", "-qw", f"net.ipv6.conf.{DEVICE}.disable_ipv6=0"])
@@ -179,7 +182,7 @@ def without_the_privilege(folder: Path) -> None:
         assert faults() == [
             f"refused by the kernel (add address {VIP}/32 dev {DEVICE}: Operation not permitted)"
         ]
-        time.sleep(2)
+        it.let_run(2, THEIRS)
         assert it.priorities(since=now) == []
         assert it.peer.events("vrrp_state_changed", since=since) == []
         it.wait_for_holders(THEIRS)

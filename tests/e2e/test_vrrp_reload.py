@@ -2,15 +2,17 @@
 
 import time
 from functools import partial
-from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
 import pytest
 from support.stories import Story, side_by_side
+from support.vrrp_decisions import recording
 from support.vrrp_lan import OWN, PROMPT, wait_until
 from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, Site, instance, site
+
+from lvskeeper.vrrp.states import Cause
 
 pytestmark = pytest.mark.root
 
@@ -57,15 +59,17 @@ def values_change_in_place(folder: Path) -> None:
         it.wait_for_holders(vip=VIP)
         assert OTHER in it.addresses()
         assert it.daemon.events("vrrp_state_changed", "vip_lost", since=since) == []
+        it.daemon.wait_for("vips_held", since=since_second)
         (held,) = it.daemon.events("vips_held", since=since_second)
         assert held.fields["instance"] == "uno"
-        adverts = [
-            frame.at for frame in it.lan.wire.settled()
-            if frame.host == OWN and frame.at > now and frame.data[23] == 112
-        ]  # fmt: skip
         assert 0 not in it.priorities(since=now)
-        gaps = [later - first for first, later in pairwise(adverts)]
-        assert max(gaps) < 0.3, gaps
+        it.let_run(0, OWN)
+        # After each reload the next advert is due one interval after the last one, at the latest
+        first, second = recording(it.daemon)
+        for segment in (first, second):
+            (state,) = segment.start.instances
+            assert state.spec.name == "uno"
+            assert state.deadline - state.sent < 0.1 + 0.001
 
 
 def instances_come_and_go(folder: Path) -> None:
@@ -95,19 +99,21 @@ def instances_come_and_go(folder: Path) -> None:
 
 def addresses_move_to_a_new_instance(folder: Path) -> None:
     """It does not wait for the silence of other masters: clients would wait, too."""
-    with site(folder, instance(interval=2.0)) as it:
+    with site(folder, instance()) as it:
         _start(it)
         for text in (
             instance(vrid=6, interval=2.0),
             instance("two", vrid=7, interval=2.0, vips=(OTHER,)) + instance(interval=2.0),
         ):
             since = it.reload(text)
-            started = it.wait("BACKUP", since=since)
-            assert it.wait("MASTER", since=since).at - started.at < 1
+            assert it.wait("MASTER", since=since).fields["cause"] == Cause.START.value
             it.wait_for_holders(OWN)
-            (released, *_) = it.daemon.events("vips_released", since=since)
-            (held, *_) = it.daemon.events("vips_held", since=since)
-            assert held.at - released.at < 1
+            for name in ("vips_released", "vips_held"):
+                it.daemon.wait_for(name, since=since)
+            # The recording after the reload begins with a take-over that is already due
+            start = recording(it.daemon)[-1].start
+            (state,) = [one for one in start.instances if one.spec.name == "one"]
+            assert state.deadline <= start.at
 
 
 STORIES: Final[tuple[Story, ...]] = (

@@ -8,6 +8,7 @@ import contextlib
 import json
 import shutil
 import signal
+import socket
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -15,11 +16,11 @@ from pathlib import Path
 from subprocess import Popen
 from typing import IO, Any, Final, final
 
+from support.waiting import LIMIT
+
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
 
-PATIENCE: Final = 15.0
-"""Seconds that anything may take."""
 USER: Final = "frr"
 """The user that runs the daemons and owns their folder."""
 VMAC: Final = "frr-vmac"
@@ -28,7 +29,7 @@ LINK_LOCAL: Final = "fe80::5"
 
 _WHERE: Final = ("/usr/lib/frr", "/usr/libexec/frr")
 _VRRPD: Final = shutil.which("vrrpd", path=":".join(_WHERE))
-HAS_FRR: Final = _VRRPD is not None and shutil.which("vtysh") is not None
+HAS_FRR: Final = _VRRPD is not None
 
 
 def knows_both_checksums() -> bool:
@@ -124,13 +125,17 @@ class Frr:
 
     def show(self) -> dict[str, Any]:
         """Return what vrrpd says of the virtual router, nothing where there is none."""
-        done = self._host.run(
-            ["vtysh", "--vty_socket", str(self._folder), "-d", "vrrpd", "-c", "show vrrp json"],
-            check=False,
-        )
-        if done.returncode or not done.stdout.strip():
+        # As vtysh asks, but without a process for each poll: three zeros and a status end a reply
+        reply = b""
+        with socket.socket(socket.AF_UNIX) as vty, contextlib.suppress(OSError):
+            vty.settimeout(LIMIT)
+            vty.connect(str(self._folder / "vrrpd.vty"))
+            vty.sendall(b"show vrrp json\0")
+            while reply[-4:-1] != bytes(3) and (data := vty.recv(1 << 16)):
+                reply += data
+        if not reply.endswith(bytes(4)) or not reply[:-4].strip():
             return {}
-        routers: list[dict[str, Any]] = json.loads(done.stdout)
+        routers: list[dict[str, Any]] = json.loads(reply[:-4])
         return next((one for one in routers if one["vrid"] == self._router.vrid), {})
 
     @property
@@ -147,7 +152,7 @@ class Frr:
         """End both in order: a master says so with priority 0."""
         for child in reversed(self._running):
             child.send_signal(signal.SIGTERM)
-            child.wait(PATIENCE)
+            child.wait(LIMIT)
         self._running.clear()
 
     def kill(self) -> None:
@@ -155,7 +160,7 @@ class Frr:
         for child in reversed(self._running):
             child.kill()
         for child in self._running:
-            child.wait(PATIENCE)
+            child.wait(LIMIT)
         self._running.clear()
 
     def log(self) -> str:
@@ -163,7 +168,7 @@ class Frr:
         return (self._folder / "frr.log").read_text()
 
     def _wait(self, what: Callable[[], bool], complaint: str) -> None:
-        until = time.monotonic() + PATIENCE
+        until = time.monotonic() + LIMIT
         while not what():
             ended = [child.args for child in self._running if child.poll() is not None]
             if ended or time.monotonic() > until:

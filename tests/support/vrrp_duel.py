@@ -7,9 +7,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, final
 
+import pytest
+from support.vrrp_decisions import recording, view_of
 from support.vrrp_lan import (
     OWN,
-    PATIENCE,
     PROMPT,
     THEIRS,
     Announced,
@@ -29,18 +30,18 @@ from support.vrrp_net import (
     THERE_LINK,
 )
 from support.vrrp_watch import check_frames
+from support.waiting import LIMIT
 
-from lvskeeper.cli.client import Client
 from lvskeeper.lab.daemon import Daemon, LoggedEvent
 from lvskeeper.units import Address, format_address, parse_address
+from lvskeeper.vrrp import effects as fx
 from lvskeeper.vrrp.auth import Authentication, AuthKind
+from lvskeeper.vrrp.replay import Step, replay
 from lvskeeper.vrrp.spec import AnnounceSpec
-from lvskeeper.vrrp.states import Cause, State
+from lvskeeper.vrrp.states import Cause, Occasion, State
 from lvskeeper.vrrp.validate import Accepted, Peer, Received, Rules, validate
 
 SECRET: Final = b"s3cret"
-SLACK: Final = 0.25
-"""Seconds that a loaded machine may add to twice the time of the formula."""
 TROUBLES: Final = frozenset({
     "vrrp_advert_rejected", "vrrp_advert_noted", "vrrp_send_failed", "vrrp_socket_failed",
     "vrrp_own_address_heard", "vrrp_announce_failed", "vip_refused", "vip_lost", "role_died",
@@ -160,6 +161,37 @@ def all_kinds(own: int, theirs: int) -> tuple[Duel, ...]:
     )
 
 
+def expect_take_over(net: Lan, duel: Duel, old: str, *, after: float, resigned: bool) -> None:
+    """Check the last advert of *old* and the first advert of its peer from the time *after* on.
+
+    The peer must not be early. Load can make it late, so the test checks what its timer was set
+    from. tests/vrrp/test_instance_times.py and tests/sim have the exact times.
+    """
+    new, priority = (THEIRS, duel.theirs) if old == OWN else (OWN, duel.own)
+    first = net.wire.wait_for_advert(new, duel.vrid, since=after)
+    adverts = [
+        (frame.at, frame.host, frame.what.message) for frame in net.wire.settled()
+        if isinstance(frame.what, Received) and frame.what.vrid == duel.vrid
+    ]  # fmt: skip
+    last, before = [(at, one) for at, host, one in adverts if host == old and at < first][-1]
+    taken = next(one for at, host, one in adverts if host == new and at == first)
+    assert taken.priority == priority, duel.name
+    assert (before.priority == 0) == resigned, (duel.name, before)
+    interval = before.timing & 0xFF if duel.version == 2 else before.timing / 100
+    assert interval == duel.interval, (duel.name, before)
+    wait = duel.skew(priority) if resigned else duel.down(priority)
+    # A turn of the loop takes the time before it takes the packets
+    assert first - last > wait - 0.01, (duel.name, first - last)
+
+
+def expect_timer(daemon: Daemon, duel: Duel, *, resigned: bool) -> None:
+    """Check why *daemon* has become master, and the wait that it computes."""
+    wait_until(lambda: view_of(daemon, duel.name).state == "MASTER", f"{duel.name} is no master")
+    view = view_of(daemon, duel.name)
+    assert Cause(view.cause) is (Cause.PRIORITY_ZERO if resigned else Cause.SILENCE), view
+    assert view.master_down == pytest.approx(duel.down(duel.own), abs=0.001), view
+
+
 @final
 class Match:
     """Both routers of all *duels* on a link of their own."""
@@ -208,13 +240,23 @@ class Match:
             for logged in self.events(duel, "vrrp_state_changed", since=since)
         ]
 
+    def expect_states(self, duel: Duel, *states: tuple[State, str], since: float = 0.0) -> None:
+        """Wait until the log has as many transitions as *states*, and compare them."""
+        wait_until(
+            lambda: len(self.states(duel, since=since)) >= len(states),
+            lambda: f"{duel.name}: {self.states(duel, since=since)}, not {states}",
+        )
+        assert self.states(duel, since=since) == [*states], duel.name
+
+    def steps(self) -> list[Step]:
+        """Return the inputs of the current daemon's state machines, with their effects."""
+        return [step for segment in recording(self.daemon) for step in replay(segment)]
+
     def await_event(
         self, duel: Duel, name: str, *, since: float = 0.0, **fields: object
     ) -> LoggedEvent:
         """Wait until the current daemon logs an event about *duel*."""
-        return self.daemon.wait_for(
-            name, since=since, timeout=PATIENCE, instance=duel.name, **fields
-        )
+        return self.daemon.wait_for(name, since=since, timeout=LIMIT, instance=duel.name, **fields)
 
     def adverts(self, duel: Duel, host: str, *, since: float = 0.0) -> list[tuple[float, Received]]:
         """Return the adverts of *duel* that *host* sent, each with its time of day."""
@@ -305,46 +347,62 @@ class Match:
             ),
         )
 
-    def expect_gap(self, duel: Duel, old: str, *, after: float, expected: float) -> None:
-        """Check the time from the last advert of *old* to the first one of the other.
-
-        Both are looked for from the time of day *after* on.
-        """
-        new = THEIRS if old == OWN else OWN
-        (first, packet), *_ = self.adverts(duel, new, since=after)
-        last, _ = [each for each in self.adverts(duel, old) if each[0] < first][-1]
-        assert packet.message.priority == (duel.theirs if new == THEIRS else duel.own)
-        # A turn of the loop takes the time before it takes the packets
-        assert expected - 0.01 < first - last < 2 * expected + SLACK, (duel.name, first - last)
+    def expect_gap(self, duel: Duel, old: str, *, after: float, resigned: bool = False) -> None:
+        """Check the take-over from *old* that began after a time of day."""
+        expect_take_over(self.lan, duel, old, after=after, resigned=resigned)
+        if old == THEIRS:
+            expect_timer(self.daemon, duel, resigned=resigned)
+        elif resigned:
+            assert f"({duel.name}) Backup received priority 0" in self.keepalived.log()
 
     def expect_burst(self, duel: Duel, *, after: float) -> None:
         """Check that our first advert since *after* is followed by one burst of announcements.
 
-        More of them may follow only if the daemon has read an advert since it became master.
+        More of them may follow only if the daemon has read an advert since it became master, or
+        was late with its own.
         """
-        (first, _), *_ = self.adverts(duel, OWN, since=after)
-        repeat = AnnounceSpec().repeat
+        first = self.lan.wire.wait_for_advert(OWN, duel.vrid, since=after)
+        spec = AnnounceSpec()
 
-        def burst(vip: Address) -> list[float]:
-            logged = [
-                frame.at - first for frame in self.announcements(vip)
+        def sent(vip: Address) -> list[float]:
+            return [
+                frame.at for frame in self.announcements(vip)
                 if frame.host == OWN and frame.at >= after
             ]  # fmt: skip
-            assert all(at > 0 for at in logged), (duel.name, logged)
-            return [at for at in logged if at < AnnounceSpec().delay / 2]
 
         wait_until(
-            lambda: all(len(burst(vip)) >= repeat for vip in duel.vips), f"{duel.name}: no burst"
+            lambda: all(len(sent(vip)) >= spec.repeat for vip in duel.vips),
+            f"{duel.name}: no burst",
         )
+        adverts = [at for at, _ in self.adverts(duel, OWN, since=after)]
+
+        def beats(until: float) -> int:
+            """Count the intervals that have an advert: this clock stops while the daemon does."""
+            return len({round((at - first) / duel.interval) for at in adverts if at < until})
+
         for vip in duel.vips:
-            assert burst(vip)[0] < SLACK, (duel.name, burst(vip))
-            assert len(burst(vip)) == repeat or self._read_as_master(duel), (duel.name, burst(vip))
+            times = sent(vip)
+            shown = duel.name, [at - first for at in times]
+            assert times[0] > first, shown
+            assert beats(times[0]) <= 3, shown
+            assert beats(times[spec.repeat - 1]) <= 1 + spec.delay / 2 / duel.interval, shown
+            burst = [at for at in times if at - first < spec.delay / 2]
+            if len(burst) > spec.repeat and not self._read_as_master(duel):
+                assert Occasion.STALL in self._occasions(duel), shown
+
+    def _occasions(self, duel: Duel) -> set[Occasion]:
+        """Return why the daemon has announced the addresses since its last transition."""
+        found: set[Occasion] = set()
+        for effect in (one for step in self.steps() for one in step.effects):
+            if isinstance(effect, fx.StateChanged) and effect.key.vrid == duel.vrid:
+                found.clear()
+            elif isinstance(effect, fx.Announce) and effect.key.vrid == duel.vrid:
+                found.add(effect.occasion)
+        return found
 
     def _read_as_master(self, duel: Duel) -> bool:
         # The wire does not show it: an advert can wait in the socket during the whole take-over.
-        router = Client(self.daemon.run_dir).snapshot().router
-        assert router is not None
-        (view,) = [one for one in router.instances if one.name == duel.name]
+        view = view_of(self.daemon, duel.name)
         assert view.state == State.MASTER.value
         return any(peer.age <= view.for_seconds for peer in view.peers)
 

@@ -15,9 +15,11 @@ from pathlib import Path
 from struct import Struct
 from typing import Any, Final, final
 
+from support import kernel_tables, waiting
 from support.fullnat_net import namespace
 from support.keepalived_program import pid_files
 from support.vrrp_net import DEVICE, prepare_device
+from support.waiting import LIMIT
 
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
@@ -30,8 +32,6 @@ SECOND: Final = "eth1"
 """Device of the routers on their second link."""
 OWN, THEIRS = "ours", "theirs"
 """The two routers, and the bridge's ports to them."""
-PATIENCE: Final = 12.0
-"""Seconds that anything may take."""
 
 PROMPT: Final = """
 global_defs {
@@ -46,6 +46,8 @@ _SO_TIMESTAMPNS: Final = 35
 _SO_RCVBUFFORCE: Final = 33
 _ROOM: Final = 1 << 24
 """Bytes that may wait for our reader, which is not as prompt as both routers."""
+_QUIET: Final = 0.02
+"""Seconds without a frame after which no frame is on its way."""
 _TIMESPEC: Final = Struct("@qq")
 _DEAF: Final = (
     "table inet deaf { chain input { type filter hook input priority 0; "
@@ -97,7 +99,7 @@ class Wire:
     def __init__(self, host: Namespace) -> None:
         self.frames: Final[list[Frame]] = []
         self._done = threading.Event()
-        self._idle = threading.Event()
+        self._reading = threading.Lock()
         with namespace(host.name):
             kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
             self._socket = socket.socket(socket.AF_PACKET, kind, socket.htons(_ETH_P_ALL))
@@ -108,21 +110,45 @@ class Wire:
 
     def _listen(self) -> None:
         while not self._done.is_set():
-            if not select.select([self._socket], [], [], 0.02)[0]:
-                self._idle.set()
-                continue
-            data, ancillary, _, sender = self._socket.recvmsg(2048, 64)
-            if sender[0] not in {OWN, THEIRS} or sender[2] == socket.PACKET_OUTGOING:
-                continue
-            if what := _read(data):
-                seconds, nanoseconds = _TIMESPEC.unpack(ancillary[0][2])
-                self.frames.append(Frame(seconds + nanoseconds / 1e9, sender[0], what, data))
+            if select.select([self._socket], [], [], 0.1)[0]:
+                with self._reading, contextlib.suppress(BlockingIOError):
+                    self._take()
+
+    def _take(self) -> None:
+        data, ancillary, _, sender = self._socket.recvmsg(2048, 64)
+        if sender[0] not in {OWN, THEIRS} or sender[2] == socket.PACKET_OUTGOING:
+            return
+        if what := _read(data):
+            seconds, nanoseconds = _TIMESPEC.unpack(ancillary[0][2])
+            self.frames.append(Frame(seconds + nanoseconds / 1e9, sender[0], what, data))
 
     def settled(self) -> list[Frame]:
         """Return all frames so far, when there was a pause for longer than any is on its way."""
-        self._idle.clear()
-        assert self._idle.wait(PATIENCE), "there is no pause on the wire"
-        return [*self.frames]
+        deadline = time.monotonic() + LIMIT
+        with self._reading:
+            while select.select([self._socket], [], [], _QUIET)[0]:
+                assert time.monotonic() < deadline, "there is no pause on the wire"
+                self._take()
+            return [*self.frames]
+
+    def wait_for_advert(
+        self, host: str | None = None, vrid: int | None = None, *, since: float
+    ) -> float:
+        """Wait for the first advert from a time of day on; return its time."""
+
+        def found() -> list[float]:
+            return [
+                frame.at for frame in self.frames
+                if frame.at >= since and host in {None, frame.host}
+                and isinstance(frame.what, Received) and vrid in {None, frame.what.vrid}
+            ]  # fmt: skip
+
+        wait_until(found, f"no advert of {host or 'any router'}, VRID {vrid}")
+        return found()[0]
+
+    def let_run(self, seconds: float, host: str | None = None) -> None:
+        """Wait for an advert *seconds* from now: its sender has then handled its earlier timers."""
+        self.wait_for_advert(host, since=time.time() + seconds)
 
     def close(self) -> None:
         self._done.set()
@@ -143,13 +169,8 @@ class Lan:
 
     def holders(self, address: Address) -> list[str]:
         """Return which of the two routers have *address*."""
-        text = format_address(address)
-        found = []
-        for name, host in ((OWN, self.own), (THEIRS, self.theirs)):
-            shown = json.loads(host.run(["ip", "-j", "address", "show"]).stdout)
-            if any(info.get("local") == text for link in shown for info in link["addr_info"]):
-                found.append(name)
-        return found
+        hosts = {OWN: self.own, THEIRS: self.theirs}
+        return [name for name, host in hosts.items() if address in kernel_tables.addresses(host)]
 
     def get_to_know(self, address: Address) -> None:
         """Let the third host resolve *address*, as a client does."""
@@ -162,12 +183,8 @@ class Lan:
 
     def neighbour(self, address: Address) -> str:
         """Return which router the third host sends packets for *address* to, or nothing."""
-        shown = self.third.run(["ip", "-j", "neighbour", "show", "dev", BRIDGE]).stdout
-        text = format_address(address)
-        for entry in json.loads(shown):
-            if entry["dst"] == text and "lladdr" in entry:
-                return self.macs.get(entry["lladdr"]) or self._port(entry["lladdr"])
-        return ""
+        mac = kernel_tables.neighbours(self.third).get(address)
+        return (self.macs.get(mac) or self._port(mac)) if mac else ""
 
     def _port(self, mac: str) -> str:
         """Return where the bridge sends frames for a virtual *mac*, or nothing."""
@@ -244,13 +261,9 @@ def _forwards(third: Namespace) -> bool:
     return {port["state"] for port in shown} == {"forwarding"}
 
 
-def wait_until(what: Callable[[], bool], complaint: str | Callable[[], str]) -> None:
-    """Wait until *what* holds, for ``PATIENCE`` seconds."""
-    until = time.monotonic() + PATIENCE
-    while not what():
-        if time.monotonic() > until:
-            raise AssertionError(complaint if isinstance(complaint, str) else complaint())
-        time.sleep(0.05)
+def wait_until(what: Callable[[], object], complaint: str | Callable[[], str]) -> None:
+    """Wait until *what* holds; the pause is long, because many conditions start a process."""
+    waiting.wait_until(what, complaint, pause=0.05)
 
 
 @final
@@ -281,7 +294,7 @@ class Keepalived:
     def terminate(self) -> None:
         """End it in order."""
         self._process.send_signal(signal.SIGTERM)
-        self._process.wait(PATIENCE)
+        self._process.wait(LIMIT)
 
     def kill(self) -> None:
         """End parent and child at once, with everything left where it is."""
@@ -290,7 +303,7 @@ class Keepalived:
         self._process.send_signal(signal.SIGSTOP)
         os.kill(child, signal.SIGKILL)
         self._process.kill()
-        self._process.wait(PATIENCE)
+        self._process.wait(LIMIT)
 
     def entries(self, name: str) -> list[str]:
         """Return the states that instance *name* has entered in this run, in order."""

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from support.fullnat_net import namespace
+from support.waiting import LIMIT, wait_until
 
 from lvskeeper.kernel.network.interfaces import Interface, find_interface
 from lvskeeper.kernel.network.vrrp_socket import Receiver
@@ -54,10 +55,8 @@ def prepare_device(host: Namespace, number: int) -> None:
 
 
 def _wait_for_carrier(host: Namespace) -> None:
-    until = time.monotonic() + 5
-    while "LOWER_UP" not in host.run(["ip", "link", "show", DEVICE]).stdout:
-        assert time.monotonic() < until, "no carrier"
-        time.sleep(0.02)
+    show = ["ip", "link", "show", DEVICE]
+    wait_until(lambda: "LOWER_UP" in host.run(show).stdout, "no carrier")
 
 
 @contextmanager
@@ -68,7 +67,7 @@ def inside(host: Namespace) -> Iterator[Interface]:
 
 
 def receive_packets(
-    receiver: Receiver, count: int, *, seconds: float = 5.0
+    receiver: Receiver, count: int, *, seconds: float = LIMIT
 ) -> list[Received | Reject]:
     """Return at least *count* packets, or what came within *seconds*."""
     found: list[Received | Reject] = []

@@ -8,8 +8,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from support.vrrp_lan import OWN, PATIENCE, PROMPT, Announced, Lan, lan, wait_until
+from support.vrrp_lan import OWN, PROMPT, Announced, Lan, lan, wait_until
 from support.vrrp_net import DEVICE
+from support.waiting import LIMIT
 
 from lvskeeper.lab.daemon import Daemon, LoggedEvent
 from lvskeeper.units import parse_address
@@ -47,7 +48,7 @@ class Site:
         """Let our daemon go on with *text*; return the moment before it did."""
         self.daemon.file.write_text(PROMPT + text)
         mark = self.daemon.reload()
-        self.daemon.wait_for("reload_applied", since=mark)
+        self.daemon.wait_for("reload_applied", since=mark, timeout=LIMIT)
         return mark
 
     def wait(
@@ -56,19 +57,19 @@ class Site:
         """Wait until an instance of the daemon, or of the peer, enters *state*."""
         daemon = self.daemon if who == OWN else self.peer
         return daemon.wait_for(
-            "vrrp_state_changed", since=since, timeout=PATIENCE, instance=name, new=state
+            "vrrp_state_changed", since=since, timeout=LIMIT, instance=name, new=state
         )
 
     def faults(self, text: str, *, since: float = float("-inf"), name: str = "one") -> LoggedEvent:
         """Wait until the faults of an instance of the daemon are *text*."""
         return self.daemon.wait_for(
-            "vrrp_faults_changed", since=since, timeout=PATIENCE, instance=name, faults=text
+            "vrrp_faults_changed", since=since, timeout=LIMIT, instance=name, faults=text
         )
 
     def impairments(self, text: str, *, since: float = float("-inf")) -> LoggedEvent:
         """Wait until the impairments of the daemon's instance "one" are *text*."""
         return self.daemon.wait_for(
-            "vrrp_impaired", since=since, timeout=PATIENCE, instance="one", impairments=text
+            "vrrp_impaired", since=since, timeout=LIMIT, instance="one", impairments=text
         )
 
     def wait_for_holders(self, *hosts: str, vip: str = VIP) -> float:
@@ -101,6 +102,18 @@ class Site:
             if frame.host == host and frame.at >= since
             and isinstance(frame.what, Received) and frame.what.vrid == vrid
         ]  # fmt: skip
+
+    def adverts(self, *, since: float, vrid: int = 5, host: str = OWN) -> list[float]:
+        """Return when *host* sent adverts, from the time of day *since* on."""
+        return [
+            frame.at for frame in self.lan.wire.settled()
+            if frame.host == host and frame.at >= since
+            and isinstance(frame.what, Received) and frame.what.vrid == vrid
+        ]  # fmt: skip
+
+    def let_run(self, seconds: float, host: str | None = None) -> None:
+        """Wait until *host*, or any master, has run for *seconds* and still sends adverts."""
+        self.lan.wire.let_run(seconds, host)
 
     def story(self) -> str:
         """Return the logs of the daemons."""

@@ -6,16 +6,21 @@ Each story has namespaces of its own, and all run at the same time.
 import re
 import time
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import pytest
 from support.keepalived_program import keepalived_version
 from support.stories import Story, side_by_side
+from support.vrrp_decisions import recording
 from support.vrrp_duel import Duel, Match, all_kinds, match
 from support.vrrp_lan import HAS_KEEPALIVED, OWN, THEIRS
 from support.vrrp_net import HERE4
 
 from lvskeeper.units import format_address, parse_address
+from lvskeeper.vrrp import effects as fx
+from lvskeeper.vrrp import events as ev
+from lvskeeper.vrrp.instance import Instance
+from lvskeeper.vrrp.replay import Step
 from lvskeeper.vrrp.states import State
 
 pytestmark = [
@@ -43,6 +48,7 @@ def lvskeeper_is_stronger(folder: Path) -> None:
             (lower,) = pair.events(duel, "vrrp_lower_heard", state="BACKUP")
             assert lower.fields["peer"] == format_address(duel.peer)
             assert lower.fields["peer_priority"] == 100
+            pair.await_event(duel, "vips_held")
             (held,) = pair.events(duel, "vips_held")
             first, advert = pair.adverts(duel, OWN)[0]
             assert advert.message.priority == 200
@@ -63,7 +69,7 @@ def _resign(pair: Match) -> None:
         assert pair.adverts(duel, OWN)[-1][0] < released.at
         assert pair.states(duel)[2:] == [(State.INIT, "STOP")]
         assert pair.adverts(duel, OWN)[-1][1].message.priority == 0
-        pair.expect_gap(duel, OWN, after=now, expected=duel.skew(100))
+        pair.expect_gap(duel, OWN, after=now, resigned=True)
 
 
 def _stand_still(pair: Match) -> None:
@@ -71,18 +77,18 @@ def _stand_still(pair: Match) -> None:
     since, now = time.monotonic(), time.time()
     frozen = pair.daemon.freeze(pair.daemon.role("router"))
     for duel in pair.duels:
+        pair.lan.wire.wait_for_advert(THEIRS, duel.vrid, since=now)
         pair.wait_for_theirs(duel, "MASTER")
     thawed = time.time()
     pair.daemon.thaw(frozen)
     pair.expect_master(OWN)
     for duel in pair.duels:
-        assert pair.states(duel, since=since) == []
-        logged = {event.name for event in pair.events(duel, since=since)}
-        assert {"vrrp_late", "vrrp_contention_began"} <= logged, duel.name
+        for name in ("vrrp_late", "vrrp_contention_began"):
+            pair.await_event(duel, name, since=since)
         # logged once per transition: an advert may have crossed lvskeeper's first
-        assert pair.events(duel, "vrrp_lower_heard", state="MASTER"), duel.name
-        assert pair.adverts(duel, THEIRS, since=now)[0][0] < thawed
-        pair.expect_gap(duel, OWN, after=now, expected=duel.down(100))
+        pair.await_event(duel, "vrrp_lower_heard", state="MASTER")
+        assert pair.states(duel, since=since) == []
+        pair.expect_gap(duel, OWN, after=now)
         pair.expect_burst(duel, after=thawed)
 
 
@@ -92,7 +98,7 @@ def theirs_is_stronger(folder: Path) -> None:
         pair.keepalived.start()
         pair.expect_their_start()
         pair.start_lvskeeper()
-        time.sleep(4.5)  # more than any master-down time
+        pair.lan.wire.let_run(4.5, THEIRS)  # more than any master-down time
         pair.expect_master(THEIRS)
         for duel in pair.duels:
             assert pair.states(duel) == [(B, "START")]
@@ -105,6 +111,7 @@ def theirs_is_stronger(folder: Path) -> None:
         pair.expect_master(THEIRS)
         for duel in pair.duels:
             assert pair.states(duel, since=since) == [(B, "HIGHER_PRIORITY")]
+            pair.await_event(duel, "vips_released", since=since)
             assert len(pair.events(duel, "vips_released", since=since)) == 1
             assert pair.adverts(duel, OWN)[-1][1].message.priority == 100
         _they_are_killed(pair)
@@ -119,7 +126,7 @@ def _they_end_in_order(pair: Match) -> None:
         peer = format_address(duel.peer)
         assert pair.events(duel, "vrrp_peer_resigned", since=since, peer=peer, obeyed=True)
         assert pair.adverts(duel, THEIRS)[-1][1].message.priority == 0
-        pair.expect_gap(duel, THEIRS, after=now, expected=duel.skew(100))
+        pair.expect_gap(duel, THEIRS, after=now, resigned=True)
         pair.expect_burst(duel, after=now)
 
 
@@ -130,7 +137,7 @@ def _they_are_killed(pair: Match) -> None:
     for duel in pair.duels:
         assert pair.states(duel, since=since) == [(M, "SILENCE")]
         assert pair.adverts(duel, THEIRS)[-1][1].message.priority == 200
-        pair.expect_gap(duel, THEIRS, after=now, expected=duel.down(100))
+        pair.expect_gap(duel, THEIRS, after=now)
         pair.expect_burst(duel, after=now)
 
 
@@ -149,9 +156,8 @@ def preemption(folder: Path) -> None:
         pair.expect_master(OWN, we_delay)
         pair.expect_master(THEIRS, we_wait, they_wait, they_delay, we_patient_too)
         assert pair.states(we_delay) == PREEMPTED
-        began, _ = pair.events(we_delay, "vrrp_preempt_delay")
-        changed = pair.events(we_delay, "vrrp_state_changed")[-1].at
-        assert 0.49 < changed - began.at < 0.5 + 2 * we_delay.down(200)
+        _expect_delay(pair, we_delay, 0.5)
+        assert len(pair.events(we_delay, "vrrp_preempt_delay", change="began")) == 1
         assert len(pair.events(we_delay, "vrrp_preempt_delay", change="ended")) == 1
         assert not pair.adverts(we_wait, OWN)
         pair.keepalived.terminate()
@@ -164,29 +170,48 @@ def preemption(folder: Path) -> None:
         assert not pair.adverts(they_wait, THEIRS, since=now)
 
 
+def _effects(steps: list[Step], duel: Duel, kind: type) -> list[tuple[Step, Any]]:
+    """Return the effects of *kind* on the instance of *duel*, each with its step."""
+    return [
+        (step, effect) for step in steps for effect in step.effects
+        if isinstance(effect, kind) and effect.key.vrid == duel.vrid
+    ]  # fmt: skip
+
+
+def _expect_delay(pair: Match, duel: Duel, seconds: float) -> None:
+    """Check the preempt delay on the daemon's own clock: the first advert after it ends it."""
+    steps = pair.steps()
+    ((began, delay),) = _effects(steps, duel, fx.PreemptDelayStarted)
+    assert delay.until - began.at == pytest.approx(seconds)
+    ((ended, _),) = _effects(steps, duel, fx.PreemptDelayEnded)
+    adverts = (step for step in steps if step.input.advert and step.input.key == delay.key)
+    assert ended is next(step for step in adverts if step.at >= delay.until)
+    taken, _ = _effects(steps, duel, fx.StateChanged)[-1]
+    assert taken.at >= delay.until
+
+
 def owners(folder: Path) -> None:
     """Owners of the addresses, and the last word of a weaker master."""
     mine = ("state MASTER",)
     we_own = Duel("we_own", 1, 255, 100, here=mine)
     they_own = Duel("they_own", 2, 100, 255, there=("state MASTER",))
-    # A long interval, so that a regular advert rarely crosses the first one of keepalived.
-    last_word = Duel("last_word", 5, 100, 200, interval=1, here=("higher_prio_send_advert",))
-    no_word = Duel("no_word", 6, 100, 200, interval=1, here=("higher_prio_send_advert no",))
+    last_word = Duel("last_word", 5, 100, 200, here=("higher_prio_send_advert",))
+    no_word = Duel("no_word", 6, 100, 200, here=("higher_prio_send_advert no",))
     their_word = Duel("their_word", 7, 200, 100, there=("higher_prio_send_advert",))
     duels = (we_own, they_own, last_word, no_word, their_word)
     with match(duels, folder) as pair:
         pair.start_lvskeeper()
         pair.expect_lvskeeper_alone(clean=True)
-        start, taken = [logged.at for logged in pair.events(we_own, "vrrp_state_changed")]
-        assert taken - start < we_own.down(255)
+        _expect_no_wait(pair, we_own)
         pair.keepalived.start()
         pair.expect_master(THEIRS, they_own, last_word, no_word)
         pair.expect_master(OWN, we_own, their_word)
         for duel in (they_own, last_word, no_word):
             assert pair.states(duel)[2:] == [(B, "HIGHER_PRIORITY")]
         assert not pair.daemon.events("vrrp_owner_conflict")
-        _expect_words(pair, last_word, 1)
-        _expect_words(pair, no_word, 0)
+        steps = pair.steps()
+        _expect_words(pair, steps, last_word, 1)
+        _expect_words(pair, steps, no_word, 0)
         assert pair.daemon.stop() == 0
         pair.expect_addresses(THEIRS)
         now = time.time()
@@ -195,14 +220,28 @@ def owners(folder: Path) -> None:
         assert len(pair.states(we_own)) == 2
         # Their last advert comes after our first one, and does not end our state
         first, _ = pair.adverts(their_word, OWN, since=now)[0]
-        assert pair.adverts(their_word, THEIRS, since=first)
+        pair.lan.wire.wait_for_advert(THEIRS, their_word.vrid, since=first)
+        pair.lan.wire.let_run(their_word.interval, OWN)
         assert pair.states(their_word) == PREEMPTED
 
 
-def _expect_words(pair: Match, duel: Duel, count: int) -> None:
-    """Expect *count* adverts of lvskeeper after the first advert of the stronger router."""
-    first, _ = pair.adverts(duel, THEIRS)[0]
-    assert len(pair.adverts(duel, OWN, since=first)) == count
+def _expect_no_wait(pair: Match, duel: Duel) -> None:
+    """Check that the instance, as the daemon has it, takes over at the moment of its start."""
+    started = recording(pair.daemon)[0].start.instances
+    (again,) = [Instance(one.spec) for one in started if one.spec.name == duel.name]
+    again.on(ev.Started(), 0.0)
+    assert (again.state, again.deadline()) == (B, 0.0)
+    assert [state for state, _ in pair.states(duel)] == [B, M]
+
+
+def _expect_words(pair: Match, steps: list[Step], duel: Duel, count: int) -> None:
+    """Expect *count* adverts of lvskeeper since it has read an advert of the stronger router.
+
+    A regular advert may cross that advert on the wire, so the recording has the order.
+    """
+    yielded, _ = _effects(steps, duel, fx.StateChanged)[-1]
+    assert len(_effects(steps[steps.index(yielded) :], duel, fx.SendAdvert)) == count
+    assert len(pair.adverts(duel, OWN)) == len(_effects(steps, duel, fx.SendAdvert))
 
 
 def two_owners(folder: Path) -> None:
@@ -262,7 +301,7 @@ def cuts(folder: Path) -> None:
         since = time.monotonic()
         pair.lan.deafen(pair.lan.own)
         pair.wait_for_lvskeeper(weaker, M)
-        time.sleep(0.5)
+        pair.lan.wire.let_run(0.5, THEIRS)
         assert pair.keepalived.entries("weaker")[-1] == "MASTER"
         pair.lan.heal(pair.lan.own)
         pair.expect_master(THEIRS, weaker)
@@ -284,9 +323,10 @@ def _they_are_deaf(pair: Match, stronger: Duel, lower: Duel, higher: Duel) -> No
     pair.lan.deafen(pair.lan.theirs)
     for duel in (stronger, lower, higher):
         pair.wait_for_theirs(duel, "MASTER")
-    time.sleep(0.5)
-    assert pair.states(lower, since=since) == [(B, "HIGHER_ADDRESS")]
+    pair.lan.wire.let_run(0.5, OWN)
+    pair.expect_states(lower, (B, "HIGHER_ADDRESS"), since=since)
     for duel, why in ((stronger, "higher priority"), (higher, "equal priority, higher address")):
+        pair.await_event(duel, "vrrp_contention_began", since=since)
         (began,) = pair.events(duel, "vrrp_contention_began", since=since)
         assert began.fields["stronger"].startswith(f"{format_address(duel.source)} (priority")
         assert began.fields["weaker"].startswith(f"{format_address(duel.peer)} (priority")

@@ -10,8 +10,9 @@ from typing import Any, Final
 import pytest
 from support.stories import Story, side_by_side
 from support.vrrp_duel import Duel, Match, all_kinds, match
-from support.vrrp_lan import HAS_KEEPALIVED, OWN, SECOND, THEIRS, Announced
+from support.vrrp_lan import HAS_KEEPALIVED, OWN, SECOND, THEIRS, Announced, wait_until
 from support.vrrp_net import DEVICE, HERE_LINK, THERE_LINK
+from support.waiting import LIMIT
 
 from lvskeeper.units import format_address, parse_address
 from lvskeeper.vrrp.auth import AuthKind
@@ -33,13 +34,18 @@ def we_are_killed(folder: Path) -> None:
         pair.expect_lvskeeper_alone(clean=True)
         pair.keepalived.start()
         pair.expect_master(OWN)
+        # keepalived logs its state before it listens, and its timer must run from an advert
+        wait_until(lambda: "VRRP sockpool" in pair.keepalived.log(), pair.keepalived.log)
+        listens = time.time()
+        for duel in pair.duels:
+            pair.lan.wire.wait_for_advert(OWN, duel.vrid, since=listens)
         now = time.time()
         pair.daemon.kill()
         pair.expect_addresses(THEIRS, alone=False)
         for duel in pair.duels:
             assert pair.adverts(duel, OWN)[-1][1].message.priority == 200
             assert pair.lan.holders(duel.vip) == [OWN, THEIRS]
-            pair.expect_gap(duel, OWN, after=now, expected=duel.down(100))
+            pair.expect_gap(duel, OWN, after=now)
         pair.start_lvskeeper()
         (released,) = pair.daemon.events("vips_released", instance="earlier run")
         pair.expect_master(OWN)
@@ -64,10 +70,11 @@ def links_go_down(folder: Path) -> None:
         pair.lan.own.ip(f"link set {DEVICE} down")
         pair.expect_addresses(THEIRS)
         for duel in mine:
-            assert pair.states(duel, since=since) == [(F, "FAULT")]
+            pair.expect_states(duel, (F, "FAULT"), since=since)
+            pair.await_event(duel, "vrrp_faults_changed", since=since)
             (event,) = pair.events(duel, "vrrp_faults_changed", since=since)
             assert event.fields["faults"] == f"interface down ({DEVICE})"
-            pair.expect_gap(duel, OWN, after=now, expected=duel.down(100))
+            pair.expect_gap(duel, OWN, after=now)
         pair.lan.own.ip(f"link set {DEVICE} up")
         pair.expect_master(OWN, *mine)
         pair.expect_master(THEIRS, weaker)
@@ -82,20 +89,19 @@ def _their_link_goes_down(pair: Match, weaker: Duel) -> None:
     pair.lan.theirs.ip(f"link set {DEVICE} down")
     pair.wait_for_theirs(weaker, "FAULT")
     pair.expect_addresses(OWN)
-    assert pair.states(weaker, since=since) == [(M, "SILENCE")]
-    pair.expect_gap(weaker, THEIRS, after=now, expected=weaker.down(100))
+    pair.expect_states(weaker, (M, "SILENCE"), since=since)
+    pair.expect_gap(weaker, THEIRS, after=now)
     pair.expect_burst(weaker, after=now)
     pair.lan.theirs.ip(f"link set {DEVICE} up")
     pair.expect_master(THEIRS, weaker)
-    assert pair.states(weaker, since=since) == [(M, "SILENCE"), (B, "HIGHER_PRIORITY")]
+    pair.expect_states(weaker, (M, "SILENCE"), (B, "HIGHER_PRIORITY"), since=since)
 
 
 def _script(folder: Path, side: str) -> str:
     """Return a script that goes by whether a file is there, which it makes."""
     fit = folder / f"{side}-are-fit"
     fit.touch()
-    # A busy machine may be late with a start, and a shorter interval would be missed
-    options = "interval 1\n timeout 2"
+    options = f"interval 1\n timeout {LIMIT:g}"
     return f'vrrp_script fit {{\n script "/usr/bin/test -e {fit}"\n {options}\n}}\n'
 
 
@@ -116,20 +122,23 @@ def scripts_fail(folder: Path) -> None:
         since, now = time.monotonic(), time.time()
         (folder / "ours-are-fit").unlink()
         pair.expect_addresses(THEIRS)
+        pair.await_event(our_fault, "vrrp_faults_changed", since=since)
         (event,) = pair.events(our_fault, "vrrp_faults_changed", since=since)
         assert event.fields["faults"] == "script failed (fit)"
+        pair.await_event(our_lower, "vrrp_priority_changed", since=since)
         (event,) = pair.events(our_lower, "vrrp_priority_changed", since=since)
         assert (event.fields["old"], event.fields["new"]) == (200, 50)
         assert event.fields["sum"] == "200 - 150 (script fit) = 50"
-        assert pair.states(our_fault, since=since) == [(F, "FAULT")]
-        assert pair.states(our_lower, since=since) == [(B, "HIGHER_PRIORITY")]
+        pair.expect_states(our_fault, (F, "FAULT"), since=since)
+        pair.expect_states(our_lower, (B, "HIGHER_PRIORITY"), since=since)
         assert pair.adverts(our_fault, OWN)[-1][1].message.priority == 0
-        pair.expect_gap(our_fault, OWN, after=now, expected=our_fault.skew(100))
+        pair.expect_gap(our_fault, OWN, after=now, resigned=True)
         assert {p.message.priority for _, p in pair.adverts(our_lower, OWN, since=now)} >= {50}
         (folder / "ours-are-fit").touch()
         pair.expect_master(OWN, *mine)
         (folder / "theirs-are-fit").unlink()
         pair.expect_addresses(OWN)
+        pair.wait_for_lvskeeper(their_lower, M)
         assert pair.states(their_lower)[-1] == (M, "SILENCE")
         (folder / "theirs-are-fit").touch()
         pair.expect_master(THEIRS, *others)
@@ -154,14 +163,14 @@ def virtual_macs(folder: Path) -> None:
         assert pair.daemon.stop() == 0
         pair.expect_addresses(THEIRS)
         for duel in duels:
-            pair.expect_gap(duel, OWN, after=now, expected=duel.skew(100))
+            pair.expect_gap(duel, OWN, after=now, resigned=True)
         pair.start_lvskeeper()
         pair.expect_master(OWN)
         now = time.time()
         pair.daemon.kill()
         pair.expect_addresses(THEIRS, alone=False)
         for duel in duels:
-            pair.expect_gap(duel, OWN, after=now, expected=duel.down(100))
+            pair.expect_gap(duel, OWN, after=now)
             announced = [frame.what for frame in pair.announcements(duel.vip)]
             assert {what.mac for what in announced if isinstance(what, Announced)} == {duel.mac}
         pair.start_lvskeeper()
@@ -187,7 +196,8 @@ def sync_groups(folder: Path) -> None:
             since = time.monotonic()
             pair.lan.own.ip(f"link set {link} down")
             pair.expect_addresses(THEIRS)
-            assert pair.states(other, since=since) == [(F, "FAULT")]
+            pair.expect_states(other, (F, "FAULT"), since=since)
+            pair.await_event(other, "vrrp_faults_changed", since=since)
             (event,) = pair.events(other, "vrrp_faults_changed", since=since)
             assert event.fields["faults"] == "member of sync group in fault (both)"
             pair.daemon.wait_for("vrrp_group_changed", since=since, group="both", new="FAULT")

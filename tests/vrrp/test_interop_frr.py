@@ -14,16 +14,16 @@ from typing import Final, final
 import pytest
 from support.frr import HAS_FRR, LINK_LOCAL, Frr, Router, frr
 from support.stories import Story, side_by_side
-from support.vrrp_duel import SLACK, TROUBLES, Duel
-from support.vrrp_lan import BRIDGE, OWN, PATIENCE, PROMPT, THEIRS, Lan, lan, wait_until
+from support.vrrp_duel import TROUBLES, Duel, expect_take_over, expect_timer
+from support.vrrp_lan import BRIDGE, OWN, PROMPT, THEIRS, Lan, lan, wait_until
 from support.vrrp_net import HERE_LINK
 from support.vrrp_watch import check_frames
+from support.waiting import LIMIT
 
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import set_sysctls
 from lvskeeper.units import format_address, parse_address
 from lvskeeper.vrrp.states import Cause
-from lvskeeper.vrrp.validate import Received
 
 pytestmark = [
     pytest.mark.root,
@@ -48,7 +48,7 @@ class Bout:
         own, theirs = ("MASTER", "Backup") if host == OWN else ("BACKUP", "Master")
         if cause is not None:
             self.daemon.wait_for(
-                "vrrp_state_changed", since=since, timeout=PATIENCE, new=own, cause=cause.value
+                "vrrp_state_changed", since=since, timeout=LIMIT, new=own, cause=cause.value
             )
         if host == THEIRS or self.peer.show():
             self.peer.wait_for(theirs)
@@ -59,20 +59,11 @@ class Bout:
             lambda: f"the third host was not told of {host}: {self.daemon.logged}",
         )
 
-    def expect_gap(self, old: str, *, after: float, expected: float) -> None:
-        """Check the time from the last advert of *old* to the first one of the other."""
-        new = THEIRS if old == OWN else OWN
-        wait_until(lambda: any(at >= after for at in self._adverts(new)), f"no adverts of {new}")
-        first = next(at for at in self._adverts(new) if at >= after)
-        last = max(at for at in self._adverts(old) if at < first)
-        assert expected - 0.01 < first - last < 2 * expected + SLACK, first - last
-
-    def _adverts(self, host: str) -> list[float]:
-        return [
-            frame.at for frame in self.lan.wire.settled()
-            if frame.host == host
-            and isinstance(frame.what, Received) and frame.what.vrid == self.duel.vrid
-        ]  # fmt: skip
+    def expect_gap(self, old: str, *, after: float, resigned: bool = False) -> None:
+        """Check the take-over from *old* that began after a time of day."""
+        expect_take_over(self.lan, self.duel, old, after=after, resigned=resigned)
+        if old == THEIRS:
+            expect_timer(self.daemon, self.duel, resigned=resigned)
 
     def check(self) -> None:
         """Check what holds in every story, once it is over."""
@@ -111,6 +102,7 @@ def _we_are_stronger(duel: Duel, folder: Path) -> None:
     """We preempt, resign, preempt again, and are killed."""
     with bout(duel, folder) as it:
         it.peer.wait_for("Master")
+        it.lan.wire.wait_for_advert(THEIRS, since=0)
         it.daemon.start()
         it.expect(OWN, Cause.SILENCE)
         (lower,) = it.daemon.events("vrrp_lower_heard", state="BACKUP")
@@ -120,32 +112,33 @@ def _we_are_stronger(duel: Duel, folder: Path) -> None:
         now = time.time()
         assert it.daemon.stop() == 0
         it.expect(THEIRS, None)
-        it.expect_gap(OWN, after=now, expected=duel.skew(100))
+        it.expect_gap(OWN, after=now, resigned=True)
         since = time.monotonic()
         it.daemon.start()
         it.expect(OWN, Cause.SILENCE, since=since)
         now = time.time()
         it.daemon.kill()
         it.expect(THEIRS, None)
-        it.expect_gap(OWN, after=now, expected=duel.down(100))
+        it.expect_gap(OWN, after=now)
 
 
 def _they_are_stronger(duel: Duel, folder: Path) -> None:
     """They end in order, preempt, and are killed; we have the addresses meanwhile."""
     with bout(duel, folder) as it:
         it.peer.wait_for("Master")
+        it.lan.wire.wait_for_advert(THEIRS, since=0)
         it.daemon.start()
         it.daemon.wait_for("vrrp_master_learned", master=format_address(duel.peer), priority=200)
         now, since = time.time(), time.monotonic()
         it.peer.terminate()
         it.expect(OWN, Cause.PRIORITY_ZERO, since=since)
-        it.expect_gap(THEIRS, after=now, expected=duel.skew(100))
+        it.expect_gap(THEIRS, after=now, resigned=True)
         it.peer.start()
         it.expect(THEIRS, Cause.HIGHER_PRIORITY, since=since)
         now, since = time.time(), time.monotonic()
         it.peer.kill()
         it.expect(OWN, Cause.SILENCE, since=since)
-        it.expect_gap(THEIRS, after=now, expected=duel.down(100))
+        it.expect_gap(THEIRS, after=now)
 
 
 def four_we_are_stronger(folder: Path) -> None:

@@ -1,0 +1,26 @@
+"""What the router of a running daemon has computed. Unlike a measured time, no load changes it."""
+
+from pathlib import Path
+
+from support.commands import output
+
+from lvskeeper.cli.client import Client
+from lvskeeper.lab.daemon import Daemon
+from lvskeeper.observe.status.recording import read_flight
+from lvskeeper.observe.status.views import InstanceView
+from lvskeeper.vrrp.recording import Segment
+
+
+def view_of(daemon: Daemon, name: str) -> InstanceView:
+    """Return the present state of the instance *name*."""
+    router = Client(daemon.run_dir).snapshot().router
+    assert router is not None
+    (view,) = [one for one in router.instances if one.name == name]
+    return view
+
+
+def recording(daemon: Daemon) -> tuple[Segment, ...]:
+    """Return the last two segments of the flight recording; each reload begins a segment."""
+    router = read_flight(Path(output("dump", "--run-dir", daemon.run_dir).strip())).router
+    assert router is not None
+    return router.segments
