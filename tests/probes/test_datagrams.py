@@ -17,7 +17,7 @@ from lvskeeper.health.dns import TYPES, answer_code, encode_name, encode_questio
 from lvskeeper.health.spec import CheckKind, CheckSpec, Dns, Phase, Source, Udp
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 Answers = Callable[[bytes], Iterable[bytes]]
 

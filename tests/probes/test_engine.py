@@ -11,13 +11,14 @@ from typing import final
 import pytest
 from support.http_servers import answer, blackhole, http, serving, tcp
 from support.replacing import replace
+from support.waiting import LIMIT
 
 from lvskeeper.health.spec import Phase, ProbeResult, Url
 from lvskeeper.probes import engine as engine_module
 from lvskeeper.probes.engine import READ, Engine, Flow
 from lvskeeper.probes.runner import ProbeRunner
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 
 @final
@@ -48,7 +49,7 @@ def pair() -> tuple[socket.socket, socket.socket]:
 
 
 async def until(condition: Callable[[], object]) -> None:
-    end = time.monotonic() + 10
+    end = time.monotonic() + LIMIT
     while not condition():
         assert time.monotonic() < end, "it did not come about"
         await asyncio.sleep(0.002)

@@ -11,7 +11,7 @@ from support.probing import probed
 from lvskeeper.health.spec import CheckKind, CheckSpec, Dns, Exchange, Phase, ProbeResult, Regex
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 
 async def ask(exchange: Exchange, reply: bytes) -> ProbeResult:

@@ -23,7 +23,7 @@ from support.replacing import replace
 
 from lvskeeper.health.spec import CheckKind, CheckSpec, Phase, Smtp, Tls, Url
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 SHORT, LONG = 0.5, 20.0
 """Limits of probes that are to run into them, and of others."""

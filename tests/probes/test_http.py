@@ -13,7 +13,7 @@ from support.replacing import replace
 from lvskeeper.health.spec import HttpVersion, Phase, Url
 from lvskeeper.probes.http_answer import MAX_BODY, MAX_HEAD
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 BODY = b"hello from a real server\n" * 40
 MD5 = hashlib.md5(BODY).hexdigest()

@@ -2,13 +2,13 @@
 
 import asyncio
 import hashlib
-import time
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from support.http_servers import answer, http, serving
 from support.probing import Prober
+from support.steady_clock import loop_delays
 from support.waiting import until
 
 from lvskeeper.health.spec import HttpVersion, Phase, Regex, Url
@@ -111,6 +111,7 @@ async def asked(data: bytes, regex: Regex, limit: float = 5.0) -> tuple[Phase, s
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock
 @pytest.mark.parametrize(
     ("regex", "detail"),
     [
@@ -135,6 +136,7 @@ async def test_regexes(regex: Regex, detail: str) -> None:
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock
 async def test_a_match_may_lie_anywhere_in_what_is_searched() -> None:
     body = b"x" * (MAX_SEARCHED - 4) + b"need" + b"le"
     assert (await asked(body, Regex("need")))[0] is Phase.DONE
@@ -146,27 +148,20 @@ async def test_a_match_may_lie_anywhere_in_what_is_searched() -> None:
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock
 async def test_a_regex_that_takes_for_ever_does_not_hold_up_the_loop() -> None:
     hard = Regex("(a|a)*$(?<!a)", first=0)
-    late = []
-
-    async def look() -> None:
-        while True:
-            start = time.monotonic()
-            await asyncio.sleep(0.005)
-            late.append(time.monotonic() - start)
-
-    looking = asyncio.create_task(look())
-    found = await asked(b"a" * 400_000, hard, limit=0.3)
-    looking.cancel()
+    async with loop_delays() as late:
+        found = await asked(b"a" * 400_000, hard, limit=0.3)
     assert found in {
         (Phase.TIMEOUT, "timed out after 300 ms while searching the body"),
         (Phase.BODY, "the regex search failed: match limit exceeded"),
     }
-    assert sorted(late)[len(late) // 2] < 0.1
+    assert late[len(late) // 2] < 0.1
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock
 async def test_who_waits_for_the_searches_of_others_is_not_failed_by_them() -> None:
     hard = Regex("(?:a|a)*[bc]", ("no_start_optimize", "no_auto_possess"))  # a minute long
     prober = Prober()

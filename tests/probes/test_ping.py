@@ -37,6 +37,7 @@ def ping(host: str, *, limit: float = 5.0) -> CheckSpec:
 
 @root
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 @pytest.mark.usefixtures("namespace")
 async def test_who_answers_is_well_and_who_does_not_is_not() -> None:
     assert allow_ping(set_allowed=True).state is State.SET
@@ -56,6 +57,7 @@ async def test_who_answers_is_well_and_who_does_not_is_not() -> None:
 
 @root
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 @pytest.mark.usefixtures("namespace")
 async def test_without_the_right_to_ping_nothing_is_said_of_the_server() -> None:
     run(f"echo 5 9 > {RANGE}")

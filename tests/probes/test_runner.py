@@ -4,12 +4,13 @@ import gc
 import pytest
 from support.http_servers import answer, blackhole, free_port, http, serving, tcp
 from support.replacing import replace
+from support.waiting import LIMIT
 
 from lvskeeper.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, ScriptRun, Tls, Url
 from lvskeeper.probes import runner as runner_module
 from lvskeeper.probes.runner import ProbeRunner
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 
 class Results:
@@ -28,7 +29,7 @@ class Results:
         return {probe_id: result.phase for probe_id, result in self.all}
 
     async def wait_for(self, count: int) -> None:
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(LIMIT):
             while len(self.all) < count:
                 self._changed.clear()
                 await self._changed.wait()

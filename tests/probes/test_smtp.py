@@ -15,7 +15,7 @@ from lvskeeper.probes.errors import ProbeError
 from lvskeeper.probes.smtp import MAX_LINE, MAX_REPLY, SmtpTalk
 from lvskeeper.units import NO_ADDRESS, parse_address
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 LOOPBACK = parse_address("127.0.0.1")
 GOOD = b"220-one\r\n220 two\r\n", b"250-mail\r\n250 HELP\r\n", b"221 Bye\r\n"

@@ -9,13 +9,14 @@ from contextlib import asynccontextmanager
 import pytest
 from support.http_servers import answer, free_port, http, serving, tcp
 from support.replacing import replace
+from support.waiting import LIMIT
 
 from lvskeeper.health.spec import CheckSpec, Phase, ProbeResult, Source
 from lvskeeper.probes.runner import ProbeRunner
 from lvskeeper.probes.sockets import open_socket
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 LOOPBACK = parse_address("127.0.0.1")
 
@@ -33,7 +34,7 @@ async def probed(*specs: CheckSpec) -> list[ProbeResult]:
     for number, spec in enumerate(specs):
         done.clear()
         runner.start(number, spec)
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(LIMIT):
             await done.wait()
     await runner.close()
     return found

@@ -17,7 +17,7 @@ from lvskeeper.health.spec import Phase
 from lvskeeper.probes.errors import describe_os_error, os_error_phase
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 
 def open_files() -> int:

@@ -7,12 +7,13 @@ from collections.abc import Callable, Iterator
 
 import pytest
 from support.http_servers import answer, http, serving, tcp
+from support.waiting import LIMIT
 
 from lvskeeper.health.spec import CheckSpec, ProbeResult, TcpOffer
 from lvskeeper.probes.runner import ProbeRunner
 from lvskeeper.probes.tcp_options import read_offer
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 
 @contextlib.contextmanager
@@ -58,7 +59,7 @@ async def test_every_kind_of_check_brings_it(make: Callable[[int], CheckSpec]) -
     runner = ProbeRunner[str](on_result)
     async with serving(answer(b"HTTP/1.0 200 OK\r\n\r\n")) as port:
         runner.start("one", make(port))
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(LIMIT):
             await done.wait()
         with socket.create_connection(("127.0.0.1", port)) as other:
             assert offers == [read_offer(other)]

@@ -26,7 +26,7 @@ from support.replacing import replace
 from lvskeeper.health.spec import CheckKind, CheckSpec, HttpVersion, Phase, Tls, Url
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 
 @pytest.fixture(scope="module")

@@ -23,7 +23,7 @@ from lvskeeper.health.schedule import Wheel
 from lvskeeper.health.spec import Phase, ProbeResult, QuorumSpec
 from lvskeeper.probes.runner import ProbeRunner
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 Check = tuple[str, Checker]
 

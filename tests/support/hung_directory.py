@@ -8,9 +8,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-PATIENCE = 30.0
-"""Seconds for a whole interpreter, on a machine with much else to do."""
-
 
 @asynccontextmanager
 async def hung(

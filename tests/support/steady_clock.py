@@ -10,18 +10,19 @@ In a marked test, ``time.monotonic`` and with it every asyncio timer count only:
 Without a child process, the loop skips most of that wait. ``steady_clock(skip=False)`` waits in
 full, for tests that also depend on timers of the kernel. Sockets stay real. Other processes and
 ``time.time`` keep the real clock, and so does a fork. A call that blocks the loop costs no time:
-:func:`unqueued_time` shows such calls.
+:func:`unqueued_time` and :func:`loop_delays` show such calls. The clock itself uses CPU time, so a
+test that judges CPU time while it waits opts out with ``steady_clock(off=True)``.
 """
 
+import asyncio
 import math
 import os
 import selectors
 import sys
 import threading
 import time
-from collections.abc import Generator, Iterator
-from contextlib import suppress
-from pathlib import Path
+from collections.abc import AsyncIterator, Generator, Iterator
+from contextlib import asynccontextmanager, suppress
 from typing import Final, final
 
 import pytest
@@ -32,8 +33,11 @@ LEAP: Final = 0.1
 """Seconds of one skip, so that a long limit still leaves the kernel some real time."""
 SLICE: Final = 0.02
 """Seconds of real waiting between two looks at the other threads and processes."""
+TICK: Final = 0.005
+"""Seconds between two samples of :func:`loop_delays`."""
 
-_real_monotonic: Final = time.monotonic
+real_time: Final = time.monotonic
+"""The clock of other processes. Load cannot break a lower bound on it, or an order."""
 _real_sleep: Final = time.sleep
 _real_select: Final = selectors.EpollSelector.select
 
@@ -69,10 +73,43 @@ def _cpu_time_of_other_threads() -> float:
 def unqueued_time() -> float:
     """Return the real time, less the time that this thread has waited for a processor."""
     while True:
-        queued = Path("/proc/thread-self/schedstat").read_text().split()[1]
-        now = _real_monotonic()
-        if queued == Path("/proc/thread-self/schedstat").read_text().split()[1]:
+        queued = _read("/proc/thread-self/schedstat").split()[1]
+        now = real_time()
+        if queued == _read("/proc/thread-self/schedstat").split()[1]:
             return now - int(queued) / 1e9
+
+
+@asynccontextmanager
+async def loop_delays() -> AsyncIterator[list[float]]:
+    """Collect how many seconds the loop computes or blocks between two ticks; sorted at the end."""
+    selector = asyncio.get_running_loop()._selector
+    select, delays, idle = selector.select, [], 0.0
+
+    def timed_select(timeout: float | None) -> list:
+        nonlocal idle
+        began = unqueued_time()
+        ready = select(timeout)
+        idle += unqueued_time() - began
+        return ready
+
+    async def sample() -> None:
+        while True:
+            began = unqueued_time() - idle
+            try:
+                await asyncio.sleep(TICK)
+            finally:
+                delays.append(unqueued_time() - idle - began)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(selector, "select", timed_select)
+        sampling = asyncio.create_task(sample())
+        await asyncio.sleep(0)
+        try:
+            yield delays
+        finally:
+            sampling.cancel()
+            await asyncio.wait({sampling})
+            delays.sort()
 
 
 @final
@@ -82,7 +119,7 @@ class SteadyClock:
     def __init__(self, *, skip: bool) -> None:
         self._skip = skip
         self._pid, self._thread = os.getpid(), threading.get_native_id()
-        self._latest = _real_monotonic()
+        self._latest = real_time()
         self._offset = self._latest - time.process_time()
         self._sleepers: set[int] = set()
         self._running = True
@@ -93,7 +130,7 @@ class SteadyClock:
 
     def monotonic(self) -> float:
         if not self._running or os.getpid() != self._pid:
-            return _real_monotonic()
+            return real_time()
         self._latest = now = max(self._latest, time.process_time() + self._offset)
         return now
 
@@ -156,15 +193,16 @@ class SteadyClock:
         return ready
 
     def _wait_in_full(self, selector: selectors.EpollSelector, span: float) -> list:
-        began = _real_monotonic()
+        began = real_time()
         ready = _real_select(selector, span)
-        self._offset += min(_real_monotonic() - began, span)
+        self._offset += min(real_time() - began, span)
         return ready
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
-    if (marker := item.get_closest_marker("steady_clock")) is None:
+    marker = item.get_closest_marker("steady_clock")
+    if marker is None or marker.kwargs.get("off"):
         return (yield)
     clock = SteadyClock(skip=marker.kwargs.get("skip", True))
     with pytest.MonkeyPatch.context() as patch:

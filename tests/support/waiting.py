@@ -6,7 +6,10 @@ from collections.abc import Callable
 from typing import Final
 
 LIMIT: Final = 60.0
-"""Seconds for any wait of a test. Only a fault may reach it, also on a very busy machine."""
+"""Seconds for any wait of a test. Only a fault may reach it, also on a very busy machine.
+
+A process whose end a test waits for must not end by itself within this time: ``sleep 1000``.
+"""
 PAUSE: Final = 0.01
 
 

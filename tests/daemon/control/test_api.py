@@ -14,10 +14,11 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from support.hung_directory import PATIENCE, hung
+from support.hung_directory import hung
 from support.paths import ROOT
+from support.steady_clock import real_time
 from support.supervised import GOOD, Running, messages, running
-from support.waiting import wait_until
+from support.waiting import LIMIT, wait_until
 
 from lvskeeper.cli.client import STATUSES, Client
 from lvskeeper.daemon.control.api import ROUTES
@@ -27,7 +28,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.observe.status.snapshot import CODES, Snapshot
 from lvskeeper.observe.status.views import DirectorView
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 
 def answering(delay: float = 0.0, *, dies: bool = False) -> Callable[[socket.socket], int]:
@@ -83,6 +84,7 @@ async def snapshot(client: Client) -> Snapshot:
 async def test_a_snapshot_describes_the_supervisor_and_each_role(tmp_path: Path) -> None:
     async with running(tmp_path, GOOD, answering()) as daemon:
         client = await opened(daemon)
+        asked = real_time()
         seen = await snapshot(client)
         assert seen.daemon.pid == os.getpid()
         assert seen.daemon.file == str(daemon.file)
@@ -91,7 +93,7 @@ async def test_a_snapshot_describes_the_supervisor_and_each_role(tmp_path: Path)
         assert seen.director.dialect == "mainline"
         assert seen.router is None
         assert seen.problems == ()
-        assert abs(time.monotonic() - seen.director.taken) < 20
+        assert asked <= seen.director.taken <= real_time()
         director, router = seen.daemon.roles
         assert (director.name, router.name, router.pid) == ("director", "router", None)
         assert director.beat_age is not None
@@ -203,14 +205,15 @@ HUNG = """
 import asyncio, msgspec, socket, stat, sys
 from pathlib import Path
 from lvskeeper.daemon.ipc.channel import Channel
-from lvskeeper.daemon.control.process import ControlServer
+from lvskeeper.daemon.control import process
 from lvskeeper.daemon.ipc.requests import FromControl, AccessRules
 
 async def main():
+    process.SILENCE = 3600.0  # no report of the slow lookup comes before the request
     ends = socket.socketpair()
     own_end, theirs = [await Channel.connect(end) for end in ends]
     folder = Path(sys.argv[1])
-    control = asyncio.create_task(ControlServer(theirs, folder).run())
+    control = asyncio.create_task(process.ControlServer(theirs, folder).run())
     await own_end.send(AccessRules(0o660, "somebody"))
     while not (folder / "control.sock").exists():
         await asyncio.sleep(0.01)
@@ -227,7 +230,7 @@ asyncio.run(main())
 @pytest.mark.root
 async def test_requests_are_accepted_while_the_group_is_unknown(tmp_path: Path) -> None:
     async with hung("/etc/group", tmp_path / "group", HUNG, str(tmp_path)) as process:
-        output, _ = await asyncio.wait_for(process.communicate(), PATIENCE)
+        output, _ = await asyncio.wait_for(process.communicate(), LIMIT)
     question, _, mode = output.decode().strip().rpartition("\n")
     assert "GetSnapshot" in question
     assert "by='root'" in question

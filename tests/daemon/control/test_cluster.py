@@ -14,13 +14,13 @@ import msgspec
 import pytest
 from support.cluster_nodes import TOKEN, Supervisor, certificate, make_files, spec_of, together
 from support.http_servers import free_port
-from support.waiting import until
+from support.waiting import LIMIT, until
 
 from lvskeeper.daemon.control import node_client
 from lvskeeper.daemon.control.cluster import Cluster
 from lvskeeper.daemon.specs.cluster import ClusterSpec
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 NAMES = ("one", "two", "three")
 
@@ -68,7 +68,7 @@ def listens(address: str, port: int) -> bool:
 
 
 async def until_all_answer(cluster: Cluster) -> None:
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(LIMIT):
         while True:
             if all(node.view for node in (await cluster.view()).nodes):
                 return
@@ -212,7 +212,9 @@ async def test_who_has_not_the_token_learns_nothing(files: Path) -> None:
     ) -> tuple[int, bytes, str]:
         context = ssl.create_default_context(cafile=str(files / "one.pem"))
         context.check_hostname = False
-        connection = http.client.HTTPSConnection("127.0.0.1", spec.port, context=context, timeout=9)
+        connection = http.client.HTTPSConnection(
+            "127.0.0.1", spec.port, context=context, timeout=LIMIT
+        )
         try:
             connection.request(method, path, body, {"Authorization": f"Bearer {token}"})
             answer = connection.getresponse()
@@ -258,7 +260,7 @@ async def test_connections_without_a_handshake_are_counted_and_closed(
             task.cancel()
         await asyncio.wait(open_now)
         monkeypatch.setattr("lvskeeper.daemon.control.http_server.HANDSHAKE_LIMIT", 0.1)
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(LIMIT):
             assert await silent() == b"", "it has a time limit, too"
 
 

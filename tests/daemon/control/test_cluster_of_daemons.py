@@ -13,7 +13,7 @@ import pytest
 from support.cluster_nodes import TOKEN, Supervisor, health, make_files, spec_of, state
 from support.http_servers import free_port
 from support.supervised import GOOD, messages, running
-from support.waiting import until
+from support.waiting import LIMIT, until
 
 from lvskeeper.cli.main import main
 from lvskeeper.daemon.control.cluster import Cluster
@@ -23,7 +23,7 @@ from lvskeeper.daemon.supervisor.supervisor import Settings
 from lvskeeper.observe.events.cluster import NodeConfigurationDiffers, NodeHealthDiffers
 from lvskeeper.observe.status.views import DirectorView
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 OWN = os.uname().nodename.partition(".")[0]
 
@@ -158,7 +158,7 @@ async def test_a_reload_changes_the_cluster(tmp_path: Path) -> None:
         other = Cluster(spec, supervisor.ask, supervisor.report, supervisor.send)
         asking = asyncio.create_task(other.run())
         try:
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(LIMIT):
                 while True:
                     if ((await other.view()).nodes[0].view is not None) is answers:
                         return

@@ -7,11 +7,11 @@ from contextlib import asynccontextmanager
 
 import pytest
 from aiohttp import web
-from support.waiting import until
+from support.waiting import LIMIT, until
 
 from lvskeeper.daemon.control.http_server import BoundedHttpServer
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 GET = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"
 
@@ -28,7 +28,7 @@ async def serving(most: int) -> AsyncIterator[tuple[str, int]]:
         listener.setblocking(False)
         task = asyncio.create_task(BoundedHttpServer(most).serve(listener, app))
         try:
-            async with asyncio.timeout(60):
+            async with asyncio.timeout(LIMIT):
                 yield listener.getsockname()
         finally:
             task.cancel()

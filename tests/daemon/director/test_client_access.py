@@ -35,7 +35,7 @@ from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.status.views import DirectorView
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio]
+pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 A, B, C = "192.0.2.10", "192.0.2.11", "192.0.2.77"
 A6, SAME6, B6 = "2001:db8:a::1", "2001:db8:a::2", "2001:db8:b::1"

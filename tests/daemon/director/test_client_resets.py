@@ -21,10 +21,11 @@ from support.fullnat_net import (
     Network,
     run,
 )
+from support.waiting import LIMIT
 
 from lvskeeper.ipvs.dialect import MAINLINE
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.root, pytest.mark.steady_clock(skip=False)]
 
 
 def text(vip: str, server: str, seconds: float) -> str:
@@ -55,7 +56,7 @@ async def served(
                 for _ in range(2):
                     with network.inside(CLIENT):
                         client = socket.socket(family)
-                    client.settimeout(5)
+                    client.settimeout(LIMIT)
                     client.connect((vip, 80))
                     client.sendall(b"who\n")
                     assert client.recv(100)

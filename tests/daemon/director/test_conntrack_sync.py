@@ -27,6 +27,7 @@ from support.sync_pair import (
     Pair,
     Servers,
 )
+from support.waiting import LIMIT
 
 from lvskeeper.daemon.director import conntrack_sync as state_sync
 from lvskeeper.daemon.director.conntrack_sync import ConntrackSync
@@ -52,8 +53,6 @@ pytestmark = [
 ]
 
 PATIENCE: Final = 15.0
-START_TIME: Final = 60.0
-"""Seconds for a daemon to start, or to start a role again, on a busy machine."""
 EACH: Final = 2
 SILENCE: Final = 2.5
 """Seconds after which a peer that says something each second is lost."""
@@ -134,7 +133,7 @@ state_sync {{
 """
 
 
-async def until(condition: Callable[[], object], patience: float = PATIENCE) -> None:
+async def until(condition: Callable[[], object], patience: float = LIMIT) -> None:
     async with asyncio.timeout(patience):
         while not condition():  # noqa: ASYNC110 - of other processes there are no news
             await asyncio.sleep(0.05)
@@ -173,6 +172,7 @@ def run(work: Coroutine[Any, Any, None]) -> None:
     asyncio.run(work)
 
 
+@pytest.mark.steady_clock(skip=False)
 def test_connections_of_all_kinds_survive_a_fail_over_and_the_fail_back(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -421,7 +421,7 @@ def test_a_connection_whose_entry_comes_late_lives_where_its_packets_are_held(
                 switch.close()
             pair.serve_by("b")
             sides["b"].keeper.follow(active=True)
-            alive = [asyncio.create_task(flow.alive(START_TIME)) for flow in flows]
+            alive = [asyncio.create_task(flow.alive(LIMIT)) for flow in flows]
 
             def counted() -> tuple[int, int]:
                 return sides["b"]._held() or (0, 0)
@@ -464,6 +464,7 @@ def test_no_connection_is_missed_where_the_link_loses_packets(pair: Pair) -> Non
     run(work())
 
 
+@pytest.mark.steady_clock(skip=False)
 def test_it_reports_whether_a_fail_over_would_keep_connections(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -568,6 +569,7 @@ def test_a_configuration_without_it_ends_what_an_earlier_director_left(pair: Pai
     run(work())
 
 
+@pytest.mark.steady_clock(skip=False)
 def test_a_missing_program_is_reported_once(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(kernel, "PROGRAM", "no-such-program")
 
@@ -623,25 +625,25 @@ def test_the_daemon_runs_it_and_a_killed_director_takes_it_along(pair: Pair) -> 
         daemon = subprocess.Popen(command, stdout=output, stderr=output)
 
     async def work() -> None:
-        await until(control.process, START_TIME)
+        await until(control.process)
         before = control.process()
-        await until(lambda: log.read_text().count("state_sync_started") == 1, START_TIME)
+        await until(lambda: log.read_text().count("state_sync_started") == 1)
         daemon.send_signal(signal.SIGUSR1)
-        await until(lambda: "state_sync_report" in log.read_text(), START_TIME)
+        await until(lambda: "state_sync_report" in log.read_text())
         shown = [*command[:3], "status", "sync", "--run-dir", str(run_dir)]
         text = (await asyncio.to_thread(subprocess.check_output, shown)).decode()
         assert "State sync (as of" in text
         assert "not configured" not in text
         status = Path("/proc", str(before), "status").read_text()  # noqa: ASYNC240 - in memory
         os.kill(int(status.partition("PPid:")[2].split()[0]), signal.SIGKILL)
-        await until(lambda: log.read_text().count("state_sync_started") == 2, START_TIME)
+        await until(lambda: log.read_text().count("state_sync_started") == 2)
         assert control.process() not in {0, before}
         daemon.terminate()
-        await until(lambda: not control.process(), START_TIME)
-        await until(lambda: daemon.poll() is not None, START_TIME)
+        await until(lambda: not control.process())
+        await until(lambda: daemon.poll() is not None)
 
     try:
         run(work())
     finally:
         daemon.kill()
-        daemon.wait(5)
+        daemon.wait(LIMIT)

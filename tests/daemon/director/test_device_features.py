@@ -20,7 +20,12 @@ from lvskeeper.kernel.toa.director import DirectorPrograms
 from lvskeeper.kernel.toa.fast_path import FastPathPrograms
 from lvskeeper.observe.status.views import DirectorView
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio, NEEDS_PROGRAMS]
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.asyncio,
+    NEEDS_PROGRAMS,
+    pytest.mark.steady_clock(skip=False),
+]
 
 LIPS = "local_address_group lips {\n  10.9.0.1-2 back0\n}\n"
 WEB = "tcp 198.51.100.1:80"

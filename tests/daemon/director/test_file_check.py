@@ -4,6 +4,7 @@ import asyncio
 from pathlib import Path
 
 import pytest
+from support.waiting import LIMIT
 
 from lvskeeper.daemon.director.file_check import FileProber, judge
 from lvskeeper.health.spec import CheckKind, CheckSpec, FileNumber, Phase, ProbeResult
@@ -37,6 +38,7 @@ def test_what_numbers_mean() -> None:
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock
 async def test_a_change_is_reported_at_once_and_the_probe_knows_it(tmp_path: Path) -> None:
     changed: asyncio.Queue[str] = asyncio.Queue()
     reported: list[object] = []
@@ -46,7 +48,7 @@ async def test_a_change_is_reported_at_once_and_the_probe_knows_it(tmp_path: Pat
     prober.follow([check(file)])
     assert await prober.probe(check(file)) == ProbeResult(Phase.DONE, shift=8)
     (tmp_path / "load").write_text("-3\n")
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(LIMIT):
         assert await changed.get() == file.path
     assert await prober.probe(check(file)) == ProbeResult(Phase.DONE, shift=-6)
     assert reported == []
@@ -56,6 +58,7 @@ async def test_a_change_is_reported_at_once_and_the_probe_knows_it(tmp_path: Pat
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock
 async def test_a_probe_sees_a_change_that_causes_no_notification(tmp_path: Path) -> None:
     changed: asyncio.Queue[str] = asyncio.Queue()
     prober = FileProber(changed.put_nowait, lambda _: None)
@@ -70,12 +73,13 @@ async def test_a_probe_sees_a_change_that_causes_no_notification(tmp_path: Path)
     assert await prober.probe(check(file)) == ProbeResult(Phase.DONE, shift=7)
     assert changed.get_nowait() == file.path
     (tmp_path / "site" / "state" / "load").write_text("2\n")
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(LIMIT):
         assert await changed.get() == file.path
     prober.close()
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock
 async def test_a_file_that_cannot_be_watched_is_reported_and_counts_as_0(tmp_path: Path) -> None:
     reported: list[object] = []
     prober = FileProber(lambda _: None, reported.append)

@@ -13,7 +13,7 @@ from support.fullnat_net import empty_namespace, run
 from lvskeeper.daemon.director import firewalls
 from lvskeeper.observe.events import fullnat as events
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio]
+pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock]
 
 NOTICED = 10.0
 """Seconds. The promise to operators."""

@@ -17,10 +17,11 @@ from support.fullnat_net import (
     Network,
     run,
 )
+from support.waiting import LIMIT
 
 from lvskeeper.ipvs.dialect import MAINLINE
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio]
+pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock]
 
 
 @pytest.mark.parametrize(
@@ -43,7 +44,7 @@ async def test_its_repeated_syn_gets_a_local_address(tmp_path, vip, server, lip)
             with client:
                 client.setblocking(False)
                 client.connect_ex((vip, 80))  # the director's loop has not run since the deletion
-                client.settimeout(10)
+                client.settimeout(LIMIT)
                 await asyncio.to_thread(client.sendall, b"who\n")
                 assert client.recv(100).split()[0] == lip.encode()
             assert earlier.ask() == lip

@@ -12,6 +12,7 @@ import pytest
 from support.fullnat_net import empty_namespace, run
 from support.http_servers import answer, blackhole, http, serving, tcp
 from support.replacing import replace
+from support.waiting import LIMIT
 
 from lvskeeper.daemon.director import health_loop as health
 from lvskeeper.daemon.director.health_loop import HealthLoop
@@ -41,7 +42,7 @@ from lvskeeper.health.spec import (
 from lvskeeper.ipvs.types import DestKey
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 ADDRESS = parse_address("192.0.2.1")
 KEY = DestKey(ADDRESS, 80)
@@ -83,7 +84,7 @@ async def running() -> AsyncIterator[tuple[HealthLoop, Effects]]:
 
 
 async def until(condition: Callable[[], object]) -> None:
-    end = time.monotonic() + 10
+    end = time.monotonic() + LIMIT
     while not condition():
         assert time.monotonic() < end, "it did not come about"
         await asyncio.sleep(0.005)

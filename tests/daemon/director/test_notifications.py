@@ -13,7 +13,7 @@ from support.fullnat_net import empty_namespace, run
 from lvskeeper.daemon.ipc.channel import Mail, Stop
 from lvskeeper.ipvs.dialect import MAINLINE
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio]
+pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock]
 
 PORT = PORTS[0]
 RS = f"[127.0.0.1]:tcp:{PORT}"

@@ -15,7 +15,9 @@ import pytest_asyncio
 from support.director_site import PORTS, Site, configuration, listening, site
 from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace, run
+from support.waiting import LIMIT
 
+from lvskeeper.daemon.director import overrides
 from lvskeeper.daemon.director.override_file import OverrideFile
 from lvskeeper.daemon.ipc.requests import GetSnapshot, ListOverrides, Override
 from lvskeeper.ipvs.dialect import MAINLINE
@@ -24,7 +26,7 @@ from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.observe.status.views import DirectorView, OverridesView
 from lvskeeper.units import parse_address
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio]
+pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock]
 
 FILE = configuration(*PORTS)
 VS = "tcp 198.51.100.1:80"
@@ -53,6 +55,19 @@ async def here(kernel: FakeIpvs, tmp_path: Path) -> AsyncIterator[Site]:
     async with listening(*PORTS), site(kernel, tmp_path) as made:
         await made.applied(FILE)
         yield made
+
+
+def record_looks(monkeypatch: pytest.MonkeyPatch) -> list[object]:
+    """Return a list that grows whenever the director asks the kernel what a drain has left."""
+    looks: list[object] = []
+    left = overrides._left
+
+    def recorded(*arguments):
+        looks.append(arguments)
+        return left(*arguments)
+
+    monkeypatch.setattr(overrides, "_left", recorded)
+    return looks
 
 
 async def order(
@@ -130,11 +145,12 @@ async def test_a_deadline_ends_a_drain_whatever_is_left(here: Site) -> None:
 
 
 async def test_no_drain_is_over_because_the_kernel_does_not_answer(
-    here: Site, kernel: FakeIpvs
+    here: Site, kernel: FakeIpvs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await order(here, "drain", 8091)
     kernel.permitted = False
-    await asyncio.sleep(1.2)
+    looks = record_looks(monkeypatch)
+    await here.until(lambda: len(looks) >= 4 or here.named("drain_ended"))
     kernel.permitted = True
     assert not here.named("drain_ended")
     kernel.active[DestKey(LOCAL, 8091)] = kernel.idle = 0
@@ -150,7 +166,8 @@ async def test_templates_of_persistence_delay_a_drain_and_are_reported(
     async with listening(*PORTS), site(kernel, tmp_path) as here:
         await here.applied(configuration(*PORTS, extra="  persistence_timeout 60"))
         await order(here, "drain", 8091)
-        await asyncio.sleep(2.5)
+        looks = record_looks(monkeypatch)
+        await here.until(lambda: len(looks) >= 8 or here.named("drain_ended"))
         assert not here.named("drain_ended")
         seen = msgspec.json.decode((await here.question(GetSnapshot())).body, type=DirectorView)
         override = seen.virtual_servers[0].servers[0].override
@@ -192,7 +209,7 @@ async def test_flows_are_forgotten_once_their_server_has_left_and_hold_no_reload
 
     def forget(*_: object) -> int:
         left.append({key.port for one in kernel.table.values() for key in one.destinations})
-        return done.wait(20)
+        return done.wait(LIMIT)
 
     monkeypatch.setattr(ConntrackClient, "forget", forget)
     text = FILE.replace("protocol TCP", "protocol UDP")

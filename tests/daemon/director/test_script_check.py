@@ -6,7 +6,7 @@ import resource
 import signal
 import sys
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -14,6 +14,8 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 from support.replacing import replace
+from support.steady_clock import loop_delays
+from support.waiting import until
 
 from lvskeeper.daemon.director.health_loop import room_for_probes
 from lvskeeper.daemon.director.script_check import ScriptProber
@@ -27,7 +29,7 @@ from lvskeeper.probes import runner as runner_module
 from lvskeeper.probes.runner import ProbeRunner
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 OOM = Path("/proc/self/oom_score_adj")
 
@@ -46,10 +48,14 @@ def sh(text: str, *, limit: float = 10.0, dynamic: bool = False, user: str = "")
     )
 
 
+def state(pid: int) -> str:
+    return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
+
+
 def alive(pid: int) -> bool:
     """Whether *pid* is a process that has not ended (a zombie has)."""
     try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
+        return state(pid) != "Z"
     except (FileNotFoundError, ProcessLookupError):
         return False
 
@@ -61,14 +67,6 @@ def write_script(path: Path, mode: int) -> None:
 
 def number(path: Path) -> int:
     return int(path.read_text())
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    for _ in range(1000):
-        if condition():
-            return
-        await asyncio.sleep(0.01)
-    pytest.fail("it did not come about")
 
 
 async def until_dead(pid: int) -> None:
@@ -207,10 +205,11 @@ async def test_a_machine_that_stood_still_fails_no_script(
     assert (await prober.probe(sh("exit 0"))).ok
     own = tmp_path / "own"
     task = asyncio.create_task(
-        prober.probe(sh(f"echo $$ > {own}; sleep 0.1; sleep 0.1", limit=0.4))
+        prober.probe(sh(f"echo $$ > {own}; kill -STOP $$; sleep 0.1", limit=0.4))
     )
     pid = await number_in(own)
-    os.killpg(pid, signal.SIGSTOP)
+    await until(lambda: state(pid) == "T")
+    await asyncio.sleep(0.05)  # the host reports the start, and the limit begins
     time.sleep(0.8)  # noqa: ASYNC251 - the loop stands still as well
     os.killpg(pid, signal.SIGCONT)
     assert (await task).phase is Phase.DONE
@@ -275,16 +274,7 @@ async def test_a_host_that_is_not_there_in_time_says_nothing_of_the_server(
 
 async def test_many_scripts_do_not_hold_up_the_loop(prober: ScriptProber) -> None:
     assert (await prober.probe(sh("exit 0"))).ok
-    late = []
-
-    async def look() -> None:
-        while True:
-            start = time.monotonic()
-            await asyncio.sleep(0.005)
-            late.append(time.monotonic() - start - 0.005)
-
-    looking = asyncio.create_task(look())
-    results = await asyncio.gather(*(prober.probe(sh("exit 0")) for _ in range(100)))
-    looking.cancel()
+    async with loop_delays() as late:
+        results = await asyncio.gather(*(prober.probe(sh("exit 0")) for _ in range(100)))
     assert all(result.ok for result in results)
-    assert sorted(late)[len(late) // 2] < 0.02
+    assert late[len(late) // 2] < 0.02

@@ -8,7 +8,6 @@ import asyncio
 import contextlib
 import re
 import socket
-import time
 from collections.abc import AsyncIterator, Iterator
 from ipaddress import ip_address
 from pathlib import Path
@@ -24,7 +23,9 @@ from support.fake_ipvs import FakeIpvs
 from support.flood import Flood, Kind, packets
 from support.fullnat_net import namespace
 from support.speaker import SACK, TIMESTAMPS, WSCALE, Agreed
+from support.steady_clock import unqueued_time
 from support.toa import NEEDS_PROGRAMS
+from support.waiting import LIMIT
 from support.xdp import receiving_xdp
 
 from lvskeeper.daemon.director import service_cookies, xdp_answers
@@ -183,7 +184,7 @@ async def test_a_repeated_syn_of_an_ordinary_connection_gets_no_cookie(
             client.connect_ex((VIP4, 80))
             burst(lab, VIP4)
             lab.client.run(["nft", "delete", "table", "inet", "deaf"])
-            client.settimeout(10)
+            client.settimeout(LIMIT)
             client.sendall(b"GET / HTTP/1.0\r\n\r\n")
             assert ORDINARY.encode() in client.recv(1000)
 
@@ -214,9 +215,9 @@ def answer_to_syn(lab: Laboratory, vip: str, mac: str = "") -> Ether | None:
         wire.bind(("eth0", ETH_P_ALL))
         wire.settimeout(1)
         wire.send(bytes(Ether(src=own["address"], dst=mac or link["address"]) / syn))
-        deadline = time.monotonic() + 0.5
+        deadline = unqueued_time() + 0.5
         with contextlib.suppress(TimeoutError):
-            while time.monotonic() < deadline:
+            while unqueued_time() < deadline:
                 found = Ether(wire.recv(200))
                 if TCP in found and found[TCP].flags == "SA" and found[TCP].dport == syn.sport:
                     return found

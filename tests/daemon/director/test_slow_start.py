@@ -11,7 +11,7 @@ from support.fullnat_net import empty_namespace
 
 from lvskeeper.ipvs.dialect import MAINLINE
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.root, pytest.mark.steady_clock]
 
 
 @pytest.fixture

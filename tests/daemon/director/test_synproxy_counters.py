@@ -1,7 +1,6 @@
 """Counters and floods: by made-up numbers, and by the SYN cookies of this kernel."""
 
 import socket
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from struct import Struct
@@ -10,6 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 from msgspec.structs import replace
 from support.fullnat_net import empty_namespace, run
+from support.waiting import wait_until
 
 from lvskeeper.daemon.director.synproxy_counters import SynproxyCounters
 from lvskeeper.daemon.specs.director import (
@@ -178,10 +178,7 @@ def test_a_real_flood_is_counted_and_reported(flooded: socket.socket) -> None:
 
 
 def wait_for_syns(number: int) -> None:
-    for _ in range(500):
-        if read_counters().get("syn_received", 0) >= number:
-            break
-        time.sleep(0.01)
+    wait_until(lambda: read_counters().get("syn_received", 0) >= number)
     assert read_counters()["syn_received"] == number
 
 

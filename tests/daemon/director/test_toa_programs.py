@@ -59,6 +59,7 @@ def test_the_tables_of_a_configuration(tmp_path: Path) -> None:
 @pytest.mark.usefixtures("namespace")
 @NEEDS_PROGRAMS
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_programs_come_and_go_with_the_keyword_and_outlive_the_director(
     tmp_path: Path,
 ) -> None:
@@ -92,6 +93,7 @@ async def test_programs_come_and_go_with_the_keyword_and_outlive_the_director(
 @pytest.mark.usefixtures("namespace")
 @NEEDS_PROGRAMS
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_programs_that_another_program_removes_come_back(tmp_path: Path) -> None:
     async with listening(PORTS[0]), site(FakeIpvs(MAINLINE), tmp_path) as here:
         await here.applied(text())
@@ -103,6 +105,7 @@ async def test_programs_that_another_program_removes_come_back(tmp_path: Path) -
 @pytest.mark.root
 @pytest.mark.usefixtures("namespace")
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_fullnat_works_without_the_programs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -118,6 +121,7 @@ async def test_fullnat_works_without_the_programs(
 @pytest.mark.root
 @pytest.mark.usefixtures("namespace")
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_fullnat_kernel_needs_no_programs(tmp_path: Path) -> None:
     async with listening(PORTS[0]), site(FakeIpvs(FORK_V3), tmp_path) as here:
         await here.applied(text())

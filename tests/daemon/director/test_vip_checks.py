@@ -14,7 +14,7 @@ from lvskeeper.daemon.ipc.channel import Stop, Stopped
 from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.kernel.system import libbpf
 
-pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
+pytestmark = [pytest.mark.root, NEEDS_PROGRAMS, pytest.mark.steady_clock(skip=False)]
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from lvskeeper.daemon.ipc.channel import Channel
 from lvskeeper.daemon.ipc.pending_requests import MAX_OPEN, PendingRequests
 from lvskeeper.daemon.ipc.requests import GetSnapshot, Request, RequestError, Response
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 LONG = 60.0
 

@@ -13,7 +13,7 @@ import msgspec
 import pytest
 import pytest_asyncio
 from support.paths import ROOT
-from support.waiting import until
+from support.waiting import LIMIT, until
 
 from lvskeeper.daemon.ipc.packets import PacketSocket, packet_pair
 from lvskeeper.daemon.notify.script_queue import MAX_WAITING, ScriptOutcome, ScriptQueue
@@ -23,7 +23,7 @@ from lvskeeper.daemon.scripts.host import Ended, Run, ToRole, Unstarted
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.common import Script
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 
 def sh(text: str) -> Script:
@@ -40,7 +40,7 @@ class Outcomes:
         self._changed.set()
 
     async def wait_for(self, count: int) -> list[ScriptOutcome]:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(LIMIT):
             while len(self.all) < count:
                 self._changed.clear()
                 await self._changed.wait()
@@ -197,13 +197,16 @@ async def test_an_urgent_script_does_not_wait_for_those_that_are_not(
 
 
 async def test_overflow_keeps_the_latest_and_says_so(
-    runner: ScriptQueue, outcomes: Outcomes
+    runner: ScriptQueue, outcomes: Outcomes, tmp_path: Path
 ) -> None:
-    runner.submit("a", [sh("sleep 0.4; echo first")], {})
-    await asyncio.sleep(0.05)
+    began, go = tmp_path / "began", tmp_path / "go"
+    first = f"touch {began}; until [ -e {go} ]; do sleep 0.02; done; echo first"
+    runner.submit("a", [sh(first)], {})
+    await until(began.exists)
     for number in range(2 * MAX_WAITING + 1):
         runner.submit("a", [sh(f"echo {number}")], {})
     runner.submit("a", [sh("echo after")], {})
+    go.touch()
     reported = [(outcome.output, outcome.skipped) for outcome in await outcomes.wait_for(3)]
     assert reported == [("first", 0), (str(2 * MAX_WAITING), 2 * MAX_WAITING), ("after", 0)]
 
@@ -211,7 +214,7 @@ async def test_overflow_keeps_the_latest_and_says_so(
 async def test_timeout_ends_the_whole_group(outcomes: Outcomes, tmp_path: Path) -> None:
     async with queue(outcomes, deadline=1, kill_delay=0.2) as runner:
         pids = tmp_path / "pids"
-        deaf = "trap '' TERM; sleep 60 & echo $! >> {0}; echo $$ >> {0}; wait; sleep 60"
+        deaf = "trap '' TERM; sleep 1000 & echo $! >> {0}; echo $$ >> {0}; wait; sleep 1000"
         runner.submit("a", [sh(f"({deaf.format(pids)}) & echo started; wait")], {})
         runner.submit("a", [sh("echo next")], {})
         late, following = await outcomes.wait_for(2)
@@ -236,7 +239,7 @@ async def test_a_script_may_end_itself_in_the_time_between_term_and_kill(
 async def test_a_background_process_does_not_hold_up_the_queue(
     runner: ScriptQueue, outcomes: Outcomes
 ) -> None:
-    runner.submit("a", [sh("sleep 30 & echo $!")], {})
+    runner.submit("a", [sh("sleep 1000 & echo $!")], {})
     [outcome] = await outcomes.wait_for(1)
     assert outcome.ok
     assert outcome.seconds < 3
@@ -253,6 +256,7 @@ async def test_only_the_end_of_a_long_output_is_kept(
     assert MAX_OUTPUT - 2 <= len(outcome.output) <= MAX_OUTPUT
 
 
+@pytest.mark.steady_clock(off=True)
 async def test_a_flood_of_output_leaves_the_loop_free(outcomes: Outcomes) -> None:
     async with queue(outcomes, deadline=1, kill_delay=0.1) as runner:
         runner.submit("a", [Script(("/usr/bin/yes",))], {})
@@ -265,7 +269,7 @@ async def test_a_flood_of_output_leaves_the_loop_free(outcomes: Outcomes) -> Non
 async def test_close_waits_then_kills_and_drops(outcomes: Outcomes, tmp_path: Path) -> None:
     async with queue(outcomes) as runner:
         runner.submit("quick", [sh("sleep 0.1; echo done")], {})
-        runner.submit("slow", [sh(f"echo $$ > {tmp_path}/pid; exec sleep 60")], {})
+        runner.submit("slow", [sh(f"echo $$ > {tmp_path}/pid; exec sleep 1000")], {})
         runner.submit("slow", [sh("echo never")], {})
         await runner.close(1)
         quick, slow, dropped = outcomes.all
@@ -389,7 +393,7 @@ async def test_a_slow_lookup_of_a_user_delays_no_other_script(
 
     def hang(user: str, _group: str) -> Identity:
         asked.append(user)
-        over.wait(10)
+        over.wait(2 * LIMIT)
         return OURSELVES
 
     monkeypatch.setattr(script_host, "identity", hang)
@@ -402,7 +406,7 @@ async def test_a_slow_lookup_of_a_user_delays_no_other_script(
 
     async def ran(number: int, user: str) -> ToRole:
         role.send(msgspec.json.encode(Run(number, ("/bin/true",), user, "")))
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(LIMIT):
             while True:
                 answer = decoder.decode(await answers.get())
                 if isinstance(answer, Ended | Unstarted):

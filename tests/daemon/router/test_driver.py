@@ -22,7 +22,7 @@ from lvskeeper.vrrp.states import State
 from lvskeeper.vrrp.types import InstanceKey
 from lvskeeper.vrrp.validate import Peer, Received, Rules
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio]
+pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 HERE, PEER = parse_address("127.0.0.1"), parse_address("127.0.0.9")
 INTERVAL = 0.05

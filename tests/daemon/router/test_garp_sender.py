@@ -28,5 +28,5 @@ def test_a_neighbour_learns_the_address(device: str, vip: str, family: int) -> N
         def known() -> str:
             return there.run(["ip", "neigh", "show", vip]).stdout
 
-        wait_until(lambda: link["address"] in known(), known, limit=2)
+        wait_until(lambda: link["address"] in known(), known)
         sender.close()

@@ -3,6 +3,7 @@
 import asyncio
 import errno
 import os
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -34,7 +35,7 @@ from lvskeeper.vrrp.types import InstanceKey
 from lvskeeper.vrrp.validate import Rules
 from lvskeeper.vrrp.virtual_resources import HeldAddress
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio]
+pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 VIP = parse_address("192.0.2.100")
 VMAC = VmacSpec("vrrp.51", mac=bytes.fromhex("00005e000133"))
@@ -105,6 +106,10 @@ class Router:
         monkeypatch.setattr(self.driver.garp_sender, "announce", announced.extend)
         return announced
 
+    def has_announcements_due(self) -> bool:
+        """Return whether some wait for the next turn: an advert that is due comes first."""
+        return self.driver.planner.deadline() <= time.monotonic()
+
     def shows(self, text: str) -> bool:
         return text in self.host.run(["ip", "address", "show", "dev", VMAC.name]).stdout
 
@@ -170,8 +175,9 @@ async def test_a_vmac_that_cannot_be_mended_at_once_is_mended_at_the_next_upkeep
         assert it.shows("192.0.2.100/32")
 
 
+@pytest.mark.parametrize("stall", [0, 2 * INTERVAL], ids=["in time", "an advert is due"])
 async def test_what_cannot_be_held_at_a_take_over_is_held_at_the_next_upkeep(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stall: float
 ) -> None:
     async with router(tmp_path, monkeypatch) as it:
         one = config()
@@ -181,11 +187,14 @@ async def test_what_cannot_be_held_at_a_take_over_is_held_at_the_next_upkeep(
         assert it.broken == []
         assert it.driver.state(one.spec.key) is State.MASTER
         assert not it.shows("192.0.2.100/32")
+        await until(lambda: not it.has_announcements_due())
         it.line.cut = False
         announced = it.record_announcements(monkeypatch)
+        time.sleep(stall)  # noqa: ASYNC251 - this is the stall
         it.guard.upkeep()
         assert it.shows("192.0.2.100/32")
-        assert announced
+        assert announced or it.has_announcements_due()
+        await until(lambda: announced)
 
 
 async def test_an_upkeep_before_the_notification_of_a_take_over_announces_nothing_again(
@@ -197,10 +206,11 @@ async def test_an_upkeep_before_the_notification_of_a_take_over_announces_nothin
         # The kernel reports a new IPv6 address a moment after it has accepted it.
         monkeypatch.setattr(RouteMonitor, "drain", lambda _: [])
         await until(lambda: it.driver.state(one.spec.key) is State.MASTER)
-        await asyncio.sleep(INTERVAL)  # the burst ends
+        await until(lambda: not it.has_announcements_due())
         announced = it.record_announcements(monkeypatch)
         it.guard.upkeep()
         assert announced == []
+        assert not it.has_announcements_due()
 
 
 async def test_an_address_that_a_dhcp_client_renews_moves_nothing(

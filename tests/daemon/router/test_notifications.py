@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from support.hung_directory import PATIENCE, hung
-from support.waiting import until
+from support.hung_directory import hung
+from support.steady_clock import unqueued_time
+from support.waiting import LIMIT, until
 
 from lvskeeper.daemon.notify.script_events import script_events
 from lvskeeper.daemon.notify.script_queue import MAX_WAITING, ScriptOutcome
@@ -27,7 +28,7 @@ from lvskeeper.vrrp.states import State
 from lvskeeper.vrrp.types import InstanceKey
 from lvskeeper.vrrp.validate import Rules
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 
 def sh(text: str) -> Script:
@@ -303,7 +304,7 @@ async def test_a_script_that_hangs_is_killed_and_the_next_event_runs(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     bench = Bench(monkeypatch, deadline=0.3)
-    hang = Notifies(backup=sh("trap '' TERM; sleep 60"), master=sh("echo on"))
+    hang = Notifies(backup=sh("trap '' TERM; sleep 1000"), master=sh("echo on"))
     bench.notifier.entered("INSTANCE", "VI_1", State.BACKUP, 100, hang)
     bench.notifier.entered("INSTANCE", "VI_1", State.MASTER, 100, hang)
     first, second = await bench.ran(2)
@@ -321,7 +322,7 @@ async def test_close_lets_stop_scripts_run(bench: Bench) -> None:
 
 async def test_close_drops_what_does_not_fit_and_reports_it(bench: Bench, tmp_path: Path) -> None:
     began = tmp_path / "began"
-    hang = sh(f"touch {began}; exec sleep 60")
+    hang = sh(f"touch {began}; exec sleep 1000")
     slow = Notifies(master=hang, stop=sh("echo stop"), any=Script(("/bin/echo",)))
     bench.notifier.entered("INSTANCE", "VI_1", State.MASTER, 100, slow)
     bench.notifier.stopped("INSTANCE", "VI_1", 100, slow)
@@ -433,17 +434,17 @@ async def test_nothing_waits_for_a_directory_service_that_hangs(
     async with hung("/etc/passwd", directory, HUNG, str(pipe)) as process:
         assert process.stdin
         assert process.stdout
-        assert await asyncio.wait_for(process.stdout.readline(), PATIENCE) == b"it goes on\n"
+        assert await asyncio.wait_for(process.stdout.readline(), LIMIT) == b"it goes on\n"
         assert (mode(pipe), owner(pipe)) == ("prw-------", (0, 0))
         if answered:
             # The system library reads no users from a pipe: there is none of that name.
             os.close(os.open(directory, os.O_WRONLY))
             reported = b"nothing yet"
             while b"owner cannot be set" not in reported:
-                reported = await asyncio.wait_for(process.stdout.readline(), PATIENCE)
+                reported = await asyncio.wait_for(process.stdout.readline(), LIMIT)
                 assert reported
         process.stdin.close()
-        assert await asyncio.wait_for(process.wait(), PATIENCE) == 0
+        assert await asyncio.wait_for(process.wait(), LIMIT) == 0
         assert not there(pipe)
 
 
@@ -484,12 +485,12 @@ async def test_a_full_pipe_drops_lines_is_reported_once_and_ends_with_the_curren
     notifier = bench.notifier
     notifier.configure(fifos(Fifo(str(pipe))))
     lines = 6000
-    start = time.monotonic()
+    start = unqueued_time()
     for number in range(lines):
         state = State.BACKUP if number % 2 else State.MASTER
         notifier.entered("INSTANCE", f"VI_{number % 3}", state, number % 255, Notifies())
     notifier.lower_heard("VI_0", 255, Notifies())
-    assert time.monotonic() - start < 2
+    assert unqueued_time() - start < 2
     assert bench.problems == [
         f"FIFO {pipe} is full because no program reads it; events are dropped"
     ]
@@ -513,6 +514,7 @@ async def test_a_full_pipe_drops_lines_is_reported_once_and_ends_with_the_curren
     ear.close()
 
 
+@pytest.mark.steady_clock(off=True)
 async def test_a_full_pipe_that_goes_costs_nothing(bench: Bench, pipe: Path) -> None:
     bench.notifier.configure(fifos(Fifo(str(pipe))))
     for number in range(5000):
@@ -654,7 +656,7 @@ async def test_a_reader_that_cannot_start_says_why(
 async def test_a_deaf_reader_is_killed_with_all_that_it_started(
     bench: Bench, pipe: Path, tmp_path: Path
 ) -> None:
-    deaf = "trap '' TERM; echo $$ >> {0}/pids; sleep 60 & echo $! >> {0}/pids; wait; sleep 60"
+    deaf = "trap '' TERM; echo $$ >> {0}/pids; sleep 1000 & echo $! >> {0}/pids; wait; sleep 1000"
     bench.notifier.configure(fifos(Fifo(str(pipe), reader=reader(tmp_path, deaf))))
     await until(lambda: len(pids(tmp_path)) == 2)
     start = time.monotonic()
@@ -684,7 +686,7 @@ async def test_another_reader_starts_after_the_last_one_has_ended(
 async def test_a_reader_is_killed_by_a_broken_pipe_as_programs_usually_are(
     bench: Bench, pipe: Path, tmp_path: Path
 ) -> None:
-    ignored = "grep SigIgn /proc/self/status >> {0}/heard; exec sleep 60"
+    ignored = "grep SigIgn /proc/self/status >> {0}/heard; exec sleep 1000"
     bench.notifier.configure(fifos(Fifo(str(pipe), reader=reader(tmp_path, ignored))))
     await until(lambda: received(tmp_path))
     mask = int(received(tmp_path)[0].split()[1], 16)
@@ -698,7 +700,7 @@ async def test_a_reader_runs_as_its_user(bench: Bench, pipe: Path, tmp_path: Pat
     log.touch()
     log.chmod(0o666)
     open_to_others(tmp_path)
-    script = Script(reader(tmp_path, "id -un >> {0}/heard; exec sleep 60").argv, "nobody")
+    script = Script(reader(tmp_path, "id -un >> {0}/heard; exec sleep 1000").argv, "nobody")
     bench.notifier.configure(fifos(Fifo(str(pipe), reader=script)))
     await until(lambda: received(tmp_path) == ["nobody"])
 
@@ -737,7 +739,7 @@ from lvskeeper.daemon.specs.common import Fifo, Script
 from lvskeeper.daemon.specs.router import RouterSpec
 
 async def main():
-    script = Script(("/bin/sh", "-c", "echo $$ >> {tmp_path}/pids; exec sleep 60"))
+    script = Script(("/bin/sh", "-c", "echo $$ >> {tmp_path}/pids; exec sleep 1000"))
     fifo = Fifo({str(pipe)!r}, reader=script)
     VrrpNotifier(print, print, ScriptRunner()).configure(RouterSpec(fifos=(fifo,)))
     await asyncio.sleep(60)

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 from support.fullnat_net import empty_namespace, run
-from support.waiting import until
+from support.waiting import LIMIT, until
 
 from lvskeeper.daemon.ipc.channel import (
     Applied,
@@ -40,7 +40,7 @@ from lvskeeper.vrrp.types import InstanceKey
 from lvskeeper.vrrp.validate import Peer, Rules
 from lvskeeper.vrrp.virtual_resources import HeldAddress
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio]
+pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 HERE, PEER = parse_address("127.0.0.1"), parse_address("127.0.0.9")
 
@@ -69,7 +69,7 @@ class Boss:
 
     async def receive(self, last: FromRole) -> list[FromRole]:
         received: list[FromRole] = []
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(LIMIT):
             while last not in received:
                 message = await self._channel.receive(self._decoder)
                 assert message is not None
@@ -105,7 +105,7 @@ async def role(run_dir: Path) -> AsyncIterator[Boss]:
         yield boss
         await boss.stop()
     finally:
-        await asyncio.wait({task}, timeout=10)
+        await asyncio.wait({task}, timeout=LIMIT)
         for channel in channels:
             channel.close()
         assert task.done()
@@ -117,8 +117,8 @@ async def test_a_reload_sends_the_state_of_the_newly_followed_instance(
     instances = (config(1), config(2))
     async with role(tmp_path) as boss:
         await boss.apply(1, RouterSpec(instances=instances))
-        await asyncio.wait_for(boss.masters.acquire(), 10)
-        await asyncio.wait_for(boss.masters.acquire(), 10)
+        await asyncio.wait_for(boss.masters.acquire(), LIMIT)
+        await asyncio.wait_for(boss.masters.acquire(), LIMIT)
         received = await boss.apply(2, RouterSpec(instances=instances, sync_instance="VI_2"))
         reported = SyncRole(master=True)
         assert reported in received or reported in await boss.receive(reported)
@@ -137,7 +137,7 @@ async def test_packets_are_held_from_a_take_over_on_and_not_when_an_address_come
         run("nft -f -", data=render(ruleset))
         async with role(tmp_path) as boss:
             await boss.apply(1, RouterSpec(instances=(config(1, vip),), hold=seconds))
-            await asyncio.wait_for(boss.masters.acquire(), 10)
+            await asyncio.wait_for(boss.masters.acquire(), LIMIT)
             assert held() == (2 if seconds else 0)
             run("nft flush set inet lvskeeper hold; ip addr del 198.51.100.9/32 dev lo")
             await until(lambda: "198.51.100.9" in run("ip addr"))
@@ -193,7 +193,7 @@ async def test_reloads_do_not_put_off_the_first_start_again_and_again(tmp_path: 
     spec = RouterSpec(instances=(config(1),), startup_delay=0.5)
     with empty_namespace():
         run("ip link set lo up")
-        async with role(tmp_path) as boss, asyncio.timeout(10):
+        async with role(tmp_path) as boss, asyncio.timeout(LIMIT):
             generation = 0
             while boss.masters.locked():
                 generation += 1
@@ -222,7 +222,7 @@ async def test_a_heartbeat_in_the_very_turn_of_the_timeout_prevents_the_fault(
         run("ip link set lo up")
         async with role(tmp_path) as boss:
             await boss.apply(1, RouterSpec(instances=(config(1),), director_timeout=60.0))
-            await asyncio.wait_for(boss.masters.acquire(), 10)
+            await asyncio.wait_for(boss.masters.acquire(), LIMIT)
             now = asyncio.get_running_loop().time()
             boss.role.on_tick(now + 61)
             boss.role.on_tick(now + 62)
@@ -248,14 +248,14 @@ async def test_a_reload_does_with_addresses_what_the_plan_says(tmp_path: Path) -
         run("ip link set lo up")
         async with role(tmp_path) as boss:
             await boss.apply(1, steps[0])
-            await asyncio.wait_for(boss.masters.acquire(), 10)
+            await asyncio.wait_for(boss.masters.acquire(), LIMIT)
             await until(lambda: here() == {"198.51.100.1/32", "198.51.100.2/32"})
             for number, (old, new) in enumerate(pairwise(steps), 2):
                 reported, before = compare_router(old, new), here()
                 joins = [one for one in reported if " is added" in one.what]
                 await boss.apply(number, new)
                 for _ in joins:
-                    await asyncio.wait_for(boss.masters.acquire(), 10)
+                    await asyncio.wait_for(boss.masters.acquire(), LIMIT)
                 wanted = {str(one).split()[0] for one in new.static_addresses}
                 wanted |= {
                     str(one).split()[0] for config in new.instances for one in config.addresses

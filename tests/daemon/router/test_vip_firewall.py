@@ -23,7 +23,7 @@ from lvskeeper.vrrp.types import InstanceKey
 from lvskeeper.vrrp.validate import Rules
 from lvskeeper.vrrp.virtual_resources import HeldAddress
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio]
+pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 KEY: Final = InstanceKey("lo", 4, 1)
 VIP: Final = HeldAddress(parse_address("192.0.2.100"), 32, "lo")

@@ -3,8 +3,9 @@ import os
 import signal
 import socket
 import subprocess
-import time
 from pathlib import Path
+
+from support.waiting import wait_until
 
 from lvskeeper.daemon.runtime.fork import abort_on_unhandled_error, describe_status, fork_child
 
@@ -100,13 +101,14 @@ def test_programs_of_a_child_can_be_stopped_by_signals() -> None:
 
 def test_a_child_that_is_to_die_with_its_parent_does() -> None:
     def parent(sock: socket.socket) -> int:
-        def hangs(_sock: socket.socket) -> int:
-            time.sleep(60)
+        def hangs(own: socket.socket) -> int:
+            own.sendall(b"runs")
+            signal.pause()
             return 0
 
         grandchild = fork_child("hangs", hangs, die_with_parent=True)
         sock.sendall(str(grandchild.pid).encode())
-        time.sleep(0.2)
+        grandchild.sock.recv(100)
         return 0
 
     child = fork_child("parent", parent)
@@ -115,11 +117,7 @@ def test_a_child_that_is_to_die_with_its_parent_does() -> None:
     child.sock.close()
     child.release()
 
-    for _ in range(200):
-        if not _runs(grandchild):
-            break
-        time.sleep(0.01)
-    assert not _runs(grandchild)
+    wait_until(lambda: not _runs(grandchild))
 
 
 def _runs(pid: int) -> bool:

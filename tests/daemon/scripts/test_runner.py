@@ -24,7 +24,7 @@ from lvskeeper.daemon.specs.common import Script
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.system.capabilities import NAMES
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
 
 @pytest_asyncio.fixture
@@ -62,7 +62,7 @@ async def test_what_a_script_leaves_in_the_background_is_killed_if_it_must_run_a
     runner: ScriptRunner,
 ) -> None:
     result = await runner.run(
-        sh("sleep 60 >/dev/null 2>&1 & echo $!"), 30, options=RunOptions(alone=True)
+        sh("sleep 1000 >/dev/null 2>&1 & echo $!"), 30, options=RunOptions(alone=True)
     )
 
     def gone() -> bool:
@@ -87,7 +87,7 @@ async def test_a_close_ends_what_runs_and_starts_no_other_host(
     runner: ScriptRunner, tmp_path: Path
 ) -> None:
     began = tmp_path / "began"
-    running = asyncio.create_task(runner.run(sh(f"touch {began}; exec sleep 60"), None))
+    running = asyncio.create_task(runner.run(sh(f"touch {began}; exec sleep 1000"), None))
     await until(began.exists)
     await runner.close()
     result = await running

@@ -11,7 +11,7 @@ from lvskeeper.daemon.specs.common import Namespaces
 from lvskeeper.daemon.supervisor import config_loader
 from lvskeeper.daemon.supervisor.config_loader import ConfigLoader
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 SITE = """
 virtual_server 192.0.2.1 80 {
@@ -80,7 +80,7 @@ async def test_the_process_ends_after_a_while(file: Path, monkeypatch: pytest.Mo
     monkeypatch.setattr(config_loader, "STAY", 0.0)
     loader = ConfigLoader(file)
     await loader.load(HERE)
-    await until(lambda: not loaders(), 60)
+    await until(lambda: not loaders())
     assert not (await loader.load(HERE)).errors
     await loader.close()
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import pytest
 from support.supervised import GOOD, running
+from support.waiting import LIMIT
 
 from lvskeeper.daemon.ipc.requests import RequestError, Response
 from lvskeeper.daemon.supervisor import flight_recorder as room
@@ -19,7 +20,7 @@ from lvskeeper.observe.status.recording import RouterFlight, read_flight
 if TYPE_CHECKING:
     from lvskeeper.observe.events.event import Event
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 
 @pytest.fixture(autouse=True)
@@ -56,7 +57,7 @@ class Bench:
         self.came.set()
 
     async def file(self) -> Path:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(LIMIT):
             await self.came.wait()
         (found,) = self.folder.glob("*.gz")
         return found
@@ -121,7 +122,7 @@ async def test_a_full_disk_is_reported(tmp_path: Path) -> None:
     bench = Bench(tmp_path)
     bench.folder.touch()  # no directory
     bench.happen("quorum_lost")
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(LIMIT):
         await bench.came.wait()
     assert [event.NAME for event in bench.reported] == ["upkeep_failed"]
 

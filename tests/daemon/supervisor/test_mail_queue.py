@@ -9,13 +9,15 @@ from email.policy import default
 import pytest
 import pytest_asyncio
 from aiosmtpd.smtp import SMTP, Envelope, Session
+from support.steady_clock import real_time
+from support.waiting import LIMIT
 
 from lvskeeper.daemon.notify.vrrp_text import alert
 from lvskeeper.daemon.specs.common import MailSpec
 from lvskeeper.daemon.supervisor.mail_queue import MailQueue
 from lvskeeper.vrrp.states import State
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 
 class Results:
@@ -28,7 +30,7 @@ class Results:
         self._changed.set()
 
     async def wait_for(self, count: int) -> list[tuple[bool, str]]:
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(LIMIT):
             while len(self.all) < count:
                 self._changed.clear()
                 await self._changed.wait()
@@ -310,11 +312,12 @@ async def test_a_server_that_says_nothing_is_left_after_the_timeout(results: Res
     async with serve(Silent) as port:
         spec = MailSpec("127.0.0.1", port, timeout=1.0, recipients=("a@there.test",))
         queue.put(spec, "mail", "text")
-        start = time.monotonic()
+        start, real_start = time.monotonic(), real_time()
         [(ok, detail)] = await results.wait_for(1)
     assert not ok
     assert "timed out" in detail
-    assert 0.9 < time.monotonic() - start < 5
+    assert real_time() - real_start > 0.9, "the child has the real clock"
+    assert time.monotonic() - start < 5
 
 
 async def test_a_child_that_goes_on_beyond_the_deadline_is_killed(results: Results) -> None:
@@ -381,7 +384,7 @@ async def test_without_a_server_or_recipients_nothing_is_sent(
 
 async def test_the_loop_turns_while_a_server_hangs(results: Results) -> None:
     queue = MailQueue(results, slack=0.5, pauses=(), deferrals=())
-    async with serve(Silent) as port:
+    async with serve(Dripping) as port:
         spec = MailSpec("127.0.0.1", port, timeout=1.0, recipients=("a@there.test",))
         queue.put(spec, "mail", "text")
         turns = 0

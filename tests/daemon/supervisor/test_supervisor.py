@@ -12,12 +12,13 @@ from pathlib import Path
 import msgspec
 import pytest
 from support.supervised import GOOD, messages, running
-from support.waiting import until
+from support.waiting import LIMIT, until
 
 from lvskeeper.cli.main import main
 from lvskeeper.daemon.ipc.channel import Applied, Apply, Failed, Heartbeat, Stop, Stopped, encode
 from lvskeeper.daemon.ipc.requests import GetSnapshot, Request, Response
 from lvskeeper.daemon.specs.role_name import RoleName
+from lvskeeper.daemon.supervisor.role_manager import STOP_LIMIT
 from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.text import render_daemon
@@ -37,6 +38,7 @@ def leaves_something(sock: socket.socket) -> int:
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_start_and_stop(tmp_path: Path) -> None:
     async with running(tmp_path, GOOD) as daemon:
         await daemon.until("daemon_ready")
@@ -51,6 +53,7 @@ async def test_start_and_stop(tmp_path: Path) -> None:
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_stop_waits_until_the_routers_know_or_for_a_second_signal(tmp_path: Path) -> None:
     announced = GOOD.replace("protocol TCP", "announce\nprotocol TCP")
     quick = "global_defs {\nannounce_stop_delay 0.01\n}\n"
@@ -67,7 +70,7 @@ async def test_a_stop_waits_until_the_routers_know_or_for_a_second_signal(tmp_pa
         assert not daemon.named("daemon_stopped")
         os.kill(os.getpid(), signal.SIGTERM)
         assert daemon.task is not None
-        assert await asyncio.wait_for(daemon.task, 20) is ExitStatus.OK
+        assert await asyncio.wait_for(daemon.task, STOP_LIMIT) is ExitStatus.OK
     kept = "global_defs {\nlvs_keep_on_stop\n}\n"
     async with running(tmp_path, kept + announced) as daemon:
         await daemon.until("daemon_ready")
@@ -75,6 +78,7 @@ async def test_a_stop_waits_until_the_routers_know_or_for_a_second_signal(tmp_pa
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_scripts_run_before_the_start_and_after_the_stop(tmp_path: Path) -> None:
     log = tmp_path / "log"
     scripts = (
@@ -92,6 +96,7 @@ async def test_scripts_run_before_the_start_and_after_the_stop(tmp_path: Path) -
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_start_does_not_wait_for_a_script_without_end(tmp_path: Path) -> None:
     endless = 'global_defs {\nstartup_script "/bin/sleep 99"\nstartup_script_timeout 1\n}\n'
     async with running(tmp_path, endless + GOOD) as daemon:
@@ -100,16 +105,18 @@ async def test_a_start_does_not_wait_for_a_script_without_end(tmp_path: Path) ->
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_broken_file_ends_the_start_with_its_places(tmp_path: Path) -> None:
     async with running(tmp_path, GOOD.replace("lb_algo rr", "lb_algo fastest")) as daemon:
         assert daemon.task is not None
-        assert await asyncio.wait_for(daemon.task, 20) is ExitStatus.CONFIG
+        assert await asyncio.wait_for(daemon.task, LIMIT) is ExitStatus.CONFIG
     assert len(daemon.named("configuration_refused")) == 1
     assert "lvskeeper.conf:4:" in daemon.report.getvalue()
     assert not (tmp_path / "applied").exists()
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_broken_file_at_reload_never_reaches_the_director(tmp_path: Path) -> None:
     async with running(tmp_path, GOOD) as daemon:
         await daemon.until("daemon_ready")
@@ -124,15 +131,17 @@ async def test_a_broken_file_at_reload_never_reaches_the_director(tmp_path: Path
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_an_empty_file_ends_the_start(tmp_path: Path) -> None:
     async with running(tmp_path, "# nothing\n") as daemon:
         assert daemon.task is not None
-        assert await asyncio.wait_for(daemon.task, 20) is ExitStatus.CONFIG
+        assert await asyncio.wait_for(daemon.task, LIMIT) is ExitStatus.CONFIG
     assert "--allow-empty" in daemon.report.getvalue()
     assert not (tmp_path / "applied").exists()
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_file_that_is_truncated_at_reload_takes_nothing_away(tmp_path: Path) -> None:
     async with running(tmp_path, GOOD) as daemon:
         await daemon.until("daemon_ready")
@@ -144,6 +153,7 @@ async def test_a_file_that_is_truncated_at_reload_takes_nothing_away(tmp_path: P
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_reload_without_the_included_services_takes_nothing_away(tmp_path: Path) -> None:
     folder = tmp_path / "conf.d"
     folder.mkdir()
@@ -164,6 +174,7 @@ async def test_a_reload_without_the_included_services_takes_nothing_away(tmp_pat
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_an_empty_file_is_taken_where_it_is_allowed(tmp_path: Path) -> None:
     async with running(tmp_path, GOOD, allow_empty=True) as daemon:
         await daemon.until("daemon_ready")
@@ -174,6 +185,7 @@ async def test_an_empty_file_is_taken_where_it_is_allowed(tmp_path: Path) -> Non
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_killed_director_is_started_again_with_the_same_configuration(
     tmp_path: Path,
 ) -> None:
@@ -182,16 +194,14 @@ async def test_a_killed_director_is_started_again_with_the_same_configuration(
         pid = int((tmp_path / "applied").read_text().split()[0])
         os.kill(pid, signal.SIGKILL)
         died = await daemon.until("role_died")
-        for _ in range(2000):
-            if (tmp_path / "applied").read_text().count("\n") == 2:
-                break
-            await asyncio.sleep(0.01)
+        await until(lambda: (tmp_path / "applied").read_text().count("\n") == 2)
         again = int((tmp_path / "applied").read_text().split()[2])
     assert "SIGKILL" in str(died)
     assert again != pid
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_director_that_cannot_apply_ends_the_start_with_its_status(tmp_path: Path) -> None:
     def main(sock: socket.socket) -> int:
         while found := messages(sock):
@@ -213,11 +223,12 @@ async def test_a_director_that_cannot_apply_ends_the_start_with_its_status(tmp_p
 
     async with running(tmp_path, GOOD, main) as daemon:
         assert daemon.task is not None
-        assert await asyncio.wait_for(daemon.task, 20) is ExitStatus.UNSUPPORTED
+        assert await asyncio.wait_for(daemon.task, LIMIT) is ExitStatus.UNSUPPORTED
     assert "modprobe ip_vs" in str(daemon.named("apply_failed")[0])
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_the_start_waits_for_a_module_that_still_loads(tmp_path: Path) -> None:
     loaded = tmp_path / "module"
 
@@ -244,6 +255,7 @@ async def test_the_start_waits_for_a_module_that_still_loads(tmp_path: Path) -> 
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_second_daemon_is_refused_and_names_the_first(tmp_path: Path) -> None:
     async with running(tmp_path, GOOD) as daemon:
         await daemon.until("daemon_ready")
@@ -258,6 +270,7 @@ async def test_a_second_daemon_is_refused_and_names_the_first(tmp_path: Path) ->
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_stop_during_the_start_is_heeded_at_once(tmp_path: Path) -> None:
     def never_answers(sock: socket.socket) -> int:
         sock.sendall(encode(Heartbeat()))
@@ -269,16 +282,14 @@ async def test_a_stop_during_the_start_is_heeded_at_once(tmp_path: Path) -> None
         return 0
 
     async with running(tmp_path, GOOD, never_answers) as daemon:
-        for _ in range(2000):
-            if (tmp_path / "Apply").exists():
-                break
-            await asyncio.sleep(0.01)
+        await until((tmp_path / "Apply").exists)
     assert daemon.task is not None
     assert daemon.task.result() is ExitStatus.OK
     assert (tmp_path / "Stop").exists()
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_reload_that_fails_half_way_brings_the_old_configuration_back(
     tmp_path: Path,
 ) -> None:
@@ -311,6 +322,7 @@ async def test_a_reload_that_fails_half_way_brings_the_old_configuration_back(
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_role_that_dies_as_it_gets_its_old_configuration_back_has_it_in_its_next_life(
     tmp_path: Path,
 ) -> None:
@@ -348,6 +360,7 @@ async def test_a_role_that_dies_as_it_gets_its_old_configuration_back_has_it_in_
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_router_that_never_had_a_configuration_is_not_started_again(
     tmp_path: Path,
 ) -> None:
@@ -382,6 +395,7 @@ async def test_a_router_that_never_had_a_configuration_is_not_started_again(
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_role_that_does_not_beat_is_killed_and_replaced(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -396,6 +410,7 @@ async def test_a_role_that_does_not_beat_is_killed_and_replaced(
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_no_role_is_killed_because_the_supervisor_stood_still(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -431,6 +446,7 @@ async def test_no_role_is_killed_because_the_supervisor_stood_still(
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_what_a_stop_leaves_behind_is_reported_by_event_and_status(tmp_path: Path) -> None:
     async with running(tmp_path, GOOD, leaves_something) as daemon:
         await daemon.until("daemon_ready")
@@ -440,6 +456,7 @@ async def test_what_a_stop_leaves_behind_is_reported_by_event_and_status(tmp_pat
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_the_leftovers_of_a_role_that_a_reload_ends_are_reported(tmp_path: Path) -> None:
     vrrp = "vrrp_instance one {\n interface lo\n virtual_router_id 1\n}\n"
     async with running(tmp_path, GOOD + vrrp, leaves_something) as daemon:
@@ -451,6 +468,7 @@ async def test_the_leftovers_of_a_role_that_a_reload_ends_are_reported(tmp_path:
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_machine_that_starts_no_process_ends_neither_the_daemon_nor_its_signals(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -472,6 +490,7 @@ async def test_a_machine_that_starts_no_process_ends_neither_the_daemon_nor_its_
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_director_without_work_ends_until_a_reload_brings_some(tmp_path: Path) -> None:
     def main(sock: socket.socket) -> int:
         sock.sendall(encode(Heartbeat()))
@@ -515,6 +534,7 @@ async def test_a_director_without_work_ends_until_a_reload_brings_some(tmp_path:
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 @pytest.mark.parametrize("refused", [b'"virtual_servers"', b'"two"'], ids=["director", "router"])
 async def test_a_failed_reload_takes_new_work_from_a_director_that_had_none(
     tmp_path: Path, refused: bytes
@@ -553,6 +573,7 @@ async def test_a_failed_reload_takes_new_work_from_a_director_that_had_none(
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 @pytest.mark.parametrize("had_bfd", [False, True])
 async def test_a_failed_reload_leaves_bfd_as_it_was(tmp_path: Path, had_bfd: bool) -> None:
     def main(sock: socket.socket) -> int:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from support.supervised import GOOD, running
+from support.waiting import LIMIT
 
 from lvskeeper.daemon.ipc.channel import Applied, Heartbeat
 from lvskeeper.daemon.specs.role_name import RoleName
@@ -51,7 +52,7 @@ class Systemd:
         raise AssertionError("it has room for everything")
 
     async def until(self, text: str, count: int = 1) -> str:
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(LIMIT):
             while True:
                 found = [message for message in self.notifications() if text in message.split("\n")]
                 if len(found) >= count:
@@ -77,6 +78,7 @@ def test_nothing_is_sent_without_a_socket_of_systemd() -> None:
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_each_message_is_one_datagram(systemd: Systemd) -> None:
     notifier = SystemdNotifier(systemd.environment())
     before = time.clock_gettime_ns(time.CLOCK_MONOTONIC) // 1000
@@ -102,6 +104,7 @@ async def test_each_message_is_one_datagram(systemd: Systemd) -> None:
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_an_abstract_socket_will_do() -> None:
     name = f"lvskeeper-test-{os.getpid()}"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as other:
@@ -109,12 +112,13 @@ async def test_an_abstract_socket_will_do() -> None:
         other.setblocking(False)
         notifier = SystemdNotifier({"NOTIFY_SOCKET": f"@{name}"})
         notifier.alive()
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(LIMIT):
             assert await asyncio.get_running_loop().sock_recv(other, 100) == b"WATCHDOG=1"
         notifier.close()
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_busy_systemd_gets_every_message_later(systemd: Systemd) -> None:
     others = systemd.fill()
     notifier = SystemdNotifier(systemd.environment())
@@ -133,6 +137,7 @@ async def test_a_busy_systemd_gets_every_message_later(systemd: Systemd) -> None
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_restarted_systemd_is_found_again(systemd: Systemd) -> None:
     notifier = SystemdNotifier(systemd.environment())
     notifier.ready("well")
@@ -182,6 +187,7 @@ def test_a_role_without_any_heartbeat_counts_from_the_first_question() -> None:
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_the_watchdog_is_fed_only_while_all_roles_make_progress(systemd: Systemd) -> None:
     now = 0.0
     notifier = SystemdNotifier(systemd.environment(WATCHDOG_USEC="20000000"))
@@ -200,6 +206,7 @@ async def test_the_watchdog_is_fed_only_while_all_roles_make_progress(systemd: S
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_the_status_line_has_the_numbers(systemd: Systemd) -> None:
     standing = SystemdStatus(SystemdNotifier(systemd.environment()))
     standing.on_ready(Applied(1, virtual_servers=1, real_servers=4, instances=2))
@@ -219,6 +226,7 @@ async def test_the_status_line_has_the_numbers(systemd: Systemd) -> None:
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_the_supervisor_reports_its_whole_life(
     tmp_path: Path, systemd: Systemd, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -242,6 +250,7 @@ async def test_the_supervisor_reports_its_whole_life(
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(skip=False)
 async def test_a_refused_configuration_is_never_ready(
     tmp_path: Path, systemd: Systemd, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -12,6 +12,8 @@ from typing import TypeVar
 import pytest
 import pytest_asyncio
 from support.paths import ROOT, TESTS
+from support.steady_clock import loop_delays
+from support.waiting import LIMIT, until
 
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.daemon.specs.router import (
@@ -40,7 +42,7 @@ from lvskeeper.daemon.tracking.trackers import Tracking
 from lvskeeper.vrrp.trackers import ProcessSpec, ScriptSpec
 from lvskeeper.vrrp.tracking import FAILED, UNKNOWN, WELL, Status, TrackId, TrackKind
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 News = TypeVar("News")
 FAST = ScriptSpec(interval=0.1, timeout=5)
@@ -71,7 +73,8 @@ class World:
     def of(self, kind: type[News]) -> list[News]:
         return [news for news in self.news if isinstance(news, kind)]
 
-    async def until(self, condition: Callable[[], object], seconds: float = 10) -> None:
+    async def until(self, condition: Callable[[], object], seconds: float = LIMIT) -> None:
+        """Wait for *condition*; *seconds* on the steady clock are a claim of the test."""
         deadline = time.monotonic() + seconds
         while not condition():
             assert time.monotonic() < deadline, (self.news, self.changes)
@@ -93,29 +96,16 @@ def lines(path: Path) -> list[str]:
     return path.read_text().split() if path.exists() else []
 
 
+def state(pid: int) -> str:
+    return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
+
+
 def alive(pid: int) -> bool:
     """Whether *pid* is a process that has not ended (a zombie has)."""
     try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
+        return state(pid) != "Z"
     except (FileNotFoundError, ProcessLookupError):
         return False
-
-
-@asynccontextmanager
-async def lag() -> AsyncIterator[list[float]]:
-    """Collect how late the loop wakes up, in seconds."""
-    late: list[float] = []
-
-    async def watch() -> None:
-        loop = asyncio.get_running_loop()
-        while True:
-            due = loop.time() + 0.005
-            await asyncio.sleep(0.005)
-            late.append(loop.time() - due)
-
-    task = asyncio.create_task(watch())
-    yield late
-    task.cancel()
 
 
 # --- scripts
@@ -183,7 +173,7 @@ async def test_a_script_over_its_time_that_ignores_sigterm_is_killed(
     world: World, tmp_path: Path
 ) -> None:
     pids = tmp_path / "pids"
-    deaf = f"trap '' TERM; echo $$ >> {pids}; sleep 60 & echo $! >> {pids}; wait; sleep 60"
+    deaf = f"trap '' TERM; echo $$ >> {pids}; sleep 1000 & echo $! >> {pids}; wait; sleep 1000"
     await world.trackers.replace([sh(deaf, ScriptSpec(interval=30, timeout=0.5))], [], [])
     await world.until(lambda: world.script() == FAILED)
     [turned] = world.of(ScriptTurned)
@@ -200,12 +190,12 @@ async def test_a_script_over_its_time_that_ignores_sigterm_is_killed(
 async def test_a_machine_that_stood_still_fails_no_script(world: World, tmp_path: Path) -> None:
     own = tmp_path / "own"
     spec = ScriptSpec(interval=60, timeout=0.4)
-    await world.trackers.replace([sh(f"echo $$ > {own}; sleep 0.1; sleep 0.1", spec)], [], [])
-    await world.until(lambda: lines(own))
-    group = int(lines(own)[0])
-    os.killpg(group, signal.SIGSTOP)
+    script = sh(f"echo $$ > {own}; kill -STOP $$; sleep 0.1", spec)
+    await world.trackers.replace([script], [], [])
+    await world.until(lambda: lines(own) and state(int(lines(own)[0])) == "T")
+    await asyncio.sleep(0.05)  # the host reports the start, and the limit begins
     time.sleep(0.8)  # noqa: ASYNC251 - the loop stands still as well
-    os.killpg(group, signal.SIGCONT)
+    os.kill(int(lines(own)[0]), signal.SIGCONT)
     await world.until(lambda: world.changes)
     assert world.script() == WELL
 
@@ -215,7 +205,7 @@ async def test_a_script_that_obeys_sigterm_runs_again_at_its_interval(
 ) -> None:
     log = tmp_path / "log"
     spec = ScriptSpec(interval=0.4, timeout=0.2)
-    await world.trackers.replace([sh(f"echo x >> {log}; exec sleep 60", spec)], [], [])
+    await world.trackers.replace([sh(f"echo x >> {log}; exec sleep 1000", spec)], [], [])
     await world.until(lambda: len(lines(log)) >= 3, 5)
     assert world.script() == FAILED
     assert len(world.of(ScriptTurned)) == 1
@@ -308,7 +298,7 @@ async def test_a_reload_keeps_the_row_of_what_did_not_change(world: World, tmp_p
     answer.write_text("0")
     spec = ScriptSpec(interval=0.2, timeout=5, fall=3)
     kept = sh(f"a=$(cat {answer}); echo $a >> {log}; exit $a", spec)
-    await world.trackers.replace([kept, sh("sleep 60", name="gone")], [], [])
+    await world.trackers.replace([kept, sh("sleep 1000", name="gone")], [], [])
     await world.until(lambda: world.script() == WELL)
     answer.write_text("1")
     await world.until(lambda: lines(log).count("1") == 2)
@@ -325,10 +315,10 @@ async def test_a_reload_keeps_the_row_of_what_did_not_change(world: World, tmp_p
 async def test_a_reload_leaves_a_running_script_and_ends_those_that_changed_or_went(
     world: World, tmp_path: Path
 ) -> None:
-    spec = ScriptSpec(interval=30, timeout=20)
+    spec = ScriptSpec(interval=30, timeout=1000)
 
     def noted(name: str, note: str = "") -> TrackedScript:
-        return sh(f"echo $$ > {tmp_path}/{name}; exec sleep 60 {note}", spec, name=name)
+        return sh(f"echo $$ > {tmp_path}/{name}; exec sleep 1000 {note}", spec, name=name)
 
     def pid(name: str) -> int:
         return int((tmp_path / name).read_text())
@@ -348,7 +338,7 @@ async def test_a_reload_leaves_a_running_script_and_ends_those_that_changed_or_w
 
 async def test_close_ends_what_runs_soon(world: World, tmp_path: Path) -> None:
     spec = ScriptSpec(interval=30, timeout=20)
-    deaf = f"trap '' TERM; echo $$ > {tmp_path}/pid; while :; do sleep 60; done"
+    deaf = f"trap '' TERM; echo $$ > {tmp_path}/pid; while :; do sleep 1000; done"
     await world.trackers.replace([sh(deaf, spec)], [], [])
     await world.until(lambda: lines(tmp_path / "pid"))
     began = time.monotonic()
@@ -363,12 +353,14 @@ async def test_when_the_host_dies_its_scripts_do_and_another_goes_on(
 ) -> None:
     log = tmp_path / "log"
     spec = ScriptSpec(interval=0.3, timeout=20)
-    text = f"echo $$ >> {log}; [ $(wc -l < {log}) = 2 ] && exec sleep 60; exit 0"
+    text = f"echo $$ >> {log}; [ $(wc -l < {log}) = 2 ] && exec sleep 1000; exit 0"
     await world.trackers.replace([sh(text, spec)], [], [])
     await world.until(lambda: len(lines(log)) == 2)
     child = world.trackers._scripts._host._child
     assert child
-    await asyncio.sleep(0.1)
+    # A script that is not known to have started goes to the next host.
+    runs = world.trackers._scripts._host._runs
+    await world.until(lambda: any(run.pid == int(lines(log)[1]) for run in runs.values()))
     os.kill(child.pid, signal.SIGKILL)
     await world.until(lambda: len(lines(log)) >= 4)
     assert not alive(int(lines(log)[1]))
@@ -423,7 +415,7 @@ async def test_scripts_end_with_the_role(tmp_path: Path) -> None:
         "from daemon.tracking import test_trackers as t\n"
         "async def main():\n"
         "    w = t.World()\n"
-        f"    s = t.sh('echo $$ > {log}; exec sleep 60')\n"
+        f"    s = t.sh('echo $$ > {log}; exec sleep 1000')\n"
         "    await w.trackers.replace([s], [], [])\n"
         f"    await w.until(lambda: t.lines(t.Path({str(log)!r})))\n"
         "    os._exit(7)\n"
@@ -434,31 +426,26 @@ async def test_scripts_end_with_the_role(tmp_path: Path) -> None:
     )
     assert done.returncode == 7
     pid = int(log.read_text())
-    for _ in range(100):
-        if not alive(pid):
-            break
-        await asyncio.sleep(0.02)
-    assert not alive(pid)
+    await until(lambda: not alive(pid))
 
 
 async def test_255_scripts_have_a_result_soon_and_leave_the_loop_free(world: World) -> None:
     spec = ScriptSpec(interval=1, timeout=10)
     scripts = [TrackedScript(f"s{number}", Script(("/bin/true",)), spec) for number in range(255)]
-    async with lag() as late:
+    async with loop_delays() as late:
         began = time.monotonic()
         await world.trackers.replace(scripts, [], [])
         await world.until(lambda: len(world.changes) == 255)
         took = time.monotonic() - began
     assert all(status == WELL for status in world.trackers.statuses().values())
     assert took < 4
-    late.sort()
     assert late[len(late) // 2] < 0.01
     assert late[-1] < 0.25
 
 
 async def test_scripts_that_hang_do_not_hold_up_others(world: World) -> None:
     hanging = [
-        sh("exec sleep 60", ScriptSpec(interval=60, timeout=30), name=f"h{number}")
+        sh("exec sleep 1000", ScriptSpec(interval=60, timeout=30), name=f"h{number}")
         for number in range(40)
     ]
     late = sh("exit 0", ScriptSpec(interval=60), name="late")
@@ -778,14 +765,13 @@ async def test_a_storm_of_forks_leaves_the_loop_free_and_the_count_right(
     await world.trackers.replace([], [], [named(program)])
     loop = "i=0; while [ $i -lt 1500 ]; do /bin/true; i=$((i+1)); done"
     storm = start("/bin/sh", "-c", f"({loop}) & ({loop}); wait")
-    async with lag() as late:
+    async with loop_delays() as late:
         async with running(program):
             await world.until(lambda: world.process() == WELL, 3)
-            await world.until(lambda: storm.poll() is not None, 60)
+            await world.until(lambda: storm.poll() is not None)
             assert world.process() == WELL
         await world.until(lambda: world.process() == FAILED, 3)
     assert len(world.changes) == 2
-    late.sort()
     assert late[len(late) // 2] < 0.02
     assert late[-1] < 0.25
 
@@ -816,8 +802,8 @@ async def test_without_notifications_of_the_kernel_processes_are_polled(tmp_path
         "    p.symlink_to('/bin/sleep')\n"
         "    await w.trackers.replace([], [], [t.named(p)])\n"
         "    async with t.running(p):\n"
-        "        await w.until(lambda: w.process() == t.WELL, 5)\n"
-        "    await w.until(lambda: w.process() == t.FAILED, 5)\n"
+        "        await w.until(lambda: w.process() == t.WELL)\n"
+        "    await w.until(lambda: w.process() == t.FAILED)\n"
         "    await w.trackers.close()\n"
         f"    t.Path({str(log)!r}).write_text(repr(w.news))\n"
         "asyncio.run(main())\n"

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 from support.vrrp_net import inside, two_hosts
+from support.waiting import LIMIT
 
 from lvskeeper.kernel.network.neighbour_claims import MAX_NETWORKS, Claim, ClaimReceiver
 from lvskeeper.kernel.network.neighbours import NeighbourAnnouncer
@@ -26,7 +27,7 @@ class Ends:
         """Let the other host announce *addresses*; return the claims received up to the last."""
         assert self.announcer.announce(addresses) == ()
         found: list[Claim] = []
-        until = time.monotonic() + 5
+        until = time.monotonic() + LIMIT
         while addresses[-1] not in {one.address for one in found} and time.monotonic() < until:
             select.select([self.receiver], [], [], 0.2)
             found += self.receiver.drain()

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from support.vrrp_net import DEVICE, HERE4, HERE6, inside, two_hosts
+from support.waiting import LIMIT
 
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network.interfaces import InterfaceGoneError, find_interface
@@ -43,7 +44,7 @@ def wire(
     assert announcer.interface.name == DEVICE
     with inside(hosts[1]), socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as made:
         made.bind((DEVICE, 3))
-        made.settimeout(2)
+        made.settimeout(LIMIT)
         yield made
 
 

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 from support.fullnat_net import namespace
 from support.vrrp_net import DEVICE, two_hosts
-from support.waiting import wait_until
+from support.waiting import LIMIT, wait_until
 
 from lvskeeper.kernel.network.netlink_monitor import Overrun
 from lvskeeper.kernel.network.rtnetlink import RouteClient, index_of
@@ -66,7 +66,7 @@ def done(client: RouteClient, *changes: Change) -> None:
 def read_news(monitor: RouteMonitor, kind: type[News], count: int = 1) -> list[News]:
     """Return *count* news of *kind*, with what came between left out."""
     found: list[News] = []
-    until = time.monotonic() + 5
+    until = time.monotonic() + LIMIT
     while len(found) < count:
         select.select([monitor], [], [], max(until - time.monotonic(), 0))
         found += (each for each in monitor.drain() if isinstance(each, kind))

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from support.fullnat_net import namespace
 from support.vrrp_net import DEVICE, two_hosts
+from support.waiting import LIMIT
 
 from lvskeeper.kernel.network.rtnetlink import RouteClient, index_of
 from lvskeeper.kernel.network.rtnetlink_changes import (
@@ -93,7 +94,7 @@ def test_neighbours_learn_the_virtual_mac_alone(
 
 def learnt_mac(there: Namespace, address: str) -> str:
     """Return the MAC address that *there* has learnt for *address*."""
-    until = time.monotonic() + 5
+    until = time.monotonic() + LIMIT
     while True:
         shown = json.loads(there.run(["ip", "-j", "neigh", "show", address]).stdout)
         for entry in shown:

@@ -22,6 +22,7 @@ from support.vrrp_net import (
     receive_packets,
     two_hosts,
 )
+from support.waiting import LIMIT, wait_until
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.network.interfaces import InterfaceGoneError, find_interface
@@ -298,7 +299,7 @@ async def test_a_loop_is_woken_by_an_advert(ends: Ends) -> None:
     loop.add_reader(receiver.fileno(), lambda: came.set_result(receiver.drain()))
     try:
         sender.send(encode(advert(), HERE4, GROUP4), HERE4, GROUP4)
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(LIMIT):
             assert len(await came) == 1
     finally:
         loop.remove_reader(receiver.fileno())
@@ -398,7 +399,9 @@ def test_an_interface_that_is_down_refuses_and_recovers(
     for host in (here, there):
         assert "UP" in host.run(["ip", "link", "show", DEVICE]).stdout
     there.ip(f"link set {DEVICE} down", f"link set {DEVICE} up")
-    time.sleep(QUIET)
+    wait_until(
+        lambda: all("state UP" in host.run(["ip", "link", "show", DEVICE]).stdout for host in hosts)
+    )
     sender.send(data, HERE4, GROUP4)
     assert one(receiver).vrid == 51, "the membership outlives the link"
 

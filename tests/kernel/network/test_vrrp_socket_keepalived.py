@@ -22,6 +22,7 @@ from support.vrrp_net import (
     receive_packets,
     two_hosts,
 )
+from support.waiting import LIMIT, wait_until
 
 from lvskeeper.kernel.network.vrrp_socket import Receiver, Sender, SignedSender
 from lvskeeper.lab.netns import Namespace
@@ -41,8 +42,6 @@ VIP_LINK = parse_address("fe80::100")
 SECRET: Final = b"s3cret"
 PEER_PRIORITY: Final = 100
 OUR_PRIORITY: Final = 200
-TAKEOVER: Final = 15.0
-"""Seconds that keepalived may need for anything; the slowest has a master-down time of 3.6."""
 
 
 @dataclass(frozen=True)
@@ -101,11 +100,12 @@ KINDS: Final = (
     Kind("password", 3, 2, 1.0, auth=AuthKind.PASS),
     Kind("signed", 4, 2, 1.0, auth=AuthKind.AH),
     Kind("unicast2", 5, 2, 1.0, auth=AuthKind.PASS, unicast=True),
-    Kind("three", 6, 3, 0.1),
-    Kind("unicast3", 7, 3, 0.1, unicast=True),
-    Kind("six", 8, 3, 0.1, vips=(VIP_LINK, VIP6), here=HERE_LINK, there=THERE_LINK),
-    Kind("unicast6", 9, 3, 0.1, vips=(VIP6,), here=HERE6, there=THERE6, unicast=True, ttl=64),
+    Kind("three", 6, 3, 0.9),
+    Kind("unicast3", 7, 3, 0.9, unicast=True),
+    Kind("six", 8, 3, 0.9, vips=(VIP_LINK, VIP6), here=HERE_LINK, there=THERE_LINK),
+    Kind("unicast6", 9, 3, 0.9, vips=(VIP6,), here=HERE6, there=THERE6, unicast=True, ttl=64),
 )
+"""Version 3 has fractions of a second. Shorter ones would make a stall look like a dead master."""
 
 
 class Neighbour:
@@ -133,7 +133,7 @@ class Neighbour:
 
     def wait_until_all_are(self, state: str, times: int) -> None:
         """Wait until each instance has entered *state* for the given number of times."""
-        until = time.monotonic() + TAKEOVER
+        until = time.monotonic() + LIMIT
         while any(self.entries(kind).count(state) < times for kind in KINDS):
             assert time.monotonic() < until, self.log()
             time.sleep(0.05)
@@ -199,8 +199,14 @@ def test_keepalived_waits_while_we_speak_takes_over_and_yields(tmp_path: Path) -
             }, peer.log()
         assert [receiver.drain() for receiver in receivers] == [[], [], []]
         peer.wait_until_all_are("MASTER", 1)
-        time.sleep(1.1)
-        packets = [packet for receiver in receivers for packet in receiver.drain()]
+        packets: list[object] = []
+
+        def all_have_spoken() -> bool:
+            packets.extend(packet for receiver in receivers for packet in receiver.drain())
+            vrids = [each.vrid for each in packets if isinstance(each, Received)]
+            return all(vrids.count(kind.vrid) >= 2 for kind in KINDS)
+
+        wait_until(all_have_spoken, peer.log)
         for kind in KINDS:
             _expect_its_adverts(kind, packets)
         with speaker.speaking():

@@ -16,6 +16,7 @@ from support.fullnat_net import empty_namespace, run
 from support.ipvs_entries import key
 from support.lost_answers import LostAnswers
 from support.nft_gate import NftGate
+from support.waiting import LIMIT
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.defence import Defences
@@ -344,7 +345,7 @@ def test_without_privileges_the_generation_is_refused() -> None:
         "except Exception as error: print(error.status.name)\n"
     )
     done = subprocess.run(
-        [sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60
+        [sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=LIMIT
     )
     assert done.stdout == "PERMISSION\n"
 
@@ -381,7 +382,7 @@ def test_guard_goes_when_its_process_is_killed() -> None:
         "os.kill(os.getpid(), 9)"
     )
     with empty_namespace():
-        done = subprocess.run([sys.executable, "-c", code], check=False, timeout=60)
+        done = subprocess.run([sys.executable, "-c", code], check=False, timeout=LIMIT)
         assert done.returncode == -9
         with RulesetGuard() as guard:
             assert guard.held

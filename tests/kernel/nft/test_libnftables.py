@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from support.fullnat_net import empty_namespace, run
+from support.waiting import LIMIT
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.nft import client as nft_module
@@ -115,7 +116,7 @@ async def test_a_wait_has_a_deadline_and_leaves_nothing_in_use(
     released = threading.Event()
 
     def slow(context: Context, text: str) -> str:
-        released.wait(30)
+        released.wait(LIMIT)
         return original(context, text)
 
     with monkeypatch.context() as patch:
@@ -145,7 +146,7 @@ async def test_a_change_that_is_called_off_comes_before_the_next_one(
     with monkeypatch.context() as patch:
         patch.setattr(Context, "run", slow)
         adding = asyncio.create_task(nft.apply(TABLE))
-        assert await asyncio.to_thread(inside.wait, 10)
+        assert await asyncio.to_thread(inside.wait, LIMIT)
         adding.cancel()
         await nft.apply(REMOVAL)
         with pytest.raises(asyncio.CancelledError):

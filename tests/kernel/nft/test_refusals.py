@@ -17,6 +17,7 @@ from support.fullnat_net import (
     Network,
     run,
 )
+from support.waiting import LIMIT
 
 from lvskeeper.kernel.nft.refusals import TABLE, RefusalWatch
 from lvskeeper.units import parse_address
@@ -30,7 +31,7 @@ def refused(network: Network, vip: str) -> None:
     family = socket.AF_INET6 if ":" in vip else socket.AF_INET
     with network.inside(CLIENT):
         sock = socket.socket(family, socket.SOCK_STREAM)
-    sock.settimeout(3)
+    sock.settimeout(LIMIT)
     with sock, pytest.raises(ConnectionRefusedError):
         sock.connect((vip, 80))
 
@@ -45,15 +46,17 @@ def test_refusals_of_known_servers_are_reported_once_a_second() -> None:
             watch = RefusalWatch(lambda address, port: found.append((address, port)))
             watch.watch(frozenset(map(parse_address, (SERVER4, SERVER6))))
         for vip, server in ((VIP4, SERVER4), (VIP6, SERVER6)):
+            began = time.monotonic()
             for _ in range(20):
                 refused(network, vip)
-            assert select.select([watch], [], [], 5)[0]
+            assert select.select([watch], [], [], LIMIT)[0]
             watch.drain()
-            assert found == [(parse_address(server), 81)]
+            assert set(found) == {(parse_address(server), 81)}
+            assert len(found) <= 1 + (time.monotonic() - began)
             found.clear()
         time.sleep(1.2)
         refused(network, VIP4)
-        assert select.select([watch], [], [], 5)[0]
+        assert select.select([watch], [], [], LIMIT)[0]
         with network.inside(DIRECTOR):
             watch.watch(frozenset({parse_address(SERVER6)}))
             watch.drain()

@@ -6,6 +6,7 @@ import sys
 
 import pytest
 from support.fullnat_net import empty_namespace, run
+from support.waiting import LIMIT
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.nft import reject_filter as reject_filter_module
@@ -57,7 +58,7 @@ def test_the_filter_goes_when_its_process_is_killed() -> None:
     )
     with empty_namespace():
         done = subprocess.run(
-            [sys.executable, "-c", code], check=False, timeout=60, capture_output=True, text=True
+            [sys.executable, "-c", code], check=False, timeout=LIMIT, capture_output=True, text=True
         )
         assert (done.returncode, done.stdout) == (-9, "True\n"), done.stderr
         with RejectFilter():

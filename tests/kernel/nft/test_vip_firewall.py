@@ -11,6 +11,7 @@ from collections.abc import Iterator
 import pytest
 from support.fullnat_net import namespace, run
 from support.vrrp_net import DEVICE, HERE4, HERE6, two_hosts
+from support.waiting import LIMIT
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.ruleset import Ruleset, render
@@ -42,7 +43,7 @@ def hosts() -> Iterator[tuple[Namespace, Namespace]]:
         yield made
 
 
-def connects(there: Namespace, vip: HeldAddress, *, seconds: float = 2.0) -> bool:
+def connects(there: Namespace, vip: HeldAddress, *, seconds: float = LIMIT) -> bool:
     """Return whether *there* can open a TCP connection to *vip*."""
     family = socket.AF_INET6 if len(vip.address) == 16 else socket.AF_INET
     text = format_address(vip.address)
@@ -60,7 +61,7 @@ def connects(there: Namespace, vip: HeldAddress, *, seconds: float = 2.0) -> boo
     return False
 
 
-def echoes(there: Namespace, vip: HeldAddress, *, seconds: float = 2.0) -> bool:
+def echoes(there: Namespace, vip: HeldAddress, *, seconds: float = LIMIT) -> bool:
     """Return whether *vip* answers an echo request from *there*."""
     six = len(vip.address) == 16
     family, protocol = (
@@ -198,7 +199,7 @@ def reports(wire: socket.socket, wanted: set[tuple[bytes, int]]) -> set[tuple[by
             pass
     found: set[tuple[bytes, int]] = set()
     with join("vrrp.51"), join(DEVICE):
-        until = time.monotonic() + 5
+        until = time.monotonic() + LIMIT
         while not found >= wanted and (left := until - time.monotonic()) > 0:
             if select.select([wire], [], [], left)[0]:
                 frame, (_, _, kind, *_) = wire.recvfrom(2048)
@@ -305,5 +306,5 @@ def test_clients_of_a_blocked_address_get_syn_cookies(hosts, vip: HeldAddress) -
     with namespace(hosts[1].name):
         client = socket.socket(socket.AF_INET if vip is VIP4 else socket.AF_INET6)
     with client:
-        client.settimeout(5)
+        client.settimeout(LIMIT)
         client.connect((format_address(vip.address), PORT))

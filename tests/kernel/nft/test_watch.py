@@ -11,6 +11,7 @@ from typing import Final
 
 import pytest
 from support.fullnat_net import empty_namespace, run
+from support.waiting import until
 
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.director.nft_ruleset import NftRuleset
@@ -22,7 +23,7 @@ from lvskeeper.kernel.nft.watch import UNKNOWN, RulesetWatch
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.fullnat import RulesetRepaired
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.root, pytest.mark.steady_clock]
 
 PATIENCE: Final = 20.0
 """Seconds without news after which these tests fail: no fallback comes to their aid before."""
@@ -173,10 +174,7 @@ async def test_fifty_flushes_in_a_row_leave_the_table_in_place(spec: DirectorSpe
     async with living(spec) as life:
         before = own_table()
         await asyncio.to_thread(run, "for i in $(seq 50); do nft flush ruleset || exit 1; done")
-        for _ in range(500):
-            if "table inet lvskeeper\n" in await asyncio.to_thread(run, "nft list tables"):
-                break
-            await asyncio.sleep(0.01)
+        await until(lambda: "table inet lvskeeper\n" in run("nft list tables"), PATIENCE / 2)
         assert own_table() == before
         assert len(life.repairs) > 1
 
@@ -209,6 +207,7 @@ async def test_own_rules_and_rules_of_other_programs_leave_one_another_alone(
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock(off=True)
 async def test_a_load_of_100000_elements_by_another_program_does_not_stall_the_loop(
     spec: DirectorSpec,
 ) -> None:

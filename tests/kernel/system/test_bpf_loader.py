@@ -67,7 +67,7 @@ def place() -> Iterator[Place]:
         with tempfile.TemporaryDirectory() as name:
             made = Place(Path(name))
             yield made
-        wait_until(lambda: not made.loaders(), "the loader outlives its socket", limit=30)
+        wait_until(lambda: not made.loaders(), "the loader outlives its socket")
 
 
 def test_a_user_without_the_right_to_load_programs_can_use_all_of_them(place: Place) -> None:
@@ -87,7 +87,7 @@ def test_a_script_of_that_user_gets_none(place: Place) -> None:
 def test_a_second_loader_replaces_the_first(place: Place) -> None:
     place.start_loader()
     place.start_loader()
-    wait_until(lambda: place.loaders() == 1, "the first one stays", limit=30)
+    wait_until(lambda: place.loaders() == 1, "the first one stays")
     ask_loader(TOA, place.run_dir).close()
 
 

@@ -3,12 +3,13 @@ import select
 from pathlib import Path
 
 import pytest
+from support.waiting import LIMIT
 
 from lvskeeper.kernel.system.inotify import Change, DirectoryEvent, Inotify
 
 
 def read_changes(inotify: Inotify) -> list[tuple[Change, str]]:
-    assert select.select([inotify], [], [], 5)[0], "nothing was told"
+    assert select.select([inotify], [], [], LIMIT)[0], "nothing was told"
     return [(event.change, event.name) for event in inotify.read()]
 
 

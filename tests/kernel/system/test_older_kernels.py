@@ -5,6 +5,7 @@ import sys
 
 import pytest
 from support import old_kernel
+from support.waiting import LIMIT
 
 from lvskeeper.kernel.system import older_kernels
 
@@ -48,7 +49,11 @@ assert os.write(file, b"text") == 4
 assert os.pread(file, 9, 0) == b"text"
 assert "(deleted)" in os.readlink(f"/proc/self/fd/{file}")
 
-assert abs(older.time_since_boot() - float(Path("/proc/uptime").read_text().split()[0])) < 1
+before, uptime, after = (
+    older.time_since_boot(), float(Path("/proc/uptime").read_text().split()[0]),
+    older.time_since_boot(),
+)
+assert before - 1 < uptime < after + 1
 assert older.network_namespace() == 0
 try:
     older.network_namespace(Path("/proc/0"))
@@ -62,7 +67,7 @@ else:
 def test_each_has_another_way() -> None:
     done = subprocess.run(
         [sys.executable, old_kernel.__file__, "-c", PROGRAM],
-        capture_output=True, text=True, check=False, timeout=60,
+        capture_output=True, text=True, check=False, timeout=LIMIT,
     )  # fmt: skip
     assert (done.returncode, done.stderr) == (0, "")
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from support.paths import ROOT
+from support.waiting import LIMIT
 
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.system.processes import (
@@ -32,7 +33,7 @@ def collect(
     events: ProcessEvents, enough: Callable[[list[ProcessEvent]], bool]
 ) -> list[ProcessEvent]:
     found: list[ProcessEvent] = []
-    until = time.monotonic() + 10
+    until = time.monotonic() + LIMIT
     while not enough(found):
         assert time.monotonic() < until, found
         select.select([events], [], [], 0.1)

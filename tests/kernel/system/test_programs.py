@@ -18,12 +18,14 @@ async def sh(text: str, data: bytes = b"", patience: float = 30) -> tuple[int, b
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock
 async def test_input_output_and_errors_of_any_length() -> None:
     data = os.urandom(3 << 20)
     assert await sh("cat; echo $GREETING >&2; exit 3", data) == (3, data, b"hello\n")
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock
 async def test_a_program_has_no_ignored_signals_and_no_other_files(tmp_path: Path) -> None:
     with (tmp_path / "open").open("wb"):
         _, output, _ = await sh("grep SigIgn /proc/self/status; exec ls -l /proc/self/fd")
@@ -33,6 +35,7 @@ async def test_a_program_has_no_ignored_signals_and_no_other_files(tmp_path: Pat
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock
 async def test_what_is_not_there_or_killed_says_so() -> None:
     with pytest.raises(FileNotFoundError):
         await run_program(["/no/where"], {}, b"", 5)
@@ -40,6 +43,7 @@ async def test_what_is_not_there_or_killed_says_so() -> None:
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock
 @pytest.mark.parametrize("cancelled", [True, False])
 async def test_a_program_that_is_no_longer_awaited_is_killed(
     tmp_path: Path, *, cancelled: bool
@@ -47,7 +51,7 @@ async def test_a_program_that_is_no_longer_awaited_is_killed(
     own = tmp_path / "pid"
     task = asyncio.create_task(
         sh(
-            f"echo $$ > {own}.new; mv {own}.new {own}; exec sleep 60",
+            f"echo $$ > {own}.new; mv {own}.new {own}; exec sleep 1000",
             patience=60 if cancelled else 2,
         )
     )

@@ -35,6 +35,7 @@ from support.fullnat_net import (
 from support.handshake import FORK, Handshake, mac_address, toa
 from support.offloads import set_offload
 from support.toa import NEEDS_PROGRAMS, place
+from support.waiting import LIMIT
 
 from lvskeeper.fullnat.ruleset import Ruleset, render
 from lvskeeper.fullnat.toa import ToaTables
@@ -271,7 +272,7 @@ def test_multipath_connections_are_intact(network, vip, own):
         with network.inside(CLIENT):
             connection = socket.socket(family_of(vip), socket.SOCK_STREAM, MULTIPATH)
         with connection:
-            connection.settimeout(5)
+            connection.settimeout(LIMIT)
             connection.connect((vip, MULTIPATH_PORT))
             assert (peer_after(size, connection) == connection.getsockname()[0]) is own
 

@@ -4,10 +4,11 @@ import asyncio
 import fcntl
 import os
 import socket
-import time
 from pathlib import Path
 
 import pytest
+from support.steady_clock import unqueued_time
+from support.waiting import LIMIT
 
 from lvskeeper.observe.events.event import Level
 from lvskeeper.observe.events.health import QuorumLost
@@ -32,11 +33,11 @@ def test_a_pipe_without_a_reader_never_blocks() -> None:
     reader, writer = os.pipe()
     stream = RoleStream(writer, limit=10_000)
     emit = make_emit("router", LogFormat.JSON, Level.INFO, stream)
-    started = time.monotonic()
+    started = unqueued_time()
     for _ in range(2_000):
         emit(EVENT)
 
-    assert time.monotonic() - started < 5
+    assert unqueued_time() - started < 5
     assert not fcntl.fcntl(writer, fcntl.F_GETFL) & os.O_NONBLOCK, "others write to it too"
 
     seen = b""
@@ -62,7 +63,7 @@ async def test_what_waits_is_written_when_the_reader_comes_back() -> None:
     for _ in range(2_000):
         stream.write(text)
     seen = b""
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(LIMIT):
         while len(seen) < 160_000:
             seen += read_all(reader)
             await asyncio.sleep(0)

@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from support.waiting import LIMIT
 
 from lvskeeper.observe.events.catalogue import RepeatsSuppressed
 from lvskeeper.observe.events.event import Event
@@ -74,6 +75,7 @@ def test_nothing_is_left_untold_at_the_end() -> None:
 
 
 @pytest.mark.asyncio
+@pytest.mark.steady_clock
 async def test_the_loop_logs_a_count_without_another_event(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -89,6 +91,6 @@ async def test_the_loop_logs_a_count_without_another_event(
     emit = log.without_repeats(report)
     for _ in range(MAX_LOGGED + 2):
         emit(down())
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(LIMIT):
         await summarized.wait()
     assert len(logged) == MAX_LOGGED + 1

@@ -7,12 +7,13 @@ import re
 import shutil
 import socket
 import subprocess
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from support.steady_clock import unqueued_time
+from support.waiting import wait_until
 
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.events.catalogue import SysctlSet
@@ -25,13 +26,6 @@ from lvskeeper.observe.logs.setup import Log, LogSettings
 from lvskeeper.observe.logs.syslog import SyslogStream, facility
 
 EVENT = QuorumLost("tcp 192.0.2.1:80", 0, 1, "")
-
-
-def wait_until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 20
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
 
 
 @contextmanager
@@ -73,10 +67,10 @@ def test_a_syslog_that_does_not_read_never_blocks_and_learns_of_its_losses(
     with syslog(tmp_path / "log") as reader:
         stream = SyslogStream(3, "lvskeeper", tmp_path / "log")
         emit = make_emit("director", LogFormat.SYSLOG, Level.INFO, stream)
-        began = time.monotonic()
+        began = unqueued_time()
         for _ in range(3000):
             emit(EVENT)
-        assert time.monotonic() - began < 5
+        assert unqueued_time() - began < 5
         got = count_waiting(reader)
         emit(EVENT)
         lost = reader.recv(4096).decode()
@@ -180,10 +174,10 @@ def test_logrotate_needs_no_signal(tmp_path: Path) -> None:
 
 def test_an_unwritable_file_stops_nothing() -> None:
     with logging_to(Path("/dev/full")) as log:
-        began = time.monotonic()
+        began = unqueued_time()
         for number in range(2000):
             log.emit(SysctlSet(str(number), "0", "1"))
-        assert time.monotonic() - began < 5
+        assert unqueued_time() - began < 5
 
 
 def test_a_place_that_does_not_exist_is_reported_at_once(tmp_path: Path) -> None:
