@@ -2,7 +2,7 @@
 
 import pytest
 
-from lvskeeper.ipvs.dialect import V3_SYSCTLS, Dialect
+from lvskeeper.ipvs.dialect import LOCAL_ADDRESS_COMMANDS, Dialect, probe
 from lvskeeper.ipvs.sysctl_table import OTHER_FORM, SYSCTLS
 
 FORK_V2 = """\
@@ -37,7 +37,12 @@ def test_the_second_version_has_what_it_was_seen_to_have() -> None:
 
 
 def test_the_third_version_adds_those_by_which_it_is_known() -> None:
-    assert of(Dialect.FORK_V3) - of(Dialect.FORK_V2) == set(V3_SYSCTLS)
+    second, third = of(Dialect.FORK_V2), of(Dialect.FORK_V3)
+    added = {"conn_max_num", "csum_offload", "fast_response_xmit_inside", "reserve_core"}
+    assert third - second == added
+    assert probe(LOCAL_ADDRESS_COMMANDS, sysctls=second) is Dialect.FORK_V2
+    for name in added:
+        assert probe(LOCAL_ADDRESS_COMMANDS, sysctls=second | {name}) is Dialect.FORK_V3
 
 
 @pytest.mark.parametrize("name", ["conntrack", "conn_reuse_mode", "schedule_icmp", "sync_ports"])
