@@ -2,10 +2,11 @@
 
 import asyncio
 import contextlib
+import errno
 import json
+import select
 import socket
 import threading
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -35,8 +36,8 @@ from support.fullnat_net import (
 )
 from support.ipvs_entries import key
 from support.segments import send_segment
-from support.speaker import SACK, TIMESTAMPS, WSCALE, Agreed, Speaker, greeted
-from support.waiting import wait_until
+from support.speaker import SACK, TIMESTAMPS, WSCALE, Agreed, Speaker, greeted, retransmissions
+from support.waiting import LIMIT, wait_until
 
 from lvskeeper.fullnat.defence import Defences
 from lvskeeper.fullnat.pools import Pool
@@ -63,11 +64,8 @@ UNSERVED: Final = 81
 SSH: Final = 2222
 DNS: Final = 5353
 CLIENT6: Final = "2001:db8:c::10"
-QUICK: Final = 0.3
-"""Seconds for a banner; the wrong timestamps of a mended handshake cost a whole one."""
-PATIENCE: Final = 5.0
-REFUSED: Final = 2.5
-"""Seconds for a refusal: the kernel spares ICMP errors, and may answer the second SYN only."""
+REPEATED_SYNS: Final = 2
+"""Before a refusal: the kernel spares ICMP errors, and may answer a later SYN only."""
 SILENCE: Final = 0.5
 """Seconds without an answer after which a packet counts as dropped."""
 RANGE: Final = (5000, 5003)
@@ -262,7 +260,7 @@ def test_both_sides_have_the_options_that_were_promised(
 ) -> None:
     director.become(Ruleset(POOLS, SERVICES, Cookies({key(vip, SMTP): promised})))
     namespace = Namespace(director.network.name(CLIENT))
-    with greeted(namespace, vip, SMTP, timeout=PATIENCE) as greeting:
+    with greeted(namespace, vip, SMTP) as greeting:
         client = Agreed.of(greeting.sock)
         server = speaker.known(greeting.sock.getsockname()[1])
         mss = greeting.sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG)
@@ -274,24 +272,30 @@ def test_both_sides_have_the_options_that_were_promised(
 
 @pytest.mark.parametrize("vip", [VIP4, VIP6])
 def test_a_server_that_speaks_first_reaches_the_client_at_once(
-    director: Director, speaker: Speaker, vip: str, request: pytest.FixtureRequest
+    director: Director, speaker: Speaker, vip: str
 ) -> None:
-    emulated = "ipvs" in request.node.callspec.id
+    """With wrong timestamps, one side drops a segment, and the other must send it again."""
     namespace = Namespace(director.network.name(CLIENT))
     for _ in range(5):
-        with greeted(namespace, vip, SMTP, timeout=PATIENCE) as greeting:
-            assert speaker.known(greeting.sock.getsockname()[1]) is not None
-            assert greeting.seconds < (QUICK * 3 if emulated else QUICK)
+        with greeted(namespace, vip, SMTP) as greeting:
+            port = greeting.sock.getsockname()[1]
+            assert speaker.known(port) is not None
+            assert (retransmissions(greeting.sock), speaker.retransmissions(port)) == (0, 0)
 
 
 @pytest.mark.parametrize("vip", [VIP4, VIP6])
 def test_clients_of_a_service_without_server_are_refused_at_once(
     director: Director, vip: str
 ) -> None:
-    started = time.monotonic()
-    with pytest.raises(ConnectionRefusedError):
-        director.network.connect(vip, port=UNSERVED)
-    assert time.monotonic() - started < REFUSED
+    with director.network.inside(CLIENT):
+        client = socket.socket(socket.AF_INET6 if ":" in vip else socket.AF_INET)
+    with client:
+        # A blocking connect would clear the counters when it fails
+        client.setblocking(False)
+        client.connect_ex((vip, UNSERVED))
+        select.select([], [client], [], LIMIT)
+        assert client.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) == errno.ECONNREFUSED
+        assert retransmissions(client) <= REPEATED_SYNS
     # The other way round a client is let in, with no server to talk to.
     open_ = replace(COOKIES, serverless=frozenset())
     director.apply(serving_changes(COOKIES, open_))
@@ -421,19 +425,19 @@ def listening(network: Network) -> Iterator[None]:
             with network.inside(DIRECTOR), socket.socket(endpoint.family, socket.SOCK_DGRAM) as end:
                 run("nft delete table inet lvskeeper || true")
                 end.sendto(b"end", (address, DNS))
-            thread.join(PATIENCE)
+            thread.join(LIMIT)
             endpoint.close()
         tcp.close()
 
 
-def datagram(network: Network, vip: str, port: int, size: int = 3) -> bool:
-    """Return whether a datagram from the client is answered."""
+def datagram(network: Network, vip: str, port: int, size: int = 3, wait: float = LIMIT) -> bool:
+    """Return whether a datagram from the client is answered within *wait* seconds."""
     with network.inside(CLIENT):
         endpoint = socket.socket(
             socket.AF_INET6 if ":" in vip else socket.AF_INET, socket.SOCK_DGRAM
         )
     with endpoint:
-        endpoint.settimeout(SILENCE)
+        endpoint.settimeout(wait)
         endpoint.sendto(b"x" * size, (vip, port))
         try:
             return bool(endpoint.recv(4000))
@@ -465,7 +469,7 @@ def test_other_ports_of_a_closed_address_are_silent_and_the_director_still_calls
         with network.inside(SERVER):
             run(f"ip route add {VIP4_OTHER} via 10.0.0.1")
         with network.inside(DIRECTOR):
-            own = socket.create_connection((SERVER4, PORT), PATIENCE, (VIP4_OTHER, 0))
+            own = socket.create_connection((SERVER4, PORT), LIMIT, (VIP4_OTHER, 0))
         with own:
             own.sendall(b"who\n")
             assert own.recv(100).split()[0].decode() == VIP4_OTHER
@@ -486,8 +490,8 @@ def test_udp_is_dropped_for_addresses_of_tcp_services_only(director: Director) -
         assert datagram(network, VIP4_OTHER, DNS)
         assert datagram(network, VIP6, DNS)
         director.become(Ruleset(POOLS, services, defences=silent))
-        assert not datagram(network, VIP4_OTHER, DNS)
-        assert not datagram(network, VIP6, DNS)
+        assert not datagram(network, VIP4_OTHER, DNS, wait=SILENCE)
+        assert not datagram(network, VIP6, DNS, wait=SILENCE)
         assert director.counter("dropped_udp") == 2
         assert datagram(network, VIP4, VPORT)
         # A query of the director's own is answered.
@@ -497,7 +501,7 @@ def test_udp_is_dropped_for_addresses_of_tcp_services_only(director: Director) -
             own = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
             own.bind((VIP4_OTHER, 0))
         with own:
-            own.settimeout(PATIENCE)
+            own.settimeout(LIMIT)
             own.sendto(b"who\n", (SERVER4, PORT))
             assert own.recv(100).split()[0].decode() == VIP4_OTHER
         with network.inside(SERVER):
@@ -513,7 +517,7 @@ def test_fragments_to_a_defended_address_are_dropped(director: Director, vip: st
     director.become(
         Ruleset(POOLS, SERVICES, defences=Defences.of(SERVICES, fragments=addresses(vip)))
     )
-    assert not datagram(network, vip, VPORT, size=3000)
+    assert not datagram(network, vip, VPORT, size=3000, wait=SILENCE)
     assert director.counter("dropped_fragment") == 3
     assert datagram(network, vip, VPORT)
     assert datagram(network, other, VPORT, size=3000)

@@ -4,6 +4,7 @@ import time
 from collections.abc import Iterator
 
 import pytest
+from support.waiting import LIMIT, wait_until
 
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.lab.pair import ECHO, WEB
@@ -57,14 +58,13 @@ def test_it_goes_on_until_its_packets_are_dropped_and_again_afterwards(
     with Source([space], SPEAKER) as speaker, Sink([space], UPLOAD):
         one = make(space, real_server(1)[0], port)
         try:
-            assert goes_on(one, speaker, 10)
-            assert goes_on(one, speaker, 10)
+            assert goes_on(one, speaker, LIMIT)
+            assert goes_on(one, speaker, LIMIT)
             space.run(["nft", "-f", "-"], input_text=CUT)
-            one.begin()
-            time.sleep(0.3)  # what was on its way
-            assert not goes_on(one, speaker, 0.5)
+            # What was on its way may still arrive
+            wait_until(lambda: not goes_on(one, speaker, 0.5), "it goes on without packets")
             space.run(["nft", "delete", "table", "inet", "cut"])
-            assert goes_on(one, speaker, 10)
+            assert goes_on(one, speaker, LIMIT)
         finally:
             one.close()
 
@@ -72,7 +72,7 @@ def test_it_goes_on_until_its_packets_are_dropped_and_again_afterwards(
 def test_what_a_reset_has_ended_does_not_go_on(space: Namespace) -> None:
     with Source([space], SPEAKER) as speaker:
         one = Stream(space, real_server(1)[0], SPEAKER)
-        assert goes_on(one, speaker, 10)
+        assert goes_on(one, speaker, LIMIT)
         space.run(["ss", "-K", "sport", "=", f":{SPEAKER}"])
-        assert not goes_on(one, speaker, 1)
+        wait_until(lambda: not goes_on(one, speaker, 1), "it goes on after the reset")
         one.close()

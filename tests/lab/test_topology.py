@@ -1,3 +1,4 @@
+import contextlib
 import os
 import signal
 import subprocess
@@ -6,9 +7,11 @@ from pathlib import Path
 from subprocess import CalledProcessError
 
 import pytest
+from support.waiting import wait_until
 
 from lvskeeper.errors import OperatorError
 from lvskeeper.lab import netns
+from lvskeeper.lab.longlived import connect_in
 from lvskeeper.lab.netns import FOLDER, run_ip
 from lvskeeper.lab.topology import (
     BACK,
@@ -83,11 +86,7 @@ def test_servers_and_directors_know_one_another(laboratory: Laboratory) -> None:
 
 @pytest.mark.parametrize("vip", [*VIPS4, *VIPS6])
 def test_the_client_reaches_each_vip_at_the_director(laboratory: Laboratory, vip: str) -> None:
-    done = laboratory.client.run(
-        [sys.executable, "-c", f"import socket; socket.create_connection(('{vip}', 9), 5)"],
-        check=False,
-    )
-    assert "ConnectionRefusedError" in done.stderr  # somebody is there, and listens not
+    wait_until(lambda: reaches(laboratory, vip), "no refusal")
 
 
 def test_two_laboratories_live_side_by_side(laboratory: Laboratory) -> None:
@@ -111,25 +110,32 @@ def test_what_is_under_test_may_bring_lips_and_forwarding_itself() -> None:
 
 
 def reaches(lab: Laboratory, address: str) -> bool:
-    """Whether the client gets as much as a refusal from *address*."""
-    connect = f"import socket; socket.create_connection(('{address}', 9), 0.5)"
-    done = lab.client.run([sys.executable, "-c", connect], check=False)
-    return "ConnectionRefusedError" in done.stderr
+    """Whether the client gets as much as a refusal from *address* at one short attempt."""
+    with contextlib.suppress(OSError):
+        try:
+            connect_in(lab.client, address, 9, 0.5).close()
+        except ConnectionRefusedError:
+            return True
+    return False
+
+
+def lacks_carrier(lab: Laboratory) -> list[bool]:
+    show = (["ip", "link", "show", "dev", device] for device in (FRONT, BACK))
+    return ["NO-CARRIER" in lab.directors[1].run(one).stdout for one in show]
 
 
 @pytest.mark.parametrize("seen", [True, False])
 def test_a_director_is_cut_off_with_or_without_its_links_showing_it(seen: bool) -> None:
     with Laboratory(Plan(directors=2, servers=1, vips=False)) as lab:
         first, second = (director_front(number)[0] for number in (1, 2))
-        assert reaches(lab, second)
+        wait_until(lambda: reaches(lab, second), "the director does not answer")
         lab.cut(2, seen=seen)
-        for device in (FRONT, BACK):
-            shown = lab.directors[1].run(["ip", "link", "show", "dev", device]).stdout
-            assert ("NO-CARRIER" in shown) is seen
+        wait_until(lambda: lacks_carrier(lab) == [seen, seen], "the links show something else")
         assert not reaches(lab, second)
-        assert reaches(lab, first)
+        assert lacks_carrier(lab) == [seen, seen]
+        wait_until(lambda: reaches(lab, first), "the other director is cut off too")
         lab.mend(2)
-        assert reaches(lab, second)
+        wait_until(lambda: reaches(lab, second), "the director does not answer")
 
 
 def test_a_pair_may_bring_its_vips_itself() -> None:

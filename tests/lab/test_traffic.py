@@ -3,6 +3,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from support.waiting import LIMIT
 
 from lvskeeper.lab.servers import Server, nginx_server, start_servers
 from lvskeeper.lab.topology import Laboratory, real_server
@@ -12,7 +13,7 @@ pytestmark = pytest.mark.root
 
 GET = """
 import sys, urllib.request
-with urllib.request.urlopen(sys.argv[1], timeout=20) as answer:
+with urllib.request.urlopen(sys.argv[1]) as answer:
     sys.stdout.write(answer.read().decode())
 """
 
@@ -41,7 +42,7 @@ def test_a_server_reports_its_name_and_the_client_it_saw(
     laboratory: Laboratory, family: int, scheme: str, port: int
 ) -> None:
     target = url(scheme, real_server(2)[family], port)
-    with Traffic(laboratory.director, target, rate=50) as traffic:
+    with Traffic(laboratory.director, target, rate=50, timeout=LIMIT) as traffic:
         traffic.wait_for(lambda counts: counts.sent >= 5)
     score = traffic.stop()
     assert score.failed == 0
@@ -58,9 +59,12 @@ def test_a_request_counts_in_the_time_in_which_it_began(laboratory: Laboratory) 
     rule = "type filter hook output priority 0; tcp sport { 10000, 10002 } drop;"
     director.run(["nft", f"table inet lose {{ chain out {{ {rule} }}; }}"])
     try:
-        with Traffic(director, target, rate=50, timeout=3, fresh_ports=True) as traffic:
+        with Traffic(director, target, rate=50, timeout=LIMIT, fresh_ports=True) as traffic:
             traffic.wait_for(lambda counts: counts.sent >= 5)
             mark = traffic.mark()
+            # Their next SYN is refused
+            refuse = "tcp sport { 10000, 10002 } reject with tcp reset"
+            director.run(["nft", f"insert rule inet lose out {refuse}"])
             before = traffic.begun(0, mark)
             later = traffic.begun(mark, traffic.mark())
     finally:
@@ -97,7 +101,7 @@ def test_killing_a_server_shows_and_its_return_too(
     laboratory: Laboratory, servers: list[Server]
 ) -> None:
     target = url("http", real_server(3)[0], 8080)
-    with Traffic(laboratory.director, target, rate=50) as traffic:
+    with Traffic(laboratory.director, target, rate=50, timeout=LIMIT) as traffic:
         traffic.wait_for(lambda counts: counts.servers.get("rs3", 0) >= 3)
         before = traffic.mark()
         servers[2].kill()
@@ -155,7 +159,7 @@ def test_a_status_can_be_asked_for(laboratory: Laboratory) -> None:
 def test_connections_are_kept_for_further_requests(laboratory: Laboratory) -> None:
     code = (
         "import http.client, sys\n"
-        "c = http.client.HTTPConnection(sys.argv[1], 8080, timeout=20)\n"
+        "c = http.client.HTTPConnection(sys.argv[1], 8080)\n"
         "for _ in range(3):\n"
         "    c.request('GET', '/'); print(c.getresponse().read().decode(), end='')\n"
     )

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final, Self
 
 import pytest
+from support.waiting import LIMIT
 
 CLIENT, DIRECTOR, SERVER = "client", "director", "server"
 CLIENT4 = "192.0.2.10"
@@ -164,7 +165,7 @@ class Connection:
         except TimeoutError:
             return True
         finally:
-            self._socket.settimeout(5)
+            self._socket.settimeout(LIMIT)
         return False
 
     def answer(self) -> str:
@@ -190,7 +191,7 @@ class Network:
         return namespace(self.name(who))
 
     def connect(
-        self, vip: str, *, udp: bool = False, port: int = VPORT, patience: float = 5
+        self, vip: str, *, udp: bool = False, port: int = VPORT, patience: float = LIMIT
     ) -> Connection:
         """Open a connection from the client; it is closed at the end if not before."""
         family = socket.AF_INET6 if ":" in vip else socket.AF_INET

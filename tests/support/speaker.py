@@ -9,11 +9,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final, Self, final
 
+from support.waiting import LIMIT
+
 from lvskeeper.lab.longlived import connect_in
 from lvskeeper.lab.netns import Namespace, inside
 
 BANNER: Final = b"220 laboratory\r\n"
-TIMEOUT: Final = 20.0
 TIMESTAMPS, SACK, WSCALE = 1, 2, 4
 """Bits of ``tcpi_options`` (include/uapi/linux/tcp.h)."""
 
@@ -34,6 +35,12 @@ class Agreed:
         info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 104)
         options, scales = struct.unpack_from("BB", info, 5)
         return cls(options & (TIMESTAMPS | SACK | WSCALE), scales & 15, scales >> 4)
+
+
+def retransmissions(sock: socket.socket) -> int:
+    """Return how many segments the kernel has sent again for *sock*, its handshake included."""
+    info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 104)
+    return int(struct.unpack_from("I", info, 100)[0])
 
 
 @final
@@ -63,6 +70,11 @@ class Speaker:
             sock = self._accepted.get(port)
             return Agreed.of(sock) if sock else None
 
+    def retransmissions(self, port: int) -> int:
+        """Return how many segments it has sent again to the client of source port *port*."""
+        with self._lock:
+            return retransmissions(self._accepted[port])
+
     def _accept(self) -> None:
         while True:
             try:
@@ -88,7 +100,7 @@ class Greeting:
 
 @contextlib.contextmanager
 def greeted(
-    namespace: Namespace, address: str, port: int, *, timeout: float = TIMEOUT
+    namespace: Namespace, address: str, port: int, *, timeout: float = LIMIT
 ) -> Iterator[Greeting]:
     """Connect and wait for the banner; raises ``OSError`` where there is none."""
     started = time.monotonic()
