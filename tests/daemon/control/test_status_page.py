@@ -3,20 +3,27 @@
 import asyncio
 import json
 import os
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing, suppress
 from pathlib import Path
 
 import pytest
+import pytest_asyncio
 from support.browser import PROGRAM, browser
 from support.busy_site import DOWN, BusySite
+from support.director_site import Listener
+from support.fullnat_net import namespace
+from support.toa import without_ipvs
+from support.vrrp_net import two_hosts
+from support.vrrp_site import VIP, instance
+from support.waiting import LIMIT
 
 from lvskeeper.daemon.control.listen import open_web
 from lvskeeper.daemon.control.status_page import serve_web
+from lvskeeper.lab.daemon import Daemon
 
 pytestmark = [
-    pytest.mark.asyncio,
-    pytest.mark.long,
-    pytest.mark.timeout(600),
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.timeout(10 * LIMIT),  # each test waits many times for a slow program
     pytest.mark.skipif(PROGRAM is None, reason="no browser (chromium) on this machine"),
 ]
 
@@ -25,6 +32,32 @@ BROKEN_ADDRESSES = """[...document.querySelectorAll("tbody th")].filter((cell) =
     range.selectNodeContents(cell);
     return range.getClientRects().length > 1;
 }).length"""
+
+SERVICE = f"""
+virtual_server {VIP} 80 {{
+  protocol TCP
+  lb_algo rr
+  lb_kind NAT
+  delay_loop 0.5
+  real_server 127.0.0.1 8091 {{
+    TCP_CHECK {{
+      retry 0
+    }}
+  }}
+}}
+"""
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def chromium(tmp_path_factory):
+    async with browser(tmp_path_factory.mktemp("chromium")) as made:
+        yield made
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def it(chromium):
+    yield chromium
+    await chromium.reset()
 
 
 @asynccontextmanager
@@ -39,17 +72,45 @@ async def served(site):
         await asyncio.wait({serving})
 
 
+@asynccontextmanager
+async def relayed(path):
+    """Yield a URL for the unix socket *path*: the browser is outside the daemon's namespace."""
+    relays = []
+
+    async def copy(reader, writer):
+        with closing(writer), suppress(ConnectionError):
+            while data := await reader.read(1 << 16):
+                writer.write(data)
+
+    async def relay(reader, writer):
+        with closing(writer), suppress(OSError):  # the daemon has stopped
+            answers, requests = await asyncio.open_unix_connection(path)
+            await asyncio.gather(copy(reader, requests), copy(answers, writer))
+
+    def accept(reader, writer):
+        relays.append(asyncio.create_task(relay(reader, writer)))
+
+    server = await asyncio.start_server(accept, "127.0.0.1")
+    try:
+        yield f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/"
+    finally:
+        server.close()
+        for task in relays:
+            task.cancel()
+        await asyncio.gather(*relays, return_exceptions=True)
+
+
 def shows(text):
     return f"document.body.innerText.includes({json.dumps(text)})"
 
 
 @pytest.mark.parametrize("services", [1, 20, 1000])
-async def test_the_first_screen_has_the_answers_at_every_width(services, tmp_path):
+async def test_the_first_screen_has_the_answers_at_every_width(services, it):
     name = "a-long-name-of-an-instance-in-the-second-data-center" if services > 20 else "web"
     site = BusySite(services, name)
     site.fail()
     site.incident.wait(95)
-    async with served(site) as url, browser(tmp_path) as it:
+    async with served(site) as url:
         for width in (1280, 1600, 390):
             await it.open(url, width, dark=width == 1600)
             if folder := os.environ.get("LVSKEEPER_PICTURES"):
@@ -66,9 +127,9 @@ async def test_the_first_screen_has_the_answers_at_every_width(services, tmp_pat
             assert width < 600 or await it.value(BROKEN_ADDRESSES) == 0
 
 
-async def test_it_follows_the_daemon_and_keeps_what_the_reader_chose(tmp_path):
+async def test_it_follows_the_daemon_and_keeps_what_the_reader_chose(it):
     site = BusySite(20)
-    async with served(site) as url, browser(tmp_path) as it:
+    async with served(site) as url:
         await it.open(url)
         assert "20 services up; 60 of 60 real servers up; no problem" in await it.text()
         await it.value("(chosen = document.querySelectorAll('summary')[5]).click(); chosen.focus()")
@@ -83,17 +144,16 @@ async def test_it_follows_the_daemon_and_keeps_what_the_reader_chose(tmp_path):
         await it.wait(shows("MASTER"))
 
 
-async def test_a_daemon_that_is_gone_leaves_no_old_values(tmp_path):
-    async with browser(tmp_path) as it:
-        async with served(BusySite(1)) as url:
-            await it.open(url)
-        await it.wait(shows("No answer."))
-        assert "MASTER" not in await it.text()
+async def test_a_daemon_that_is_gone_leaves_no_old_values(it):
+    async with served(BusySite(1)) as url:
+        await it.open(url)
+    await it.wait(shows("No answer."))
+    assert "MASTER" not in await it.text()
 
 
 @pytest.mark.parametrize("scripts", [True, False])
-async def test_the_filter_finds_one_of_a_thousand(scripts, tmp_path):
-    async with served(BusySite(1000)) as url, browser(tmp_path) as it:
+async def test_the_filter_finds_one_of_a_thousand(scripts, it):
+    async with served(BusySite(1000)) as url:
         await it.call("Emulation.setScriptExecutionDisabled", value=not scripts)
         await it.open(url)
         assert "50 of 1000 services" in await it.text()
@@ -106,8 +166,8 @@ async def test_the_filter_finds_one_of_a_thousand(scripts, tmp_path):
         assert "198.51.199.93:8080" in await it.text()
 
 
-async def test_a_screen_reader_gets_names_for_all(tmp_path):
-    async with served(BusySite(1)) as url, browser(tmp_path) as it:
+async def test_a_screen_reader_gets_names_for_all(it):
+    async with served(BusySite(1)) as url:
         await it.open(url)
         nodes = (await it.call("Accessibility.getFullAXTree"))["nodes"]
     named = [(one["role"]["value"], one["name"]["value"]) for one in nodes if "name" in one]
@@ -115,3 +175,30 @@ async def test_a_screen_reader_gets_names_for_all(tmp_path):
     assert wanted <= {role for role, _ in named}
     assert all(name for role, name in named if role in wanted)
     assert "status" in {role for role, _ in named}
+
+
+@pytest.mark.root
+async def test_it_follows_a_real_daemon_until_that_stops(it, tmp_path):
+    file, web = tmp_path / "lvskeeper.conf", tmp_path / "web.sock"
+    file.write_text(instance("web") + SERVICE)
+    with (
+        two_hosts() as (here, _),
+        Daemon(here, file, tmp_path / "run") as daemon,
+        without_ipvs(daemon, tmp_path / "table"),
+    ):
+        with namespace(here.name):
+            real_server = Listener(8091)
+        daemon.options.extend(["--web", f"unix:{web}"])
+        async with relayed(web) as url:
+            with closing(real_server):
+                await asyncio.to_thread(daemon.start)
+                await it.open(url)
+                await it.wait(shows("1 of 1 real server up"))
+                await it.wait(shows("MASTER of web"))
+                assert f"serves {VIP}" in await it.text()
+            await it.wait(shows(f"127.0.0.1:8091 is down in tcp {VIP}:80"))
+            assert "connection refused" in await it.text()
+            assert await asyncio.to_thread(daemon.stop) == 0
+            await it.wait(shows("No answer."))
+            assert "MASTER" not in await it.text()
+        assert daemon.noise == ""
