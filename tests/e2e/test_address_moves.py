@@ -36,7 +36,7 @@ def reload(daemon: Daemon, text: str) -> None:
 
 
 def holders(it: Site) -> list[str]:
-    time.sleep(TAKE_OVER)
+    it.let_run(TAKE_OVER)
     return it.lan.holders(parse_address(MOVING))
 
 
@@ -94,7 +94,7 @@ def to_an_instance_of_the_peer(folder: Path, *, peer_first: bool = True) -> None
         first, second = (it.peer, it.daemon) if peer_first else (it.daemon, it.peer)
         reload(first, after)
         assert holders(it) == [OWN]
-        assert first.events("vip_moving")
+        first.wait_for("vip_moving")
         now = time.time()
         reload(second, after)
         it.wait_for_holders(THEIRS, vip=MOVING)

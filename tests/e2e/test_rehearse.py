@@ -12,16 +12,22 @@ from subprocess import run
 import pytest
 from support.commands import output
 from support.stories import side_by_side
+from support.vrrp_decisions import view_of
 from support.vrrp_lan import OWN, THEIRS
 from support.vrrp_net import DEVICE
 from support.vrrp_site import Site, instance, site
+from support.waiting import wait_until
+
+from lvskeeper.vrrp.states import Cause
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(300)]
 
 INTERVAL = 0.5
 """Seconds between two adverts, and between two runs of the script."""
-BUSY = 1.0
-"""Seconds that a busy machine may add to the worst case."""
+FALL = 2
+"""Failed runs after which the script counts as failed."""
+BFD_INTERVAL = 0.1
+"""Seconds between two packets of `fast_failover 100`; the skew is then a share of it."""
 HOSTS = {"here": OWN, "there": THEIRS}
 
 
@@ -30,28 +36,54 @@ class Pair:
     folder: Path
     site: Site
     outcomes: list[dict]
+    weight: int
 
-    def compare(self, failure, fail, repair) -> dict:
-        """Let *failure* happen on the master "here", and hold the result against the rehearsal."""
+    def compare(self, failure, fail, repair, cause: Cause, noticed: float = 0.0) -> dict:
+        """Let *failure* happen on the master "here", and hold the result against the rehearsal.
+
+        If the peer takes over, it does so for *cause*, and its timer starts after *noticed* seconds
+        at the latest.
+        """
         said = next(
             one for one in self.outcomes if one["failure"] == failure and "here" in one["before"]
         )
         self.expect(said["before"])
-        time.sleep(4 * INTERVAL)  # the peer's sessions and first results
+        wait_until(self.is_ready, lambda: str(view_of(self.site.peer, "one")), pause=0.1)
+        backup = view_of(self.site.peer, "one")
         since = time.monotonic()
         fail()
         if said["outage"] is None:
-            time.sleep(8 * INTERVAL)
+            self.settle(said["during"])
             assert not self.site.peer.events("vrrp_state_changed", since=since, new="MASTER")
         else:
-            took = self.site.wait("MASTER", who=THEIRS, since=since).seen - since
+            taken = self.site.wait("MASTER", who=THEIRS, since=since)
+            assert taken.fields["cause"] == cause.value, failure
             # The rehearsal is the worst case: the script and the advert may have come later.
-            assert said["outage"] - 2 * INTERVAL - 0.1 < took < said["outage"] + BUSY, failure
+            assert taken.seen - since > said["outage"] - 2 * INTERVAL - 0.1, failure
+            skew = backup.master_down - 3 * INTERVAL
+            skew *= BFD_INTERVAL / INTERVAL if backup.fast else 1
+            wait = backup.master_down if cause is Cause.SILENCE else skew
+            assert noticed + wait <= said["outage"] + 0.01, failure
         self.expect(said["during"])
         repair()
-        time.sleep(8 * INTERVAL)
+        self.settle(said["after"])
         self.expect(said["after"])
         return said
+
+    def is_ready(self) -> bool:
+        """Return whether the peer follows a master, with a result of its script and its session."""
+        view = view_of(self.site.peer, "one")
+        results = all(track.well for track in view.tracks)
+        return view.state == "BACKUP" and bool(view.peers) and results and view.fast is not False
+
+    def settle(self, nodes) -> None:
+        """Wait until *nodes* have the address, and then for longer than any take-over needs."""
+        self.expect(nodes)
+        if nodes:
+            self.site.let_run(8 * INTERVAL)
+        else:
+            self.site.wait("FAULT")
+            time.sleep(8 * INTERVAL)  # without a master there is no later event
 
     def expect(self, nodes) -> None:
         self.site.wait_for_holders(*(HOSTS[name] for name in nodes))
@@ -66,25 +98,33 @@ class Pair:
                 since = time.monotonic()
                 flags["there"].touch()
                 self.site.wait("FAULT", who=THEIRS, since=since)
+            since = time.monotonic()
             flags["here"].touch()
+            self.site.daemon.wait_for("track_changed", since=since, status="failed")
 
         return self.compare(
             f"script up fails on {'both' if len(nodes) > 1 else nodes[0]}",
             fail,
             lambda: [flag.unlink() for flag in flags.values()],
+            Cause.SILENCE if self.weight else Cause.PRIORITY_ZERO,
+            (FALL - 1) * INTERVAL if self.weight else FALL * INTERVAL,
         )
 
-    def link(self) -> dict:
+    def link(self, cause: Cause = Cause.SILENCE, noticed: float = 0.0) -> dict:
         bridge = self.site.lan.third
         return self.compare(
             f"{DEVICE} of here loses its link",
             lambda: bridge.ip(f"link set {OWN} down"),
             lambda: bridge.ip(f"link set {OWN} up"),
+            cause,
+            noticed,
         )
 
     def stop(self) -> dict:
         daemon = self.site.daemon
-        return self.compare("lvskeeper is stopped on here", daemon.stop, daemon.start)
+        return self.compare(
+            "lvskeeper is stopped on here", daemon.stop, daemon.start, Cause.PRIORITY_ZERO
+        )
 
     def power(self) -> dict:
         daemon, host = self.site.daemon, self.site.lan.own
@@ -93,7 +133,7 @@ class Pair:
             daemon.kill()
             host.ip(f"address flush dev {DEVICE} to 192.0.2.100")
 
-        return self.compare("here loses power", fail, daemon.start)
+        return self.compare("here loses power", fail, daemon.start, Cause.SILENCE)
 
 
 @contextmanager
@@ -101,7 +141,7 @@ def pair(folder: Path, weight: int, *more: str, priority=150, vrid=5) -> Iterato
     texts = [
         "global_defs {\nscript_user root\n}\n"
         f'vrrp_script up {{\nscript "/usr/bin/test ! -e {folder}/{name}.failed"\n'
-        f"interval {INTERVAL}\ntimeout 5\nfall 2\nweight {weight}\n}}\n"
+        f"interval {INTERVAL}\ntimeout 5\nfall {FALL}\nweight {weight}\n}}\n"
         + instance("one", "track_script {\nup\n}", *more, interval=INTERVAL, **own)
         for name, own in (("here", {"priority": priority}), ("there", {"vrid": vrid}))
     ]
@@ -112,7 +152,7 @@ def pair(folder: Path, weight: int, *more: str, priority=150, vrid=5) -> Iterato
         it.wait("MASTER")
         it.peer.start()
         it.wait("BACKUP", who=THEIRS)
-        yield Pair(folder, it, json.loads(said)["outcomes"])
+        yield Pair(folder, it, json.loads(said)["outcomes"], weight)
 
 
 def doctor_on_the_backup(it: Pair) -> str:
@@ -154,10 +194,12 @@ def a_fault_on_one_and_on_both(folder: Path) -> None:
 
 def fast_failover_and_a_crash(folder: Path) -> None:
     with pair(folder, 0, "fast_failover 100") as it:
-        assert it.link()["outage"] < 2 * INTERVAL
+        assert it.link(Cause.NO_BFD, 3 * BFD_INTERVAL)["outage"] < 2 * INTERVAL
         daemon = it.site.daemon
         crash = "the VRRP process of here dies"
-        it.compare(crash, lambda: daemon.end(daemon.role("router")), lambda: None)
+        it.compare(
+            crash, lambda: daemon.end(daemon.role("router")), lambda: None, Cause.PRIORITY_ZERO
+        )
 
 
 def different_vrids(folder: Path) -> None:

@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import re
+import select
 import shutil
 import signal
 import socket
@@ -21,7 +22,7 @@ from support.commands import command
 from support.keepalived_program import pid_files
 from support.own_user import NOBODY, as_nobody
 from support.vrrp_net import DEVICE, prepare_device
-from support.waiting import wait_until
+from support.waiting import LIMIT, wait_until
 
 from lvskeeper.cli.main import main
 from lvskeeper.lab import netns
@@ -45,7 +46,6 @@ vrrp_instance VI_1 {{
     }}
 }}
 """
-START = 30.0
 
 
 @pytest.fixture(scope="module")
@@ -88,7 +88,7 @@ class Daemon:
     def __exit__(self, *_: object) -> None:
         if self.process.poll() is None:
             self.process.terminate()
-        self.process.wait(START)
+        self.process.wait(LIMIT)
 
     def text(self) -> str:
         return self.log.read_text()
@@ -99,14 +99,14 @@ class Daemon:
         def found() -> re.Match[str] | None:
             return re.search(pattern, where.read_text()) if where.exists() else None
 
-        wait_until(found, lambda: f"no {pattern} in:\n{self.text()}", limit=START)
+        wait_until(found, lambda: f"no {pattern} in:\n{self.text()}")
         match = found()
         assert match is not None
         return match
 
     def stop(self) -> int:
         self.process.terminate()
-        return self.process.wait(START)
+        return self.process.wait(LIMIT)
 
 
 def addresses(host: Namespace) -> str:
@@ -131,7 +131,15 @@ class Systemd:
         return lines
 
     def wait_for(self, line: str) -> None:
-        wait_until(lambda: line in self.notifications(), f"no {line}", limit=START)
+        wait_until(lambda: line in self.notifications(), f"no {line}")
+
+    def is_silent(self, line: str, seconds: float) -> bool:
+        """Return whether *line* stays away for *seconds*; return early if it comes."""
+        end = time.monotonic() + seconds
+        while select.select([self._socket], [], [], max(0, end - time.monotonic()))[0]:
+            if line in self.notifications():
+                return False
+        return True
 
     def close(self) -> None:
         self._socket.close()
@@ -226,11 +234,9 @@ def test_a_role_that_stands_still_ends_the_signs_of_life(unit: Unit) -> None:
     router = unit.router
     os.kill(router, signal.SIGSTOP)
     try:
-        # Half of the limit is what a round may take, and a second more is between two beats
-        time.sleep(3.2)
-        unit.systemd.notifications()
-        time.sleep(1.5)
-        assert "WATCHDOG=1" not in unit.systemd.notifications()
+        # They come every second or two. tests/daemon/supervisor/test_systemd.py has the exact end.
+        wait_until(lambda: unit.systemd.is_silent("WATCHDOG=1", 2.5), "the signs of life go on")
+        assert unit.router == router
     finally:
         os.kill(router, signal.SIGCONT)
     unit.systemd.wait_for("WATCHDOG=1")
@@ -255,7 +261,7 @@ def test_a_dry_run_is_beside_the_daemon_and_takes_nothing_of_it(unit: Unit, tmp_
         assert f'beside={dry.run_dir} left_out="VRRP,' in began[0]
         dry.wait_for("daemon_ready .*vrrp_instances=0")
         own = dry.run_dir.with_name("run-dry-run")
-        wait_until((own / "control.sock").exists, dry.text, limit=START)
+        wait_until((own / "control.sock").exists, dry.text)
         assert ", dry run that changes nothing\n" in command("status", "--run-dir", own).out
         assert dry.stop() == 0
     assert unit.router == router
@@ -291,7 +297,7 @@ def test_the_options_of_a_unit_of_keepalived_work(host: Namespace, tmp_path: Pat
         status = Path(f"/proc/{int(pids['vrrp'].read_text())}/status").read_text()
         assert f"PPid:\t{main}\n" in status
         # A director without work ends
-        wait_until(lambda: not pids["checkers"].exists(), daemon.text, limit=START)
+        wait_until(lambda: not pids["checkers"].exists(), daemon.text)
         assert daemon.stop() == 0
     assert not pids["main"].exists()
     assert re.match(r"\d\d:\d\d:\d\d\.\d+ \[info *\] daemon_started", daemon.text())
@@ -311,7 +317,7 @@ def test_with_c_vrrp_is_left_alone_and_a_dump_has_none(host: Namespace, tmp_path
         assert "192.0.2.10" not in addresses(host)
         os.kill(daemon.process.pid, 36)
         dumped = folder / "keepalived.json"
-        wait_until(dumped.exists, daemon.text, limit=START)
+        wait_until(dumped.exists, daemon.text)
         assert dumped.read_text() == "[]"
         shutil.rmtree(folder)
         os.kill(daemon.process.pid, 36)
@@ -389,23 +395,19 @@ def dump_of_keepalived(host: Namespace, folder: Path) -> tuple[list[Any], str, s
     with (folder / "their.log").open("w") as log:
         process = host.popen([*inner, *command], stdout=log, stderr=log)
     try:
-        wait_until(
-            lambda: "192.0.2.11" in addresses(host), (folder / "their.log").read_text, limit=START
-        )
+        wait_until(lambda: "192.0.2.11" in addresses(host), (folder / "their.log").read_text)
         process.send_signal(36)
         process.send_signal(signal.SIGUSR1)
         process.send_signal(signal.SIGUSR2)
         dumped, stats = tmp / "keepalived.json", tmp / "keepalived.stats"
         data = tmp / "keepalived.data"
-        wait_until(
-            lambda: dumped.exists() and dumped.read_text().rstrip().endswith("]"), limit=START
-        )
-        wait_until(lambda: stats.exists() and "Sent: " in stats.read_text()[-20:], limit=START)
-        wait_until(lambda: data.exists() and "< Interfaces >" in data.read_text(), limit=START)
+        wait_until(lambda: dumped.exists() and dumped.read_text().rstrip().endswith("]"))
+        wait_until(lambda: stats.exists() and "Sent: " in stats.read_text()[-20:])
+        wait_until(lambda: data.exists() and "< Interfaces >" in data.read_text())
         return json.loads(dumped.read_text()), stats.read_text(), data.read_text()
     finally:
         process.terminate()
-        process.wait(START)
+        process.wait(LIMIT)
 
 
 @pytest.mark.skipif(KEEPALIVED is None, reason="keepalived is not here")
@@ -417,7 +419,7 @@ def test_the_dumps_have_the_form_of_keepalived(host: Namespace, tmp_path: Path) 
         os.kill(daemon.process.pid, signal.SIGUSR1)
         os.kill(daemon.process.pid, signal.SIGUSR2)
         files = [daemon.run_dir / f"keepalived.{kind}" for kind in ("json", "stats", "data")]
-        wait_until(lambda: all(one.exists() for one in files), daemon.text, limit=START)
+        wait_until(lambda: all(one.exists() for one in files), daemon.text)
         dumped, stats, data = files
         expected = read_by_exporters(their_data)
         assert " VRRP Script = well" in expected
@@ -435,7 +437,7 @@ def test_the_dumps_have_the_form_of_keepalived(host: Namespace, tmp_path: Path) 
     }
     for key, value in yours.items():
         assert type(mine[key]) is type(value), key
-    assert abs(mine["last_transition"] - time.time()) < 60
+    assert yours["last_transition"] < mine["last_transition"] < time.time()
     assert own[0]["stats"]["become_master"] == 1
     shape = [re.sub(r"\d+$", "N", line) for line in their_stats.splitlines()]
     assert [re.sub(r"\d+$", "N", line) for line in our_stats.splitlines()] == shape

@@ -10,8 +10,8 @@ import pytest
 from support.stories import Story, side_by_side
 from support.vrrp_lan import OWN, THEIRS
 from support.vrrp_site import VIP, Site, instance, site
+from support.waiting import LIMIT, wait_until
 
-from lvskeeper.daemon.router.role import UPKEEP_INTERVAL
 from lvskeeper.vrrp.packet import ChecksumKind, summed
 from lvskeeper.vrrp.validate import Received
 
@@ -33,6 +33,7 @@ def _start_both(it: Site) -> None:
     it.daemon.start()
     it.peer.start()
     it.wait("MASTER")
+    it.peer.wait_for("vrrp_master_learned", master="192.0.2.1")
     it.wait_for_holders(OWN)
 
 
@@ -89,7 +90,8 @@ def router_with_a_peer_of_another_rfc_killed(folder: Path) -> None:
         it.daemon.start()
         it.wait("MASTER")
         it.wait_for_holders(OWN)
-        time.sleep(2 * UPKEEP_INTERVAL)
+        saved = it.daemon.run_dir / "adverts.json"
+        wait_until(lambda: f'"{ChecksumKind.AS_V2.value}"' in saved.read_text(), saved.read_text)
         since, now = time.monotonic(), time.time()
         os.kill(it.daemon.role("router"), signal.SIGKILL)
         _see_resignation(it, since, now)
@@ -111,7 +113,7 @@ def daemon_killed_and_cleaned_up(folder: Path) -> None:
         command = ["cleanup", "--vips", "--run-dir", str(it.daemon.run_dir)]
         done = it.lan.own.python("-m", "lvskeeper", *command)
         _see_resignation(it, since, now)
-        assert done.wait(30) == 0
+        assert done.wait(LIMIT) == 0
         assert not saved.exists()
 
 
