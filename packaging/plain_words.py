@@ -14,6 +14,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from falling_counts import ROOT, compare
+
 WORDS: Final = (
     "tell", "tells", "told", "telling", "hear", "hears", "heard", "nobody", "whoever", "whom",
     "ours", "one that", "none that", "those of", "all the same", "by and by", "anew", "let be",
@@ -33,7 +35,6 @@ PARTS: Final = re.compile(
 UNIX_USER: Final = frozenset({"nobody", "NOBODY", "as_nobody"})
 """Names in tests that mean the Unix user `nobody`."""
 WORD_BREAK: Final = re.compile(r"_|(?<=[a-z])(?=[A-Z])")
-ROOT: Final = Path(__file__).parent.parent
 LIMITS: Final = Path(__file__).with_suffix(".txt")
 
 
@@ -75,19 +76,5 @@ def count() -> Counter[str]:
     return found
 
 
-def main() -> int:
-    """Compare, or write the new limits; return the exit status."""
-    lines = LIMITS.read_text(encoding="utf-8").splitlines() if LIMITS.exists() else []
-    limits = {name: int(number) for name, number in map(str.split, lines)}
-    found = count()
-    above = {name: n for name, n in found.items() if n > limits.get(name, 0)}
-    if "--write" in sys.argv and (not above or not lines):
-        LIMITS.write_text("".join(f"{name} {n}\n" for name, n in sorted(found.items()) if n))
-        return 0
-    for name, number in above.items():
-        print(f"{name}: {number} words to avoid, {limits.get(name, 0)} allowed (CONTRIBUTING.md)")
-    return 1 if above else 0
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(compare(count(), LIMITS, "words to avoid"))
