@@ -1,8 +1,8 @@
 """nginx and HAProxy that expect PROXY headers, and clients that check each address and byte."""
 
 import contextlib
+import itertools
 import math
-import os
 import random
 import socket
 import subprocess
@@ -20,6 +20,8 @@ NGINX, HAPROXY, COOKIES, GREETER, TLS, PLAIN = 8180, 8181, 8182, 8183, 8184, 819
 """Ports of the real server. All but the last expect the header; only `GREETER` speaks first."""
 PATIENCE: Final = 120.0
 POOL: Final = random.Random(1).randbytes(1 << 18)
+_PUTS: Final = itertools.count()
+"""Numbers the uploads: each has its own name, and the same size in every run."""
 
 _NGINX: Final = """\
 user root; daemon off; master_process off; pid {folder}/pid; error_log {folder}/error.log;
@@ -93,8 +95,9 @@ def ends_of(client: socket.socket) -> list[str]:
 
 def put(client: socket.socket, folder: Path, most: int = 100) -> None:
     """Store up to *most* bytes; the server must have these, and the right addresses."""
-    size = round(math.exp(random.uniform(0, math.log(most))))
-    name, body = os.urandom(8).hex(), POOL[-size:]
+    number = next(_PUTS)
+    size = round(math.exp(random.Random(number).uniform(0, math.log(most))))
+    name, body = f"{number:016x}", POOL[-size:]
     head = f"PUT /{name} HTTP/1.1\r\nHost: laboratory\r\nContent-Length: {size}\r\n\r\n"
     client.sendall(head.encode() + body)
     reply = b""
