@@ -51,11 +51,13 @@ PLACES = (
     "set -e; mount -t tmpfs own /mnt; mkdir /mnt/upper /mnt/work;"
     "mount -t overlay -o lowerdir=/etc,upperdir=/mnt/upper,workdir=/mnt/work own /etc;"
     "mount -t tmpfs own /run;"
+    "mkdir -p /etc/conntrackd; mount -t tmpfs own /etc/conntrackd;"
     "mkdir -p /etc/keepalived /etc/lvskeeper; cp {file} {kept};"
     "echo lvskeeper:x:990: >> /etc/group; exec bash --norc"
 )
 """The shell has files of its own in /etc and /run, under their usual names, and the group that the
-package makes."""
+package makes. Without conntrackd's sample file, `doctor` reports no conntrackd of this machine.
+"""
 
 
 @dataclass
@@ -214,7 +216,8 @@ def say(shell: Shell, step: Step) -> list[str]:
 
 def start_daemon(shell: Shell) -> None:
     """Do what the unit does: start it, and go on when it is ready."""
-    shell.run("lvskeeper run -f /etc/lvskeeper/lvskeeper.conf 2>/run/daemon.log & daemon=$!", 10)
+    start = "lvskeeper run -f /etc/lvskeeper/lvskeeper.conf 2>/run/daemon.log & daemon=$!"
+    shell.run(start, PATIENCE)
     ready = (
         "until grep -q daemon_ready /run/daemon.log; do kill -0 $daemon || break; sleep 0.1; done"
     )
