@@ -61,7 +61,7 @@ def test_a_process_that_keeps_dying_and_what_the_daemon_lacks(laboratory, tmp_pa
         for deaths in range(1, 4):
             assert not problems(client.snapshot())
             os.kill(router(), signal.SIGKILL)
-            wait_until(lambda n=deaths: len(daemon.events("role_revived")) == n, limit=60)
+            wait_until(lambda n=deaths: len(daemon.events("role_revived")) == n)
         snapshot = client.snapshot()
     assert problems(snapshot) == ["the router process has died 3 times in the last 5 min 0 s"]
     lacking = replace(snapshot.router, refusals=(RefusalView("`toa` does not work"),))

@@ -17,7 +17,7 @@ from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace, run
 from support.paths import TESTS
 from support.table_server import TableServer
-from support.waiting import wait_until
+from support.waiting import LIMIT, wait_until
 
 from lvskeeper.errors import ExitStatus
 from lvskeeper.ipvs.dialect import MAINLINE
@@ -61,7 +61,7 @@ class Site:
         environment = {**os.environ, "PYTHONPATH": f"{TESTS}:{TESTS.parent}"}
         with self.log.open("wb") as log:
             self.process = subprocess.Popen(arguments, env=environment, stderr=log)
-        wait_until(lambda: "daemon_ready" in self.log.read_text(), self.log.read_text, limit=60)
+        wait_until(lambda: "daemon_ready" in self.log.read_text(), self.log.read_text)
 
     def ask(self, *words: str) -> Done:
         return command(*words, "--run-dir", self.run_dir)
@@ -84,7 +84,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
             yield made
         finally:
             made.process.terminate()
-            made.process.wait(30)
+            made.process.wait(LIMIT)
 
 
 def test_a_real_server_that_the_kernel_refuses_is_absent_everywhere(site: Site) -> None:

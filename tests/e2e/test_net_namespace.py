@@ -12,7 +12,7 @@ from typing import Any
 from urllib.request import urlopen
 
 import pytest
-from support.waiting import wait_until
+from support.waiting import LIMIT, wait_until
 
 from lvskeeper.errors import ExitStatus
 from lvskeeper.lab import netns
@@ -152,14 +152,14 @@ def test_a_namespace_that_cannot_be_entered(machine: Machine) -> None:
 def test_the_daemon_serves_there(machine: Machine) -> None:
     here = ("--run-dir", machine.run_dir)
     daemon = machine.start()
-    wait_until(machine.holds_vip, "no VIP in the namespace", limit=30)
+    wait_until(machine.holds_vip, "no VIP in the namespace")
     assert VIP not in machine.outside.run(["ip", "-br", "address"]).stdout
 
     def reload() -> subprocess.CompletedProcess[str]:
         return machine.command("reload", *here)
 
     # The control socket opens after the first configuration is applied.
-    wait_until(lambda: machine.command("status", *here).returncode == 0, "no status", limit=30)
+    wait_until(lambda: machine.command("status", *here).returncode == 0, "no status", pause=0.1)
     page = netns.inside(machine.outside.name, lambda: urlopen(f"http://{WEB}/healthz").status)
     assert page == 200
     assert reload().returncode == ExitStatus.OK
@@ -173,7 +173,7 @@ def test_the_daemon_serves_there(machine: Machine) -> None:
     for number in (signal.SIGSTOP, signal.SIGKILL):
         for pid in pids:
             os.kill(int(pid), number)
-    daemon.wait(10)
+    daemon.wait(LIMIT)
     assert machine.holds_vip()
     elsewhere = machine.command("run", "-f", machine.file, *here)
     assert elsewhere.returncode == ExitStatus.REFUSED
@@ -191,13 +191,13 @@ def test_vrrp_does_not_follow_ipvs(machine: Machine) -> None:
     assert "lan0 up" in doctor.stdout
 
     daemon = machine.start()
-    wait_until(machine.holds_vip, "no VIP in the namespace", limit=30)
+    wait_until(machine.holds_vip, "no VIP in the namespace")
 
     def instances() -> list[dict[str, object]]:
         asked = machine.command("status", "-o", "json", *here)
         return json.loads(asked.stdout)["router"]["instances"] if asked.returncode == 0 else []
 
-    wait_until(lambda: bool(instances()), "no status", limit=30)
+    wait_until(lambda: bool(instances()), "no status")
     # The control process reads the counters in the namespace of IPVS, and these addresses here.
     assert instances()[0]["devices"] == {VIP: "lan0"}
     machine.write(machine.inside.name)
@@ -205,7 +205,7 @@ def test_vrrp_does_not_follow_ipvs(machine: Machine) -> None:
     assert refused.returncode == ExitStatus.CONFIG
     assert "net_namespace_ipvs needs a restart" in refused.stdout + refused.stderr
     daemon.terminate()
-    assert daemon.wait(30) == 0
+    assert daemon.wait(LIMIT) == 0
     assert not machine.holds_vip()
 
 
@@ -234,7 +234,7 @@ def test_only_ipvs_is_in_its_namespace(machine: Machine) -> None:
         daemon = machine.start()
         server = "198.51.100.11:80"
         wait_until(lambda: server in served(machine.inside), "no real server", limit=60)
-        wait_until(machine.holds_vip, "no VIP in the namespace", limit=30)
+        wait_until(machine.holds_vip, "no VIP in the namespace")
         assert server not in served(machine.outside)
         assert "syncid=7" in machine.inside.run(["ipvsadm", "--list", "--daemon"]).stdout
 
@@ -242,7 +242,7 @@ def test_only_ipvs_is_in_its_namespace(machine: Machine) -> None:
             asked = machine.command("status", "-o", "json", *here)
             return json.loads(asked.stdout) if asked.returncode == 0 else {}
 
-        wait_until(lambda: bool(snapshot()), "no status", limit=30)
+        wait_until(lambda: bool(snapshot()), "no status")
         first, second = snapshot()["director"]["virtual_servers"]
         assert first["devices"] == {VIP: "lan0"}
         assert first["servers"][0]["traffic"] is not None
@@ -253,7 +253,7 @@ def test_only_ipvs_is_in_its_namespace(machine: Machine) -> None:
         def resumed() -> bool:
             return snapshot()["director"]["virtual_servers"][1]["servers"][0]["up"]
 
-        wait_until(resumed, "checks stay paused", limit=30)
+        wait_until(resumed, "checks stay paused")
         assert 'address="192.0.2.10"' in machine.command("metrics", *here).stdout
         planned = machine.command("plan", *here, machine.file)
         assert "the kernel is as configured" in planned.stdout
@@ -261,4 +261,4 @@ def test_only_ipvs_is_in_its_namespace(machine: Machine) -> None:
         assert "ip route add 198.51.100.11" in doctor.stdout, "only inside there is no route"
 
         daemon.kill()
-        daemon.wait(10)
+        daemon.wait(LIMIT)

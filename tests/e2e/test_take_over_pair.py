@@ -10,6 +10,7 @@ from support.keepalived_program import pid_files
 from support.take_over import copy_files
 from support.vrrp_lan import OWN, PROMPT, THEIRS, Keepalived, lan
 from support.vrrp_site import Site, instance
+from support.waiting import wait_until
 
 from lvskeeper.lab.daemon import Daemon
 
@@ -101,6 +102,8 @@ def test_the_pair_keeps_its_address(tmp_path):
         backup.start()
         master.start()
         here.wait_for_holders(THEIRS)
+        wait_until(lambda: backup.entries("one")[-1:] == ["BACKUP"], backup.log)
+        wait_until(lambda: master.entries("one")[-1:] == ["MASTER"], master.log)
         before = backup.entries("one"), master.entries("one")
         backup.prepare()
         master.prepare()
@@ -119,8 +122,9 @@ def test_the_pair_keeps_its_address(tmp_path):
         here.wait_for_holders(THEIRS)
 
         here.daemon.stop()
+        since = time.monotonic()
         backup.start()
-        here.peer.wait_for("bfd_session_up", since=time.monotonic())
+        here.peer.wait_for("bfd_session_up", since=since)
         here.wait_for_holders(THEIRS)
 
         here.peer.stop()

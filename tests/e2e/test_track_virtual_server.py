@@ -5,6 +5,7 @@ Without ip_vs the directors have their tables in memory; checks and VRRP are rea
 
 import contextlib
 import os
+import re
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,6 +18,7 @@ from support.stories import Story, side_by_side
 from support.table_server import TableServer
 from support.vrrp_lan import HAS_KEEPALIVED, OWN, THEIRS, Keepalived
 from support.vrrp_site import VIP, Site, instance, site
+from support.waiting import wait_until
 
 from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.lab.daemon import Daemon
@@ -84,9 +86,18 @@ def decided(daemon: Daemon, why: str, since: float = float("-inf")) -> None:
 
 
 def start_peer(it: Site) -> float:
+    rule = "type filter hook input priority 0; ip saddr 192.0.2.2 tcp flags == syn counter;"
+    it.lan.third.run(["nft", f"table inet checks {{ chain syns {{ {rule} }}; }}"])
+
+    def checks() -> int:
+        shown = it.lan.third.run(["nft", "list table inet checks"]).stdout
+        return int(re.findall(r"packets (\d+)", shown)[0])
+
     it.peer.start()
     decided(it.daemon, "this director serves it")
-    time.sleep(INTERVAL)  # its first check
+    it.wait("BACKUP", who=THEIRS)
+    # Its second check begins when the first one has a result
+    wait_until(lambda: checks() >= 2, "the peer does not check", pause=0.5)
     return time.monotonic()
 
 
@@ -101,11 +112,13 @@ def cut_from_the_servers(folder: Path, weight: str = "weight -50", *more: str) -
         it.wait("MASTER", who=THEIRS, since=since)
         it.wait_for_holders(THEIRS)
         assert f"{VIP}:80: this director cannot serve it, and a peer can" in explanation(it.daemon)
+        it.wait("BACKUP" if weight else "FAULT", since=since)
         assert bool(it.daemon.events("vrrp_state_changed", new="FAULT")) == (not weight)
         mend(it.lan.own)
         back = it.wait("MASTER", since=since)
         assert it.daemon.wait_for("real_server_up", since=since).at < back.at
-        time.sleep(INTERVAL)
+        it.wait("BACKUP", who=THEIRS, since=since)
+        it.let_run(INTERVAL, OWN)
         states = [one.fields["new"] for one in it.peer.events("vrrp_state_changed", since=since)]
         assert states == ["MASTER", "BACKUP"]
 
@@ -126,7 +139,7 @@ def a_shared_failure_moves_nothing(folder: Path) -> None:
                 change()
                 for daemon in (it.daemon, it.peer):
                     daemon.wait_for(event, since=now)
-                time.sleep(1.5)  # the reports, and a take-over
+                it.let_run(1.5, OWN)  # the reports, and a take-over
         for daemon in (it.daemon, it.peer):
             assert daemon.events("vrrp_state_changed", since=since) == []
 
@@ -147,12 +160,14 @@ def beside_keepalived(folder: Path) -> None:
     with pair(folder, "") as it:
         keepalived = Keepalived(it.lan.theirs, folder, [instance(interval=0.3)])
         keepalived.start()
-        time.sleep(2)
+        started = ("Entering BACKUP STATE", "VRRP sockpool", "Startup complete")
+        wait_until(lambda: all(line in keepalived.log() for line in started), keepalived.log)
+        it.let_run(2, OWN)  # it has received reports
         before = keepalived.log()
         cut(it.lan.own)
         why = "this director cannot serve it; no peer reports its services, so it does not count"
         decided(it.daemon, why)
-        time.sleep(2)
+        it.let_run(2, OWN)
         assert it.lan.holders(parse_address(VIP)) == [OWN]
         assert keepalived.log() == before
         keepalived.terminate()

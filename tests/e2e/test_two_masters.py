@@ -54,9 +54,10 @@ def deaf_backup(folder: Path, more: str = "") -> None:
         it.lan.get_to_know(ADDRESS)
         it.lan.theirs.run(["nft", DEAF])
         began = it.peer.wait_for("vrrp_contention_began")
+        it.daemon.wait_for("vrrp_contention_began")
         mac = next(mac for mac, host in it.lan.macs.items() if host == OWN)
         assert began.fields["stronger"] == f"the machine with MAC {mac}"
-        time.sleep(5)  # a new master repeats its announcements by then
+        it.let_run(5, THEIRS)  # a new master repeats its announcements by then
         assert it.announcements(since=began.at, host=THEIRS) == []
         assert it.lan.neighbour(ADDRESS) == OWN
         assert "but does not receive the adverts" in status(it.daemon)
@@ -85,7 +86,7 @@ def mute_master(folder: Path, more: str = "") -> None:
         it.lan.own.run(["nft", MUTE])
         it.impairments("adverts cannot be sent", since=since)
         it.wait("BACKUP", since=since)
-        time.sleep(4)  # the master-down time
+        it.let_run(4, THEIRS)  # the master-down time
         assert it.lan.holders(ADDRESS) == [THEIRS]
         assert "the firewall lets IP protocol 112 out" in status(it.daemon)
         it.lan.own.run(["nft", "delete table inet fw"])

@@ -6,6 +6,7 @@ lacks run in the laboratory's VM.
 
 import contextlib
 import json
+import select
 import socket
 import time
 from collections.abc import Iterator
@@ -19,7 +20,7 @@ from support.asking import family_of
 from support.vrrp_lan import BRIDGE, OWN, THEIRS
 from support.vrrp_net import DEVICE
 from support.vrrp_site import Site, instance, site
-from support.waiting import wait_until
+from support.waiting import LIMIT, wait_until
 
 from lvskeeper.cli.client import Client
 from lvskeeper.lab.daemon import Daemon
@@ -107,10 +108,11 @@ class Neighbour:
 
     def served_by(self, address: str, listeners: dict[str, socket.socket]) -> str:
         """Return which director gets a connection to *address*, or nothing."""
-        connect = partial(socket.create_connection, (address, PORT), 2)
+        connect = partial(socket.create_connection, (address, PORT), LIMIT)
         with contextlib.suppress(OSError), inside(self.host.name, connect):
+            ready, _, _ = select.select([*listeners.values()], [], [], LIMIT)
             for who, listener in listeners.items():
-                with contextlib.suppress(TimeoutError):
+                if listener in ready:
                     listener.accept()[0].close()
                     return who
         return ""
@@ -139,7 +141,6 @@ def listen(host: Namespace, kind: str) -> socket.socket:
         made.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, VRF.encode())
     made.bind(("::", PORT))
     made.listen()
-    made.settimeout(0.2)
     return made
 
 
@@ -158,7 +159,7 @@ def forwards(neighbour: Neighbour, host: Namespace, kind: str) -> bool:
             socket.socket(socket.AF_INET6, socket.SOCK_RAW, 0xFD) as receiver,
             socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM) as wire,
         ):
-            receiver.settimeout(5)
+            receiver.settimeout(LIMIT)
             wire.sendto(packet, (neighbour.device, 0x86DD, 0, 0, mac))
             with contextlib.suppress(TimeoutError):
                 return receiver.recvfrom(1)[1][0] == own

@@ -51,7 +51,7 @@ CLIENT6: Final = "2001:db8:c::10"
 OWN: Final = {4: "192.0.2.1", 6: "2001:db8:c::1"}
 """The director's, no VIP."""
 BEHIND_COOKIES: Final = 81
-SHORT, LONG = 0.4, 20.0
+SHORT, LONG = 0.4, 600.0
 """Seconds of a hold: to see its end, and for a busy machine to see none."""
 ACK: Final = 0x10
 STRAY_PORTS: Final = count(40_000)

@@ -33,6 +33,7 @@ from support.fullnat_net import (
     translating,
 )
 from support.ipvs_entries import key
+from support.waiting import LIMIT
 
 from lvskeeper.fullnat.pools import Pool
 from lvskeeper.fullnat.ruleset import Ruleset, Source, changes, covering, expected_content, render
@@ -203,7 +204,7 @@ def test_a_server_by_dr_in_a_fullnat_service_sees_the_client(director: Director,
         with network.inside(SERVER):
             listening = undo.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
         listening.bind((vip, VPORT))
-        listening.settimeout(5)
+        listening.settimeout(LIMIT)
         director.apply(render(mixed))
         assert director.drift(mixed) == ()
         with network.inside(CLIENT):

@@ -8,10 +8,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import final
 
+from support.waiting import LIMIT
+
 from lvskeeper.lab.netns import Namespace, inside
 
-TIMEOUT = 15.0
-"""Seconds for one request; enough for an emulated machine under load."""
+TIMEOUT = LIMIT
+"""Seconds for one request."""
 PAGE_LIMIT = 1 << 20
 
 

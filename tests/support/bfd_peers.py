@@ -16,7 +16,7 @@ from support import bfd_role
 from support.frr import USER
 from support.keepalived_program import pid_files
 from support.tshark import HAS_TSHARK
-from support.waiting import wait_until
+from support.waiting import LIMIT, wait_until
 
 from lvskeeper.daemon.specs.bfd import BfdSpec
 from lvskeeper.lab.frr import control_socket
@@ -24,7 +24,6 @@ from lvskeeper.lab.frr import control_socket
 BFDD = shutil.which("bfdd", path="/usr/lib/frr:/usr/libexec/frr")
 HAS_BFDD = BFDD is not None and shutil.which("vtysh") is not None
 HAS_KEEPALIVED = shutil.which("keepalived") is not None
-PATIENCE = 15.0
 
 
 class Role:
@@ -42,7 +41,7 @@ class Role:
         self._process = host.python(*command, stdout=subprocess.PIPE)
         self._reader = threading.Thread(target=self._read)
         self._reader.start()
-        wait_until(lambda: self.lines, "the role does not start", limit=PATIENCE)
+        wait_until(lambda: self.lines, "the role does not start")
         self.pid, self.router = self.lines[0]["pid"], self.lines[0]["router"]
 
     def _configure(self, specs):
@@ -64,7 +63,7 @@ class Role:
         def found():
             return [line for line in self.lines[before:] if "sessions" in line]
 
-        wait_until(found, "the role does not answer", limit=PATIENCE)
+        wait_until(found, "the role does not answer")
         return found()[-1]
 
     def changes(self, name):
@@ -85,13 +84,12 @@ class Role:
         wait_until(
             lambda: all(map(fits, names)),
             lambda: f"not {status} {reason}: {self.lines}",
-            limit=PATIENCE,
         )
 
     def stop(self):
         """Stop it in order."""
         self._process.terminate()
-        assert self._process.wait(PATIENCE) == 0
+        assert self._process.wait(LIMIT) == 0
         self._reader.join()
 
     def kill(self):
@@ -99,7 +97,7 @@ class Role:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
         self._process.kill()
-        self._process.wait(PATIENCE)
+        self._process.wait(LIMIT)
         self._reader.join()
 
 
@@ -129,7 +127,7 @@ class Bfdd:
             command += control_socket(BFDD, folder)
         with (folder / "log").open("a") as log:
             self._running.append(self._host.popen(command, stdout=log, stderr=log))
-        wait_until((folder / f"{daemon}.vty").exists, f"{daemon} does not start", limit=PATIENCE)
+        wait_until((folder / f"{daemon}.vty").exists, f"{daemon} does not start")
 
     @property
     def pid(self):
@@ -152,14 +150,13 @@ class Bfdd:
         wait_until(
             lambda: (found := sessions()) and all(wanted.items() <= one.items() for one in found),
             lambda: f"not {wanted}: {sessions()}",
-            limit=PATIENCE,
             pause=0.1,
         )
 
     def kill(self):
         for child in reversed(self._running):
             child.kill()
-            child.wait(PATIENCE)
+            child.wait(LIMIT)
         self._running.clear()
 
     def close(self):
@@ -194,9 +191,7 @@ class Keepalived:
         """Return the process that runs the sessions."""
         file = self._folder / "bfd_pid"
         # keepalived 2.3 creates the file empty, before it starts the process.
-        wait_until(
-            lambda: file.exists() and file.read_text(), "keepalived does not start", limit=PATIENCE
-        )
+        wait_until(lambda: file.exists() and file.read_text(), "keepalived does not start")
         return int(file.read_text())
 
     def log(self):
@@ -209,7 +204,7 @@ class Keepalived:
         def fits():
             return self.log().rpartition(begin)[2].startswith(state)
 
-        wait_until(fits, lambda: f"not {state}:\n{self.log()}", limit=PATIENCE)
+        wait_until(fits, lambda: f"not {state}:\n{self.log()}")
 
     def kill(self):
         """Kill all its processes, the parent first: it would start another child."""
@@ -218,7 +213,7 @@ class Keepalived:
             with contextlib.suppress(OSError, ValueError):  # not started yet
                 os.kill(int((self._folder / f"{kind}pid").read_text()), signal.SIGKILL)
         self._process.kill()
-        self._process.wait(PATIENCE)
+        self._process.wait(LIMIT)
         self._log.close()
 
 
@@ -230,12 +225,12 @@ def checked_by_tshark(host, folder):
         return
     file = str(Path(folder, "wire.pcap"))
     wire = host.popen(["tshark", "-q", "-i", "eth0", "-w", file, "-f", "udp"])
-    wait_until(Path(file).exists, "tshark does not start", limit=PATIENCE)
+    wait_until(Path(file).exists, "tshark does not start")
     try:
         yield
     finally:
         wire.terminate()
-        wire.wait(PATIENCE)
+        wire.wait(LIMIT)
     seen = host.run(["tshark", "-r", file, "-Y", "bfd"]).stdout.splitlines()
     assert len(seen) > 20
     faults = host.run(["tshark", "-r", file, "-Y", "_ws.malformed || _ws.expert"]).stdout

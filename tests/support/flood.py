@@ -19,6 +19,8 @@ from itertools import islice
 from struct import Struct
 from typing import Final, Self, TypeAlias, final
 
+from support.waiting import LIMIT
+
 from lvskeeper.lab.netns import PREFIX, Namespace, inside
 from lvskeeper.lab.topology import CLIENT4, CLIENT6, VIP_NETWORKS
 
@@ -33,7 +35,6 @@ FIRST_SOURCE: Final = 32
 FIRST_PORT: Final = 1024
 SEND_BUFFER: Final = 1 << 20
 JOIN_DEADLINE: Final = 60.0
-NEIGHBOUR_DEADLINE: Final = 10.0
 
 ETHERTYPE_IPV6: Final = b"\x86\xdd"
 _SOL_PACKET: Final = 263
@@ -202,7 +203,7 @@ def _way(namespace: Namespace, address: str) -> tuple[str, bytes]:
     device, gateway = route["dev"], route.get("gateway", address)
     (link,) = shown("link", "show", device)
     with inside(namespace.name, lambda: socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)) as asked:
-        deadline = time.monotonic() + NEIGHBOUR_DEADLINE
+        deadline = time.monotonic() + LIMIT
         while time.monotonic() < deadline:
             asked.sendto(b"", (gateway, 9))
             for found in shown("neighbour", "show", "to", gateway, "dev", device):

@@ -8,6 +8,7 @@ from scapy.layers.inet import IP, TCP
 from scapy.layers.inet6 import IPv6
 from scapy.layers.l2 import Ether
 from support.fullnat_net import namespace, run
+from support.waiting import LIMIT
 
 FORK, USUAL = 253, 254
 
@@ -41,7 +42,7 @@ class Handshake:
         with namespace(name):
             self._wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3))
         self._wire.bind((device, 0))
-        self._wire.settimeout(5)
+        self._wire.settimeout(LIMIT)
         layer = IPv6 if ":" in source else IP
         self._base = Ether(dst=mac) / layer(src=source, dst=target[0])
         self._next, self._expected = 1000, 0

@@ -10,6 +10,8 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path
 
+from support.waiting import LIMIT
+
 from lvskeeper.health.spec import CheckKind, CheckSpec, Url
 from lvskeeper.units import parse_address
 
@@ -53,7 +55,6 @@ NGINX_TLS = """
     ssl_client_certificate {root}/ca.pem;
   }}
 """
-START_LIMIT = 10.0
 
 Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
@@ -114,7 +115,7 @@ def certificates(root: Path) -> None:
 
 
 def _wait_for_port(port: int, process: subprocess.Popen[bytes]) -> None:
-    end = time.monotonic() + START_LIMIT
+    end = time.monotonic() + LIMIT
     while True:
         assert process.poll() is None, "nginx ended at once"
         try:

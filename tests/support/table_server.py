@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Final, Self
 
 from support.fake_ipvs import FakeIpvs
+from support.waiting import LIMIT
 
 from lvskeeper.netlink import messages
 
 LARGEST: Final = 1 << 20
-PATIENCE: Final = 10.0
 
 
 class TableServer:
@@ -60,7 +60,7 @@ class TableSocket:
     def __init__(self, path: Path) -> None:
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, LARGEST)
-        self._socket.settimeout(PATIENCE)
+        self._socket.settimeout(LIMIT)
         self._socket.connect(str(path))
 
     def send(self, data: bytes, /) -> None:

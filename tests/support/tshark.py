@@ -8,14 +8,14 @@ from dataclasses import dataclass
 from struct import Struct
 from typing import Any, Final, final
 
+from support.waiting import LIMIT
+
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import Address, parse_address
 from lvskeeper.vrrp.packet import ChecksumKind
 from lvskeeper.vrrp.types import Advert
 
 HAS_TSHARK: Final = shutil.which("tshark") is not None
-PATIENCE: Final = 15.0
-"""Seconds that tshark may take."""
 ADVERTS: Final = "ip proto 112 or ip proto 51 or ip6 proto 112"
 """Capture filter."""
 
@@ -71,7 +71,7 @@ def _read(link: int, packets: Iterable[bytes], *options: str) -> list[Mapping[st
     capture = head + b"".join(_RECORD.pack(0, 0, len(p), len(p)) + p for p in packets)
     done = subprocess.run(
         ["tshark", "-r", "-", *options],
-        input=capture, capture_output=True, timeout=4 * PATIENCE, check=True,
+        input=capture, capture_output=True, timeout=2 * LIMIT, check=True,
     )  # fmt: skip
     return _layers(done.stdout)
 
@@ -79,9 +79,9 @@ def _read(link: int, packets: Iterable[bytes], *options: str) -> list[Mapping[st
 def listen(host: Namespace, device: str, count: int) -> list[Packet]:
     """Return the next *count* adverts on *device* in *host*, fewer where none come any more."""
     done = host.run(
-        ["tshark", "-i", device, "-f", ADVERTS, "-c", str(count), "-a", f"duration:{PATIENCE:.0f}",
+        ["tshark", "-i", device, "-f", ADVERTS, "-c", str(count), "-a", f"duration:{LIMIT:.0f}",
          *_as_json(), "-Y", "vrrp"],
-        timeout=2 * PATIENCE,
+        timeout=2 * LIMIT,
     )  # fmt: skip
     return [_packet(layers) for layers in _layers(done.stdout.encode())]
 
