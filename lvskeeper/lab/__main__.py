@@ -3,10 +3,11 @@
 import argparse
 import os
 import sys
+from pathlib import Path
 
 from lvskeeper.errors import OperatorError
 from lvskeeper.lab.kernels import KERNEL_VARIABLE
-from lvskeeper.lab.qemu import Machine
+from lvskeeper.lab.machine import Machine
 from lvskeeper.lab.vm import run_where_ipvs_is, where_ipvs_is
 
 
@@ -25,6 +26,12 @@ def main() -> int:
         "--icount",
         action="store_true",
         help="always use a VM; it counts instructions as time, whatever the host's load",
+    )
+    run.add_argument(
+        "--root-image",
+        type=Path,
+        metavar="FILE",
+        help="always use a VM, with this ext4 image as its files; load cannot move its clocks",
     )
     run.add_argument(
         "--timeout",
@@ -65,6 +72,7 @@ def _run(options: argparse.Namespace) -> int:
         cpus=options.cpus,
         memory_mib=options.memory,
         icount=options.icount,
+        root_image=options.root_image,
         timeout=options.timeout,
     )
     return run_where_ipvs_is(options.command, machine)

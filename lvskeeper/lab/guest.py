@@ -1,4 +1,4 @@
-"""The laboratory's program inside the VM: prepares it, runs one command, returns its output.
+"""The laboratory's program inside the VM: runs one command, and returns its output.
 
 It is started by path with the system's Python and imports only the standard library, because each
 import costs time in an emulated machine. The host's part is :mod:`lvskeeper.lab.vm`.
@@ -9,7 +9,6 @@ complete and in order.
 """
 
 import contextlib
-import ctypes
 import fcntl
 import json
 import os
@@ -27,8 +26,6 @@ from typing import Any, Final
 
 PORT: Final = "lvskeeper.lab"
 """Name of the virtio-serial port."""
-ROOT_TAG: Final = "lvskeeper.root"
-"""9p mount tag of the host's root file system."""
 HEADER: Final = struct.Struct(">BI")
 """Frame header: kind and length of the payload."""
 READ_SIZE: Final = 1 << 16
@@ -36,10 +33,6 @@ PORT_WAIT: Final = 60.0
 """Seconds that the port may take to appear."""
 LAST_WORDS: Final = 1.0
 """Seconds to wait for more output after the command has ended, from processes that it left."""
-
-MS_RDONLY: Final = 1
-MS_BIND: Final = 4096
-MS_REC: Final = 16384
 
 
 class Kind(IntEnum):
@@ -91,41 +84,6 @@ def open_port() -> int:
     raise TimeoutError(f"no virtio-serial port named {PORT}")
 
 
-def attach(source: str, target: Path, kind: str, flags: int = 0, options: str = "") -> None:
-    """Mount a file system as mount(8) does; raise ``OSError`` if that fails."""
-    target.mkdir(parents=True, exist_ok=True)
-    libc = ctypes.CDLL(None, use_errno=True)
-    arguments = (source.encode(), bytes(target), kind.encode(), flags, options.encode())
-    if libc.mount(*arguments):
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number), str(target))
-
-
-def make_root() -> Path:
-    """Return a writable, cached view of the host's file system, with its own /run.
-
-    The VM's root is a 9p mount without a cache: every program start reads its libraries again. This
-    second mount of the same files uses ``cache=loose``. That is safe, because the host's files do
-    not change in a relevant way during a run. Writes go to memory and disappear with the VM.
-    """
-    base = Path("/run/lvskeeper-lab")
-    lower, upper, work, root = (base / name for name in ("lower", "upper", "work", "root"))
-    options = "trans=virtio,version=9p2000.L,access=any,msize=512000,cache=loose"
-    attach(ROOT_TAG, lower, "9p", MS_RDONLY, options)
-    upper.mkdir()
-    work.mkdir()
-    layers = f"lowerdir={lower},upperdir={upper},workdir={work}"
-    attach("lvskeeper-lab", root, "overlay", 0, layers)
-    attach("proc", root / "proc", "proc")
-    attach("/sys", root / "sys", "", MS_BIND | MS_REC)
-    attach("/dev", root / "dev", "", MS_BIND | MS_REC)
-    attach("run", root / "run", "tmpfs", 0, "mode=755")
-    release = os.uname().release
-    if not (root / "lib/modules" / release).is_dir():
-        attach("/lib/modules", root / "lib/modules", "", MS_BIND | MS_REC)
-    return root
-
-
 def open_streams(order: Mapping[str, Any]) -> tuple[dict[int, Kind], int, int]:
     """Return (this program's ends by kind, the command's stdout, the command's stderr).
 
@@ -174,14 +132,9 @@ def pump(port: int, streams: dict[int, Kind], child: subprocess.Popen[bytes]) ->
                     del streams[descriptor]
 
 
-def run(port: int, order: Mapping[str, Any], root: Path) -> int:
+def run(port: int, order: Mapping[str, Any]) -> int:
     """Run the command that the host has sent; return its exit status."""
     streams, out, err = open_streams(order)
-
-    def enter() -> None:
-        os.chroot(root)
-        os.chdir(order["cwd"])
-
     try:
         child = subprocess.Popen(
             order["argv"],
@@ -190,7 +143,7 @@ def run(port: int, order: Mapping[str, Any], root: Path) -> int:
             stdout=out,
             stderr=err,
             start_new_session=True,
-            preexec_fn=enter,  # noqa: PLW1509 - no threads here
+            cwd=order["cwd"],
         )
     except (OSError, subprocess.SubprocessError) as error:
         write_all(port, pack(Kind.STDERR, f"lab: {order['argv'][0]}: {error}\n".encode()))
@@ -208,15 +161,14 @@ def main() -> None:
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
         port = open_port()
-        root = make_root()
         subprocess.run(["modprobe", "ip_vs"], check=False)
         write_all(port, pack(Kind.HELLO, os.uname().release.encode()))
         kind, size = HEADER.unpack(read_exactly(port, HEADER.size))
         assert kind == Kind.ORDER
-        status = run(port, json.loads(read_exactly(port, size)), root)
+        status = run(port, json.loads(read_exactly(port, size)))
         write_all(port, pack(Kind.EXIT, bytes([status & 0xFF])))
         # The host kills the machine as soon as it has read the status; wait for that.
-        time.sleep(10)
+        read_exactly(port, 1)
     except EOFError:
         print("lvskeeper-lab: the host is gone", file=sys.stderr)
     finally:

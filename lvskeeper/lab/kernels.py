@@ -91,8 +91,13 @@ def kernel_release(image: Path) -> str:
     return image.name.removeprefix("vmlinuz-")
 
 
+def modules_folder(image: Path) -> Path:
+    """Return the folder with the modules of the kernel *image*."""
+    return (image.parent.parent / "lib/modules" / kernel_release(image)).resolve()
+
+
 def _serves(image: Path) -> bool:
-    modules = image.parents[1] / "lib/modules" / kernel_release(image)
+    modules = modules_folder(image)
     return os.access(image, os.R_OK) and next(modules.rglob("ip_vs.ko*"), None) is not None
 
 

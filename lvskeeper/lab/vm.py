@@ -7,7 +7,6 @@ The part inside the VM is :mod:`lvskeeper.lab.guest`.
 
 import compileall
 import contextlib
-import json
 import os
 import platform
 import shutil
@@ -17,6 +16,7 @@ import tempfile
 import time
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.lab.kernels import (
@@ -26,17 +26,14 @@ from lvskeeper.lab.kernels import (
     kernel_release,
     lab_kernel,
 )
-from lvskeeper.lab.qemu import (
-    CACHE,
-    CONSOLE_LOG,
-    TIMED_OUT,
-    WORK_PREFIX,
-    Accelerator,
-    BootError,
-    Machine,
-    Vm,
-)
+from lvskeeper.lab.machine import Accelerator, Machine
+from lvskeeper.lab.qemu import CONSOLE_LOG, TIMED_OUT, WORK_PREFIX, BootError, Vm
 from lvskeeper.lab.signals import signals_unwind
+
+ACCELERATOR_VARIABLE: Final = "LVSKEEPER_ACCELERATOR"
+"""Environment variable that allows only ``emulation``, or only ``kvm``."""
+BOOT_DEADLINE: Final = 600.0
+"""Seconds. Under emulation a VM is up within 10 s on an idle machine, on a busy one much later."""
 
 
 def run_where_ipvs_is(argv: Sequence[str], machine: Machine | None = None) -> int:
@@ -47,7 +44,7 @@ def run_where_ipvs_is(argv: Sequence[str], machine: Machine | None = None) -> in
     works.
     """
     machine = machine or Machine()
-    if ipvs_is_here() and not machine.icount:
+    if ipvs_is_here() and not machine.counts_instructions:
         return _run_here(argv, machine.timeout)
     if inside_vm():
         raise OperatorError(
@@ -76,91 +73,82 @@ def _run_here(argv: Sequence[str], timeout: float) -> int:
     return status if status >= 0 else 128 - status
 
 
-def _tool(name: str, package: str) -> str:
-    beside = Path(sys.executable).with_name(name)
-    found = str(beside) if beside.is_file() else shutil.which(name)
-    if found is None:
+def _need(name: str, package: str) -> None:
+    if shutil.which(name) is None:
         raise OperatorError(
             f"this kernel has no ip_vs, and a VM needs {name}, which is not installed",
             status=ExitStatus.UNSUPPORTED,
-            hint=package,
+            hint=f"apt-get install {package}",
         )
-    return found
 
 
 def where_ipvs_is() -> str:
     """Return where :func:`run_where_ipvs_is` would run, or raise the same error; boot nothing."""
     if ipvs_is_here() or inside_vm():
         return lab_kernel()
-    _, image = _prepare()
-    return f"a VM with {image}"
+    return f"a VM with {_prepare()}"
 
 
-def _prepare() -> tuple[str, Path]:
-    """Return the paths of vng and of the kernel image; raise :class:`OperatorError`."""
-    vng = _tool("vng", "pip install 'lvskeeper[lab]' into the virtual environment")
-    _tool(f"qemu-system-{platform.machine()}", "apt-get install qemu-system-x86")
-    _tool("busybox", "apt-get install busybox-static")
-    return vng, find_kernel_image()
+def _prepare() -> Path:
+    """Return the path of the kernel image; raise :class:`OperatorError` if a VM lacks something."""
+    family = "x86" if platform.machine() == "x86_64" else "arm"
+    _need(f"qemu-system-{platform.machine()}", f"qemu-system-{family}")
+    _need("busybox", "busybox-static")
+    return find_kernel_image()
+
+
+def _accelerators(machine: Machine) -> list[Accelerator]:
+    """Return the ways to run *machine* that may work here, and that the user allows."""
+    chosen = os.environ.get(ACCELERATOR_VARIABLE, "")
+    allowed = [one for one in Accelerator if chosen.lower() in {"", one.value.lower()}]
+    if not allowed:
+        raise OperatorError(
+            f"{ACCELERATOR_VARIABLE} is {chosen!r}, which is not known",
+            status=ExitStatus.CONFIG,
+            hint="Use emulation or kvm, or unset it.",
+        )
+    if machine.counts_instructions or not (chosen or os.access("/dev/kvm", os.R_OK | os.W_OK)):
+        return [Accelerator.EMULATION]
+    return allowed
 
 
 def _run_in_vm(argv: list[str], machine: Machine) -> int:
-    vng, image = _prepare()
+    """Boot with KVM and with emulation at once, and run the command in the VM that is up first.
+
+    On some hosts /dev/kvm exists and does not work. No time limit separates that from a busy host.
+    """
+    image, accelerators, started = _prepare(), _accelerators(machine), time.monotonic()
+    _say(f"booting kernel {kernel_release(image)} (about 10 s)")
     _sweep()
     _compile()
-    with signals_unwind():
-        return _boot_and_run(vng, image, argv, machine)
+    with signals_unwind(), contextlib.ExitStack() as stack:
+        machines = [stack.enter_context(Vm(image, machine, one)) for one in accelerators]
+        first = _first_up(machines, image)
+        for other in machines:
+            if other is not first:
+                other.close()
+        _say(f"up after {time.monotonic() - started:.0f} s, under {first.accelerator.value}")
+        return first.run(argv)
 
 
-def _boot_and_run(vng: str, image: Path, argv: list[str], machine: Machine) -> int:
-    """Try KVM if it may work, then emulation, twice; never start the command a second time."""
-    release = kernel_release(image)
-    accelerators = [Accelerator.EMULATION, Accelerator.EMULATION]
-    may_try_kvm = not machine.icount and os.access("/dev/kvm", os.R_OK | os.W_OK)
-    if may_try_kvm and _kvm_verdict() is not False:
-        accelerators.insert(0, Accelerator.KVM)
-    problem = ""
-    for accelerator in accelerators:
-        started = time.monotonic()
-        usual = "5 s" if accelerator is Accelerator.KVM else "30 s"
-        _say(f"booting kernel {release} under {accelerator.value} (about {usual})")
-        with Vm(vng, image, machine, accelerator) as vm:
+def _first_up(machines: Sequence[Vm], image: Path) -> Vm:
+    booting, deadline, problem = list(machines), time.monotonic() + BOOT_DEADLINE, ""
+    while booting and time.monotonic() < deadline:
+        for vm in tuple(booting):
             try:
-                vm.wait_until_up()
+                if vm.is_up():
+                    return vm
             except BootError as error:
+                booting.remove(vm)
                 problem = f"{error}; its console ends with\n{vm.keep_console()}"
-                trial = accelerator is Accelerator.KVM
-                _say(f"{error}{'; KVM does not work here, so emulation is next' if trial else ''}")
-                continue
-            if Accelerator.KVM in accelerators:
-                _note_kvm_verdict(works=accelerator is Accelerator.KVM)
-            _say(f"up after {time.monotonic() - started:.0f} s")
-            return vm.run(argv)
+        time.sleep(0.05)
+    if booting:
+        problem = f"it was not up in time; its console ends with\n{booting[-1].keep_console()}"
     raise OperatorError(
         f"the VM with {image} did not boot: {problem}",
         status=ExitStatus.UNSUPPORTED,
         hint=f"The log of its console is {CONSOLE_LOG}.",
     )
-
-
-def _kvm_key() -> str:
-    boot_id = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
-    return f"{platform.release()} {boot_id}"
-
-
-def _kvm_verdict() -> bool | None:
-    """Return whether KVM works on this host; ``None`` if it was not tried yet."""
-    try:
-        noted = json.loads((CACHE / "kvm.json").read_text())
-    except (OSError, ValueError):
-        return None
-    return bool(noted["works"]) if noted.get("host") == _kvm_key() else None
-
-
-def _note_kvm_verdict(*, works: bool) -> None:
-    with contextlib.suppress(OSError):  # the checkout may be read-only for this user
-        CACHE.mkdir(parents=True, exist_ok=True)
-        (CACHE / "kvm.json").write_text(json.dumps({"host": _kvm_key(), "works": works}))
 
 
 def _compile() -> None:

@@ -36,7 +36,7 @@ from bench import (
 from bench.measure import CONSOLE, HEADING, with_console_file
 from support.paths import TESTS
 
-from lvskeeper.lab.qemu import Machine
+from lvskeeper.lab.machine import Machine
 from lvskeeper.lab.vm import run_where_ipvs_is
 
 

@@ -5,13 +5,13 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 import pytest
 
 from lvskeeper.errors import OperatorError
-from lvskeeper.lab import guest, kernels, vm
+from lvskeeper.lab import boot, guest, kernels, vm
+from lvskeeper.lab.machine import Machine
 
 
 def test_frames_come_out_as_they_went_in() -> None:
@@ -80,19 +80,41 @@ def test_a_missing_qemu_is_named_with_its_package(
 ) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(OperatorError, match="qemu-system-") as caught:
-        vm._tool("qemu-system-none", "apt-get install qemu-system-x86")
+        vm._need("qemu-system-none", "qemu-system-x86")
     assert caught.value.hint == "apt-get install qemu-system-x86"
 
 
-def test_a_verdict_on_kvm_counts_for_this_boot_of_this_host_only(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+@pytest.mark.parametrize(
+    ("chosen", "usable", "settings", "expected"),
+    [
+        ("", True, Machine(), ["KVM", "emulation"]),
+        ("", False, Machine(), ["emulation"]),
+        ("", True, Machine(icount=True), ["emulation"]),
+        ("", True, Machine(root_image=Path("root")), ["emulation"]),
+        ("emulation", True, Machine(), ["emulation"]),
+        ("kvm", False, Machine(), ["KVM"]),
+    ],
+)
+def test_kvm_and_emulation_boot_at_once_unless_one_is_chosen(
+    monkeypatch: pytest.MonkeyPatch, chosen: str, usable: bool, settings: Machine, expected: list
 ) -> None:
-    monkeypatch.setattr(vm, "CACHE", tmp_path / "cache")
-    assert vm._kvm_verdict() is None
-    vm._note_kvm_verdict(works=False)
-    assert vm._kvm_verdict() is False
-    monkeypatch.setattr(vm, "_kvm_key", lambda: "another boot")
-    assert vm._kvm_verdict() is None
+    monkeypatch.setenv(vm.ACCELERATOR_VARIABLE, chosen)
+    monkeypatch.setattr(os, "access", lambda *_: usable)
+    assert [one.value for one in vm._accelerators(settings)] == expected
+
+
+def test_an_unknown_accelerator_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(vm.ACCELERATOR_VARIABLE, "xen")
+    with pytest.raises(OperatorError, match="LVSKEEPER_ACCELERATOR is 'xen'"):
+        vm._accelerators(Machine())
+
+
+def test_modules_come_after_their_needs_and_built_in_ones_have_no_file(tmp_path: Path) -> None:
+    (tmp_path / "modules.dep").write_text(
+        "fs/9p.ko.xz: net/9p-net.ko fs/netfs.ko\nnet/9p-net.ko:\n"
+    )
+    files = boot.module_files(tmp_path, ["overlay", "9p", "9p_net"])
+    assert [one.name for one in files] == ["netfs.ko", "9p-net.ko", "9p.ko.xz"]
 
 
 def test_folders_of_dead_runs_are_swept_and_folders_of_living_runs_kept(
@@ -113,9 +135,7 @@ def test_folders_of_dead_runs_are_swept_and_folders_of_living_runs_kept(
 def test_a_command_that_runs_right_here_gives_its_status_and_obeys_its_limit() -> None:
     assert vm._run_here(["sh", "-c", "exit 9"], 0) == 9
     assert vm._run_here(["sh", "-c", "kill -TERM $$"], 0) == 128 + signal.SIGTERM
-    started = time.monotonic()
-    assert vm._run_here(["sleep", "100"], 0.2) == 124
-    assert time.monotonic() - started < 20
+    assert vm._run_here(["sleep", "infinity"], 0.2) == 124
 
 
 def test_the_place_is_named() -> None:

@@ -1,17 +1,17 @@
 """What qemu boots: a clean Debian with one package installed, its kernel, and a small initramfs."""
 
 import hashlib
-import lzma
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from support.debian_box import Machine
 from support.debian_builds import CACHE, clone_into
+
+from lvskeeper.lab.boot import initramfs, module_files, unpack_kernel
 
 KEPT_DISKS: Final = 4
 """Of each release. Every build of the package has a disk of its own."""
@@ -95,7 +95,8 @@ def disk_with(package: Path, release: str, script: str = "") -> Disk:
     disks = sorted(CACHE.glob(f"disk-{release}-*.ext4"), key=lambda one: -one.stat().st_mtime)
     for old in disks[KEPT_DISKS:]:
         old.unlink()
-    (kernel / "initramfs").write_bytes(b"".join(_cpio(_first_files(kernel))))
+    (modules,) = (kernel / "modules").iterdir()
+    (kernel / "initramfs").write_bytes(initramfs(INIT, module_files(modules, MODULES)))
     return Disk(image, kernel / "vmlinux", kernel / "initramfs")
 
 
@@ -132,40 +133,9 @@ def _kernel(release: str) -> Path:
                 -exec mv {{}} /usr/lib/modules ';'
             depmod {name.removeprefix("linux-image-")}""")  # fmt: skip
         shutil.move(machine.root / "usr/lib/modules", draft)
-        _unpack(next(machine.root.glob("tmp/kernel/boot/vmlinuz-*")), draft / "vmlinux")
+        (packed,) = machine.root.glob("tmp/kernel/boot/vmlinuz-*")
+        (draft / "vmlinux").write_bytes(unpack_kernel(packed))
     return draft.rename(folder)
-
-
-def _unpack(packed: Path, target: Path) -> None:
-    """Unpack the kernel here, because that takes seconds in emulation."""
-    data = packed.read_bytes()
-    # setup_sects and payload_offset of Documentation/arch/x86/boot.rst
-    start = (data[0x1F1] + 1) * 512 + int.from_bytes(data[0x248:0x24C], "little")
-    try:
-        target.write_bytes(lzma.LZMADecompressor().decompress(data[start:]))
-    except lzma.LZMAError:
-        target.write_bytes(data)
-
-
-def _first_files(kernel: Path) -> dict[str, bytes]:
-    """Return the files of the initramfs; each module comes after the modules that it needs."""
-    (folder,) = (kernel / "modules").iterdir()
-    needs = {}
-    for line in (folder / "modules.dep").read_text().splitlines():
-        file, _, others = line.partition(":")
-        needs[Path(file).name.partition(".")[0].replace("-", "_")] = [*others.split()[::-1], file]
-    files = {"init": INIT.encode(), "busybox": Path("/bin/busybox").read_bytes()}
-    for number, file in enumerate(dict.fromkeys(f for n in MODULES for f in needs.get(n, ()))):
-        data = (folder / file).read_bytes()
-        files[f"{number:02}.ko"] = lzma.decompress(data) if file.endswith(".xz") else data
-    return files
-
-
-def _cpio(files: dict[str, bytes]) -> Iterator[bytes]:
-    for number, (name, data) in enumerate((files | {"TRAILER!!!": b""}).items(), 1):
-        fields = (number, 0o100755, 0, 0, 1, 0, len(data), 0, 0, 0, 0, len(name) + 1, 0)
-        head = f"070701{''.join(f'{field:08x}' for field in fields)}{name}\0".encode()
-        yield head + bytes(-len(head) % 4) + data + bytes(-len(data) % 4)
 
 
 def _run(*argv: str | Path) -> None:

@@ -20,17 +20,16 @@ from typing import Final, Self
 from support.debian_disk import Disk
 from support.waiting import wait_until
 
+from lvskeeper.lab.machine import EMULATED_CPU, EMULATED_OPTIONS, KERNEL_OPTIONS
 from lvskeeper.lab.netns import Namespace, delete, laboratory_prefix, run_ip, set_sysctls
-from lvskeeper.lab.qemu import EMULATED_CPU, EMULATED_OPTIONS, KERNEL_OPTIONS
 
 BRIDGES: Final = ("front", "back")
 """The networks of eth0 and eth1."""
 LIMIT_SECONDS: Final = 600.0
 TRANSFER_BYTES: Final = 1 << 30
 OPTIONS: Final = (
-    f"console=ttyS0 quiet panic=-1 {KERNEL_OPTIONS} {EMULATED_OPTIONS} tsc=reliable no_timer_check"
-    " nowatchdog cryptomgr.notests audit=0 systemd.show_status=0 systemd.mask=ipvsadm.service"
-    " initcall_blacklist=ftrace_check_for_weak_functions"
+    f"console=ttyS0 {KERNEL_OPTIONS} {EMULATED_OPTIONS} systemd.show_status=0"
+    " systemd.mask=ipvsadm.service"
 )
 
 

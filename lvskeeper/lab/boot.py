@@ -1,0 +1,77 @@
+"""Makes the files that qemu boots: the unpacked kernel, and a small initramfs."""
+
+import lzma
+import shutil
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+from typing import Final
+
+from lvskeeper.errors import ExitStatus, OperatorError
+
+XZ: Final = b"\xfd7zXZ\0"
+SETUP_SECTS: Final = 0x1F1
+PAYLOAD_OFFSET: Final = slice(0x248, 0x24C)
+"""Fields of the image's header: Documentation/arch/x86/boot.rst."""
+SECTOR: Final = 512
+ENTRY_NOTE: Final = b"\x12\0\0\0Xen\0"
+"""The ELF note with the address at which qemu starts a kernel (CONFIG_PVH)."""
+
+
+def unpack_kernel(image: Path) -> bytes:
+    """Return the kernel of *image* as an ELF file if qemu can boot that, else *image* as it is.
+
+    A kernel that unpacks itself needs many seconds for it in emulation.
+    """
+    data = image.read_bytes()
+    start = (data[SETUP_SECTS] + 1) * SECTOR + int.from_bytes(data[PAYLOAD_OFFSET], "little")
+    if not data.startswith(XZ, start):
+        return data
+    plain = lzma.LZMADecompressor().decompress(data[start:])
+    return plain if ENTRY_NOTE in plain else data
+
+
+def module_files(folder: Path, names: Iterable[str]) -> list[Path]:
+    """Return the files of the modules *names* in *folder*, each after the modules that it needs.
+
+    Modules that are built into the kernel have no file.
+    """
+    listing = folder / "modules.dep"
+    needs = {}
+    for line in listing.read_text().splitlines() if listing.exists() else ():
+        file, _, others = line.partition(":")
+        name = file.rpartition("/")[2].partition(".")[0].replace("-", "_")
+        needs[name] = [*reversed(others.split()), file]
+    files = dict.fromkeys(file for name in names for file in needs.get(name, ()))
+    return [folder / file for file in files]
+
+
+def initramfs(init: str, modules: Iterable[Path]) -> bytes:
+    """Return an initramfs with /busybox, the script *init*, and *modules* as /*.ko in order."""
+    busybox = shutil.which("busybox")
+    assert busybox is not None
+    files = {"init": init.encode(), "busybox": Path(busybox).read_bytes()}
+    for number, module in enumerate(modules):
+        files[f"{number:02}.ko"] = _unpack_module(module)
+    return b"".join(_cpio(files))
+
+
+def _unpack_module(file: Path) -> bytes:
+    match file.suffix:
+        case ".ko":
+            return file.read_bytes()
+        case ".xz":
+            return lzma.decompress(file.read_bytes())
+        case _:
+            raise OperatorError(
+                f"the VM cannot load {file}: modules must be plain or packed with xz",
+                status=ExitStatus.UNSUPPORTED,
+                hint="Name one of Debian's kernels in LVSKEEPER_KERNEL.",
+            )
+
+
+def _cpio(files: Mapping[str, bytes]) -> Iterator[bytes]:
+    """Yield an archive as in Documentation/driver-api/early-userspace/buffer-format.rst."""
+    for number, (name, data) in enumerate({**files, "TRAILER!!!": b""}.items(), 1):
+        fields = (number, 0o100755, 0, 0, 1, 0, len(data), 0, 0, 0, 0, len(name) + 1, 0)
+        head = f"070701{''.join(f'{field:08x}' for field in fields)}{name}\0".encode()
+        yield head + bytes(-len(head) % 4) + data + bytes(-len(data) % 4)
