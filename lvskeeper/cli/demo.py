@@ -35,4 +35,5 @@ def run(args: argparse.Namespace) -> int:
 
         need_frr()
     acts = [args.act] if args.act else ["director", "pair"]
-    return run_where_ipvs_is([sys.executable, "-m", "lvskeeper.lab.demo", *acts])
+    warm = [sys.executable, "-m", "lvskeeper.lab.warm_server"]
+    return run_where_ipvs_is([*warm, "lvskeeper.lab.demo", *acts])

@@ -18,7 +18,8 @@ from lvskeeper.lab.netns import Namespace
 START_DEADLINE: Final = 180.0
 """Seconds until the first configuration is applied; Python's imports are slow under emulation."""
 
-STOP_DEADLINE: Final = 30.0
+STOP_DEADLINE: Final = 60.0
+EVENT_DEADLINE: Final = 60.0
 
 
 @final
@@ -125,7 +126,12 @@ class Daemon:
         return self.wait_for("daemon_ready", since=mark, timeout=START_DEADLINE) if wait else None
 
     def wait_for(
-        self, name: str, *, since: float = float("-inf"), timeout: float = 30.0, **fields: object
+        self,
+        name: str,
+        *,
+        since: float = float("-inf"),
+        timeout: float = EVENT_DEADLINE,
+        **fields: object,
     ) -> LoggedEvent:
         """Return the first event *name* with the given *fields* that was logged since a mark.
 

@@ -5,7 +5,6 @@ laboratory can remove what a killed one has left. Nothing outside such namespace
 """
 
 import contextlib
-import ctypes
 import itertools
 import os
 import signal
@@ -17,9 +16,10 @@ from pathlib import Path
 from typing import IO, Any, Final, TypeVar, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.lab import warm
+from lvskeeper.lab.syscalls import setns
 
 PREFIX: Final = "lvsk"
-CLONE_NEWNET: Final = 0x40000000
 FOLDER: Final = Path("/run/netns")
 NETWORK_VARIABLES: Final = ("http_proxy", "https_proxy", "all_proxy", "no_proxy")
 """Environment variables that a laboratory must not inherit, because it cannot reach a proxy."""
@@ -88,8 +88,7 @@ def inside(name: str, work: Callable[[], Result]) -> Result:
         try:
             descriptor = os.open(FOLDER / name, os.O_RDONLY | os.O_CLOEXEC)
             try:
-                if ctypes.CDLL(None, use_errno=True).setns(descriptor, CLONE_NEWNET):
-                    raise OSError(ctypes.get_errno(), "setns")
+                setns(descriptor)
             finally:
                 os.close(descriptor)
             results.append(work())
@@ -158,16 +157,20 @@ class Namespace:
 
         With *check*, raise ``CalledProcessError`` if it fails, after printing its stderr.
         """
-        done = subprocess.run(
-            self.command(argv),
-            input=input_text,
-            stdin=subprocess.DEVNULL if input_text is None else None,
-            capture_output=True,
-            text=True,
-            timeout=timeout,
-            check=False,
-            env=_environment(env),
-        )
+        with warm.start(
+            self.name,
+            argv,
+            _environment(env),
+            stdin=subprocess.DEVNULL if input_text is None else subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+        ) as child:
+            try:
+                out, err = child.communicate(input_text, timeout)
+            except BaseException:
+                child.kill()
+                raise
+        done = subprocess.CompletedProcess(child.args, child.wait(), out, err)
         if check and done.returncode:
             print(done.stderr, file=sys.stderr)
             done.check_returncode()
@@ -186,13 +189,8 @@ class Namespace:
 
         ``ip netns exec`` replaces itself with the command, so the returned process is the command.
         """
-        child = subprocess.Popen(
-            self.command(argv),
-            stdin=stdin,
-            stdout=stdout,
-            stderr=stderr,
-            text=True,
-            env=_environment(env),
+        child = warm.start(
+            self.name, argv, _environment(env), stdin=stdin, stdout=stdout, stderr=stderr
         )
         self._children.append(child)
         return child

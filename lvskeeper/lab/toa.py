@@ -16,8 +16,9 @@ from typing import Final, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.toa.server import root_cgroup
+from lvskeeper.lab.warm import own_cgroup
 
-PATIENCE: Final = 10.0
+PATIENCE: Final = 60.0
 """Seconds until the processes of the cgroup have ended."""
 
 
@@ -32,7 +33,7 @@ class Place:
     @contextlib.contextmanager
     def joined(self) -> Iterator[None]:
         """Start processes and make sockets that belong to the cgroup."""
-        own = Path("/proc/self/cgroup").read_text(encoding="utf-8").split("0::/")[-1].strip()
+        own = own_cgroup()
         _join(self.cgroup)
         try:
             yield

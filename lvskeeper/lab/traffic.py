@@ -24,7 +24,7 @@ from urllib.parse import SplitResult, urlsplit
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.lab.program import Program
 
-STOP_DEADLINE: Final = 30.0
+STOP_DEADLINE: Final = 60.0
 PAGE_LIMIT: Final = 1 << 20
 SLOW_RATE: Final = 0.5
 """Requests per second from SIGUSR1 until SIGUSR2."""
@@ -327,7 +327,7 @@ class Traffic:
     def wait_for(
         self,
         predicate: Callable[[Counts], bool],
-        timeout: float = 30.0,
+        timeout: float = 60.0,
         *,
         since: float = float("-inf"),
     ) -> Counts:
