@@ -66,7 +66,7 @@ class Image:
         image = f"docker.io/library/debian:{release}-slim"
         self.buildah("commit", "--quiet", "--rm", origin, image)
         (folder / "context/dist").mkdir(parents=True)
-        shutil.copy(package, folder / "context/dist")
+        shutil.copy(package, folder / "context/dist/lvskeeper_test.deb")
         self.buildah(
             "bud", "--quiet", "--isolation", "chroot", "--pull-never", "--tag", "lvskeeper",
             "--build-arg", f"RELEASE={release}", *LIMITS,
