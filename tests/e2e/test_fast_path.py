@@ -149,7 +149,9 @@ async def fall_silent_together(twins):
 
 
 @pytest.mark.parametrize("complete", ["client and server", "director"])
-@ALSO_WITHOUT
+@pytest.mark.parametrize(
+    "site", ["stand-in", pytest.param("ipvs", marks=pytest.mark.ipvs)], indirect=True
+)
 async def test_each_kind_of_service_carries_all_sizes_with_right_checksums(site, complete):
     async def carry(vip, port, protocol):
         async with site.twins(vip, port, protocol) as twins:
@@ -499,13 +501,16 @@ async def test_conntrack_keeps_idle_connections_and_notices_their_end(site):
         for one in twins.both:
             assert int((await site.tracked(one))[2]) > 880
             one.client.socket.shutdown(socket.SHUT_WR)
-        await asyncio.sleep(1)
-        assert [(await site.tracked(one))[3] for one in twins.both] == ["TIME_WAIT"] * 2
+        async with asyncio.timeout(PATIENCE):
+            for one in twins.both:
+                while (await site.tracked(one))[3] != "TIME_WAIT":  # noqa: ASYNC110 - no event
+                    await asyncio.sleep(0.1)
     others = await site.served()
     async with site.twins() as twins:
         await twins.fall_silent()
-    await asyncio.sleep(1)
-    assert await site.served() <= others
+    async with asyncio.timeout(PATIENCE):
+        while await site.served() - others:  # noqa: ASYNC110 - the server's kernel changes it
+            await asyncio.sleep(0.1)
 
 
 @contextlib.contextmanager

@@ -1,13 +1,13 @@
 """The README's first configuration, copied as it stands, serves a client, and makes a pair."""
 
-import json
 import re
-import sys
 import time
 
 import pytest
+from support.forwarding_net import answers
 from support.paths import ROOT
 from support.scraping import get
+from support.waiting import PAUSE
 
 from lvskeeper.lab import netns
 from lvskeeper.lab.daemon import Daemon
@@ -21,11 +21,7 @@ README = (ROOT / "README.md").read_text()
 CONFIGURATION = re.search(r"^```\n(vrrp_instance.*?)^```", README, re.DOTALL | re.MULTILINE)
 HOSTS = {"client": 100, "one": 1, "two": 2, "web1": 21, "web2": 22}
 """Hosts of one network, and the last number of their addresses."""
-REQUEST = (
-    "import urllib.request as r, sys;"
-    "sys.stdout.write(r.build_opener(r.ProxyHandler({})).open('http://192.0.2.10/', timeout=5)"
-    ".read().decode())"
-)
+VIP, WEB = "192.0.2.10", ("web1", "web2")
 
 
 @pytest.fixture
@@ -53,18 +49,6 @@ def network():
             host.reap()
 
 
-def answers(client):
-    """Return who answers the client, and the address that these saw; wait for both servers."""
-    found = {}
-    deadline = time.monotonic() + 60
-    while len(found) < 2 and time.monotonic() < deadline:
-        done = client.run([sys.executable, "-c", REQUEST], check=False)
-        if done.returncode == 0:
-            answer = json.loads(done.stdout)
-            found[answer["server"]] = answer["peer"]
-    return found
-
-
 def test_a_client_is_served_by_one_director_and_then_by_the_other(network, tmp_path):
     file = tmp_path / "lvskeeper.conf"
     file.write_text(CONFIGURATION[1])
@@ -78,7 +62,7 @@ def test_a_client_is_served_by_one_director_and_then_by_the_other(network, tmp_p
         two.start()
         two.wait_for("vrrp_master_learned", timeout=60)
         for daemon in (one, two):
-            found = answers(network["client"])
+            found = answers(network["client"], VIP, WEB)
             assert found.keys() == {"web1", "web2"}
             assert set(found.values()) <= {"192.0.2.200", "192.0.2.201"}
             if daemon is one:
@@ -98,7 +82,8 @@ def test_the_status_page_has_graphs_of_the_kernels_counters(network, tmp_path):
         # The page is not asked meanwhile: the samples must not wait for a reader.
         end = time.monotonic() + 2 * HOUR.step
         while time.monotonic() < end:
-            assert answers(network["client"])
+            assert answers(network["client"], VIP, WEB)
+            time.sleep(PAUSE)
         page = get(web, "/")[2].decode()
     assert "1 service up; 2 of 2 real servers up" in page
     peaks = dict(re.findall(r'aria-label="(\w+), peak ([\d.]+)', page))

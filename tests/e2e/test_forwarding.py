@@ -22,7 +22,7 @@ from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import set_sysctls
 from lvskeeper.lab.servers import Server, start_servers
 
-pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
 
 
 @pytest.fixture
@@ -81,6 +81,7 @@ def test_direct_routing(network, tmp_path):
         assert any("192.0.2.22 answers ARP requests for 192.0.2.10" in text for text in found)
 
 
+@pytest.mark.long
 def test_tunnels(network, tmp_path):
     network["one"].ip(
         "address flush dev eth1", "route add 198.51.100.0/24 via 192.0.2.254",
@@ -113,6 +114,7 @@ def test_tunnels(network, tmp_path):
         assert any("uploads through the tunnel to 198.51.100.2" in text for text in found)
 
 
+@pytest.mark.long
 def test_nat(network, tmp_path):
     commands = block(section("NAT"), "ip route replace")
     for name in FAR:
@@ -124,6 +126,7 @@ def test_nat(network, tmp_path):
             assert answers(network["client"], vip, FAR).keys() == FAR.keys()
 
 
+@pytest.mark.long
 def test_fullnat(network, tmp_path):
     names = ("near1", "near2")
     start_servers([Server(network[name], name, http=[80]) for name in names])

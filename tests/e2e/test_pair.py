@@ -57,6 +57,7 @@ class Site:
             if len(four) == 1 and four == six:
                 return four[0]
             assert time.monotonic() < deadline, (four, six)
+            time.sleep(0.05)
 
     def more(self, number: int = 10) -> float:
         """Wait until *number* requests to each VIP were answered, none failed; return the start."""
@@ -180,7 +181,6 @@ def test_a_killed_director_serves_until_its_peer_has_taken_over(site: Site) -> N
     assert site.through(site.more()) == {taker}
 
 
-@pytest.mark.long
 def test_a_director_without_links_is_replaced_and_heals_as_backup(site: Site) -> None:
     active, mark, day = site.active, time.monotonic(), time.time()
     taker = 3 - active

@@ -193,6 +193,9 @@ def site(
         yield Site(lab, daemon, folder / "www")
 
 
+@pytest.mark.parametrize(
+    "site", ["stand-in", pytest.param("ipvs", marks=pytest.mark.ipvs)], indirect=True
+)
 def test_servers_see_the_client_and_pass_their_checks(site: Site) -> None:
     site.visit_all()
     counters = site.counters()

@@ -3,6 +3,7 @@
 One daemon has all services. An ordinary run has few values of each feature, a long one all of them.
 """
 
+import re
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -72,6 +73,10 @@ class Site:
 
     def order(self, action: str, server: str) -> None:
         self.client.post("/overrides", {"action": action, "server": server}, OverridesView, 60.0)
+
+    def serving(self) -> int:
+        """Return how many real servers get new connections; a verdict comes before that."""
+        return len(re.findall(r" -w [1-9]", self.lab.director.run(["ipvsadm", "-Sn"]).stdout))
 
     def down(self) -> int:
         director = self.client.snapshot().director
@@ -168,10 +173,11 @@ def test_every_pair_of_features_serves_clients(site: Site) -> None:
     site.lab.direct.ip(f"addr del {SECOND[0]}/24 dev {BACK}", f"addr del {SECOND[1]}/64 dev {BACK}")
     checked = sum(one.is_checked for one in site.services)
     wait_until(
-        lambda: site.down() == checked,
+        lambda: site.serving() == 2 * len(site.services) - checked,
         lambda: "\n".join((f"{site.down()} of {checked}", *site.failed)),
         limit=180, pause=0.5,
     )  # fmt: skip
+    assert site.down() == checked
     site.ask("after the failure of a real server", lambda one: one.is_checked)
     if site.thorough:
         since = time.monotonic()

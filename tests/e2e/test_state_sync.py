@@ -10,12 +10,11 @@ from typing import Final
 
 import pytest
 
+from lvskeeper.lab import warm
 from lvskeeper.lab.survivors import PATIENCE
 from lvskeeper.lab.synced import COOKIES, OVER6, SyncedPair, wait_until
 
-pytestmark = [
-    pytest.mark.root, pytest.mark.ipvs, pytest.mark.long, pytest.mark.timeout(600),
-]  # fmt: skip
+pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(600)]
 
 EACH: Final = 10
 TALKING: Final = (
@@ -34,6 +33,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SyncedPair]:
         yield site
 
 
+@pytest.mark.long
 def test_talking_connections_outlive_planned_moves_and_all_timeouts_of_ipvs(
     site: SyncedPair,
 ) -> None:
@@ -78,7 +78,8 @@ def test_all_connections_outlive_the_death_of_their_director_and_the_way_back(
         # IPVS would take one server after the other, but for what its sync daemon has brought.
         assert {site.server_of_client() for _ in range(3)} == {server}
 
-        site.revive(active)
+        with warm.using(None):  # forks share a hash seed, and two directors do not
+            site.revive(active)
         site.knows(active, clients)
         assert site.active == taker
         assert clients.survivors() == ALL
@@ -88,6 +89,7 @@ def test_all_connections_outlive_the_death_of_their_director_and_the_way_back(
         assert clients.survivors() == ALL
 
 
+@pytest.mark.long
 def test_without_state_sync_the_same_death_cuts_what_ipvs_cannot_keep(site: SyncedPair) -> None:
     active = site.active
     taker = 3 - active

@@ -25,7 +25,7 @@ from lvskeeper.lab.netns import Namespace, inside
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import VIPS4, VIPS6, Laboratory
 
-pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.long, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(1800)]
 
 CLIENT_FIRST, SERVER_FIRST = 80, 25
 SHIFTS = {"NAT": 0, "FNAT": 8000}
@@ -201,6 +201,7 @@ def measure(site: Site, loss: int) -> Counter[Service]:
     return hanging
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("loss", [0, 3])
 def test_without_a_flood_no_client_hangs(site: Site, loss: int) -> None:
     assert not measure(site, loss).total()
@@ -237,6 +238,7 @@ def test_connections_outlive_the_begin_and_the_end_of_a_flood(site: Site) -> Non
         assert all(one.answers for one in lasting)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("loss", [0, 3])
 def test_in_a_flood_only_clients_hang_that_wait_for_a_server_and_lose_their_ack(
     site: Site, loss: int

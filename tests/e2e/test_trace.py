@@ -221,6 +221,9 @@ def start_director(lab: Laboratory, folder: Path) -> Iterator[Daemon]:
 
 
 @both_families
+@pytest.mark.parametrize(
+    "site", ["stand-in", pytest.param("ipvs", marks=pytest.mark.ipvs)], indirect=True
+)
 def test_a_connection_that_works(site: Site, vip: str) -> None:
     said = site.ask(vip)
     assert f" to {'[' + vip + ']' if ':' in vip else vip}:{HTTP} reached front" in said.text

@@ -1,46 +1,19 @@
 """A small Debian of its own, from debootstrap, that systemd boots in namespaces of its own."""
 
-import contextlib
 import platform
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import IO, Final, Self
 
+from support.container import PATH, Container
 from support.paths import ROOT
-from support.waiting import wait_until
 
 MIRROR: Final = "http://deb.debian.org/debian"
 PACKAGES: Final = (
     "ca-certificates", "dbus", "iputils-ping", "logrotate", "psmisc", "systemd", "systemd-sysv",
 )  # fmt: skip
-CGROUPS: Final = Path("/sys/fs/cgroup")
-PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
-BOOT: Final = """
-set -e
-root=$1
-mount --make-rprivate /
-mount --bind "$root" "$root"
-# A mount of its own: systemd would mount the machine's /dev, and add its files there
-mount --bind "$root/dev" "$root/dev"
-cp -a /dev/kvm /dev/net "$root/dev/" 2>/dev/null || true
-mount -t proc proc "$root/proc"
-mount -t sysfs sysfs "$root/sys"
-mount -t tmpfs tmpfs "$root/run"
-mount -t cgroup2 cgroup2 "$root/sys/fs/cgroup"
-ip link set lo up
-ip link add eth0 type veth peer name far
-ip address add 192.0.2.1/24 dev eth0
-ip link set eth0 up
-ip link set far up
-cd "$root"
-pivot_root . .
-umount -l .
-exec env -i container=lvskeeper PATH="$PATH" /lib/systemd/systemd --system
-"""
-"""What is done inside the namespaces before systemd is process 1 there."""
 ENTER: Final = """
 set -e
 root=$1
@@ -84,17 +57,14 @@ def _pack(root: Path, file: Path) -> None:
     draft.replace(file)
 
 
-class Machine:
+class Machine(Container):
     """A context manager that leaves nothing behind; :meth:`boot` boots it."""
 
     def __init__(self, release: str = "") -> None:
         """Choose the release, by default that of :func:`host_release`."""
         self._release = release or host_release()
         self._folder = Path(tempfile.mkdtemp(prefix="lvskeeper-debian-", dir="/var/tmp"))
-        self.root: Final = self._folder / "root"
-        self._name = self._folder.name
-        self._process: subprocess.Popen[bytes] | None = None
-        self._init = 0
+        super().__init__(self._folder / "root", self._folder.name)
 
     def __enter__(self) -> Self:
         self.root.mkdir()
@@ -114,13 +84,7 @@ class Machine:
         return self
 
     def __exit__(self, *_: object) -> None:
-        if self._process is not None:
-            self._process.kill()  # and process 1 with it (--kill-child), and so all of them
-            self._process.wait(30)
-            wait_until(lambda: not self._init or not Path(f"/proc/{self._init}").exists(), limit=30)
-        for folder in sorted(self._cgroup.glob("**/"), reverse=True):
-            with contextlib.suppress(OSError):
-                folder.rmdir()
+        self.halt()
         shutil.rmtree(self._folder)
 
     def chroot(
@@ -137,11 +101,6 @@ class Machine:
             DEBIAN_FRONTEND="noninteractive",
         )  # fmt: skip
 
-    def run(self, *argv: str, check: bool = True) -> "subprocess.CompletedProcess[str]":
-        """Run a command in the booted machine."""
-        inside = ["nsenter", f"--target={self._init}", "-m", "-p", "-n", "-u", "-i", "-C"]
-        return self._run([*inside, *argv], check, {})
-
     def enter(self, *argv: str, log: IO[str]) -> int:
         """Run a command with the host's devices, processes and network; return its exit status."""
         command = ["unshare", "--mount", "sh", "-c", ENTER, "enter", str(self.root), *argv]
@@ -149,56 +108,3 @@ class Machine:
         return subprocess.run(
             command, check=False, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment
         ).returncode
-
-    def boot(self) -> None:
-        """Let systemd start, and wait until it runs."""
-        script = f'mkdir {self._cgroup}; echo $$ >{self._cgroup}/cgroup.procs; exec "$@"'
-        namespaces = ["unshare", "--mount", "--pid", "--net", "--uts", "--ipc", "--cgroup"]
-        command = [
-            "sh", "-ec", script, "sh", *namespaces, "--fork", "--kill-child",
-            "sh", "-c", BOOT, "boot", str(self.root),
-        ]  # fmt: skip
-        self._process = subprocess.Popen(
-            command,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.DEVNULL,
-            env={"PATH": PATH},
-        )
-        process = Path(f"/proc/{self._process.pid}")
-        children = process / f"task/{self._process.pid}/children"
-        # The shell before it has children as well
-        wait_until(
-            lambda: (process / "comm").read_text() == "unshare\n" and children.read_text(),
-            "no process 1",
-            limit=30,
-        )
-        self._init = int(children.read_text().split()[0])
-        wait_until(self._up, "systemd did not come up", limit=120, pause=0.2)
-
-    @contextlib.contextmanager
-    def named_network(self) -> Iterator[str]:
-        """Yield a name that ``ip netns`` knows for the network of the booted machine."""
-        subprocess.run(["ip", "netns", "attach", self._name, str(self._init)], check=True)
-        try:
-            yield self._name
-        finally:
-            subprocess.run(["ip", "netns", "delete", self._name], check=True)
-
-    def _up(self) -> bool:
-        state = self.run("systemctl", "is-system-running", check=False).stdout.strip()
-        return state in {"running", "degraded"}
-
-    @property
-    def _cgroup(self) -> Path:
-        unified = CGROUPS / "unified"  # where controllers of the first version are mounted as well
-        return (unified if unified.exists() else CGROUPS) / self._name
-
-    def _run(
-        self, argv: Sequence[str], check: bool, environment: dict[str, str]
-    ) -> "subprocess.CompletedProcess[str]":
-        done = subprocess.run(
-            argv, check=False, capture_output=True, text=True, timeout=600,
-            stdin=subprocess.DEVNULL, env={"PATH": PATH, "LANG": "C.UTF-8", **environment},
-        )  # fmt: skip
-        assert not check or done.returncode == 0, (argv, done.stdout[-3000:], done.stderr[-3000:])
-        return done

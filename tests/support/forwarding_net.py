@@ -1,12 +1,11 @@
 """The network of docs/forwarding.md: directors, a client, and real servers near and far."""
 
 import contextlib
-import json
 import re
-import sys
-import time
 
+from support import asking
 from support.paths import ROOT
+from support.waiting import LIMIT, wait_until
 
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace, run_ip, set_sysctls
@@ -16,11 +15,8 @@ NEAR = {"client": 100, "one": 1, "two": 2, "gateway": 254, "near1": 21, "near2":
 FAR = {"far1": 21, "far2": 22}
 """Hosts of the director's network and of another one, with the last number of their addresses."""
 VIPS = {"192.0.2.10": 32, "2001:db8::10": 128}
-REQUEST = (
-    "import urllib.request as r, sys;"
-    "sys.stdout.write(r.build_opener(r.ProxyHandler({})).open(sys.argv[1], timeout=3)"
-    ".read().decode())"
-)
+REQUEST_SECONDS = 3.0
+"""A request without an answer is repeated."""
 
 
 @contextlib.contextmanager
@@ -73,17 +69,22 @@ def forwarding_network():
 
 def ask(client, vip):
     """Return what the server at *vip* says about itself and its client; None without an answer."""
-    url = f"http://[{vip}]/" if ":" in vip else f"http://{vip}/"
-    done = client.run([sys.executable, "-c", REQUEST, url], check=False)
-    return None if done.returncode else json.loads(done.stdout)
+    try:
+        return asking.ask(client, vip, 80, timeout=REQUEST_SECONDS)
+    except OSError:
+        return None
 
 
-def answers(client, vip, servers, patience=40):
+def answers(client, vip, servers, patience=LIMIT):
     """Return who answers the client at *vip*; wait for all *servers*."""
-    found, deadline = {}, time.monotonic() + patience
-    while found.keys() != set(servers) and time.monotonic() < deadline:
+    found = {}
+
+    def all_have_answered():
         if (answer := ask(client, vip)) is not None:
-            found[answer["server"]] = answer["peer"]
+            found[answer.server] = answer.peer
+        return found.keys() == set(servers)
+
+    wait_until(all_have_answered, lambda: f"only these answer: {found}", limit=patience)
     return found
 
 
