@@ -3,23 +3,26 @@
 
 SUDO := $(shell [ "$$(id -u)" = 0 ] || command -v sudo)
 PYTHON := .venv/bin/python
+# sudo drops the variables that the laboratory and the tests read
+KEPT := $(foreach name,$(filter CI LVSKEEPER_% PYTEST_ADDOPTS,$(.VARIABLES)),$(name)="$$$(name)")
+AS_ROOT := $(SUDO) env $(KEPT)
 
 .PHONY: help demo test quick kernels lint bench boots schedules services twins soak fuzz lock package bundle package-test releases ready-build ready-demo ready-test ready-package clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-demo: ready-demo ## watch a director, then a pair: failures, repairs, fail-overs (5 minutes in a VM)
-	@$(SUDO) .venv/bin/lvskeeper demo
+demo: ready-demo ## watch a director, then a pair: failures, repairs, fail-overs (3 minutes in a VM)
+	@$(AS_ROOT) .venv/bin/lvskeeper demo
 
-test: ready-test ## lint, the tests of the host, and those on a kernel with ip_vs
-	@packaging/test.sh
+test: ready-test ## lint, the tests of the host, and those on a kernel with ip_vs (15 minutes)
+	@$(AS_ROOT) packaging/test.sh
 
 quick: ready-test ## lint, and the tests that need neither root nor a VM, with few examples (a minute)
 	@packaging/quick.sh
 
 kernels: ready-test ## the long tests, and all that need ip_vs, on the oldest and newest Debian kernel (an hour)
-	@packaging/test.sh kernels
+	@$(AS_ROOT) packaging/test.sh kernels
 
 lint: ready-test ## ruff, mypy, import-linter
 	@packaging/lint.sh
@@ -31,13 +34,14 @@ boots: ready-test ## boot the laboratory's VM 20 times and check each
 	@$(PYTHON) tests/lab/boots.py 20
 
 schedules: ready-test ## 200,000 schedules of the VRRP simulator, for a night (40 minutes)
-	@LVSKEEPER_SCHEDULES=34000 $(PYTHON) -m pytest -p no:cacheprovider -o timeout=0 tests/sim
+	@LVSKEEPER_SCHEDULES=34000 $(PYTHON) -m pytest -p no:cacheprovider -o timeout=0 \
+		--hypothesis-profile=night tests/sim
 
 services: ready-test ## the checks of 500 random services, beside keepalived (20 minutes)
 	@PYTHONPATH=tests $(PYTHON) -m differential
 
 twins: ready-test ## 500 random VRRP files in keepalived and in lvskeeper (1 hour)
-	@$(SUDO) env LVSKEEPER_TWINS=500 $(PYTHON) -m pytest -p no:cacheprovider -s tests/vrrp/test_twins.py
+	@$(AS_ROOT) LVSKEEPER_TWINS=500 $(PYTHON) -m pytest -p no:cacheprovider -s tests/vrrp/test_twins.py
 
 soak: ready-test ## random connections and changes through a pair, with and without fast_path (2 hours)
 	@$(PYTHON) -m lvskeeper.lab run --memory 3000 --timeout 9000 -- env LVSKEEPER_SOAK=7200 \
@@ -56,10 +60,10 @@ bundle: ready-build ## build dist/lvskeeper-VERSION-x86_64.tar.gz, which brings 
 	@packaging/bundle.sh
 
 package-test: ready-package ## install each package in a clean machine, serve clients, upgrade, remove (1 hour)
-	@$(SUDO) $(PYTHON) -m pytest -p no:cacheprovider tests/package/*_test.py
+	@$(AS_ROOT) $(PYTHON) -m pytest -p no:cacheprovider tests/package/*_test.py
 
 releases: ready-package ## test, demo, package-test and bench in clean Debian 12 and 13, for a night (7 hours)
-	@$(SUDO) env PYTHONPATH=tests $(PYTHON) -m releases
+	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m releases
 
 ready-build:
 	@packaging/bootstrap.sh build

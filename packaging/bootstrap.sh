@@ -22,13 +22,14 @@ needs_vm() {
 }
 
 wanted_packages() {
-    local purposes="build" architecture
+    local purposes="python build" architecture
     [ "$purpose" = build ] || purposes+=" all"
-    case $purpose in test | package) purposes+=" test" ;; esac
+    case $purpose in test | package) purposes+=" test test-host" ;; esac
     [ "$purpose" = package ] && purposes+=" package"
     if [ "$purpose" != build ] && needs_vm; then
         architecture=$(dpkg --print-architecture)
-        purposes+=" vm vm-$architecture"
+        purposes+=" vm vm-$architecture kernel-$(. /etc/os-release && [[ "$ID ${ID_LIKE:-}" = *ubuntu* ]] &&
+            echo ubuntu || echo "$architecture")"
     fi
     awk -v wanted=" $purposes " '!/^#/ && index(wanted, " " $1 " ") { print $2 }' packaging/apt.txt
 }
@@ -95,7 +96,7 @@ other_system() {
     [ "$purpose" = build ] || tools+=(ip nft conntrack conntrackd ipvsadm modprobe)
     case $purpose in test | package) tools+=(keepalived haproxy nginx tshark vrrpd bird) ;; esac
     [ "$purpose" = package ] && tools+=(buildah debootstrap dpkg-deb rpmbuild rpmlint)
-    [ "$purpose" != build ] && needs_vm && tools+=("qemu-system-$(uname -m)" busybox file)
+    [ "$purpose" != build ] && needs_vm && tools+=("qemu-system-$(uname -m)" busybox)
     PATH=$PATH:/usr/sbin:/sbin:/usr/lib/frr:/usr/libexec/frr
     for tool in "${tools[@]}"; do
         command -v "$tool" >/dev/null || missing+=("$tool")

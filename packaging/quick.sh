@@ -4,7 +4,7 @@
 set -uo pipefail
 cd "$(dirname "$0")/.."
 marks="not root and not ipvs and not long"
-# Whole files that need more say so in their pytestmark: each worker would import them in vain.
+# Whole files that need more say so in their pytestmark: they would be imported in vain.
 mapfile -t files < <(
     grep -rLzP --include='test_*.py' '\npytestmark = (.+\n)*?.*mark\.(root|ipvs|long)\b' tests | sort
 )
@@ -13,7 +13,7 @@ trap 'rm -f "$log"' EXIT
 packaging/lint.sh >"$log" 2>&1 &
 lint=$!
 LVSKEEPER_SCHEDULES=50 .venv/bin/python -m pytest -p no:cacheprovider --hypothesis-profile=quick \
-    -m "$marks" --numprocesses 4 --no-loadscope-reorder -q "${files[@]}"
+    -m "$marks" --lanes 3 -q "${files[@]}"
 tests=$?
 wait $lint
 lint=$?

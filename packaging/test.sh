@@ -1,110 +1,167 @@
 #!/bin/bash
-# The test layers, and what became of each: lint, the host's tests, and those that need ip_vs on the
-# oldest kernel that is here. `test.sh kernels` runs all of these that need ip_vs, those marked `long`
-# included, on that kernel and on the newest one that Debian offers, and the host's long ones before:
-# they boot VMs, which delays whatever is timed beside them. That is for a night.
-# A layer that cannot run is counted as skipped, with its reason.
+# Runs the test layers at once, and reports each: lint, the host's tests, and those that need ip_vs.
+# `test.sh kernels` is for a night. It runs the host's long tests, and then all that need ip_vs on the
+# oldest and on the newest kernel, one layer after the other, with two processors and the real clock.
+# A layer that cannot run is reported with its reason; with CI=true that is a failure.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 # The VM reads the tests that pytest has compiled on the host; it would take long to do that again
 unset PYTHONDONTWRITEBYTECODE
+export PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
 python=.venv/bin/python
-pytest=("$python" -m pytest -p no:cacheprovider --durations 40 --durations-min 5)
-# Half of them for tests that wait for timers, half for those that compute (tests/conftest.py)
-workers=4
-vm_limit=2400 # seconds for the tests in the VM, on an emulated machine beside others
-marks="ipvs and not long"
-all_kernels=${1:+yes}
-if [ -n "$all_kernels" ]; then
-    vm_limit=7200
-    marks=ipvs
-fi
-summary=()
-failed=0
-skipped=0
+options=(-p no:cacheprovider --durations 20 --durations-min 5)
+pytest=("$python" -m lvskeeper.lab.warm_server pytest "${options[@]}")
+host_lanes=6
+machines=2
+vm_limit=7200 # seconds, also on a machine that has other work
 work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
 
-# layer NAME WHERE COMMAND...: runs it and notes how it ended, with the last line that it wrote
-layer() {
-    local name=$1 place=$2 started=$SECONDS status
-    shift 2
-    echo
-    echo "== $name on $place: $*"
-    "$@" 2>&1 | tee "$work/last"
-    status=${PIPESTATUS[0]}
-    local word=ok
-    if [ "$status" != 0 ]; then
-        word="FAILED ($status)"
-        failed=$((failed + 1))
+clean_up() {
+    rm -rf "$work"
+    # Under sudo, root has written caches into the user's checkout
+    if [ "$(stat -c %u .)" = "${SUDO_UID:-}" ]; then
+        find . -xdev -uid 0 -execdir chown --no-dereference "$SUDO_UID:$SUDO_GID" {} +
     fi
-    summary+=("$(printf '%-6s %-10s %4d s  %s, on %s' "$name" "$word" $((SECONDS - started)) \
-        "$(tail -n 1 "$work/last" | tr -d '=')" "$place")")
+}
+
+trap clean_up EXIT
+# Jobs in the background ignore Ctrl-C, and so would the programs that tests interrupt
+set -m
+trap 'trap "" INT TERM; for job in $(jobs -p); do kill -INT -- -"$job"; done; wait; exit 130' INT TERM
+layers=()
+
+# start NAME PLACE COMMAND...: runs a layer in the background, and shows its output when it has ended
+start() {
+    local name=$1 place=$2
+    shift 2
+    layers+=("$name")
+    echo "== $name begins, on $place"
+    (
+        local began=$SECONDS word=ok
+        "$@" </dev/null >"$work/$name.log" 2>&1 || word="FAILED ($?)"
+        printf '%-7s %-10s %4d s  %s, on %s\n' "$name" "$word" $((SECONDS - began)) \
+            "$(tail -n 1 "$work/$name.log" | sed 's/^=* //; s/ in [0-9.]*s.*//')" "$place" >"$work/$name.end"
+        flock "$work" sh -c 'printf "\n== %s\n" "$0"; cat "$1"' "$name" "$work/$name.log"
+    ) &
 }
 
 skip() {
-    skipped=$((skipped + 1))
-    summary+=("$(printf '%-6s %-10s         %s' "$1" skipped "$2")")
+    layers+=("$1")
+    : >"$work/$1.log"
+    printf '%-7s %-10s         %s\n' "$1" skipped "${2//$'\n'/; }" >"$work/$1.end"
 }
 
-# in_lab KERNEL-OPTION... -- FILE...: the tests of these files that need ip_vs
+# Waits for all layers, and shows how far they are each minute
+finish() {
+    local name progress shown=$SECONDS
+    while [ -n "$(jobs -rp)" ]; do
+        sleep 1 &
+        wait $!
+        [ $((SECONDS - shown)) -ge 60 ] || continue
+        shown=$SECONDS progress=""
+        for name in "${layers[@]}"; do
+            [ -e "$work/$name.end" ] && continue
+            progress+=", $name $(grep -oP '\[ *\K\d+%(?=\])' "$work/$name.log" | tail -n 1)"
+        done
+        echo "== after $((SECONDS / 60)) min$progress"
+    done
+}
+
+# ipvs_files MARKS: the files with such tests. To import the others would take a minute in emulation.
+# It also fills the caches of pytest and Hypothesis for the VM.
+ipvs_files() {
+    # shellcheck disable=SC2046 # one word a file
+    "${pytest[@]}" --collect-only -q -m "$1" \
+        $(grep -rl --include='test_*.py' 'mark\.ipvs' tests | sort) >"$work/collected" ||
+        { cat "$work/collected" >&2 && exit 1; }
+    mapfile -t files < <(grep :: "$work/collected" | cut -d: -f1 | awk '!seen[$0]++')
+}
+
+# in_lab LAB-OPTION... -- PYTEST-ARGUMENT...
 in_lab() {
-    local options=()
+    local lab=()
     while [ "$1" != -- ]; do
-        options+=("$1")
+        lab+=("$1")
         shift
     done
-    shift
-    "$python" -m lvskeeper.lab run "${options[@]}" --timeout $vm_limit -- \
-        "${pytest[@]}" -m "$marks" -o timeout=300 "$@"
+    "$python" -m lvskeeper.lab run "${lab[@]}" --timeout $vm_limit -- \
+        "${pytest[@]}" -o timeout=300 "${@:2}"
 }
 
-# Only the files that have such tests: importing all the others takes a minute in emulation
-ipvs_files() {
-    local files
-    mapfile -t files < <(grep -rl --include='test_*.py' 'mark\.ipvs' "$@" | sort)
-    if [ "$marks" = ipvs ]; then
-        printf '%s\n' "${files[@]}"
+short_layers() {
+    local marks="ipvs and not long" number index share
+    start lint "this machine" packaging/lint.sh
+    start host "this machine" "${pytest[@]}" -q --lanes $host_lanes -m "not ipvs and not long"
+    [ -z "$no_root" ] || skip root "$no_root: its tests are among the skipped ones of layer host"
+    [ -n "$where" ] || return
+    ipvs_files "$marks"
+    if [[ $where != "a VM"* ]] || ! command -v dpkg-query >/dev/null; then
+        # Its clock is real, so nothing runs beside it
+        finish
+        start ipvs "$where" in_lab "${kernel[@]}" -- --lanes 1 -m "$marks" "${files[@]}"
+        return
+    fi
+    LVSKEEPER_KERNEL=${kernel[1]} PYTHONPATH=tests "$python" -m root_image "$work/root.img"
+    for ((number = 0; number < machines; number++)); do
+        share=()
+        for ((index = number; index < ${#files[@]}; index += machines)); do
+            # For the name of a file, pytest would list its whole folder again
+            mapfile -t -O ${#share[@]} share < <(grep -oP "^${files[index]}::\w+" "$work/collected" | awk '!seen[$0]++')
+        done
+        start "ipvs$((number + 1))" "$where" in_lab "${kernel[@]}" --root-image "$work/root.img" -- \
+            --lanes 1 -m "$marks" "${share[@]}"
+    done
+}
+
+long_layers() {
+    local newest
+    pytest+=(--hypothesis-profile=night)
+    start long "this machine" "${pytest[@]}" -m "long and not ipvs"
+    finish
+    ipvs_files ipvs
+    [ -z "$where" ] || start ipvs "$where" in_lab "${kernel[@]}" -- -m ipvs "${files[@]}"
+    finish
+    if ! newest=$("$python" -m lvskeeper.lab where --kernel newest 2>&1); then
+        skip newest "$newest"
+    elif [ "$newest" = "$where" ]; then
+        skip newest "no newer kernel than that of layer ipvs; $(tail -n 1 "$work/kernel")"
     else
-        # Whole files that are long say so in their pytestmark
-        grep -L 'mark\.long,' "${files[@]}"
+        start newest "$newest" in_lab --kernel newest -- -m ipvs "${files[@]}"
     fi
 }
 
-if [ -n "$all_kernels" ]; then
-    packaging/kernel.sh 2>&1 | tee "$work/kernel"
-    layer long "this machine" "${pytest[@]}" -m "long and not ipvs"
-else
-    layer lint "this machine" packaging/lint.sh
-    layer host "this machine" "${pytest[@]}" -m "not ipvs and not long" \
-        --numprocesses $workers --no-loadscope-reorder
-    [ "$(id -u)" = 0 ] || skip root "not root: its tests are among the skipped ones of layer host"
+[ -z "${1:-}" ] || packaging/kernel.sh 2>&1 | tee "$work/kernel"
+no_root=$(PYTHONPATH=tests "$python" -m support.privileges)
+kernel=()
+if ! where=$("$python" -m lvskeeper.lab where 2>&1); then
+    if [ -n "$no_root" ] && { [ -e /proc/net/ip_vs ] || modprobe -qn ip_vs 2>/dev/null; }; then
+        where=$no_root
+    fi
+    skip ipvs "$where"
+    where=""
+elif [[ $where == "a VM"* ]]; then
+    kernel=(--kernel "${LVSKEEPER_KERNEL:-oldest}")
+    where=$("$python" -m lvskeeper.lab where "${kernel[@]}")
+elif [ -n "$no_root" ]; then
+    skip ipvs "$no_root"
+    where=""
 fi
+if [ -z "${1:-}" ]; then short_layers; else long_layers; fi
+finish
 
-mapfile -t files < <(ipvs_files tests)
-here=()
-if where=$("$python" -m lvskeeper.lab where 2>&1); then
-    # Where this very kernel has ip_vs, it is the one to test
-    case $where in
-        "a VM"*) here=(--kernel "${LVSKEEPER_KERNEL:-oldest}") ;;
-    esac
-    where=$("$python" -m lvskeeper.lab where "${here[@]}")
-    layer ipvs "$where" in_lab "${here[@]}" -- "${files[@]}"
-else
-    skip ipvs "${where//$'\n'/; }"
-fi
-
-if [ -z "$all_kernels" ]; then
-    : # One kernel will do
-elif ! newest=$("$python" -m lvskeeper.lab where --kernel newest 2>&1); then
-    skip newest "${newest//$'\n'/; }"
-elif [ "$newest" = "$where" ]; then
-    skip newest "no newer kernel than that of layer ipvs; $(tail -n 1 "$work/kernel")"
-else
-    layer newest "$newest" in_lab --kernel newest -- "${files[@]}"
-fi
-
+for name in "${layers[@]}"; do cat "$work/$name.end"; done >"$work/summary"
+failed=$((${#layers[@]} - $(grep -cE '^\S+ +(ok|skipped) ' "$work/summary")))
+skipped=$(grep -cE '^\S+ +skipped ' "$work/summary")
 echo
-echo "== summary: ${#summary[@]} layers, $failed failed, $skipped skipped"
-printf '%s\n' "${summary[@]}"
+echo "== summary: ${#layers[@]} layers, $failed failed, $skipped skipped, in $((SECONDS / 60)) min $((SECONDS % 60)) s"
+cat "$work/summary"
+grep -hE '^(FAILED|ERROR|REPEATED) ' "$work"/*.log | cut -c 1-200
+sed -nE 's/^SKIPPED \[([0-9]+)\] [^ ]+ /\1 /p' "$work"/*.log |
+    awk '{ n = $1; $1 = ""; count[$0] += n } END { for (why in count) print "skipped " count[why] ":" why }' |
+    sort -k2,2nr
+[ -n "${1:-}" ] || echo 'Not in this run: the long tests (`make kernels`) and the packages (`make package-test`).'
+if [ "${CI:-}" = true ] && [ "$skipped" != 0 ]; then
+    echo "With CI=true, a skipped layer is a failure."
+    exit 1
+fi
 [ "$failed" = 0 ]

@@ -3,15 +3,14 @@
 Home folders are closed to others, and so is a checkout in one.
 """
 
-import ctypes
 import os
 import subprocess
 from pathlib import Path
 from typing import Final
 
+from lvskeeper.lab.syscalls import CLONE_NEWNS, unshare
+
 ROOT: Final = Path(__file__).parents[1]
-CLONE_NEWNS: Final = 0x20000
-"""Mounts of its own (``include/uapi/linux/sched.h``)."""
 OPEN: Final = """
 mount --make-rslave /
 for folder; do
@@ -39,8 +38,10 @@ def open_checkout() -> None:
     closed = [folder for folder in reversed(ROOT.parents) if not folder.stat().st_mode & 0o001]
     if not closed or os.geteuid():
         return
-    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNS):
-        raise OSError(ctypes.get_errno(), "unshare")
+    try:
+        unshare(CLONE_NEWNS)
+    except PermissionError:
+        return  # root in a container: the tests that need other users are skipped
     here = Path.cwd()
     os.chdir("/")
     subprocess.run(["sh", "-ec", OPEN, "open", *closed], check=True)

@@ -134,8 +134,8 @@ def test_a_file_that_serves_nothing_is_refused_with_a_way_out(
     [
         "virtual_server fwmark 7 {\n}\n",
         "static_routes {\n198.51.100.0/24 via 192.0.2.1\n}\n",
-        "global_defs {\nlvs_sync_daemon eth0 id 3\n}\n",
-        "vrrp_instance A {\ninterface eth0\nvirtual_router_id 9\nno_virtual_ipaddress\n}\n",
+        "global_defs {\nlvs_sync_daemon lo id 3\n}\n",
+        "vrrp_instance A {\ninterface lo\nvirtual_router_id 9\nno_virtual_ipaddress\n}\n",
     ],
 )
 def test_a_file_that_does_anything_is_not_empty(tmp_path: Path, text: str) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
 import pytest
 from support.fullnat_net import run
@@ -177,6 +178,7 @@ def test_a_local_address_that_another_director_has(hosts: tuple[Namespace, Names
     assert "virtual_ipaddress_excluded" in command
 
 
+@pytest.mark.skipif(not Path("/dev/net/tun").exists(), reason="needs /dev/net/tun")
 def test_an_interface_without_mac_addresses_has_no_neighbour_to_ask(
     hosts: tuple[Namespace, Namespace],
 ) -> None:

@@ -7,7 +7,7 @@ import pytest
 from support.toa import without_ipvs
 from support.vrrp_site import VIP, instance, site
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.root, pytest.mark.cold]
 
 SERVICE = f"""
 virtual_server {VIP} 80 {{

@@ -15,7 +15,12 @@ from support.waiting import wait_until
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.topology import VIPS4, Laboratory, Plan, real_server
 
-pytestmark = [pytest.mark.root, pytest.mark.usefixtures("starts")]
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.cold,
+    pytest.mark.first_namespaces,
+    pytest.mark.usefixtures("starts"),
+]
 
 HOOK = """
 import _thread, os, sys

@@ -44,6 +44,14 @@ def test_without_root_what_needs_it_is_skipped_and_says_so(tmp_path: Path) -> No
 
 
 @pytest.mark.root
+@pytest.mark.parametrize("lacking", ["sys_admin", "net_admin"])
+def test_root_in_a_container_skips_with_the_true_reason(tmp_path: Path, lacking: str) -> None:
+    said = outcome(tmp_path, "setpriv", f"--bounding-set=-{lacking}", "--inh-caps=-all")
+    assert "1 passed, 2 skipped" in said
+    assert "needs CAP_SYS_ADMIN and CAP_NET_ADMIN" in said
+
+
+@pytest.mark.root
 def test_root_tests_run_as_root_and_ipvs_tests_where_ipvs_is(tmp_path: Path) -> None:
     said = outcome(tmp_path)
     assert "3 passed" in said or ("2 passed, 1 skipped" in said and "needs ip_vs" in said)

@@ -2,7 +2,7 @@
 
 import asyncio
 import socket
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager
 from typing import cast
 
@@ -74,6 +74,15 @@ async def test_a_closed_port_is_detected_by_icmp(host: str) -> None:
         assert result.elapsed < 2
 
 
+@pytest.fixture
+def may_ping() -> Iterator[None]:
+    with empty_namespace():
+        run("ip link set lo up; echo 0 0 > /proc/sys/net/ipv4/ping_group_range")
+        yield
+
+
+@pytest.mark.root
+@pytest.mark.usefixtures("may_ping")
 async def test_a_silent_server_is_well_where_no_answer_is_required() -> None:
     async with serving(silent) as (port, server):
         result = await probed(udp(port, Udp(), limit=0.2))

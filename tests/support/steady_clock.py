@@ -213,7 +213,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
             "select",
             lambda selector, timeout=None: clock.select(selector, timeout),
         )
-        for name, module in list(sys.modules.items()):
+        for name, module in sys.modules.copy().items():
             if name.startswith("lvskeeper.") and "monotonic" in vars(module):  # imported by name
                 patch.setattr(module, "monotonic", clock.monotonic)
         try:

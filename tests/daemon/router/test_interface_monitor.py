@@ -226,6 +226,6 @@ async def test_an_address_that_a_dhcp_client_renews_moves_nothing(
             await asyncio.sleep(0.002)
             it.host.ip(f"address add {own}")
             await asyncio.sleep(2 * SETTLE)
-        assert len(it.changes) == before
+        assert it.changes[before:] == []
         it.host.ip(f"address delete {own}")
         await until(lambda: it.driver.state(one.spec.key) is State.FAULT)

@@ -42,7 +42,11 @@ from lvskeeper.daemon.tracking.trackers import Tracking
 from lvskeeper.vrrp.trackers import ProcessSpec, ScriptSpec
 from lvskeeper.vrrp.tracking import FAILED, UNKNOWN, WELL, Status, TrackId, TrackKind
 
-pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
+pytestmark = [
+    pytest.mark.asyncio,
+    pytest.mark.steady_clock(skip=False),
+    pytest.mark.first_namespaces,
+]
 
 News = TypeVar("News")
 FAST = ScriptSpec(interval=0.1, timeout=5)

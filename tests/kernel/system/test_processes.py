@@ -25,6 +25,7 @@ from lvskeeper.kernel.system.processes import (
     short_name,
 )
 
+pytestmark = pytest.mark.first_namespaces
 root = pytest.mark.root
 OPEN = "from lvskeeper.kernel.system.processes import ProcessEvents as P; P()"
 

@@ -1,0 +1,113 @@
+"""``python -m root_image FILE`` writes the files of the tests' VM: packages, modules and checkout.
+
+The packages are the installed ones that packaging/apt.txt names for the VM, with all that they
+depend on. It needs dpkg.
+"""
+
+import os
+import re
+import subprocess
+import sys
+import sysconfig
+import tempfile
+from collections import defaultdict
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from support.paths import ROOT
+
+from lvskeeper.lab.kernels import find_kernel_image, modules_folder
+
+PURPOSES: Final = ("python", "all", "test")
+GENERATED: Final = (
+    "/bin", "/lib", "/lib64", "/sbin", "/etc/group", "/etc/ld.so.cache", "/etc/nsswitch.conf",
+    "/etc/passwd", "/etc/hosts", "/etc/localtime", "/var/run", "/var/lock",
+)  # fmt: skip
+GENERATED_TREES: Final = ("/etc/alternatives", "/usr/lib/ssl")
+"""Files, and folders with files, that no package owns."""
+UNUSED: Final = re.compile(
+    r"^/usr/share/(doc|man|info|locale|perl)|^/usr/lib/[^/]+/(perl|gconv)"
+    r"|/\.venv/(bin/ruff|.*/site-packages/(mypy|pip|\w*mypyc))"
+    r"|/kernel/(sound|fs|drivers/(?!net/([^/]+\.ko|ipvlan|bonding)))"
+)
+MIB: Final = 1 << 20
+BLOCK: Final = 4096
+
+
+def packages() -> set[str]:
+    fields = "${db:Status-Status}\t${Package}\t${Essential}\t${Provides}\t${Depends},${Pre-Depends}"
+    wanted = [
+        words[1]
+        for words in map(str.split, (ROOT / "packaging/apt.txt").read_text().splitlines())
+        if words and words[0] in PURPOSES
+    ]
+    providers, needs = defaultdict(list), {}
+    for line in _output("dpkg-query", "--show", "--showformat", f"{fields}\n").splitlines():
+        status, name, essential, provides, depends = line.split("\t")
+        if status == "installed":
+            needs[name] = _names(depends)
+            wanted += [name] * (essential == "yes")
+            for one in (name, *_names(provides)):
+                providers[one].append(name)
+    chosen = set()
+    while wanted:
+        for name in set(providers[wanted.pop()]) - chosen:
+            chosen.add(name)
+            wanted += needs[name]
+    return chosen
+
+
+def _names(relations: str) -> list[str]:
+    return re.findall(r"(?:^|[,|])\s*([\w.+-]+)", relations)
+
+
+def files() -> list[str]:
+    names = _output("dpkg-query", "--show", "--showformat", "${binary:Package}\n", *packages())
+    listed = [*_output("dpkg-query", "--listfiles", *names.split()).splitlines(), *GENERATED]
+    for folder in ("/usr/bin", "/usr/sbin"):
+        links = (link for link in Path(folder).iterdir() if link.is_symlink())
+        listed += [str(link) for link in links if link.readlink().match("/etc/alternatives/*")]
+    # The standard library's bytecode is in no package either
+    trees = (sysconfig.get_path("stdlib"), modules_folder(find_kernel_image()), *GENERATED_TREES)
+    # Without its cache, Hypothesis parses all of lvskeeper, which takes minutes in emulation
+    checkout = [one for one in ROOT.iterdir() if one.name[0] != "." or one.name == ".hypothesis"]
+    for top in (*trees, *checkout, sys.prefix):
+        listed += _tree(str(top))
+    found = {_without_links(one) for one in listed if one.startswith("/") and os.path.lexists(one)}
+    return sorted(one for one in found if not UNUSED.search(one))
+
+
+def _tree(top: str) -> Iterator[str]:
+    yield top
+    for folder, folders, names in os.walk(top):
+        yield from (f"{folder}/{name}" for name in (*folders, *names))
+
+
+def _without_links(path: str) -> str:
+    """Packages name /bin/sh where the file is /usr/bin/sh."""
+    folder, name = os.path.split(path)
+    return f"{os.path.realpath(folder).rstrip('/')}/{name}"
+
+
+def write(target: Path) -> None:
+    chosen = files()
+    size = sum(os.lstat(one).st_size + BLOCK for one in chosen) // MIB + 64
+    with tempfile.TemporaryDirectory(dir=target.parent) as stage:
+        pack = "tar -c --format=posix --ignore-failed-read --no-recursion -C / -T -"
+        subprocess.run(
+            ["bash", "-o", "pipefail", "-c", f'umask 022; {pack} | tar -xp -C "$0"', stage],
+            input="\n".join(f".{one}" for one in chosen), text=True, check=True,
+        )  # fmt: skip
+        _output(
+            "mke2fs", "-q", "-t", "ext4", "-O", "^has_journal,^metadata_csum", "-b", str(BLOCK),
+            "-N", str(len(chosen) + 1000), "-d", stage, str(target), f"{size // 2 * 2}M",
+        )  # fmt: skip
+
+
+def _output(*argv: str) -> str:
+    return subprocess.run(argv, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+
+if __name__ == "__main__":
+    write(Path(sys.argv[1]))

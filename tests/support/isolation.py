@@ -1,0 +1,40 @@
+"""Gives a process its own network, process IDs and /run, so that it sees no other test."""
+
+import os
+import subprocess
+
+from lvskeeper.lab.syscalls import (
+    CLONE_NEWNET,
+    CLONE_NEWNS,
+    CLONE_NEWPID,
+    MS_REC,
+    MS_SLAVE,
+    mount,
+    unshare,
+)
+
+
+def isolate_run_folder() -> None:
+    """Give this process an empty /run, and with it its own names of network namespaces."""
+    unshare(CLONE_NEWNS)
+    mount("", "/", "none", MS_SLAVE | MS_REC)
+    mount("run", "/run", "tmpfs", options="mode=755")
+
+
+def isolate_network_and_processes() -> None:
+    """Return in a new process. When it ends, so do the caller and all that it has started."""
+    unshare(CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWNET)
+    _fork_and_wait()
+    mount("proc", "/proc", "proc")
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    # Process 1 ignores signals and inherits orphans, so the tests get another one
+    _fork_and_wait()
+
+
+def _fork_and_wait() -> None:
+    if pid := os.fork():
+        try:
+            while os.wait()[0] != pid:
+                pass
+        finally:
+            os._exit(0)
