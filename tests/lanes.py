@@ -22,7 +22,7 @@ from typing import Final, NoReturn, final
 import pytest
 from _pytest.runner import runtestprotocol
 from _pytest.unraisableexception import collect_unraisable
-from support.isolation import isolate_network_and_processes, isolate_run_folder
+from support.isolation import isolate_files, isolate_network_and_processes
 from support.privileges import why_no_namespaces
 from support.stalls import Stalls
 
@@ -171,7 +171,7 @@ class Lanes:
                 with contextlib.suppress(PermissionError):
                     os.setpriority(os.PRIO_PROCESS, 0, TIMED_NICENESS)
             if not why_no_namespaces():
-                isolate_run_folder()
+                isolate_files()
                 if items[0].get_closest_marker("first_namespaces") is None:
                     isolate_network_and_processes()
             capture = self._config.pluginmanager.getplugin("capturemanager")

@@ -8,6 +8,7 @@ CLONE_NEWNS: Final = 0x20000
 CLONE_NEWPID: Final = 0x20000000
 CLONE_NEWNET: Final = 0x40000000
 """include/uapi/linux/sched.h"""
+MS_BIND: Final = 0x1000
 MS_REC: Final = 0x4000
 MS_SLAVE: Final = 0x80000
 """include/uapi/linux/mount.h"""

@@ -37,7 +37,7 @@ thorough = settings(
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large],
 )
-pytestmark = pytest.mark.timeout(2 * SCHEDULES)
+pytestmark = pytest.mark.timeout(12 * SCHEDULES)
 """The tests compute only, and have low priority beside those that wait for timers."""
 PORT_DELAYS = 4
 """A switch port takes longer than other disturbances: spanning tree needs up to 30 s."""

@@ -1,5 +1,6 @@
 """Gives a process its own network, process IDs and /run, so that it sees no other test."""
 
+import contextlib
 import os
 import subprocess
 
@@ -7,6 +8,7 @@ from lvskeeper.lab.syscalls import (
     CLONE_NEWNET,
     CLONE_NEWNS,
     CLONE_NEWPID,
+    MS_BIND,
     MS_REC,
     MS_SLAVE,
     mount,
@@ -14,11 +16,14 @@ from lvskeeper.lab.syscalls import (
 )
 
 
-def isolate_run_folder() -> None:
-    """Give this process an empty /run, and with it its own names of network namespaces."""
+def isolate_files() -> None:
+    """Give this process an empty /run, with its own names of network namespaces, and no console."""
     unshare(CLONE_NEWNS)
     mount("", "/", "none", MS_SLAVE | MS_REC)
     mount("run", "/run", "tmpfs", options="mode=755")
+    # keepalived logs there, too. A serial console stalls the whole machine while it writes.
+    with contextlib.suppress(FileNotFoundError):
+        mount(os.devnull, "/dev/console", "none", MS_BIND)
 
 
 def isolate_network_and_processes() -> None:

@@ -132,6 +132,8 @@ async def test_a_lost_answer_changes_nothing_in_the_end(
             for step, wanted in zip(steps, expected, strict=False):
                 answers.lose(first, lost)
                 await step()
+                # The table is in memory, and the rest takes two programs for each look
+                await until(lambda table=wanted[0]: dict(here.kernel.table) == table)
                 await until(lambda wanted=wanted: state(here) == wanted)
         assert not here.named("drift_repaired")
         assert here.director._reconciler.table.repairs == 0

@@ -139,7 +139,9 @@ async def test_packets_are_held_from_a_take_over_on_and_not_when_an_address_come
             await boss.apply(1, RouterSpec(instances=(config(1, vip),), hold=seconds))
             await asyncio.wait_for(boss.masters.acquire(), LIMIT)
             assert held() == (2 if seconds else 0)
-            run("nft flush set inet lvskeeper hold; ip addr del 198.51.100.9/32 dev lo")
+            run("nft flush set inet lvskeeper hold")
+            assert held() == 0
+            run("ip addr del 198.51.100.9/32 dev lo")
             await until(lambda: "198.51.100.9" in run("ip addr"))
             assert held() == 0
 
