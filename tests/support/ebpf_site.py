@@ -27,7 +27,8 @@ MOVING: Final = "192.0.2.9"
 """The only address of VRRP. The others stay, as if a peer had taken no client away."""
 LACKING: Final = "10.0.0.12"
 """A real server with DR that listens, and lacks the virtual address."""
-FLOOD_RATE: Final = 100
+FLOOD_RATE: Final = 30
+"""SYNs a second. A hundred leave the loader too little of an emulated processor."""
 _RATE: Final = "limit rate over 10/second"
 """The rule of the keyword. Other rules stay without it, for the open connections."""
 SITE: Final = Site(
@@ -130,7 +131,7 @@ def all_are_off(director: InstalledDirector) -> None:
 
 @contextlib.contextmanager
 def flood(director: InstalledDirector) -> Iterator[None]:
-    """Send ten times the SYNs that the service takes without cookies."""
+    """Send three times the SYNs that the service takes without cookies."""
     count = int(PATIENCE * FLOOD_RATE)
     with Flood(director.client, VIP, 83, count=count, rate=FLOOD_RATE) as running:
         try:
