@@ -1,7 +1,9 @@
 """Makes the files that qemu boots: the unpacked kernel, and a small initramfs."""
 
+import gzip
 import lzma
 import shutil
+import subprocess
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
@@ -57,16 +59,20 @@ def initramfs(init: str, modules: Iterable[Path]) -> bytes:
 
 def _unpack_module(file: Path) -> bytes:
     match file.suffix:
-        case ".ko":
-            return file.read_bytes()
         case ".xz":
             return lzma.decompress(file.read_bytes())
-        case _:
+        case ".gz":
+            return gzip.decompress(file.read_bytes())
+        case ".zst" if shutil.which("zstd"):
+            return subprocess.check_output(["zstd", "--decompress", "--stdout", file])
+        case ".zst":
             raise OperatorError(
-                f"the VM cannot load {file}: modules must be plain or packed with xz",
+                f"the VM needs {file}, and zstd is not installed",
                 status=ExitStatus.UNSUPPORTED,
-                hint="Name one of Debian's kernels in LVSKEEPER_KERNEL.",
+                hint="apt-get install zstd",
             )
+        case _:
+            return file.read_bytes()
 
 
 def _cpio(files: Mapping[str, bytes]) -> Iterator[bytes]:

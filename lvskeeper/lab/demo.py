@@ -161,10 +161,9 @@ class Demonstration:
             "FULLNAT on a stock kernel",
             "IPVS translates the destination, nftables the source to a LIP",
         )
-        counts = self.traffic.wait_for(
-            lambda seen: len(seen.servers) == 3 and seen.sent >= 20, timeout=START_DEADLINE
-        )
+        self.traffic.wait_for(lambda seen: bool(seen.servers), timeout=START_DEADLINE)
         self._show_answer()
+        counts = self.traffic.wait_for(lambda seen: len(seen.servers) == 3 and seen.sent >= 20)
         self.stage.say(f"   LIPs seen: {', '.join(sorted(counts.peers))}")
         self._close(held=set(counts.peers) <= set(LIPS))
 
