@@ -145,12 +145,11 @@ class Demonstration:
             "the director starts",
             "it reads the file, fills the kernel's tables and reads them back",
         )
-        self.daemon.start(wait=False)
         with self._place():
             start_servers(self.servers)
         self.stage.say("   three real servers are up")
-        ready = self.daemon.wait_for("daemon_ready", timeout=START_DEADLINE)
-        # A first check may have come before its server was up.
+        ready = self.daemon.start()
+        assert ready is not None
         self._until(lambda: len(self._destinations()) == 3)
         self.stage.quote(ready, "operations", "took")
         held = ready.fields["operations"] == 4 and ready.fields["refused"] == 0

@@ -33,7 +33,7 @@ from lvskeeper.lab.signals import signals_unwind
 ACCELERATOR_VARIABLE: Final = "LVSKEEPER_ACCELERATOR"
 """Environment variable that allows only ``emulation``, or only ``kvm``."""
 BOOT_DEADLINE: Final = 600.0
-"""Seconds. Under emulation a VM is up within 10 s on an idle machine, on a busy one much later."""
+"""Seconds. Under emulation a VM is up within 15 s on an idle machine, on a busy one much later."""
 
 
 def run_where_ipvs_is(argv: Sequence[str], machine: Machine | None = None) -> int:
@@ -118,7 +118,7 @@ def _run_in_vm(argv: list[str], machine: Machine) -> int:
     On some hosts /dev/kvm exists and does not work. No time limit separates that from a busy host.
     """
     image, accelerators, started = _prepare(), _accelerators(machine), time.monotonic()
-    _say(f"booting kernel {kernel_release(image)} (about 10 s)")
+    _say(f"booting kernel {kernel_release(image)} (about 15 s)")
     _sweep()
     _compile()
     with signals_unwind(), contextlib.ExitStack() as stack:

@@ -1,7 +1,7 @@
 """``python -m lvskeeper.lab.warm_server MODULE ARGUMENT...`` runs MODULE with warm starts.
 
-It imports lvskeeper, forks the server that :mod:`lvskeeper.lab.warm` asks, and runs MODULE as
-``python -m`` does. The server is older than MODULE, so it has none of its handlers and hooks.
+It forks the server that :mod:`lvskeeper.lab.warm` asks, and runs MODULE as ``python -m`` does.
+The server is older than MODULE, so it has none of its handlers and hooks.
 """
 
 import atexit
@@ -31,7 +31,7 @@ PRELOADED: Final = (
     "daemon.director.role", "daemon.supervisor.supervisor", "lab.servers", "lab.traffic",
     "observe.logs.log_file", "observe.logs.setup",
 )  # fmt: skip
-"""What every daemon needs. MODULE shares these imports with the server."""
+"""What every daemon needs."""
 LOADED_WHEN_IDLE: Final = (
     "daemon.router.role", "daemon.compile.router", "daemon.compile.bfd", "daemon.compile.cluster",
     "config.builder.vrrp", "config.builder.secrets", "config.lint.vrrp", "config.lint.bfd",
@@ -39,6 +39,8 @@ LOADED_WHEN_IDLE: Final = (
     "cli.status", "cli.explain", "cli.reload", "lab.survivors", "doctor.needs",
 )  # fmt: skip
 """A fork imports all other modules itself, which only takes longer."""
+IDLE: Final = 2.0
+"""Seconds without a caller. An import makes the next caller wait."""
 ORDER_BYTES: Final = 1 << 20
 STREAMS: Final = 3
 
@@ -46,9 +48,9 @@ STREAMS: Final = 3
 @contextlib.contextmanager
 def serving() -> Iterator[None]:
     """Start programs warm in this block."""
-    importlib.import_module("pyroute2")
-    for name in PRELOADED:
-        _load(name)
+    # With more processors, the server imports while MODULE begins
+    if len(os.sched_getaffinity(0)) == 1:
+        _preload()
     # A TemporaryDirectory would also be removed at the end of each fork
     path = Path(tempfile.mkdtemp(prefix="lvskeeper-warm-"), "socket")
     try:
@@ -65,6 +67,12 @@ def serving() -> Iterator[None]:
         shutil.rmtree(path.parent)
 
 
+def _preload() -> None:
+    importlib.import_module("pyroute2")
+    for name in PRELOADED:
+        _load(name)
+
+
 def _load(name: str) -> None:
     gc.disable()
     importlib.import_module(f"lvskeeper.{name}")
@@ -77,9 +85,11 @@ def _serve(listener: socket.socket, owner: int) -> NoReturn:
     """Give each caller a process of its own, until the process *owner* has ended."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
-    rest = list(LOADED_WHEN_IDLE)
+    _preload()
+    rest, pause = list(LOADED_WHEN_IDLE), IDLE
     watched = [listener.fileno(), owner]
-    while owner not in (ready := select.select(watched, [], [], 0 if rest else None)[0]):
+    while owner not in (ready := select.select(watched, [], [], pause if rest else None)[0]):
+        pause = IDLE if ready else 0
         if not ready:
             _load(rest.pop(0))
             continue
