@@ -311,6 +311,7 @@ def no_room(folder: Path) -> None:
             assert b"No space" in subprocess.run(fill, check=False, capture_output=True).stderr
             since = it.go_on(instance("one", 1, (VIP, SECOND)))
             it.has(OWN, VIP, SECOND)
+            it.daemon.wait_for("upkeep_failed", since=since, role="router")
             (event,) = it.daemon.events("upkeep_failed", since=since, role="router")
             assert "No space left" in event.fields["message"]
             assert it.daemon.events("role_died") == []
