@@ -1,4 +1,4 @@
-"""The VM runner: one boot a test, ten seconds each under emulation."""
+"""The VM runner: one boot a test, 15 s each under emulation."""
 
 import os
 import select
