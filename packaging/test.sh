@@ -102,7 +102,7 @@ short_layers() {
         return
     fi
     LVSKEEPER_KERNEL=${kernel[1]} PYTHONPATH=tests "$python" -m root_image "$work/root.img"
-    for ((number = 0; number < machines; number++)); do
+    for ((number = 0; number < machines && number < ${#files[@]}; number++)); do
         share=()
         for ((index = number; index < ${#files[@]}; index += machines)); do
             # For the name of a file, pytest would list its whole folder again
