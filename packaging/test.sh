@@ -25,9 +25,7 @@ clean_up() {
 }
 
 trap clean_up EXIT
-# Jobs in the background ignore Ctrl-C, and so would the programs that tests interrupt
-set -m
-trap 'trap "" INT TERM; for job in $(jobs -p); do kill -INT -- -"$job"; done; wait; exit 130' INT TERM
+trap 'trap "" INT TERM; for job in $(jobs -p); do kill -INT -- -"$job" 2>/dev/null; done; wait; exit 130' INT TERM
 layers=()
 
 # start NAME PLACE COMMAND...: runs a layer in the background, and shows its output when it has ended
@@ -36,6 +34,8 @@ start() {
     shift 2
     layers+=("$name")
     echo "== $name begins, on $place"
+    # Otherwise a job in the background ignores SIGINT, and so do the programs that tests interrupt
+    set -m
     (
         local began=$SECONDS word=ok
         "$@" </dev/null >"$work/$name.log" 2>&1 || word="FAILED ($?)"
@@ -43,6 +43,7 @@ start() {
             "$(tail -n 1 "$work/$name.log" | sed 's/^=* //; s/ in [0-9.]*s.*//')" "$place" >"$work/$name.end"
         flock "$work" sh -c 'printf "\n== %s\n" "$0"; cat "$1"' "$name" "$work/$name.log"
     ) &
+    set +m
 }
 
 skip() {
