@@ -1,6 +1,5 @@
 """The cheap generator of many connections, and its score."""
 
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -23,13 +22,12 @@ def server(laboratory: Laboratory) -> Iterator[Server]:
 @pytest.mark.usefixtures("server")
 def test_connections_live_while_others_come_and_go(laboratory: Laboratory) -> None:
     targets = [(address, 8080) for address in real_server(1)]
-    began = time.monotonic()
     with Load(laboratory.router, *targets, hold=10, rate=50) as load:
         load.wait_for(lambda score: score.held == 10 and score.opened >= 20)
     score = load.stop()
     assert (score.held, score.lost, score.failed, score.words) == (10, 0, 0, [])
     assert score.answers >= 10
-    assert 0 < score.slowest < time.monotonic() - began
+    assert 0 < score.slowest < 20
 
 
 def test_a_dead_server_loses_those_that_live_and_fails_new_ones(
