@@ -117,6 +117,12 @@ def _run_in_vm(argv: list[str], machine: Machine) -> int:
 
     On some hosts /dev/kvm exists and does not work. No time limit separates that from a busy host.
     """
+    if machine.root_image is not None and not machine.root_image.is_file():
+        raise OperatorError(
+            f"the root image {machine.root_image} is not a file",
+            status=ExitStatus.CONFIG,
+            hint="`PYTHONPATH=tests python -m root_image FILE` makes one.",
+        )
     image, accelerators, started = _prepare(), _accelerators(machine), time.monotonic()
     _say(f"booting kernel {kernel_release(image)} (about 15 s)")
     _sweep()

@@ -103,6 +103,11 @@ def test_kvm_and_emulation_boot_at_once_unless_one_is_chosen(
     assert [one.value for one in vm._accelerators(settings)] == expected
 
 
+def test_a_missing_root_image_is_named(tmp_path: Path) -> None:
+    with pytest.raises(OperatorError, match=r"the root image .*/root\.img is not a file"):
+        vm.run_where_ipvs_is(["true"], Machine(root_image=tmp_path / "root.img"))
+
+
 def test_an_unknown_accelerator_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(vm.ACCELERATOR_VARIABLE, "xen")
     with pytest.raises(OperatorError, match="LVSKEEPER_ACCELERATOR is 'xen'"):
