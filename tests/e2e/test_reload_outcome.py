@@ -23,7 +23,8 @@ pytestmark = pytest.mark.root
 
 OTHER: Final = "192.0.2.106"
 LATE: Final = "late0"
-FAILING: Final = 'vrrp_script ok {\n script "/bin/false"\n interval 1\n}\n'
+FAILING: Final = 'vrrp_script ok {\n script "/usr/bin/timeout 3 sleep 1000"\n interval 20\n}\n'
+"""Its first result takes longer than an election."""
 
 
 def _start(it: Site) -> None:

@@ -68,7 +68,8 @@ class ReloadReporter:
         while True:
             after = await self.read_state()
             now = time.monotonic()
-            if self._hurry.is_set() or now - applied >= _time_to_decide(before, after):
+            waited = now - applied
+            if self._hurry.is_set() or waited >= _time_to_decide(before, after, waited):
                 break
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(POLL):
@@ -106,9 +107,9 @@ class ReloadReporter:
             return ServedView() if error.problem.code == "not_found" else None
 
 
-def _time_to_decide(before: State, after: State) -> float:
+def _time_to_decide(before: State, after: State, waited: float) -> float:
     times = [
-        time_to_decide(state.served, after[role].served) if role in after else ROLE_PATIENCE
+        time_to_decide(state.served, after[role].served, waited) if role in after else ROLE_PATIENCE
         for role, state in before.items()
     ]
     times += [

@@ -1,6 +1,7 @@
 """Compare what a daemon serves before and after a reload."""
 
 from collections.abc import Iterator, Sequence
+from math import inf
 from typing import Final, final
 
 import msgspec
@@ -30,7 +31,7 @@ class Served(msgspec.Struct, frozen=True):
     decided: bool
     """Whether its state is final, as far as known."""
     limit: float
-    """Seconds after a reload until its state is final at the latest."""
+    """Seconds after a reload, or after a later change of its state, until that is final."""
     priority: int = 0
     """Priority of an instance."""
     age: float | None = None
@@ -64,7 +65,8 @@ def served_instances(view: RouterView) -> list[Served]:
             available=it.state == "MASTER" or (it.state == "BACKUP" and bool(it.master)),
             why=_why_not_master(it),
             decided=_is_decided(it),
-            limit=it.master_down + MARGIN,
+            # The first result of a script can take much longer than an election
+            limit=inf if it.pending else it.master_down + MARGIN,
             priority=it.priority,
             age=it.for_seconds,
         )
@@ -93,8 +95,8 @@ def _why_not_master(it: InstanceView) -> str:
     return "no master advertises"
 
 
-def time_to_decide(before: Sequence[Served], after: Sequence[Served]) -> float:
-    """Return the seconds to wait after a reload before *after* can be compared."""
+def time_to_decide(before: Sequence[Served], after: Sequence[Served], waited: float) -> float:
+    """Return the seconds to wait after a reload, of which *waited* have passed until *after*."""
     was = {one.name: one for one in before}
     longest = 0.0
     for one in after:
@@ -103,7 +105,8 @@ def time_to_decide(before: Sequence[Served], after: Sequence[Served]) -> float:
         contested = old is not None and old.here and one.here and one.priority < old.priority
         undecided = not one.decided and (old is None or old.decided or old.state != one.state)
         if contested or undecided:
-            longest = max(longest, one.limit)
+            began = 0.0 if one.age is None else max(0.0, waited - one.age)
+            longest = max(longest, began + one.limit)
     return longest
 
 

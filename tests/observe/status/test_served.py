@@ -1,5 +1,7 @@
 """What a reload did, from what was served before and after it."""
 
+from math import inf
+
 import pytest
 from msgspec.structs import replace
 
@@ -84,21 +86,25 @@ def test_an_address_is_followed_to_an_instance_of_another_name():
 
 def test_the_result_of_a_reload_waits_for_elections():
     limit = 3.4 + 1.5
-    assert time_to_decide(served(MASTER), served(MASTER)) == 0
-    assert time_to_decide(served(MASTER), served(FAULT)) == 0
-    assert time_to_decide(served(MASTER), served(BEHIND)) == 0
-    assert time_to_decide(served(MASTER), served(BACKUP)) == limit
-    assert time_to_decide(served(MASTER), served(replace(MASTER, pending=("ok",)))) == limit
+    assert time_to_decide(served(MASTER), served(MASTER), 0.0) == 0
+    assert time_to_decide(served(MASTER), served(FAULT), 0.0) == 0
+    assert time_to_decide(served(MASTER), served(BEHIND), 0.0) == 0
+    assert time_to_decide(served(MASTER), served(BACKUP), 0.0) == limit
     # A peer may take over from less priority, and we from a master with less.
-    assert time_to_decide(served(MASTER), served(replace(MASTER, priority=50))) == limit
+    assert time_to_decide(served(MASTER), served(replace(MASTER, priority=50)), 0.0) == limit
     stronger = replace(BEHIND, priority=250)
-    assert time_to_decide(served(BEHIND), served(stronger)) == limit
-    assert time_to_decide(served(BEHIND), served(replace(stronger, preempt=False))) == 0
+    assert time_to_decide(served(BEHIND), served(stronger), 0.0) == limit
+    assert time_to_decide(served(BEHIND), served(replace(stronger, preempt=False)), 0.0) == 0
+
+
+def test_it_waits_for_the_first_result_of_a_script_and_for_the_election_after_it():
+    assert time_to_decide(served(MASTER), served(replace(MASTER, pending=("ok",))), 0.0) == inf
+    assert time_to_decide([], served(BACKUP), 8.1) == pytest.approx(8.0 + 3.4 + 1.5)
 
 
 def test_what_was_undecided_before_the_reload_does_not_delay_it():
     waiting = replace(BACKUP, waits=True)
-    assert time_to_decide(served(waiting), served(waiting)) == 0
+    assert time_to_decide(served(waiting), served(waiting), 0.0) == 0
 
 
 def test_a_virtual_server_without_servers_is_lost():
@@ -113,4 +119,4 @@ def test_a_virtual_server_without_servers_is_lost():
         "tcp 192.0.2.100:80: up -> down: 10.0.0.1:80 TCP_CHECK: refused; "
         "no longer served: tcp 192.0.2.100:80"
     )
-    assert time_to_decide([up], [replace(up, decided=False)]) == 10.0
+    assert time_to_decide([up], [replace(up, decided=False)], 0.0) == 10.0
