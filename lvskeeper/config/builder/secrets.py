@@ -26,8 +26,8 @@ _WORD: Final = re.compile(
     r"""(?P<first>(?:^|[{,\[])[\s"']*(?:-\s+)*)?(?<![\w./-])(?P<name>[\w-]{1,64})["']?(?=(?P<gap>[^\w\s"']*[\s:={};]+)\S)"""
 )
 """A word that may be a keyword, with what stands between it and its value."""
-_DEFINITION: Final = re.compile(r"(?:^|[\s{}\"$])([A-Za-z_][\w ]*)=\s*(?=\S)")
-"""``$NAME=``, also without its ``$``."""
+_DEFINITION: Final = re.compile(r"(?:^|[\s{}\"$])([A-Za-z_][\w ]*)(=\s*(?=\S))?")
+"""``$NAME=``, also without its ``$``. It also takes other words, or it would try each again."""
 _YAML_ENTRY: Final = re.compile(r"""[^\w#:]*([A-Za-z_][\w-]*)\W*:(?:[\s"']|$)""")
 """A line with a key at its beginning."""
 _YAML_KEY: Final = re.compile(r"""[^#:]*?([A-Za-z_][\w-]*)\W*:(?:[\s"']|$)""")
@@ -201,7 +201,7 @@ def _find(line: str, source: Source, index: int) -> tuple[int, int, _Secret]:
 
 def _places(line: str, source: Source) -> Iterator[tuple[int, int, _Secret]]:
     for match in _DEFINITION.finditer(line):
-        if _is_secret(match[1].strip(), source):
+        if match[2] and _is_secret(match[1].strip(), source):
             yield match.end(), len(line), _Secret.VALUE
     until = 0
     """The end of the last command."""
