@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from math import inf
 from pathlib import Path
 from subprocess import run
 
@@ -18,6 +19,7 @@ from support.vrrp_net import DEVICE
 from support.vrrp_site import Site, instance, site
 from support.waiting import wait_until
 
+from lvskeeper.cli.client import Client
 from lvskeeper.vrrp.states import Cause
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(300)]
@@ -74,6 +76,12 @@ class Pair:
         """Return whether the peer follows a master, with a result of its script and its session."""
         view = view_of(self.site.peer, "one")
         results = all(track.well for track in view.tracks)
+        if view.fast:
+            # A session begins slowly, and `fast` does not show the first seconds without a session
+            bfd = Client(self.site.peer.run_dir).snapshot().bfd
+            results &= bfd is not None and any(
+                one.state == "UP" and (one.detection or inf) < INTERVAL for one in bfd.sessions
+            )
         return view.state == "BACKUP" and bool(view.peers) and results and view.fast is not False
 
     def settle(self, nodes) -> None:

@@ -91,6 +91,7 @@ def mute_master(folder: Path, more: str = "") -> None:
         assert "the firewall lets IP protocol 112 out" in status(it.daemon)
         it.lan.own.run(["nft", "delete table inet fw"])
         it.impairments("none", since=since)
+        it.wait("MASTER", since=since)
         it.wait_for_holders(OWN)
         assert len(it.daemon.events("vrrp_state_changed", since=since)) == 2
         assert it.peer.events("vrrp_advert_rejected") == []

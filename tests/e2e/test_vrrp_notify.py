@@ -19,11 +19,11 @@ pytestmark = pytest.mark.root
 PORT = 2525
 USER = "nobody"
 STATES = ["BACKUP", "MASTER", "FAULT", "BACKUP", "MASTER", "STOP"]
-"""What :func:`live` goes through."""
+"""What :func:`live` and the stop go through."""
 
 
 def live(it: Site) -> None:
-    """Have a whole life: start, mastership, a fault that heals, stop."""
+    """Have a life until the stop: start, mastership, a fault that heals."""
     it.daemon.start()
     it.wait("MASTER")
     it.wait_for_holders(OWN)
@@ -33,7 +33,6 @@ def live(it: Site) -> None:
     it.lan.own.ip(f"link set {DEVICE} up")
     it.wait("MASTER", since=since)
     it.wait_for_holders(OWN)
-    assert it.daemon.stop() == 0
 
 
 @contextmanager
@@ -61,6 +60,9 @@ def test_scripts_run_in_order_as_another_user(tmp_path: Path) -> None:
         )
         with site(tmp_path, text) as it:
             live(it)
+            # A stop gives the waiting scripts only two seconds
+            wait_until(lambda: log.exists() and log.read_text().count("MASTER") == 2, log.read_text)
+            assert it.daemon.stop() == 0
         lines = log.read_text().splitlines()
     expected = [f"{USER} INSTANCE one {state} 100" for state in STATES]
     expected.insert(STATES.index("FAULT"), f"{USER} one fault")
@@ -74,6 +76,7 @@ def test_a_pipe_gets_a_line_a_transition(tmp_path: Path) -> None:
     try:
         with site(tmp_path, f"global_defs {{\n notify_fifo {path}\n}}\n" + instance()) as it:
             live(it)
+            assert it.daemon.stop() == 0
         lines = os.read(reader, 4096).decode().splitlines()
     finally:
         os.close(reader)
