@@ -343,6 +343,7 @@ async def test_a_path_becomes_narrower(site, narrow, ipv6):
 
 
 @ALSO_WITHOUT
+@pytest.mark.steady_clock(skip=False)
 async def test_a_firewall_stops_open_connections_at_once(site):
     await site.configure(USUAL)
     async with site.twins() as twins:
@@ -614,6 +615,7 @@ async def test_doctor_names_what_prevents_it(site):
 
 
 @ALSO_WITHOUT
+@pytest.mark.steady_clock(skip=False)
 async def test_connections_outlive_reloads_and_deaths_and_nothing_stays_behind(site):
     async def filters():
         shown = [f"tc filter show dev {one} ingress" for one in (FRONT, BACK)]

@@ -63,9 +63,8 @@ def flapping_is_damped(folder: Path) -> None:
             up = it.daemon.wait_for("link_changed", since=since, change="up")
             held = it.daemon.events("link_changed", since=since, change="held down")
             assert len(held) == bool(hold)
+            # test_interface_monitor.py has the upper bound, on the steady clock
             assert up.at - now > hold - 0.01
-            if held:
-                assert up.at - held[0].at < hold + 0.5
             it.faults("none", since=since)
             it.wait("MASTER", since=since)
             it.wait_for_holders(OWN)

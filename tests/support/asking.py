@@ -6,6 +6,7 @@ import socket
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from struct import Struct
 from typing import final
 
 from support.waiting import LIMIT
@@ -15,6 +16,8 @@ from lvskeeper.lab.netns import Namespace, inside
 TIMEOUT = LIMIT
 """Seconds for one request."""
 PAGE_LIMIT = 1 << 20
+TOTAL_RETRANS = Struct("=100xI")
+"""The field of that name in ``struct tcp_info``."""
 
 
 @final
@@ -31,6 +34,8 @@ class Page:
     """What came after the facts."""
     own: bool = False
     """The server saw the client's own address and port. Only for TCP."""
+    resent: int = 0
+    """Segments that the client had to send again."""
 
 
 def family_of(address: str) -> socket.AddressFamily:
@@ -61,9 +66,11 @@ def ask(
         sock.sendall(f"{head}Connection: close\r\n\r\n".encode())
         page = b"".join(iter(lambda: sock.recv(65536), b""))
         own = sock.getsockname()[:2]
+        info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, TOTAL_RETRANS.size)
     facts = json.loads(page.partition(b"\r\n\r\n")[2])
     seen = facts["peer"], facts["port"]
-    return Page(facts["server"], facts["peer"], time.monotonic() - started, own=seen == own)
+    seconds, (resent,) = time.monotonic() - started, TOTAL_RETRANS.unpack(info)
+    return Page(facts["server"], facts["peer"], seconds, own=seen == own, resent=resent)
 
 
 def fetch(namespace: Namespace, address: str, port: int, path: str) -> int:

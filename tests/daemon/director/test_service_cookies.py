@@ -333,7 +333,7 @@ async def test_xdp_leaves_the_port_of_a_known_connection_to_conntrack(
             old.setsockopt(socket.IPPROTO_TCP, TCP_REPAIR, 1)  # it closes without a packet
         burst(lab, vip)
         await here.until(lambda: here.named("xdp_changed"))
-        assert ask(lab.client, vip, 80, source_port=port).seconds < 5
+        assert ask(lab.client, vip, 80, source_port=port).resent <= 2
         assert here.director._reconciler.cookies.answered_in_xdp() == 0
         assert ask(lab.client, vip, 80).server == PROXIED
         assert here.director._reconciler.cookies.answered_in_xdp() == 1

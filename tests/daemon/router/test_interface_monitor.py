@@ -26,6 +26,7 @@ from lvskeeper.lab.netns import Namespace
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.vips import VipRefused
+from lvskeeper.observe.events.vrrp import LinkChanged
 from lvskeeper.units import parse_address
 from lvskeeper.vrrp import effects as fx
 from lvskeeper.vrrp.announce import Announcement
@@ -229,3 +230,25 @@ async def test_an_address_that_a_dhcp_client_renews_moves_nothing(
         assert it.changes[before:] == []
         it.host.ip(f"address delete {own}")
         await until(lambda: it.driver.state(one.spec.key) is State.FAULT)
+
+
+async def test_a_flapping_link_counts_as_up_when_its_wait_is_over(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with router(tmp_path, monkeypatch) as it:
+
+        async def reported(change: str, flaps: int) -> float:
+            await until(lambda: LinkChanged(DEVICE, change, flaps) in it.events)
+            return time.monotonic()
+
+        one = config()
+        it.begin(one)
+        await until(lambda: it.driver.state(one.spec.key) is State.MASTER)
+        for flaps, hold in enumerate((0.0, 1.0, 2.0)):
+            it.host.ip(f"link set {DEVICE} down")
+            await reported("down", flaps)
+            it.host.ip(f"link set {DEVICE} up")
+            if hold:
+                began = await reported("held down", flaps)
+                assert await reported("up", flaps) - began == pytest.approx(hold, abs=0.2)
+            await reported("up", flaps)
