@@ -4,7 +4,7 @@ import gc
 from collections.abc import Generator, Iterator
 
 import pytest
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, find, settings, strategies
 from open_checkout import open_checkout
 
 from lvskeeper.lab import warm
@@ -64,10 +64,11 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
         return (yield)
 
 
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    # Hypothesis looks for references by the garbage collector, which passes over frozen objects.
-    if item.get_closest_marker("hypothesis") is not None:
-        gc.unfreeze()
+def pytest_collection_finish(session: pytest.Session) -> None:
+    # Hypothesis's first test searches all objects and modules. It fails for frozen objects, and
+    # each lane would repeat it.
+    if any(item.get_closest_marker("hypothesis") for item in session.items):
+        find(strategies.text(), bool)
 
 
 def pytest_report_header() -> str:

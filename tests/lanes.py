@@ -196,7 +196,6 @@ class Relay:
 
     def __init__(self, pipe: multiprocessing.connection.Connection) -> None:
         self._pipe = pipe
-        self._frozen = gc.get_freeze_count()
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_protocol(self, item: pytest.Item, nextitem: pytest.Item | None) -> bool:
@@ -212,7 +211,8 @@ class Relay:
         """Find what the file has left open while its last test can still fail for it."""
         yield
         if nextitem is None:
-            if gc.get_freeze_count() > self._frozen:  # the product freezes its objects, too
+            # The product freezes its objects, too. gc.get_freeze_count() would visit each of them.
+            if not any(one is self for one in gc.get_objects()):
                 gc.unfreeze()
             gc.collect()
             collect_unraisable(item.config)

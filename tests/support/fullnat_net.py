@@ -19,6 +19,8 @@ from typing import Final, Self
 import pytest
 from support.waiting import LIMIT
 
+from lvskeeper.lab.netns import run_ip
+
 CLIENT, DIRECTOR, SERVER = "client", "director", "server"
 CLIENT4 = "192.0.2.10"
 VIP4, VIP4_OTHER = "198.51.100.1", "198.51.100.2"
@@ -177,6 +179,12 @@ class Connection:
         self._socket.close()
 
 
+def _up(device: str, *addresses: str) -> list[str]:
+    """Return the commands of ``ip`` that give *device* its addresses and bring it up."""
+    adding = [f"addr add {one} dev {device} {'nodad' * (':' in one)}" for one in addresses]
+    return [*adding, f"link set {device} up"]
+
+
 class Network:
     """The three namespaces while they stand."""
 
@@ -214,28 +222,20 @@ class Network:
         self._stack.close()
 
     def _build(self) -> None:
-        for who in (CLIENT, DIRECTOR, SERVER):
-            run(f"ip netns add {self.name(who)}")
-            self._stack.callback(run, f"ip netns del {self.name(who)}")
-            run(f"ip -n {self.name(who)} link set lo up")
-        director = self.name(DIRECTOR)
-        for who, device, own, theirs in (
-            (CLIENT, "front", FRONT, (f"{CLIENT4}/24", "2001:db8:c::10/64")),
-            (SERVER, "back", BACK, (f"{SERVER4}/24", f"{SERVER6}/64")),
-        ):
-            peer = self.name(who)
-            run(f"ip -n {director} link add {device} type veth peer name eth0 netns {peer}")
-            for name, link, addresses in ((director, device, own), (peer, "eth0", theirs)):
-                for address in addresses:
-                    nodad = "nodad" if ":" in address else ""
-                    run(f"ip -n {name} addr add {address} dev {link} {nodad}")
-                run(f"ip -n {name} link set {link} up")
-        run(f"ip -n {self.name(CLIENT)} route add default via 192.0.2.1")
-        run(f"ip -n {self.name(CLIENT)} -6 route add default via 2001:db8:c::1")
-        for vip in (VIP4, VIP4_OTHER, VIP4_ANY, VIP4_MARKED, VIP6):
-            run(f"ip -n {director} addr add {vip} dev lo")
-        for lip in (*LIPS4, OTHER_LIP4, *LIPS6):
-            run(f"ip -n {director} addr add {lip} dev back {'nodad' if ':' in lip else ''}")
+        names = client, director, server = [*map(self.name, (CLIENT, DIRECTOR, SERVER))]
+        run_ip(batch=[f"netns add {name}" for name in names])
+        self._stack.callback(run_ip, batch=[f"netns del {name}" for name in names])
+        run_ip("-n", director, batch=[
+            f"link add front type veth peer name eth0 netns {client}",
+            f"link add back type veth peer name eth0 netns {server}",
+            *_up("lo"), *_up("front", *FRONT), *_up("back", *BACK, *LIPS4, OTHER_LIP4, *LIPS6),
+            *(f"addr add {vip} dev lo" for vip in (VIP4, VIP4_OTHER, VIP4_ANY, VIP4_MARKED, VIP6)),
+        ])  # fmt: skip
+        run_ip("-n", server, batch=[*_up("lo"), *_up("eth0", f"{SERVER4}/24", f"{SERVER6}/64")])
+        run_ip("-n", client, batch=[
+            *_up("lo"), *_up("eth0", f"{CLIENT4}/24", "2001:db8:c::10/64"),
+            "route add default via 192.0.2.1", "route add ::/0 via 2001:db8:c::1",
+        ])  # fmt: skip
         with self.inside(DIRECTOR):
             for name in ("ipv4/ip_forward", "ipv6/conf/all/forwarding"):
                 Path("/proc/sys/net", name).write_text("1", encoding="ascii")

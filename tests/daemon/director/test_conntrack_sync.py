@@ -7,7 +7,7 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Coroutine, Iterator
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -27,7 +27,7 @@ from support.sync_pair import (
     Pair,
     Servers,
 )
-from support.waiting import LIMIT
+from support.waiting import LIMIT, until
 
 from lvskeeper.daemon.director import conntrack_sync as state_sync
 from lvskeeper.daemon.director.conntrack_sync import ConntrackSync
@@ -131,12 +131,6 @@ state_sync {{
     peer {SYNC["b"]}
 }}
 """
-
-
-async def until(condition: Callable[[], object], patience: float = LIMIT) -> None:
-    async with asyncio.timeout(patience):
-        while not condition():  # noqa: ASYNC110 - of other processes there are no news
-            await asyncio.sleep(0.05)
 
 
 @pytest.fixture
