@@ -414,12 +414,14 @@ from lvskeeper.daemon.specs.director import Fifo
 from lvskeeper.daemon.specs.router import RouterSpec
 
 async def main():
-    notifier = VrrpNotifier(partial(print, flush=True), print, ScriptRunner())
+    runner = ScriptRunner()
+    notifier = VrrpNotifier(partial(print, flush=True), print, runner)
     notifier.configure(RouterSpec(fifos=(Fifo(sys.argv[1], "somebody"),)))
     await asyncio.sleep(0.1)
     print("it goes on", flush=True)
     await asyncio.to_thread(sys.stdin.readline)
     await notifier.close(0)
+    await runner.close()
 
 asyncio.run(main())
 """
