@@ -12,10 +12,10 @@ AS_ROOT := $(SUDO) env $(KEPT)
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-demo: ready-demo ## watch a director, then a pair: failures, repairs, fail-overs (4 minutes in a VM)
+demo: ready-demo ## watch a director, then a pair: failures, repairs, fail-overs (3 minutes in a VM)
 	@$(AS_ROOT) .venv/bin/lvskeeper demo
 
-test: ready-test ## lint, the tests of the host, and those on a kernel with ip_vs (21 minutes)
+test: ready-test ## lint, the tests of the host, and those on a kernel with ip_vs (13 minutes)
 	@$(AS_ROOT) packaging/test.sh
 
 quick: ready-test ## lint, and the tests that need neither root nor a VM, with few examples (a minute)
