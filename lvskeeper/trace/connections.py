@@ -42,7 +42,7 @@ class Connection:
         self.protocol: Final = protocol
         self.client: Final = client
         self.service: Final = service
-        self.began: Final = began
+        self.began = began
         self.last = began
         """Time of the latest step."""
         self.complete = protocol != TCP
@@ -89,8 +89,9 @@ class Connections:
             if not from_client or len(self._all) >= MOST or not self._wanted(step.target):
                 return
             found = self._open[key] = Connection(*key, step.target, step.at)
-            found.complete |= bool(opens)
             self._all.append(found)
+        if opens and not found.steps:  # it may be known from conntrack already
+            found.complete, found.began = True, step.at
         self._ends[ends] = self._ends[ends.reversed] = key
         if step.place is Place.RECEIVED:
             self._packets[step.packet] = key

@@ -387,3 +387,12 @@ def test_connections_to_other_services_are_left_out() -> None:
 def test_an_open_connection_is_not_complete() -> None:
     (found,) = follow([received(ACK)])
     assert not found.complete
+
+
+def test_a_connection_is_complete_if_conntrack_was_read_before_its_first_packet() -> None:
+    connections = Connections(end(CLIENT).address)
+    ends = end(CLIENT), end(SERVICE), end(SERVER), end(LOCAL)
+    connections.track(TrackedConnection(TCP, *ends, replied=True))
+    connections.add(replace(received(), at=7.0))
+    (found,) = connections
+    assert (found.complete, found.began) == (True, 7.0)
