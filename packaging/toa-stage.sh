@@ -10,7 +10,7 @@ packaging/bpf.sh
 
 put() { install -D -m "$1" "$2" "$stage$3"; }
 for file in __init__.py errors.py cli/__init__.py cli/toa.py kernel/__init__.py \
-    kernel/system/__init__.py kernel/system/libbpf.py kernel/toa/__init__.py kernel/toa/server.py \
+    kernel/bpf/__init__.py kernel/bpf/libbpf.py kernel/bpf/toa_server.py \
     bpf/toa_server.bpf.o; do
     put 644 "lvskeeper/$file" "$home/lvskeeper/$file"
 done

@@ -25,8 +25,8 @@ from lvskeeper.config.model.config import Config
 from lvskeeper.config.syntax.tree import parse_file
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.control.status_page import without_commands
-from lvskeeper.daemon.director.desired_ruleset import ruleset_of
-from lvskeeper.daemon.director.override_file import OverrideFile
+from lvskeeper.daemon.director.base.desired_ruleset import ruleset_of
+from lvskeeper.daemon.director.services.override_file import OverrideFile
 from lvskeeper.daemon.notify.mail_message import compose, parse_mail_address
 from lvskeeper.daemon.notify.server_text import virtual_line
 from lvskeeper.daemon.notify.vrrp_text import alert, state_line

@@ -132,7 +132,7 @@ struct {
 	__type(value, struct permit);
 } permits SEC(".maps");
 
-/* The order is that of COUNTERS in kernel/toa/fast_path.py. */
+/* The order is that of COUNTERS in kernel/bpf/fast_path.py. */
 enum counter { FORWARDED, LEARNT, TOO_LONG, UNSUITABLE, OTHER_ROUTE, COUNTERS };
 #include "counters.h"
 

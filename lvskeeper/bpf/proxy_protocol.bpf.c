@@ -65,7 +65,7 @@ struct {
 	__type(value, __u32);
 } copying SEC(".maps");
 
-/* The order is that of COUNTERS in kernel/toa/proxy_protocol.py. */
+/* The order is that of COUNTERS in kernel/bpf/proxy_protocol.py. */
 enum counter { SENT, REPEATED, MISSING, COUNTERS };
 #include "counters.h"
 

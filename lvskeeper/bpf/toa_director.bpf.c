@@ -99,7 +99,7 @@ struct {
 	__type(value, __u8[LONGEST]);
 } buffer SEC(".maps");
 
-/* The order is that of COUNTERS in kernel/toa/director.py. */
+/* The order is that of COUNTERS in kernel/bpf/toa.py. */
 enum counter { INSERTED, NO_ROOM, TOO_LONG, SEGMENTED, NO_CONNTRACK, FORGED, COUNTERS };
 #include "counters.h"
 

@@ -48,7 +48,7 @@ struct {
 	__type(value, __u32);
 } trusted SEC(".maps");
 
-/* The order is that of COUNTERS in kernel/toa/server.py. */
+/* The order is that of COUNTERS in kernel/bpf/toa_server.py. */
 enum counter { READ, MISSING, UNTRUSTED, MALFORMED, COUNTERS };
 #include "counters.h"
 

@@ -87,7 +87,7 @@ struct tuple {
 	__u16 kind; /* only in `seen` */
 };
 
-/* kernel/trace/packets.py reads it. */
+/* kernel/bpf/packet_trace.py reads it. */
 struct event {
 	__u64 time, skb, location;
 	struct tuple tuple;

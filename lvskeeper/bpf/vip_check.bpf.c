@@ -40,7 +40,7 @@
 #define PROTOCOL_GRE 47
 #define PROTOCOL_ICMPV6 58
 
-/* See MARK in kernel/network/vip_checks.py; the lower bits are the number of the way. */
+/* See MARK in kernel/bpf/vip_check.py; the lower bits are the number of the way. */
 #define MARK 0x4c560000
 #define MARK_MASK 0xffffc000
 

@@ -215,6 +215,6 @@ def _notes(loaded: "Loaded", config: "Config") -> list[str]:
     if not config.local_address_groups:
         return notes
     from lvskeeper.daemon.compile.director import compile_director
-    from lvskeeper.daemon.director.lip_demand import rooms_of
+    from lvskeeper.daemon.director.base.lip_demand import rooms_of
 
     return [str(room) for room in rooms_of(compile_director(config))] + notes

@@ -45,7 +45,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Install or remove the service; return the exit status."""
     from lvskeeper.daemon.compile.service import LOCAL, PACKAGED, UNIT
-    from lvskeeper.kernel.system.bpf_loader import SOCKET_UNIT
+    from lvskeeper.kernel.bpf.loader import SOCKET_UNIT
 
     if os.geteuid() != 0:
         raise OperatorError("it needs root", status=ExitStatus.PERMISSION, hint="Run it as root.")

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.toa import server
+from lvskeeper.kernel.bpf import toa_server
 
 _EPILOG: Final = (
     "Run it on the real servers, not on the director. Applications see the client from the next "
@@ -40,7 +40,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="enable: only for applications below this cgroup (default: for all)",
     )  # fmt: skip
     parser.add_argument(
-        "--pins", type=Path, default=server.PINS, metavar="DIR",
+        "--pins", type=Path, default=toa_server.PINS, metavar="DIR",
         help="folder in a bpf file system that keeps the programs (default: %(default)s)",
     )  # fmt: skip
     parser.add_argument(
@@ -60,12 +60,12 @@ def run(args: argparse.Namespace) -> int:
                     status=ExitStatus.CONFIG,
                     hint="Name the LIPs of the directors, as in --trust 10.0.0.10 10.0.0.11.",
                 )
-            server.enable(args.trust, args.cgroup or server.root_cgroup(), args.pins)
+            toa_server.enable(args.trust, args.cgroup or toa_server.root_cgroup(), args.pins)
         case "disable":
-            if not server.disable(args.pins):
+            if not toa_server.disable(args.pins):
                 print("TOA is not enabled")
         case _:
-            return _show(server.status(args.pins), args.output)
+            return _show(toa_server.status(args.pins), args.output)
     return ExitStatus.OK
 
 
@@ -83,7 +83,7 @@ def main() -> int:
         return error.status
 
 
-def _show(state: server.ServerState | None, output: str) -> int:
+def _show(state: toa_server.ServerState | None, output: str) -> int:
     if output == "json":
         print(json.dumps({"enabled": state is not None} | (asdict(state) if state else {})))
     elif state is None:
@@ -104,7 +104,7 @@ _MEANINGS: Final = {
 }
 
 
-def _network(text: str) -> server.Network:
+def _network(text: str) -> toa_server.Network:
     try:
         return ipaddress.ip_network(text)
     except ValueError as error:

@@ -12,14 +12,14 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.health.spec import CheckKind, CheckSpec, ClientsWay, Tunnel
 from lvskeeper.health.vip_findings import PATIENCE, VipFinding, comparisons, find_cause
 from lvskeeper.ipvs.types import Forward, Protocol, TunnelType
-from lvskeeper.kernel.network.addresses import Network, read_outgoing
-from lvskeeper.kernel.network.device_programs import attach, detach
-from lvskeeper.kernel.network.vip_checks import (
+from lvskeeper.kernel.bpf.device_programs import attach, detach
+from lvskeeper.kernel.bpf.vip_check import (
     ONCE_HOOK,
     ONCE_MARK,
     VipCheckPrograms,
     give_marks,
 )
+from lvskeeper.kernel.network.addresses import Network, read_outgoing
 from lvskeeper.probes.ask import ask
 from lvskeeper.units import Address, format_address
 

@@ -3,17 +3,17 @@
 from collections.abc import Iterator
 from typing import Final
 
-from lvskeeper.daemon.director.fast_path import servers_of
+from lvskeeper.daemon.director.programs.fast_path import servers_of
 from lvskeeper.doctor.findings import Finding, Needs, ok, warning
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.types import Family
-from lvskeeper.kernel.network.device_programs import LOOPBACK, require_room
-from lvskeeper.kernel.network.rtnetlink import RouteClient
-from lvskeeper.kernel.system.sysctls import read_number
-from lvskeeper.kernel.toa.fast_path import (
+from lvskeeper.kernel.bpf.device_programs import LOOPBACK, require_room
+from lvskeeper.kernel.bpf.fast_path import (
     MOST_SERVERS,
     devices_with_addresses,
 )
+from lvskeeper.kernel.network.rtnetlink import RouteClient
+from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.units import Address, format_address
 
 MOST_ROUTES: Final = 200

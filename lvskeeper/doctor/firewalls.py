@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Iterator
 
-from lvskeeper.daemon.director.service_paths import find_blocking, needs_tracking, read_ways
+from lvskeeper.daemon.director.rules.service_paths import find_blocking, needs_tracking, read_ways
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.firewall.listing import FirewallTable

@@ -13,7 +13,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from lvskeeper.daemon.director.sysctls import required_by_fast_path
+from lvskeeper.daemon.director.base.sysctls import required_by_fast_path
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.dialect import Dialect, Traits

@@ -9,10 +9,10 @@ from typing import Final
 
 from lvskeeper.bfd.packet import MULTIHOP_PORT, SINGLE_HOP_PORT
 from lvskeeper.daemon.compile.service import Service
-from lvskeeper.daemon.director.desired_ruleset import needs_conntrack
+from lvskeeper.daemon.director.addresses.lip_usage import wanted_entries
+from lvskeeper.daemon.director.base.desired_ruleset import needs_conntrack
+from lvskeeper.daemon.director.base.sysctls import servers_behind
 from lvskeeper.daemon.director.leftovers import find_leftovers
-from lvskeeper.daemon.director.lip_usage import wanted_entries
-from lvskeeper.daemon.director.sysctls import servers_behind
 from lvskeeper.daemon.router.vip_firewall import blocked_by
 from lvskeeper.daemon.runtime.fork import PROCESS_PREFIX
 from lvskeeper.daemon.specs.bfd import BfdSpec

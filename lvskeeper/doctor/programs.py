@@ -7,8 +7,8 @@ from lvskeeper.daemon.compile.service import Service, read_state
 from lvskeeper.daemon.specs.needed_programs import needed_programs
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.system.bpf_loader import SOCKET_UNIT, ask_loader, obtain
-from lvskeeper.kernel.system.program_sets import (
+from lvskeeper.kernel.bpf.loader import SOCKET_UNIT, ask_loader, obtain
+from lvskeeper.kernel.bpf.objects import (
     FAST_PATH,
     PROXY_PROTOCOL,
     SYN_COOKIES,

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
-from lvskeeper.daemon.director.proxy_headers import header_servers
+from lvskeeper.daemon.director.programs.proxy_headers import header_servers
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.doctor.findings import Finding, Needs, problem
 from lvskeeper.ipvs.types import DestKey

@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import Final, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.bpf.libbpf import Programs
+from lvskeeper.kernel.bpf.toa_server import enable
 from lvskeeper.kernel.ipvs.client import IpvsClient
-from lvskeeper.kernel.system.libbpf import Programs
-from lvskeeper.kernel.toa.server import enable
 from lvskeeper.lab.daemon import START_DEADLINE, Daemon
 from lvskeeper.lab.demo_cluster import third_act
 from lvskeeper.lab.demo_pair import second_act

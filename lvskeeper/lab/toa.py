@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.toa.server import root_cgroup
+from lvskeeper.kernel.bpf.toa_server import root_cgroup
 from lvskeeper.lab.warm import own_cgroup
 
 PATIENCE: Final = 60.0

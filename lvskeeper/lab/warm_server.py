@@ -22,7 +22,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
-from lvskeeper.kernel.toa.server import root_cgroup
+from lvskeeper.kernel.bpf.toa_server import root_cgroup
 from lvskeeper.lab import warm
 from lvskeeper.lab.syscalls import CLONE_NEWNS, MS_REC, MS_SLAVE, mount, setns, umount, unshare
 

@@ -11,7 +11,7 @@ from bench.throughput import long_list
 from support.fullnat_net import empty_namespace
 
 from lvskeeper.daemon.compile.load import load_file
-from lvskeeper.daemon.director.access_table import AccessTable, policy_of
+from lvskeeper.daemon.director.access.access_table import AccessTable, policy_of
 from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.units import format_address
 

@@ -11,7 +11,7 @@ import sys
 import time
 from typing import Final
 
-from lvskeeper.daemon.director.health_loop import HealthLoop
+from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.director.role import SWITCH_INTERVAL
 from lvskeeper.health.pool import Pool, PoolEffect, ProbeFailed, Server, ServerDown
 from lvskeeper.health.spec import CheckKind, CheckSpec, QuorumSpec, Url

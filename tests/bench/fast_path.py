@@ -14,9 +14,9 @@ from bench import throughput
 from bench.measure import Row
 from bench.throughput import CLIENTS, PORT, PRECISE_SECONDS, SERVER_PORT, Cost, Mode
 
-from lvskeeper.kernel.network.device_programs import attach
+from lvskeeper.kernel.bpf.device_programs import attach
+from lvskeeper.kernel.bpf.fast_path import HOOK, FastPathPrograms, devices_with_addresses
 from lvskeeper.kernel.system.sysctls import ensure, required_for_missed_packets
-from lvskeeper.kernel.toa.fast_path import HOOK, FastPathPrograms, devices_with_addresses
 from lvskeeper.lab.netns import Namespace, inside
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.toa import toa_place

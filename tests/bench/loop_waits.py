@@ -16,8 +16,8 @@ from typing import Final
 from bench.measure import Bound
 from support.fullnat_net import empty_namespace, run
 
-from lvskeeper.daemon.director.nft_ruleset import NftRuleset
 from lvskeeper.daemon.director.role import SWITCH_INTERVAL
+from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.specs.director import (
     DefenceSpec,
     DirectorSpec,

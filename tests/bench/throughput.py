@@ -39,12 +39,11 @@ from lvskeeper.ipvs.types import (
     Service,
     ServiceKey,
 )
+from lvskeeper.kernel.bpf import proxy_protocol, vip_check
+from lvskeeper.kernel.bpf.device_programs import attach, attached_devices, detach
+from lvskeeper.kernel.bpf.toa import HOOK, DirectorPrograms
+from lvskeeper.kernel.bpf.toa_server import disable, enable
 from lvskeeper.kernel.ipvs.client import IpvsClient
-from lvskeeper.kernel.network import vip_checks
-from lvskeeper.kernel.network.device_programs import attach, attached_devices, detach
-from lvskeeper.kernel.toa import proxy_protocol
-from lvskeeper.kernel.toa.director import HOOK, DirectorPrograms
-from lvskeeper.kernel.toa.server import disable, enable
 from lvskeeper.lab.netns import Namespace, inside, set_sysctls
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.toa import Place, toa_place
@@ -216,11 +215,11 @@ def watch(director: Namespace, *, wanted: bool) -> None:
 
     def follow() -> None:
         device = [socket.if_nametoindex(BACK)]
-        detach(vip_checks.HOOK, device)
+        detach(vip_check.HOOK, device)
         if wanted:
-            programs = vip_checks.VipCheckPrograms()
-            programs.fill(vip_checks.give_marks([ClientsWay(parse_address(VIPS4[0]))]))
-            attach(vip_checks.HOOK, programs.filters(), device)
+            programs = vip_check.VipCheckPrograms()
+            programs.fill(vip_check.give_marks([ClientsWay(parse_address(VIPS4[0]))]))
+            attach(vip_check.HOOK, programs.filters(), device)
             programs.close()
 
     inside(director.name, follow)

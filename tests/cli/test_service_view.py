@@ -12,7 +12,7 @@ import pytest
 
 from lvskeeper.cli.main import main
 from lvskeeper.daemon.compile import service
-from lvskeeper.kernel.system import libbpf
+from lvskeeper.kernel.bpf import libbpf
 
 pytestmark = pytest.mark.root
 

@@ -9,8 +9,8 @@ import sys
 
 from differential.prompt import be_prompt
 from lvskeeper.daemon.compile.load import load_file
-from lvskeeper.daemon.director.desired_ipvs import entries, make_pool
-from lvskeeper.daemon.director.health_loop import HealthLoop
+from lvskeeper.daemon.director.base.desired_ipvs import entries, make_pool
+from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.units import format_endpoint
 

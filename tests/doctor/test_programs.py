@@ -9,7 +9,7 @@ from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, Virtua
 from lvskeeper.doctor.findings import Needs, Verdict
 from lvskeeper.doctor.programs import programs
 from lvskeeper.ipvs.types import Forward
-from lvskeeper.kernel.system import libbpf
+from lvskeeper.kernel.bpf import libbpf
 
 
 def needs(*, native: bool = False, **keywords: int) -> Needs:

@@ -14,7 +14,7 @@ import pytest
 from support.asking import ask
 from support.toa import NEEDS_PROGRAMS, place
 
-from lvskeeper.kernel.toa.server import enable
+from lvskeeper.kernel.bpf.toa_server import enable
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.longlived import LongLived
 from lvskeeper.lab.servers import Server, nginx_server, start_servers

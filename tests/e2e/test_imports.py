@@ -21,7 +21,7 @@ UNNEEDED = {
         "lvskeeper.vrrp.recording",
     },
     "director": {
-        "lvskeeper.daemon.director.file_check",
+        "lvskeeper.daemon.director.checks.file_check",
         "lvskeeper.daemon.tracking.files",
         "lvskeeper.vrrp.instance",
         "lvskeeper.vrrp.packet",

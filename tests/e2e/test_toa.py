@@ -15,7 +15,7 @@ import pytest
 from support.asking import TIMEOUT, Page, ask
 from support.toa import NEEDS_PROGRAMS, place, without_ipvs
 
-from lvskeeper.kernel.toa.server import enable, status
+from lvskeeper.kernel.bpf.toa_server import enable, status
 from lvskeeper.lab.daemon import START_DEADLINE, Daemon
 from lvskeeper.lab.netns import set_sysctls
 from lvskeeper.lab.pair import VIP4

@@ -11,7 +11,7 @@ import pytest
 from support.firewall_services import EVERY, PLAIN, REAL, RULES, SERVICES, stopped_by
 
 from lvskeeper.daemon.compile.load import load_file
-from lvskeeper.daemon.director.service_paths import find_blocking, needs_tracking, read_ways
+from lvskeeper.daemon.director.rules.service_paths import find_blocking, needs_tracking, read_ways
 from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.firewall.blocked import BlockingRule
 from lvskeeper.kernel.nft.firewalls import read_firewalls

@@ -10,7 +10,7 @@ from support.health_page import page
 from support.paths import ROOT
 
 from lvskeeper.daemon.compile.load import load_file
-from lvskeeper.daemon.director.desired_ipvs import entries, make_pool, server_key
+from lvskeeper.daemon.director.base.desired_ipvs import entries, make_pool, server_key
 from lvskeeper.daemon.specs.director import VirtualServerSpec
 from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.health.pool import (

@@ -12,7 +12,7 @@ from support.paths import ROOT
 
 from lvskeeper.cli.main import COMMANDS, build_parser
 from lvskeeper.errors import ExitStatus
-from lvskeeper.kernel.system.bpf_loader import SOCKET, SOCKET_UNIT, obtain
+from lvskeeper.kernel.bpf.loader import SOCKET, SOCKET_UNIT, obtain
 
 PACKAGING = ROOT / "packaging"
 UNIT = (PACKAGING / "systemd/lvskeeper.service").read_text()

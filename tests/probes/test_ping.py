@@ -12,7 +12,7 @@ from support.fullnat_net import empty_namespace, run
 from support.probing import probed
 from support.replacing import replace
 
-from lvskeeper.daemon.director.ping_range import allow_ping
+from lvskeeper.daemon.director.base.ping_range import allow_ping
 from lvskeeper.health.spec import CheckKind, CheckSpec, Phase, Source
 from lvskeeper.kernel.system.sysctls import State
 from lvskeeper.observe.events import catalogue as events

@@ -8,7 +8,7 @@ from typing import Final
 
 from support.waiting import wait_until
 
-from lvskeeper.kernel.toa.server import root_cgroup
+from lvskeeper.kernel.bpf.toa_server import root_cgroup
 
 PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
 BOOT: Final = """

@@ -11,10 +11,10 @@ from support.memfiles import MemoryFiles
 from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.router import compile_router
-from lvskeeper.daemon.director.desired_ipvs import make_pool
-from lvskeeper.daemon.director.notifications import DirectorNotifier
+from lvskeeper.daemon.director.base.desired_ipvs import make_pool
+from lvskeeper.daemon.director.services.notifications import DirectorNotifier
+from lvskeeper.daemon.director.services.virtual_servers import VirtualServerState
 from lvskeeper.daemon.director.snapshot import view_director
-from lvskeeper.daemon.director.virtual_servers import VirtualServerState
 from lvskeeper.daemon.router.driver import DriverCallbacks, VrrpDriver
 from lvskeeper.daemon.router.events import event_of
 from lvskeeper.daemon.router.instance import InstanceRuntime

@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from lvskeeper.daemon.director.ipvs_table import IpvsTable
+from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.nft.reject_filter import RejectFilter
 

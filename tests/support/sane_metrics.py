@@ -15,7 +15,7 @@ from support.scraping import Metrics
 
 from lvskeeper import __version__
 from lvskeeper.health.tally import BOUNDS
-from lvskeeper.kernel.toa.director import COUNTERS
+from lvskeeper.kernel.bpf.toa import COUNTERS
 from lvskeeper.lab.pair import PRIORITIES
 from lvskeeper.lab.topology import BACK, FRONT
 from lvskeeper.observe.metrics.services import VIRTUAL_STATES

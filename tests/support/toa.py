@@ -12,7 +12,7 @@ from support.table_server import TableServer
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.ipvs.dialect import MAINLINE
-from lvskeeper.kernel.system.libbpf import Programs
+from lvskeeper.kernel.bpf.libbpf import Programs
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.toa import Place, toa_place
 

@@ -15,7 +15,7 @@ from typing import IO, Final, Self
 import pytest
 from support.waiting import wait_until
 
-from lvskeeper.kernel.system.libbpf import PROGRAMS
+from lvskeeper.kernel.bpf.libbpf import PROGRAMS
 from lvskeeper.lab.netns import Namespace, inside
 
 NEEDS_PROGRAM: Final = pytest.mark.skipif(

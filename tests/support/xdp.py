@@ -3,8 +3,8 @@
 import contextlib
 from collections.abc import Iterator
 
+from lvskeeper.kernel.bpf.syn_cookies import XdpCookies
 from lvskeeper.kernel.network.rtnetlink import RouteClient
-from lvskeeper.kernel.network.xdp_cookies import XdpCookies
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.topology import Laboratory
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from lvskeeper.daemon.specs.common import Namespaces
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.system.program_sets import SETS, ProgramSet
+from lvskeeper.kernel.bpf.objects import SETS, ProgramSet
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.units import Address, format_address
 
@@ -239,7 +239,7 @@ class LocalHost:
 
 
 def _not_installed(programs: ProgramSet) -> OperatorError | None:
-    from lvskeeper.kernel.system.libbpf import require_installed
+    from lvskeeper.kernel.bpf.libbpf import require_installed
 
     try:
         require_installed(programs.name)

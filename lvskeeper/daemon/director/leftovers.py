@@ -13,10 +13,10 @@ from typing import NamedTuple
 from lvskeeper.errors import OperatorError
 from lvskeeper.firewall.listing import OWN
 from lvskeeper.fullnat.nft_parts import FAMILY
-from lvskeeper.kernel.network.device_programs import Hook, detach, own_hooks
+from lvskeeper.kernel.bpf.device_programs import Hook, detach, own_hooks
+from lvskeeper.kernel.bpf.libbpf import is_bpf_file_system
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.kernel.nft.dumps import lasting_tables
-from lvskeeper.kernel.system.libbpf import is_bpf_file_system
 
 
 class Leftovers(NamedTuple):

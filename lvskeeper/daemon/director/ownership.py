@@ -7,11 +7,11 @@ from typing import final
 
 from msgspec.structs import replace
 
-from lvskeeper.daemon.director.ipvs_table import IpvsTable
-from lvskeeper.daemon.director.local_addresses import LocalAddresses
-from lvskeeper.daemon.director.state_file import LastKnownHealth, OwnedState, StateFile
-from lvskeeper.daemon.director.vip_placement import VipPlacement
-from lvskeeper.daemon.director.virtual_servers import VirtualServers, VirtualServerState
+from lvskeeper.daemon.director.addresses.local_addresses import LocalAddresses
+from lvskeeper.daemon.director.addresses.vip_placement import VipPlacement
+from lvskeeper.daemon.director.base.state_file import LastKnownHealth, OwnedState, StateFile
+from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
+from lvskeeper.daemon.director.services.virtual_servers import VirtualServers, VirtualServerState
 from lvskeeper.daemon.runtime.retry import Retrying
 from lvskeeper.errors import OperatorError
 

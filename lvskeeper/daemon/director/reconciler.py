@@ -13,38 +13,42 @@ from functools import partial
 from pathlib import Path
 from typing import Final, final
 
-from lvskeeper.daemon.director.addresses import HostAddresses
-from lvskeeper.daemon.director.announced_addresses import AnnouncedAddresses
-from lvskeeper.daemon.director.client_access import ClientAccess
-from lvskeeper.daemon.director.client_resets import ClientResets
-from lvskeeper.daemon.director.config_warnings import config_warnings, online_cpus
-from lvskeeper.daemon.director.conntrack_sync import ConntrackSync
-from lvskeeper.daemon.director.device_features import DeviceFeatures
-from lvskeeper.daemon.director.fast_path import FastPath
-from lvskeeper.daemon.director.firewalls import Firewalls
-from lvskeeper.daemon.director.health_loop import HealthLoop
-from lvskeeper.daemon.director.ipvs_sync import IpvsSync
-from lvskeeper.daemon.director.ipvs_table import IpvsTable, Outcome
+from lvskeeper.daemon.director.access.client_access import ClientAccess
+from lvskeeper.daemon.director.addresses.announced_addresses import AnnouncedAddresses
+from lvskeeper.daemon.director.addresses.host_addresses import HostAddresses
+from lvskeeper.daemon.director.addresses.lip_usage import LipUsageMonitor, wanted_entries
+from lvskeeper.daemon.director.addresses.local_addresses import LocalAddresses
+from lvskeeper.daemon.director.addresses.vip_placement import VipPlacement
+from lvskeeper.daemon.director.base.shared_machine import own_entries
+from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile
+from lvskeeper.daemon.director.base.sysctls import ManagedSysctls
+from lvskeeper.daemon.director.checks.early_checks import RefusalReports
+from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.director.leftovers import find_leftovers, remove_leftovers
-from lvskeeper.daemon.director.lip_usage import LipUsageMonitor, wanted_entries
-from lvskeeper.daemon.director.local_addresses import LocalAddresses
-from lvskeeper.daemon.director.nft_ruleset import NftRuleset
-from lvskeeper.daemon.director.notifications import DirectorNotifier
-from lvskeeper.daemon.director.overrides import Overrides
 from lvskeeper.daemon.director.ownership import Ownership
-from lvskeeper.daemon.director.proxy_headers import ProxyHeaders
-from lvskeeper.daemon.director.refusal_reports import RefusalReports
-from lvskeeper.daemon.director.reply_watch import ReplyWatch
-from lvskeeper.daemon.director.server_tcp_options import ServerTcpOptions
-from lvskeeper.daemon.director.service_cookies import ServiceCookies
-from lvskeeper.daemon.director.shared_machine import own_entries
-from lvskeeper.daemon.director.state_file import OwnedState, StateFile
-from lvskeeper.daemon.director.synproxy_counters import SynproxyCounters
-from lvskeeper.daemon.director.sysctls import ManagedSysctls
-from lvskeeper.daemon.director.toa_programs import ToaPrograms
-from lvskeeper.daemon.director.vip_checks import VipChecks
-from lvskeeper.daemon.director.vip_placement import VipPlacement
-from lvskeeper.daemon.director.virtual_servers import VirtualServers, VirtualServerState, served
+from lvskeeper.daemon.director.programs.device_features import DeviceFeatures
+from lvskeeper.daemon.director.programs.fast_path import FastPath
+from lvskeeper.daemon.director.programs.proxy_headers import ProxyHeaders
+from lvskeeper.daemon.director.programs.toa_programs import ToaPrograms
+from lvskeeper.daemon.director.programs.vip_checks import VipChecks
+from lvskeeper.daemon.director.rules.firewalls import Firewalls
+from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
+from lvskeeper.daemon.director.rules.server_tcp_options import ServerTcpOptions
+from lvskeeper.daemon.director.rules.service_cookies import ServiceCookies
+from lvskeeper.daemon.director.rules.synproxy_counters import SynproxyCounters
+from lvskeeper.daemon.director.services.client_resets import ClientResets
+from lvskeeper.daemon.director.services.config_warnings import config_warnings, online_cpus
+from lvskeeper.daemon.director.services.ipvs_table import IpvsTable, Outcome
+from lvskeeper.daemon.director.services.notifications import DirectorNotifier
+from lvskeeper.daemon.director.services.overrides import Overrides
+from lvskeeper.daemon.director.services.reply_watch import ReplyWatch
+from lvskeeper.daemon.director.services.virtual_servers import (
+    VirtualServers,
+    VirtualServerState,
+    served,
+)
+from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
+from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.ipc.channel import Mail
 from lvskeeper.daemon.runtime.retry import Retrying
 from lvskeeper.daemon.runtime.saved_file import unreadable_states
@@ -54,14 +58,14 @@ from lvskeeper.errors import OperatorError, for_operator
 from lvskeeper.health.pool import PoolEffect
 from lvskeeper.ipvs.kernel_info import Timeouts
 from lvskeeper.ipvs.types import DestKey, Forward, ServiceKey
+from lvskeeper.kernel.bpf.objects import FAST_PATH, PROXY_PROTOCOL, TOA, VIP_CHECK
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.nft import vip_firewall
 from lvskeeper.kernel.nft.reject_filter import RejectFilter
-from lvskeeper.kernel.system.program_sets import FAST_PATH, PROXY_PROTOCOL, TOA, VIP_CHECK
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events.health import HealthApplied
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.refusals import view_refusals
+from lvskeeper.observe.status.problems import view_refusals
 from lvskeeper.observe.status.views import RefusalView
 from lvskeeper.probes.dns import load_reader
 from lvskeeper.units import format_address, format_duration

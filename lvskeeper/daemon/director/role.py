@@ -16,15 +16,15 @@ from typing import TYPE_CHECKING, Final, assert_never, final
 import msgspec
 from msgspec.structs import replace
 
-from lvskeeper.daemon.director.ipvs_table import Outcome
 from lvskeeper.daemon.director.reconciler import Reconciler
+from lvskeeper.daemon.director.services.ipvs_table import Outcome
+from lvskeeper.daemon.director.services.tracked_services import TrackedServices
 from lvskeeper.daemon.director.snapshot import (
     encode_view,
     served_services,
     view_director,
     view_health,
 )
-from lvskeeper.daemon.director.tracked_services import TrackedServices
 from lvskeeper.daemon.director.upkeep import Upkeep
 from lvskeeper.daemon.ipc.bfd import MasterChanged, SessionChanged
 from lvskeeper.daemon.ipc.bfd_client import BfdClient

@@ -9,10 +9,10 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from lvskeeper.daemon.director.desired_ipvs import server_key
-from lvskeeper.daemon.director.ipvs_table import EXPIRE_NODEST, IpvsTable
-from lvskeeper.daemon.director.overrides import Overrides
-from lvskeeper.daemon.director.virtual_servers import VirtualServerState
+from lvskeeper.daemon.director.base.desired_ipvs import server_key
+from lvskeeper.daemon.director.services.ipvs_table import EXPIRE_NODEST, IpvsTable
+from lvskeeper.daemon.director.services.overrides import Overrides
+from lvskeeper.daemon.director.services.virtual_servers import VirtualServerState
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import RealServerSpec
 from lvskeeper.firewall.blocked import BlockingRule

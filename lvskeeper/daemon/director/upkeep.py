@@ -5,14 +5,14 @@ import time
 from collections.abc import Coroutine, Iterator
 from typing import Final, final
 
-from lvskeeper.daemon.director.conntrack_sync import STATE_SYNC_INTERVAL
-from lvskeeper.daemon.director.fast_path import COUNT_INTERVAL
-from lvskeeper.daemon.director.firewalls import FIREWALL_INTERVAL
-from lvskeeper.daemon.director.ipvs_table import DRIFT_BUDGET
-from lvskeeper.daemon.director.lip_usage import CAPACITY_INTERVAL
-from lvskeeper.daemon.director.overrides import OVERRIDE_INTERVAL
+from lvskeeper.daemon.director.addresses.lip_usage import CAPACITY_INTERVAL
+from lvskeeper.daemon.director.programs.fast_path import COUNT_INTERVAL
 from lvskeeper.daemon.director.reconciler import Reconciler
-from lvskeeper.daemon.director.synproxy_counters import LOOK_INTERVAL
+from lvskeeper.daemon.director.rules.firewalls import FIREWALL_INTERVAL
+from lvskeeper.daemon.director.rules.synproxy_counters import LOOK_INTERVAL
+from lvskeeper.daemon.director.services.ipvs_table import DRIFT_BUDGET
+from lvskeeper.daemon.director.services.overrides import OVERRIDE_INTERVAL
+from lvskeeper.daemon.director.sync.conntrack_sync import STATE_SYNC_INTERVAL
 
 LOOK_PAUSE: Final = 0.01
 """Seconds between two checks of a ruleset that changes constantly."""

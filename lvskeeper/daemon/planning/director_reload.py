@@ -8,7 +8,7 @@ that every real server that is in both configurations is up.
 from collections.abc import Iterator
 from typing import Final
 
-from lvskeeper.daemon.director.desired_ipvs import (
+from lvskeeper.daemon.director.base.desired_ipvs import (
     Prior,
     entries,
     is_served,
@@ -17,7 +17,7 @@ from lvskeeper.daemon.director.desired_ipvs import (
     prior_of,
     server_key,
 )
-from lvskeeper.daemon.director.desired_ruleset import differences_from, ruleset_of, summary
+from lvskeeper.daemon.director.base.desired_ruleset import differences_from, ruleset_of, summary
 from lvskeeper.daemon.planning.change import (
     Change,
     Effect,

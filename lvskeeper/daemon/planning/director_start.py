@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from lvskeeper.access.policy import OTHERS, Gate, Policy
 from lvskeeper.access.rules import Table
-from lvskeeper.daemon.director.access_table import policy_of, read_names
-from lvskeeper.daemon.director.desired_ipvs import (
+from lvskeeper.daemon.director.access.access_table import policy_of, read_names
+from lvskeeper.daemon.director.base.desired_ipvs import (
     Prior,
     entries,
     is_served,
@@ -20,10 +20,10 @@ from lvskeeper.daemon.director.desired_ipvs import (
     prior_of,
     server_key,
 )
-from lvskeeper.daemon.director.desired_ruleset import differences_from, ruleset_of, summary
-from lvskeeper.daemon.director.override_file import OverrideFile
-from lvskeeper.daemon.director.shared_machine import own_entries
-from lvskeeper.daemon.director.state_file import OwnedState, StateFile
+from lvskeeper.daemon.director.base.desired_ruleset import differences_from, ruleset_of, summary
+from lvskeeper.daemon.director.base.shared_machine import own_entries
+from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile
+from lvskeeper.daemon.director.services.override_file import OverrideFile
 from lvskeeper.daemon.planning.change import Change, Effect, effect_of
 from lvskeeper.daemon.planning.programs import Working, program_changes
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec

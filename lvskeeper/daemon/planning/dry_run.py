@@ -16,17 +16,17 @@ from typing import Final, assert_never, final
 import msgspec
 from msgspec.structs import replace
 
-from lvskeeper.daemon.director.addresses import HostAddresses
-from lvskeeper.daemon.director.desired_ipvs import server_key
-from lvskeeper.daemon.director.health_loop import HealthLoop
-from lvskeeper.daemon.director.ipvs_table import IpvsTable
-from lvskeeper.daemon.director.notifications import DirectorNotifier
-from lvskeeper.daemon.director.override_file import OverrideFile
+from lvskeeper.daemon.director.addresses.host_addresses import HostAddresses
+from lvskeeper.daemon.director.addresses.vip_placement import VipPlacement
+from lvskeeper.daemon.director.base.desired_ipvs import server_key
+from lvskeeper.daemon.director.base.state_file import StateFile
+from lvskeeper.daemon.director.base.sysctls import ManagedSysctls
+from lvskeeper.daemon.director.checks.health_loop import HealthLoop
+from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
+from lvskeeper.daemon.director.services.notifications import DirectorNotifier
+from lvskeeper.daemon.director.services.override_file import OverrideFile
+from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
 from lvskeeper.daemon.director.snapshot import encode_view, served_services, view_director
-from lvskeeper.daemon.director.state_file import StateFile
-from lvskeeper.daemon.director.sysctls import ManagedSysctls
-from lvskeeper.daemon.director.vip_placement import VipPlacement
-from lvskeeper.daemon.director.virtual_servers import VirtualServers
 from lvskeeper.daemon.ipc.channel import (
     Applied,
     Apply,

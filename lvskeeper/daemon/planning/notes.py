@@ -5,9 +5,9 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final
 
-from lvskeeper.daemon.director.config_warnings import unsupported_options
-from lvskeeper.daemon.director.lip_demand import rooms_of
-from lvskeeper.daemon.director.lip_usage import wanted_entries
+from lvskeeper.daemon.director.addresses.lip_usage import wanted_entries
+from lvskeeper.daemon.director.base.lip_demand import rooms_of
+from lvskeeper.daemon.director.services.config_warnings import unsupported_options
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.network.addresses import read_network
 from lvskeeper.kernel.system.sysctls import ROOT, read_number

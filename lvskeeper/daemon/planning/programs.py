@@ -6,10 +6,11 @@ from typing import Final, TypeAlias
 from lvskeeper.daemon.planning.change import Change, Effect
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.daemon.specs.needed_programs import needed_programs
-from lvskeeper.kernel.network import vip_checks
-from lvskeeper.kernel.network.device_programs import own_hooks
-from lvskeeper.kernel.system.program_sets import FAST_PATH, PROXY_PROTOCOL, TOA, VIP_CHECK
-from lvskeeper.kernel.toa import director, fast_path, proxy_protocol
+from lvskeeper.kernel.bpf import fast_path, proxy_protocol
+from lvskeeper.kernel.bpf import toa as director
+from lvskeeper.kernel.bpf import vip_check as vip_checks
+from lvskeeper.kernel.bpf.device_programs import own_hooks
+from lvskeeper.kernel.bpf.objects import FAST_PATH, PROXY_PROTOCOL, TOA, VIP_CHECK
 
 Working: TypeAlias = Mapping[str, Collection[str]]
 """By keyword: the users of the programs of a running daemon."""

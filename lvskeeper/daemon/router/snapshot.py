@@ -11,7 +11,7 @@ from lvskeeper.daemon.router.claim_listener import UNHEARD
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.events import address_text
 from lvskeeper.daemon.router.instance import InstanceRuntime
-from lvskeeper.observe.status.refusals import view_refusals
+from lvskeeper.observe.status.problems import view_refusals
 from lvskeeper.observe.status.views import (
     CountersView,
     GroupView,

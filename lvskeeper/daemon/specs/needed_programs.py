@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec, XdpMode
-from lvskeeper.kernel.system.program_sets import (
+from lvskeeper.kernel.bpf.objects import (
     FAST_PATH,
     PROXY_PROTOCOL,
     SETS,

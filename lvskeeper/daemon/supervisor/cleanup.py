@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from lvskeeper.daemon.director.state_file import OwnedState, StateFile
+from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile
 from lvskeeper.daemon.ipc.channel import Channel, Stop, Stopped
 from lvskeeper.daemon.router.vip_installer import STATE_FILE
 from lvskeeper.daemon.runtime.fork import fork_child

@@ -1,1 +1,1 @@
-"""eBPF programs that find connections in conntrack: TOA, the PROXY protocol and the fast path."""
+"""Keeps a command working that copies of the unit file of version 0.1.0 have."""

@@ -6,9 +6,9 @@ import time
 from typing import Final, Self, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.bpf.packet_trace import PacketTrace
 from lvskeeper.kernel.trace.entries import read_conntrack, read_ipvs
 from lvskeeper.kernel.trace.machine import MachineReader
-from lvskeeper.kernel.trace.packets import PacketTrace
 from lvskeeper.kernel.trace.rules import RuleTrace
 from lvskeeper.trace.connections import Connections
 from lvskeeper.trace.steps import Machine, Step, Verdict

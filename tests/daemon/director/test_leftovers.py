@@ -15,8 +15,8 @@ from lvskeeper.cli.main import main
 from lvskeeper.daemon.ipc.channel import Stop, Stopped
 from lvskeeper.doctor.needs import leftovers
 from lvskeeper.ipvs.dialect import MAINLINE
-from lvskeeper.kernel.network.device_programs import LOOPBACK, Hook, attach
-from lvskeeper.kernel.toa.director import DirectorPrograms
+from lvskeeper.kernel.bpf.device_programs import LOOPBACK, Hook, attach
+from lvskeeper.kernel.bpf.toa import DirectorPrograms
 
 pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
 

@@ -25,11 +25,11 @@ from support.director_site import PORTS, configuration, listening, site
 from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace, run
 
-from lvskeeper.daemon.director.config_warnings import online_cpus
-from lvskeeper.daemon.director.health_loop import HealthLoop
-from lvskeeper.daemon.director.ipvs_table import IpvsTable, Outcome
+from lvskeeper.daemon.director.base.state_file import StateFile
+from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.director.role import DirectorRole
-from lvskeeper.daemon.director.state_file import StateFile
+from lvskeeper.daemon.director.services.config_warnings import online_cpus
+from lvskeeper.daemon.director.services.ipvs_table import IpvsTable, Outcome
 from lvskeeper.daemon.director.upkeep import Upkeep
 from lvskeeper.daemon.ipc.channel import (
     Failed,
@@ -355,7 +355,7 @@ async def test_a_local_address_that_was_put_there_at_the_moment_of_a_kill_is_kno
 
     async with listening(*PORTS), site(kernel, tmp_path) as here:
         with monkeypatch.context() as patched:
-            patched.setattr("lvskeeper.daemon.director.addresses.add_addresses", put)
+            patched.setattr("lvskeeper.daemon.director.addresses.host_addresses.add_addresses", put)
             assert isinstance(await here.apply(FULLNAT), Failed)
             assert _lips() == 2
             await here.gone()
@@ -371,7 +371,9 @@ async def test_a_local_address_that_a_reload_drops_leaves_also_after_a_restart(
     async with listening(*PORTS), site(kernel, tmp_path) as here:
         await here.applied(FULLNAT)
         with monkeypatch.context() as patched:
-            patched.setattr("lvskeeper.daemon.director.local_addresses._count", lambda *_: 1)
+            patched.setattr(
+                "lvskeeper.daemon.director.addresses.local_addresses._count", lambda *_: 1
+            )
             await here.applied(FULLNAT.replace("10.9.0.1-2", "10.9.0.1"))
             await here.until(lambda: bool(here.named("local_address_leaving")))
             assert _lips() == 2

@@ -10,8 +10,8 @@ from lvskeeper.daemon.planning.change import Effect
 from lvskeeper.daemon.planning.programs import program_changes
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.ipvs.types import Forward
-from lvskeeper.kernel.network.device_programs import LOOPBACK, attach
-from lvskeeper.kernel.toa.director import HOOK, DirectorPrograms
+from lvskeeper.kernel.bpf.device_programs import LOOPBACK, attach
+from lvskeeper.kernel.bpf.toa import HOOK, DirectorPrograms
 
 SAME_TIME = "; the servers must change at the same time"
 

@@ -13,7 +13,7 @@ from support.memfiles import MemoryFiles
 from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.router import compile_router
-from lvskeeper.daemon.director.nft_ruleset import NftRuleset
+from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.planning.director_start import _ruleset, plan
 from lvskeeper.daemon.planning.router_start import plan_router
 from lvskeeper.daemon.router.link_table import LinkTable

@@ -14,7 +14,7 @@ from support.fullnat_net import empty_namespace, run
 from support.waiting import until
 
 from lvskeeper.daemon.compile.load import load_file
-from lvskeeper.daemon.director.nft_ruleset import NftRuleset
+from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.kernel.nft.libnftables import Context

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.root
 
 DIRECTOR = """
 import asyncio, json, os, socket, sys
-from lvskeeper.daemon.director.addresses import OutsideAddresses
+from lvskeeper.daemon.director.addresses.host_addresses import OutsideAddresses
 from lvskeeper.daemon.scripts.host import PLAIN, Started
 from lvskeeper.daemon.scripts.host_client import ScriptHostClient
 from lvskeeper.daemon.specs.common import Script

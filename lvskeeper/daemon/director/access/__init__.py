@@ -1,0 +1,1 @@
+"""Denies clients by lists, limits and the operator's orders."""

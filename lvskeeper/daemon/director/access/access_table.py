@@ -1,0 +1,174 @@
+"""Keeps the nftables table that refuses clients. It stays in the kernel when the daemon dies."""
+
+import asyncio
+import contextlib
+import time
+from collections import Counter
+from typing import Final, final
+
+from msgspec.structs import replace
+
+from lvskeeper.access.policy import Gate, Policy
+from lvskeeper.access.rules import REMOVAL, TABLE, Present, Table
+from lvskeeper.access.spec import Networks
+from lvskeeper.daemon.director.base.desired_ipvs import uses_fullnat
+from lvskeeper.daemon.director.base.desired_ruleset import (
+    counts_by_conntrack,
+    returns_through_director,
+)
+from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
+from lvskeeper.errors import OperatorError
+from lvskeeper.kernel.nft.client import Generation, Nft
+from lvskeeper.kernel.nft.dumps import TableReader
+from lvskeeper.kernel.nft.watch import RulesetWatch
+from lvskeeper.observe.events.fullnat import RulesetRepaired
+from lvskeeper.observe.logs.render import Emit
+from lvskeeper.units import Address, format_duration
+
+WATCH_INTERVAL: Final = 1.0
+"""Seconds between two checks of the table while the kernel reports no change."""
+LEAST_PAUSE: Final = 0.01
+"""Seconds between two checks while other programs change their tables constantly."""
+SHARE: Final = 0.1
+"""Largest share of time for each kind of reading; many rules or connections are read less often."""
+MAX_PAUSE: Final = 20.0
+"""Seconds."""
+
+
+def policy_of(spec: DirectorSpec, own: frozenset[Address] = frozenset()) -> Policy:
+    """Return the access rules of *spec*; *own* are the real servers that are this machine."""
+    gates = tuple(
+        Gate(one.name, one.keys, one.access, _is_tracked(one), one.syn_proxy is not None)
+        for one in spec.virtual_servers
+        if one.access is not None
+    )
+    others = tuple(key for one in spec.virtual_servers if one.access is None for key in one.keys)
+    trusted = set(spec.peers)
+    if own:  # the other real servers are directors too, and check this one at the virtual address
+        trusted.update(one.address for virtual in spec.virtual_servers for one in virtual.servers)
+    return Policy(
+        gates, others, spec.address_lists,
+        Networks.of((address, 8 * len(address)) for address in trusted),
+        synced=spec.state_sync is not None and spec.state_sync.tracks,
+    )  # fmt: skip
+
+
+def _is_tracked(virtual: VirtualServerSpec) -> bool:
+    translated = uses_fullnat(virtual) and returns_through_director(virtual)
+    return translated or counts_by_conntrack(virtual) or virtual.syn_proxy is not None
+
+
+def during_change(old: Policy, new: Policy) -> Policy:
+    """Return *new* with the rules of the services that it removes, for as long as IPVS has them."""
+    kept = {*new.others, *(key for gate in new.gates for key in gate.keys)}
+    names = {gate.name for gate in new.gates}
+    leaving = tuple(
+        replace(gate, keys=keys, name=f"{gate.name}, leaving" if gate.name in names else gate.name)
+        for gate in old.gates
+        if (keys := tuple(key for key in gate.keys if key not in kept))
+    )
+    if not leaving:
+        return new
+    return replace(new, gates=(*new.gates, *leaving), lists={**old.lists, **new.lists})
+
+
+@final
+class AccessTable:
+    """The only writer of the table. Its methods raise :class:`OperatorError`."""
+
+    def __init__(self, emit: Emit) -> None:
+        self._emit = emit
+        self._nft: Nft | None = None
+        self._lock = asyncio.Lock()
+        self._watch = RulesetWatch()
+        self._rules: Counter[str] = Counter()
+        self._generation = -1
+        self._next_count = 0.0
+        self._examined = False
+        """Whether a table of an earlier director was looked for."""
+        self.policy = Policy()
+        """What the kernel has."""
+
+    async def become(self, policy: Policy) -> None:
+        """Change the table to *policy* in one transaction; after an error nothing has changed."""
+        async with self._lock:
+            if policy.used and policy != self.policy:
+                await self._load(policy, replacing=False)
+            elif not policy.used and (self.policy.used or (not self._examined and _is_there())):
+                await self._open().apply(REMOVAL)
+                self.close()
+            self.policy, self._examined = policy, True
+
+    async def run(self, text: str) -> None:
+        """Execute a transaction that changes only elements."""
+        async with self._lock:
+            await self._open().apply(text)
+
+    async def changed(self) -> None:
+        """Wait until the table may have been changed."""
+        await asyncio.sleep(LEAST_PAUSE)
+        await self._watch.changed(WATCH_INTERVAL)
+
+    async def check_drift(self) -> None:
+        """Restore the table if another program has removed it, or has added or removed rules."""
+        async with self._lock:
+            if self._nft is None or not self.policy.used:
+                return
+            started, generation = time.monotonic(), self._nft.generation()
+            if generation == self._generation or (started < self._next_count and _is_there()):
+                return
+            found = await asyncio.to_thread(_count_rules)
+            self._next_count = started + min((time.monotonic() - started) / SHARE, MAX_PAUSE)
+            if found == self._rules:
+                self._generation = generation
+            elif not found or self._nft.generation() == generation:  # else the dump may lack some
+                makers = self._watch.makers(self._generation)
+                await self._load(self.policy, replacing=True)
+                what = f"the rules of table {TABLE} {'were changed' if found else 'are missing'}"
+                took = format_duration(time.monotonic() - started)
+                self._emit(RulesetRepaired(what, makers, took))
+
+    def close(self) -> None:
+        """Close the connections to the kernel, and leave the table."""
+        self._watch.stop()
+        if self._nft is not None:
+            self._nft.close()
+            self._nft = None
+
+    def _open(self) -> Nft:
+        if self._nft is None:
+            self._nft = Nft()
+            self._watch.start()
+        return self._nft
+
+    async def _load(self, policy: Policy, *, replacing: bool) -> None:
+        nft, table = self._open(), await asyncio.to_thread(Table, policy)
+        if not replacing:
+            try:
+                text = await asyncio.to_thread(lambda: table.transaction(read_names()))
+                self._generation = await nft.apply(text)
+            except OperatorError:
+                replacing = True  # another program or version may have changed the table
+        if replacing:
+            text = await asyncio.to_thread(table.transaction, Present())
+            self._generation = await nft.apply(REMOVAL + text)
+        self._rules = table.rules
+
+
+def _is_there() -> bool:
+    with contextlib.suppress(OperatorError), contextlib.closing(Generation()) as kernel:
+        return kernel.has_table(TABLE)
+    return False
+
+
+def read_names() -> Present:
+    """Return the names in the kernel's table, if there is one. Raises :class:`OperatorError`."""
+    if not _is_there():
+        return Present()
+    with TableReader(TABLE) as table:
+        return Present(table.chains(), table.sets(), frozenset(table.counters()))
+
+
+def _count_rules() -> Counter[str]:
+    with TableReader(TABLE) as table:
+        return table.rules()

@@ -1,0 +1,204 @@
+"""Refuses clients by the lists and limits of the configuration, and by ``lvskeeper deny``."""
+
+import asyncio
+import os
+import time
+from collections.abc import Coroutine, Iterable, Iterator
+from ipaddress import ip_network
+from math import inf
+from pathlib import Path
+from typing import Final, final
+
+from msgspec.structs import replace
+
+from lvskeeper.access.denials import MOST, Denial, Denials, network_name, networks_of
+from lvskeeper.access.policy import Policy
+from lvskeeper.daemon.director.access.access_table import (
+    MAX_PAUSE,
+    SHARE,
+    AccessTable,
+    during_change,
+    policy_of,
+)
+from lvskeeper.daemon.director.access.connection_counts import ConnectionCounts
+from lvskeeper.daemon.director.access.denial_file import load_denials, save_denials
+from lvskeeper.daemon.director.access.denied_clients import RefusedClients
+from lvskeeper.daemon.ipc.requests import Deny, MergeDenials, RequestError
+from lvskeeper.daemon.runtime.retry import Retrying
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.errors import OperatorError
+from lvskeeper.observe.events import access as events
+from lvskeeper.observe.events.catalogue import UpkeepFailed
+from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.status.access_views import AccessView, DenialView
+from lvskeeper.units import Address, format_duration
+
+LOOK_INTERVAL: Final = 1.0
+"""Seconds between two looks at the counters and at the ends of orders."""
+COUNT_INTERVAL: Final = 0.1
+"""Seconds between two counts of the connections with DR and TUN."""
+WIDEST: Final = {4: 8, 6: 16}
+"""By IP version: a shorter prefix needs ``--force``, because it is probably a typing error."""
+
+
+@final
+class ClientAccess:
+    """The access rules of one director; *folder* keeps the orders."""
+
+    def __init__(self, emit: Emit, folder: Path) -> None:
+        self._emit = emit
+        self._folder = folder
+        self._table = AccessTable(emit)
+        self._counts = ConnectionCounts(self._table)
+        self._refused = RefusedClients(emit)
+        self._lock = asyncio.Lock()
+        self._wanted = Policy()
+        self._configured = False
+        self.denials = Denials()
+        try:
+            self.denials = load_denials(folder, time.time())
+        except OperatorError as error:
+            emit(UpkeepFailed(error.message, error.hint))
+        self._holding = {one.network: one for one in self.denials.holding(time.time())}
+        """The orders that are in the table."""
+
+    def tend(self, retrying: Retrying) -> Iterator[Coroutine[object, object, None]]:
+        """Yield the tasks that run all the time."""
+
+        async def watch() -> None:
+            while True:
+                await self._table.changed()
+                await retrying.guarded("table of access rules", self._table.check_drift)
+
+        async def count() -> None:
+            while True:
+                started = time.monotonic()
+                await retrying.guarded("connections of clients", self._count)
+                polled = any(gate.polled for gate in self._table.policy.gates)
+                pause = min((time.monotonic() - started) / SHARE, MAX_PAUSE)
+                await asyncio.sleep(max(COUNT_INTERVAL, pause) if polled else LOOK_INTERVAL)
+
+        yield watch()
+        yield count()
+        yield retrying.repeat(LOOK_INTERVAL, self._look_at_refusals)
+
+    async def prepare(self, spec: DirectorSpec, own: frozenset[Address]) -> None:
+        """Load the rules of *spec* before IPVS has its services. Raises :class:`OperatorError`."""
+        wanted = await asyncio.to_thread(policy_of, spec, own)
+        async with self._lock:
+            await self._load(during_change(self._table.policy, wanted), self._holding.values())
+            if not self._configured:
+                await self._refused.look(self._table.policy.refusing, _now())
+            self._wanted, self._configured = wanted, True
+
+    async def settle(self) -> None:
+        """Remove the rules of services that IPVS no longer has. Raises :class:`OperatorError`."""
+        async with self._lock:
+            await self._load(self._wanted, self._holding.values())
+
+    async def remove(self) -> None:
+        """Remove the table; the orders stay in their file. Raises :class:`OperatorError`."""
+        self._wanted = Policy()
+        await self.settle()
+
+    def close(self) -> None:
+        """Close the connections to the kernel, and leave the table."""
+        self._table.close()
+
+    async def execute(self, asked: Deny | MergeDenials, by: str) -> tuple[DenialView, ...]:
+        """Execute *asked*, and return the orders that it gives. Raises :class:`RequestError`."""
+        async with self._lock:
+            now = time.time()
+            if isinstance(asked, MergeDenials):
+                await self._adopt(asked.denials, now)
+                return ()
+            names = dict.fromkeys(self._checked(text, asked) for text in asked.networks)
+            if not asked.lift and len(self._holding.keys() | names) > MOST:
+                hint = "Put long lists into a file, and name it with `deny file`."
+                raise RequestError("refused", f"at most {MOST} networks can be denied", hint)
+            seconds = 0.0 if asked.lift else asked.for_seconds
+            until, node = None if seconds is None else now + seconds, os.uname().nodename
+            orders = [
+                self.denials.latest(Denial(name, now, until, by, node, asked.reason, asked.lift))
+                for name in names
+            ]
+            await self._adopt(orders, now)
+            return tuple(_view(self.denials.orders.get(one.network, one), now) for one in orders)
+
+    def view(self) -> AccessView | None:
+        """Return the rules, the refusals and the orders; ``None`` if there are none."""
+        refused = self._refused.view(self._table.policy.refusing, _now())
+        denials = tuple(_view(one, time.time()) for one in self._holding.values())
+        return AccessView(refused, denials) if refused or denials else None
+
+    def _checked(self, text: str, asked: Deny) -> str:
+        try:
+            name = network_name(text)
+        except ValueError as error:
+            raise RequestError("bad_request", str(error)) from None
+        network = ip_network(name)
+        if asked.lift and name not in self._holding:
+            hint = "`lvskeeper status denials` lists the orders; name one as it stands there."
+            raise RequestError("not_found", f"no order denies {name}", hint)
+        if not (asked.lift or asked.force) and network.prefixlen < WIDEST[network.version]:
+            hint = "Add --force if you mean it."
+            raise RequestError("refused", f"{name} is a large part of the internet", hint)
+        return name
+
+    async def _adopt(self, orders: Iterable[Denial], now: float) -> None:
+        before = self.denials
+        merged = await asyncio.to_thread(before.merged, orders, now)
+        if merged == before:
+            return
+        try:
+            await asyncio.to_thread(save_denials, self._folder, merged)
+            try:
+                await self._enforce(merged, now)
+            except OperatorError:
+                await asyncio.to_thread(save_denials, self._folder, before)
+                raise
+        except OperatorError as error:
+            raise RequestError("internal", error.message, error.hint) from error
+
+    async def _enforce(self, denials: Denials, now: float) -> None:
+        holding = {one.network: one for one in denials.holding(now)}
+        if self._configured:
+            await self._load(self._table.policy, holding.values())
+        for name, one in holding.items():
+            if self._holding.get(name) != one:
+                lasts = "ever" if one.until is None else format_duration(one.until - now)
+                self._emit(events.ClientDenied(name, lasts, _who(one), one.reason))
+        for name in self._holding.keys() - holding.keys():
+            last = denials.orders.get(name, self._holding[name])
+            why = f"lifted by {_who(last)}" if last.lifted else "its time is over"
+            self._emit(events.DenialEnded(name, why))
+        self.denials, self._holding = denials, holding
+
+    async def _load(self, policy: Policy, holding: Iterable[Denial]) -> None:
+        denied = await asyncio.to_thread(networks_of, list(holding))
+        await self._table.become(replace(policy, denied=denied))
+
+    async def _look_at_refusals(self) -> None:
+        async with self._lock:
+            if min((one.end for one in self._holding.values()), default=inf) <= time.time():
+                await self._enforce(self.denials, time.time())
+            if self._configured:
+                await self._refused.look(self._table.policy.refusing, _now())
+
+    async def _count(self) -> None:
+        if not self._lock.locked():  # the time of a reload must not prolong the pause
+            async with self._lock:
+                await self._counts.count(_now())
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+def _who(order: Denial) -> str:
+    return f"{order.by or 'an unknown user'} on {order.node}"
+
+
+def _view(order: Denial, now: float) -> DenialView:
+    left = None if order.until is None else max(0.0, order.until - now)
+    return DenialView(order.network, max(0.0, now - order.given), left, _who(order), order.reason)

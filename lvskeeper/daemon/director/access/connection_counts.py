@@ -1,0 +1,54 @@
+"""``client_connections`` with DR and TUN, where conntrack cannot count: it sees no replies.
+
+The rules note each connection in a set. This module counts them, and gives the rules the clients
+that are at their limit.
+"""
+
+import asyncio
+from collections import Counter
+from typing import Final, final
+
+from lvskeeper.access.policy import Gate
+from lvskeeper.access.rules import FULL_TIME, TABLE, full_clients
+from lvskeeper.daemon.director.access.access_table import AccessTable
+from lvskeeper.kernel.nft.dumps import TableReader
+from lvskeeper.units import Address
+
+RENEWAL: Final = FULL_TIME / 3
+"""Seconds after which the rules get the same clients again."""
+
+
+@final
+class ConnectionCounts:
+    """Counts the connections of each client."""
+
+    def __init__(self, table: AccessTable) -> None:
+        self._table = table
+        self._renewed = 0.0
+
+    async def count(self, now: float) -> None:
+        """Update the clients that are at their limit. Raises :class:`OperatorError`."""
+        gates = [gate for gate in self._table.policy.gates if gate.polled]
+        renewing = now - self._renewed > RENEWAL
+        if gates and (text := await asyncio.to_thread(_changes, gates, renewing=renewing)):
+            await self._table.run(text)
+        if renewing:
+            self._renewed = now
+
+
+def _changes(gates: list[Gate], *, renewing: bool) -> str:
+    text = ""
+    with TableReader(TABLE) as table:
+        for gate in gates:
+            counts: Counter[bytes] = Counter()
+            known: set[bytes] = set()
+            for family in gate.families:
+                opened = table.elements(gate.named("open", family))
+                counts.update(
+                    one.key[: min(family.size, 8)].ljust(family.size, b"\0") for one in opened
+                )
+                known.update(one.key for one in table.elements(gate.full(family)))
+            full = {one for one, number in counts.items() if number >= gate.access.connections}
+            if full != known or (full and renewing):
+                text += full_clients(gate, map(Address, full))
+    return text

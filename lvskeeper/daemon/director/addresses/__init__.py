@@ -1,0 +1,1 @@
+"""Puts local and virtual addresses on devices, and watches their use."""

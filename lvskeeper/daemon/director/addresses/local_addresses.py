@@ -1,0 +1,175 @@
+"""Adds the configured LIPs to devices, and removes them once they are unused.
+
+A LIP that leaves its group still carries connections, and neighbours find it only while it is on
+its device. So it stays there until conntrack has no entry with it any more.
+"""
+
+import asyncio
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing
+from itertools import islice
+from typing import Final, final
+
+from lvskeeper.daemon.director.addresses.host_addresses import (
+    AddressChange,
+    HostAddresses,
+    OwnedAddresses,
+)
+from lvskeeper.daemon.specs.director import LocalAddressSpec, PoolSpec
+from lvskeeper.errors import OperatorError
+from lvskeeper.kernel.conntrack.client import ConntrackClient
+from lvskeeper.kernel.network.addresses import AddressRefusal, PlacedAddress
+from lvskeeper.observe.events import fullnat as events
+from lvskeeper.observe.logs.render import Emit
+from lvskeeper.units import Address, format_address, format_duration
+
+LEAVING_LIMIT: Final = 3600.0
+"""Seconds. Longest time that a LIP waits for its connections to end.
+
+IPVS forgets a connection 900 s after its last packet, so what is left after this hour is in use.
+"""
+
+LEAVING_BLINDLY: Final = 900.0
+"""Seconds. The same if connections cannot be counted: FULLNAT kernels hide a deleted LIP.
+
+Those kernels have a timeout of 90 s; this value is also enough for the longer timeout of others.
+"""
+
+LOOKS: Final = 16
+"""LIPs per turn whose connections are counted; for each, the kernel walks its table."""
+
+COUNTED: Final = 1000
+"""Most connections that are counted for the log."""
+
+_AT_ONCE: Final = 0.0
+"""Deadline of a LIP whose removal has failed."""
+
+
+@final
+class LocalAddresses:
+    """Adds and removes LIPs; removes only those that a director of lvskeeper added."""
+
+    def __init__(
+        self,
+        emit: Emit,
+        host: HostAddresses,
+        owned: Iterable[LocalAddressSpec],
+        save: Callable[[], None] = lambda: None,
+    ) -> None:
+        """*owned* are those that an earlier director added, *save* is to save :attr:`owned`."""
+        self._emit = emit
+        self._owned = OwnedAddresses(emit, host, owned, save, changed=_changed, refused=_refused)
+        self._leaving: dict[PlacedAddress, float | None] = {}
+        """Deadline of each leaving LIP, ``None`` before its first turn; in the order of their
+        turns.
+        """
+        self._countable = True
+        self._lock = asyncio.Lock()
+
+    @property
+    def owned(self) -> tuple[LocalAddressSpec, ...]:
+        """The LIPs that a director added, to be remembered over restarts."""
+        return self._owned.owned
+
+    @property
+    def refusals(self) -> Iterator[object]:
+        """The events of all changes that the kernel refuses."""
+        return self._owned.refusals
+
+    async def add(self, pools: Iterable[PoolSpec]) -> None:
+        """Add the LIPs of *pools* that name a device, unless they exist.
+
+        Call it regularly: that also restores LIPs that other programs removed. A refusal of the
+        kernel is reported, and does not affect the other LIPs.
+        """
+        await self._owned.add(_placed(pools))
+
+    async def release_others(self, pools: Iterable[PoolSpec], *, countable: bool = True) -> None:
+        """Start the removal of owned LIPs that are no longer in *pools*; see :meth:`remove_unused`.
+
+        A LIP that moved to another device leaves the old one at once. A LIP that is now in a pool
+        without a device stays. *countable* is ``False`` on FULLNAT kernels.
+        """
+        self._countable = countable
+        every = list(pools)
+        placed = set(_placed(every))
+        used = {item.address for pool in every for item in pool.addresses}
+        there = {address for address, _ in placed}
+        async with self._lock:
+            owned = self._owned.places
+            self._leaving = {
+                item: self._leaving.get(item) for item in sorted(owned) if item[0] not in used
+            }
+            await self._remove(item for item in owned - placed if item[0] in there)
+
+    async def remove_unused(self) -> None:
+        """Remove leaving LIPs that have no connections any more, or have waited too long.
+
+        Call it every few seconds. Threads count the connections.
+        """
+        for item in list(islice(self._leaving, LOOKS)):
+            due = self._leaving.get(item)
+            left = await self._connections(item[0], COUNTED if due is None else 1)
+            async with self._lock:
+                if item in self._leaving:  # otherwise a reload has added it again
+                    await self._decide(item, left)
+
+    async def _decide(self, item: PlacedAddress, left: int | None) -> None:
+        """Remove a leaving LIP with *left* connections, or put it at the end of the queue."""
+        due, now = self._leaving.pop(item), time.monotonic()
+        address, device = format_address(item[0]), item[1]
+        if left == 0 or (due is not None and now >= due):
+            if left and due:
+                self._emit(events.LocalAddressCut(address, device))
+            await self._remove({item})
+            return
+        limit = LEAVING_BLINDLY if left is None else LEAVING_LIMIT
+        if due is None:
+            connections, longest = _amount(left), format_duration(limit)
+            self._emit(events.LocalAddressLeaving(address, device, connections, longest))
+        self._leaving[item] = due or now + limit
+
+    async def remove_all(self) -> None:
+        """Remove all owned LIPs at once."""
+        async with self._lock:
+            self._leaving.clear()
+            await self._remove(self._owned.places)
+
+    async def _connections(self, address: Address, limit: int) -> int | None:
+        """Return how many connections *address* has, ``None`` if that is unknown."""
+        if not self._countable:
+            return None
+        try:
+            return await asyncio.to_thread(_count, address, limit)
+        except OperatorError:
+            return None
+
+    async def _remove(self, items: Iterable[PlacedAddress]) -> None:
+        for place in await self._owned.remove(items):
+            self._leaving[place] = _AT_ONCE
+
+
+def _changed(address: str, device: str, change: AddressChange) -> events.LocalAddressChanged:
+    done = "removed" if change == "removed" else "added"
+    return events.LocalAddressChanged(address, device, done)
+
+
+def _refused(refusal: AddressRefusal) -> events.LocalAddressFailed:
+    reason = ": ".join(filter(None, (refusal.reason, refusal.hint)))
+    return events.LocalAddressFailed(format_address(refusal.address), refusal.device, reason)
+
+
+def _placed(pools: Iterable[PoolSpec]) -> list[PlacedAddress]:
+    return [(item.address, item.device) for pool in pools for item in pool.addresses if item.device]
+
+
+def _count(address: Address, limit: int) -> int:
+    with closing(ConntrackClient()) as conntrack:
+        return conntrack.count(address, limit)
+
+
+def _amount(connections: int | None) -> str:
+    if connections is None:
+        return "unknown"
+    return f"{connections} or more" if connections >= COUNTED else str(connections)

@@ -1,0 +1,214 @@
+"""Computes the director's nftables ruleset, and the steps from one ruleset to the next.
+
+These are plain functions of values, for :mod:`.nft_ruleset` and for ``lvskeeper plan``.
+"""
+
+from collections.abc import Iterable, Mapping
+from collections.abc import Set as AbstractSet
+from typing import Final, TypeAlias
+
+from msgspec.structs import replace
+
+from lvskeeper.daemon.director.base.desired_ipvs import local_addresses, local_pools, uses_fullnat
+from lvskeeper.daemon.director.base.shared_machine import shared_machine
+from lvskeeper.daemon.specs.director import (
+    DirectorSpec,
+    SynProxySpec,
+    TcpDefence,
+    VirtualServerSpec,
+)
+from lvskeeper.fullnat.defence import Defences
+from lvskeeper.fullnat.nft_parts import is_tcp
+from lvskeeper.fullnat.one_way import OneWay
+from lvskeeper.fullnat.pools import Pool
+from lvskeeper.fullnat.ruleset import KEEP, Ruleset, Source, covering, expected_content
+from lvskeeper.fullnat.synproxy import MSS, WSCALE, Cookies, SynProxy, exempt
+from lvskeeper.fullnat.table_content import Content, differences
+from lvskeeper.fullnat.takeover_hold import Hold
+from lvskeeper.ipvs.types import Forward, ServiceKey
+from lvskeeper.units import Address
+
+Measured: TypeAlias = Mapping[ServiceKey, tuple[int, int]]
+"""By service, the least that all its real servers offer: MSS in bytes and window scale."""
+
+EMPTY: Final = Ruleset()
+
+
+def ruleset_of(
+    spec: DirectorSpec,
+    measured: Measured | None = None,
+    *,
+    tracked: bool = False,
+    own: AbstractSet[Address] = frozenset(),
+) -> Ruleset:
+    """Return the ruleset that the virtual servers of *spec* need, as if each had a server.
+
+    SYN cookies use the configured options, otherwise the *measured* ones, otherwise the defaults.
+    *tracked* is whether firewalls may judge packets of IPVS by connection tracking, *own* are the
+    addresses of this machine.
+    """
+    groups = local_pools(spec)
+    fullnat: dict[ServiceKey, Source] = {}
+    proxied: dict[ServiceKey, SynProxy] = {}
+    every = [key for virtual in spec.virtual_servers for key in virtual.keys]
+    for virtual in spec.virtual_servers:
+        translated, pool = uses_fullnat(virtual), groups.get(virtual.pool)
+        for key in virtual.keys:
+            if translated and local_addresses(pool, key.family):
+                fullnat[key] = Source(virtual.pool, virtual.ports)
+            if virtual.syn_proxy is not None and is_tcp(key):
+                proxied[key] = _cookie_options(key, virtual.syn_proxy, measured or {})
+    used = {source.pool for source in fullnat.values()}
+    pools = tuple(group for name, group in groups.items() if name in used)
+    services = covering(fullnat, (key for key in every if key not in fullnat))
+    direct = exempt(proxied, (key for key in every if is_tcp(key) and key not in proxied))
+    cookies, defences = Cookies(proxied, direct), _defences(spec, every)
+    with_fullnat = filter(uses_fullnat, spec.virtual_servers)
+    servers = [server for virtual in with_fullnat for server in virtual.servers]
+    mixed = any(server.forward is Forward.DR for server in servers)
+    toa = any(server.toa for server in servers)
+    programs = any(one.sends_headers or one.fast_path for one in spec.virtual_servers)
+    tracked = tracked or any(map(counts_by_conntrack, spec.virtual_servers))
+    one_way = _one_way(spec, every) if tracked or fullnat or proxied or programs else OneWay()
+    return Ruleset(
+        pools, services, cookies, defences, _hold(spec, pools), one_way, mixed, toa,
+        shared_machine(spec, own), programs,
+    )  # fmt: skip
+
+
+def union(old: Ruleset, new: Ruleset) -> Ruleset:
+    """Return a ruleset for the time between *old* and *new* that is safe for the services of both.
+
+    While a service leaves the IPVS table, its connections still find their LIP. Only packets that
+    both rulesets drop are dropped.
+    """
+    if not old.used:
+        return new
+    pools = {pool.name: pool for pool in (*old.pools, *new.pools)}
+    services = {
+        key: source
+        for key, source in {**old.services, **new.services}.items()
+        if source == KEEP or pools[source.pool].addresses(key.family)
+    }
+    proxied = {**old.cookies.proxied, **new.cookies.proxied}
+    cookies = replace(
+        new.cookies,
+        proxied=proxied,
+        direct=frozenset((old.cookies.direct | new.cookies.direct) - proxied.keys()),
+        serverless=old.cookies.serverless | new.cookies.serverless,
+    )
+    defences = old.defences.common(new.defences)
+    mixed = old.direct or new.direct
+    toa = old.disarm or new.disarm
+    one_way = OneWay(old.one_way.services & new.one_way.services)
+    return Ruleset(
+        tuple(pools.values()), services, cookies, defences, new.hold, one_way, mixed, toa,
+        new.shared, old.tracking or new.tracking,
+    )  # fmt: skip
+
+
+def differences_from(wanted: Ruleset, found: Content | None) -> tuple[str, ...]:
+    """Return how the table *found* differs from *wanted*, in sentences."""
+    expected = expected_content(wanted)
+    if expected is None:
+        return () if found is None else ("a table that no virtual server needs",)
+    return differences(expected, found)
+
+
+def summary(ruleset: Ruleset) -> str:
+    """Return the purposes of *ruleset* in words."""
+    defences = ruleset.defences
+    counted = (
+        (sum(source != KEEP for source in ruleset.services.values()), "services with FULLNAT"),
+        (len(ruleset.cookies.proxied), "services with SYNPROXY"),
+        (len(defences.strays), "services defended against stray TCP segments"),
+        (len(defences.closed), "addresses whose other TCP ports are closed"),
+        (len(defences.udp), "addresses defended against UDP"),
+        (len(defences.fragments), "addresses defended against fragments"),
+        (len(ruleset.hold.vips), "addresses held at a take-over"),
+    )
+    return ", ".join(f"{what}: {number}" for number, what in counted if number)
+
+
+def _cookie_options(key: ServiceKey, spec: SynProxySpec, measured: Measured) -> SynProxy:
+    mss, wscale = measured.get(key, (MSS[key.family], WSCALE))
+    return SynProxy(
+        mss if spec.mss is None else spec.mss,
+        wscale if spec.wscale is None else spec.wscale,
+        spec.timestamp,
+        spec.sack,
+        spec.above,
+    )
+
+
+def _defences(spec: DirectorSpec, every: list[ServiceKey]) -> Defences:
+    strays: set[ServiceKey] = set()
+    closed: set[Address] = set()
+    udp: set[Address] = set()
+    fragments: set[Address] = set()
+    for virtual in spec.virtual_servers:
+        wanted = virtual.defence
+        addressed = [key for key in virtual.keys if not key.fwmark]
+        tcp = [key for key in addressed if is_tcp(key)]
+        if wanted.tcp is not TcpDefence.NO and returns_through_director(virtual):
+            strays.update(tcp)
+        if wanted.tcp is TcpDefence.VIP:
+            closed.update(key.address for key in tcp)
+        if wanted.udp:
+            udp.update(key.address for key in tcp)
+        if wanted.fragments:
+            fragments.update(key.address for key in addressed)
+    return Defences.of(every, strays=strays, closed=closed, udp=udp, fragments=fragments)
+
+
+def _one_way(spec: DirectorSpec, every: list[ServiceKey]) -> OneWay:
+    found = {
+        key
+        for virtual in spec.virtual_servers
+        if all(server.forward in {Forward.DR, Forward.TUN} for server in virtual.servers)
+        for key in virtual.keys
+    }
+    return OneWay.of(found, [key for key in every if key not in found])
+
+
+def _hold(spec: DirectorSpec, pools: Iterable[Pool]) -> Hold:
+    """Return which packets are held after a take-over, if the peer sends its connections.
+
+    If replies do not pass the director, conntrack has fewer connections than IPVS. So the addresses
+    of such services are left out. With a firewall mark the addresses are unknown, so all are left
+    out.
+    """
+    if spec.state_sync is None or not spec.state_sync.hold:
+        return Hold()
+    included: set[Address] = set()
+    excluded: set[Address] = set()
+    for virtual in spec.virtual_servers:
+        if returns_through_director(virtual):
+            included.update(key.address for key in virtual.keys if is_tcp(key))
+        elif any(key.fwmark for key in virtual.keys):
+            excluded |= {key.address for other in spec.virtual_servers for key in other.keys}
+        else:
+            excluded.update(key.address for key in virtual.keys)
+    lips = (address for pool in pools for address in (*pool.v4, *pool.v6))
+    return Hold(frozenset(included - excluded), frozenset(lips))
+
+
+def returns_through_director(virtual: VirtualServerSpec) -> bool:
+    """Return whether all replies of *virtual* pass through the director (NAT, FULLNAT).
+
+    Otherwise conntrack sees only half of each connection, and all segments look stray.
+    """
+    return all(server.forward in {Forward.NAT, Forward.FULLNAT} for server in virtual.servers)
+
+
+def counts_by_conntrack(virtual: VirtualServerSpec) -> bool:
+    """Return whether ``client_connections`` of *virtual* needs its connections in conntrack."""
+    limited = virtual.access is not None and virtual.access.connections > 0
+    return limited and returns_through_director(virtual)
+
+
+def needs_conntrack(virtual: VirtualServerSpec) -> bool:
+    """Return whether IPVS must keep the connections of *virtual* in conntrack (stock kernels)."""
+    defended = virtual.defence.tcp is not TcpDefence.NO and returns_through_director(virtual)
+    translated = virtual.syn_proxy is not None or uses_fullnat(virtual) or virtual.sends_headers
+    return translated or defended or virtual.fast_path or counts_by_conntrack(virtual)

@@ -1,0 +1,285 @@
+"""Keeps the sysctls of the director: those needed by its services, and `ipvs_sysctls`."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+from typing import Final, final
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from lvskeeper.daemon.director.base.desired_ruleset import needs_conntrack, returns_through_director
+from lvskeeper.daemon.director.base.ping_range import PING_RANGE, allow_ping, pings
+from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.errors import OperatorError
+from lvskeeper.ipvs.dialect import Dialect, Traits
+from lvskeeper.ipvs.types import Family, Forward
+from lvskeeper.kernel.network.rtnetlink import RouteClient, index_of
+from lvskeeper.kernel.system.sysctls import (
+    ASYMMETRIC,
+    CHECKSUMS,
+    CONNTRACK_MINIMUM,
+    POLICIES,
+    RESETS,
+    ROOT,
+    SYNCED,
+    VISIBLE,
+    Finding,
+    Requirement,
+    State,
+    ensure,
+    recommended_for_fullnat,
+    required_for_fullnat,
+    required_for_missed_packets,
+    required_for_replies,
+    strict_filter,
+)
+from lvskeeper.observe.events import catalogue as events
+from lvskeeper.observe.events import fullnat as fullnat_events
+from lvskeeper.observe.events.event import Event
+from lvskeeper.observe.events.sysctls import sysctl_event
+from lvskeeper.observe.logs.render import Emit
+from lvskeeper.units import Address
+
+BELOW: Final = "net/ipv4/vs"
+"""Folder of the names in `ipvs_sysctls`."""
+
+MAX_WAYS: Final = 64
+"""Real servers per LIP device whose route is checked; others probably use the same routes."""
+
+TCP_TIMEOUT: Final = 900
+"""Seconds for which IPVS keeps an idle connection, unless `lvs_timeouts` changes that."""
+
+ASKED_FOR: Final = "it differs from `ipvs_sysctls`"
+
+
+@final
+class _Needs(Struct, frozen=True):
+    """The requirements of a configuration, without its `ipvs_sysctls`."""
+
+    families: frozenset[Family] = frozenset()
+    """Families of the services that need conntrack."""
+    cookies: bool = False
+    """Whether any of them has `syn_proxy`."""
+    forwards: frozenset[Family] = frozenset()
+    """Families of the other services with NAT, whose replies pass this machine."""
+    servers: Mapping[str, tuple[Address, ...]] = field(default_factory=dict)
+    """By LIP device on which reverse-path filtering matters: some of its real servers."""
+    pings: bool = False
+    shares: bool = False
+    """Whether other nodes forward packets of the same connections."""
+    syncs: bool = False
+    """Whether IPVS sends connections to the peer for ``state_sync``."""
+    resets: bool = False
+    """Whether clients of failed servers are reset."""
+    checksums: bool = False
+    """Whether the kernel must compute checksums itself (FULLNAT kernels)."""
+    fast_path: tuple[Requirement, ...] = ()
+
+
+@final
+class ManagedSysctls:
+    """Sets and checks sysctls; reports each finding once until it changes."""
+
+    def __init__(self, emit: Emit, root: Path = ROOT) -> None:
+        self._emit = emit
+        self._root: Final = root
+        self._problems = ReportedProblems()
+        self._advice = ReportedProblems()
+        """Values that work, but have a disadvantage."""
+        self._spec: DirectorSpec | None = None
+        self._needs = _Needs()
+        self.firewalled = False
+        """Whether a firewall on this machine drops replies unless conntrack knows them."""
+
+    @property
+    def refusals(self) -> Iterator[object]:
+        """The events of all required and configured sysctls that have another value."""
+        return self._problems.current
+
+    def apply(
+        self, spec: DirectorSpec, traits: Traits, connections: int = CONNTRACK_MINIMUM
+    ) -> bool:
+        """Set the sysctls that *spec* requires, as far as it allows that.
+
+        *connections* is the capacity of the pools. Returns whether one of `ipvs_sysctls` was set,
+        because that may change the kernel's defaults. Raises nothing. Costs some 20 microseconds
+        per sysctl, and as much per route.
+        """
+        self._problems, self._advice = ReportedProblems(), ReportedProblems()
+        return self._keep(spec, traits, connections, may_write=True)
+
+    def check(
+        self, spec: DirectorSpec, traits: Traits, connections: int = CONNTRACK_MINIMUM
+    ) -> None:
+        """Repair changed sysctls if `lvs_manage_sysctls` allows it, and report the others."""
+        self._keep(spec, traits, connections, may_write=spec.manage_sysctls)
+
+    def _keep(
+        self, spec: DirectorSpec, traits: Traits, connections: int, *, may_write: bool
+    ) -> bool:
+        if spec is not self._spec:
+            # This takes tens of milliseconds for thousands of virtual servers.
+            self._spec, self._needs = spec, _needs_of(spec, traits)
+        needed = required_for_fullnat(self._needs.families, cookies=self._needs.cookies)
+        needed += required_for_replies(self._needs.forwards)
+        needed += (ASYMMETRIC,) if self._needs.shares else ()
+        needed += (RESETS,) if self._needs.resets else ()
+        needed += SYNCED if self._needs.syncs else ()
+        needed += (CHECKSUMS,) if self._needs.checksums else ()
+        names = {item.name for item in needed}
+        needed += tuple(item for item in self._needs.fast_path if item.name not in names)
+        self._report_all(self._ensure(needed, set_allowed=spec.manage_sysctls))
+        if self._needs.families:
+            advice = self._ensure(recommended_for_fullnat(connections), set_allowed=False)
+            self._report_all(advice, self._advice)
+            self._check_routes(self._needs.servers)
+        if self._needs.pings:
+            ping = allow_ping(set_allowed=spec.manage_sysctls, root=self._root)
+            self._report_once(PING_RANGE, ping.state, ping.event)
+        # Sysctls that a service requires have priority over `ipvs_sysctls`.
+        taken = {item.name for item in needed}
+        asked = [item for item in _asked(spec) if item.name not in taken]
+        if self.firewalled and VISIBLE.name not in {*taken, *(item.name for item in asked)}:
+            self._report_all(self._ensure((VISIBLE,), set_allowed=spec.manage_sysctls))
+        found = self._ensure(asked, set_allowed=may_write)
+        for finding in found:
+            missing = finding.state is State.MISSING
+            unknown = fullnat_events.SysctlUnknown(finding.requirement.dotted)
+            self._report(finding, unknown if missing else sysctl_event(finding))
+        if spec.virtual_servers:
+            taken |= {item.name for item in asked}
+            self._report_policies(item for item in POLICIES if item.name not in taken)
+        return any(finding.state is State.SET for finding in found)
+
+    def _ensure(self, wanted: Iterable[Requirement], *, set_allowed: bool) -> list[Finding]:
+        return ensure(wanted, set_allowed=set_allowed, root=self._root)
+
+    def _report_all(
+        self, findings: Iterable[Finding], problems: ReportedProblems | None = None
+    ) -> None:
+        for finding in findings:
+            self._report(finding, sysctl_event(finding), problems)
+
+    def _report(
+        self, finding: Finding, event: Event | None, problems: ReportedProblems | None = None
+    ) -> None:
+        if finding.ok and event is not None:
+            # Report each repair, because another program may keep changing the sysctl.
+            self._emit(event)
+        wrong = None if finding.ok else event
+        self._report_once(finding.requirement.name, finding.state, wrong, problems)
+
+    def _report_policies(self, policies: Iterable[Requirement]) -> None:
+        for finding in self._ensure(policies, set_allowed=False):
+            event = None
+            if finding.state is State.WRONG:
+                name, consequence = finding.requirement.dotted, finding.requirement.consequence
+                event = fullnat_events.SysctlPolicy(name, finding.found, consequence)
+            self._report_once(finding.requirement.name, finding.found, event, self._advice)
+
+    def _check_routes(self, servers: Mapping[str, tuple[Address, ...]]) -> None:
+        """Report LIP devices that drop replies because the real servers have another route."""
+        strict = [device for device in servers if strict_filter(device, self._root)]
+        try:
+            asymmetric = set(_asymmetric(strict, servers)) if strict else set()
+        except OperatorError:
+            return  # the next check tries again
+        for device in servers:
+            name = f"net.ipv4.conf.{device}.rp_filter"
+            event = None
+            if device in asymmetric:
+                reason = (
+                    "replies to its LIPs are dropped: real servers are behind another interface"
+                )
+                event = events.SysctlWrong(name, "1", "0 or 2", reason)
+            self._report_once(name, State.WRONG, event)
+
+    def _report_once(
+        self,
+        name: str,
+        found: State | str,
+        event: Event | None,
+        problems: ReportedProblems | None = None,
+    ) -> None:
+        """Report *event* unless the sysctl *name* had the same finding the last time."""
+        for new in (problems or self._problems).update(
+            name, {} if event is None else {found: event}
+        ):
+            self._emit(new)
+
+
+def _asked(spec: DirectorSpec) -> Iterator[Requirement]:
+    return (Requirement(f"{BELOW}/{name}", value, ASKED_FOR) for name, value in spec.sysctls)
+
+
+def _needs_of(spec: DirectorSpec, traits: Traits) -> _Needs:
+    if traits.native_fullnat:
+        ipv6 = any(
+            key.family is Family.INET6
+            for virtual in spec.virtual_servers
+            if returns_through_director(virtual)
+            for key in virtual.keys
+        )
+        return _Needs(pings=pings(spec), checksums=ipv6 and traits.dialect is Dialect.FORK_V3)
+    translated = list(filter(needs_conntrack, spec.virtual_servers))
+    families = {key.family for virtual in translated for key in virtual.keys}
+    cookies = any(virtual.syn_proxy for virtual in translated)
+    forwards = {
+        key.family
+        for virtual in spec.virtual_servers
+        if any(server.forward is Forward.NAT for server in virtual.servers)
+        for key in virtual.keys
+    }
+    shares = spec.state_sync is not None and any(one.announce for one in spec.virtual_servers)
+    servers = servers_behind(spec) if families else {}
+    syncs = spec.sync is not None and spec.sync.implied
+    resets = any(
+        server.reset_after is not None and server.forward in {Forward.NAT, Forward.FULLNAT}
+        for virtual in spec.virtual_servers
+        for server in virtual.real_servers
+    )
+    return _Needs(
+        frozenset(families), cookies, frozenset(forwards - families), servers, pings(spec), shares,
+        syncs, resets, fast_path=required_by_fast_path(spec),
+    )  # fmt: skip
+
+
+def required_by_fast_path(spec: DirectorSpec) -> tuple[Requirement, ...]:
+    """Return the sysctls without which the fast path of *spec* would change more than speed."""
+    if not any(virtual.fast_path for virtual in spec.virtual_servers):
+        return ()
+    needed = required_for_missed_packets(max(spec.timeouts.tcp, TCP_TIMEOUT))
+    if spec.sync is None:
+        return needed
+    # The sync daemon usually waits for a number of packets, which IPVS may never see.
+    late = "`fast_path` stays off, because connections would reach the peer late"
+    asked = {item.name for item in _asked(spec)}
+    return (*needed, *(replace(one, consequence=late) for one in SYNCED if one.name not in asked))
+
+
+def servers_behind(spec: DirectorSpec) -> dict[str, tuple[Address, ...]]:
+    """Return by LIP device some of the IPv4 real servers that reply to its LIPs."""
+    by_pool: dict[str, dict[Address, None]] = {}
+    for virtual in filter(needs_conntrack, spec.virtual_servers):
+        behind = by_pool.setdefault(virtual.pool, {})
+        for server in virtual.real_servers if len(behind) < MAX_WAYS else ():
+            if Family.of(server.address) is Family.INET:
+                behind[server.address] = None
+    by_device: dict[str, dict[Address, None]] = {}
+    for pool in spec.pools:
+        for item in pool.addresses if pool.name in by_pool else ():
+            # For a LIP on lo, replies may arrive on any interface.
+            if item.device not in {"", "lo"} and Family.of(item.address) is Family.INET:
+                by_device.setdefault(item.device, {}).update(by_pool[pool.name])
+    return {device: tuple(found)[:MAX_WAYS] for device, found in by_device.items()}
+
+
+def _asymmetric(
+    devices: Iterable[str], servers: Mapping[str, tuple[Address, ...]]
+) -> Iterator[str]:
+    with RouteClient() as client:
+        for device in devices:
+            interfaces = {client.way_out(address) for address in servers[device]}
+            if interfaces - {0, index_of(device), index_of("lo")}:
+                yield device

@@ -1,0 +1,556 @@
+"""Runs the checks of all virtual servers: starts due probes, and reports the effects of results.
+
+Checks with the same request and timing share one target, even across virtual servers. It is probed
+once, and each check gets the result. The work per turn of the event loop is limited: the number of
+starts per tick, and a reload works in slices.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Set as AbstractSet
+from contextlib import asynccontextmanager
+from itertools import chain, islice
+from math import inf
+from time import monotonic
+from typing import TYPE_CHECKING, Final, TypeAlias, final
+
+import msgspec
+
+from lvskeeper.daemon.director.checks.agent_check import AgentProber
+from lvskeeper.daemon.director.checks.bfd_check import BfdProber
+from lvskeeper.daemon.director.checks.certificate_expiry import CertificateExpiry
+from lvskeeper.daemon.director.checks.incomplete_pages import IncompletePages
+from lvskeeper.daemon.director.checks.script_check import ScriptProber
+from lvskeeper.daemon.ipc.bfd import SessionChanged
+from lvskeeper.daemon.runtime.open_files import allow_open_files
+from lvskeeper.daemon.runtime.time_slice import TimeSlice
+from lvskeeper.health.checker import SILENT_INTERVALS, Checker
+from lvskeeper.health.pool import Pool, PoolEffect
+from lvskeeper.health.schedule import TICKS, Wheel, first_delay, start_span
+from lvskeeper.health.spec import CheckKind, CheckSpec, ClientsWay, Phase, ProbeResult, TcpOffer
+from lvskeeper.health.tally import ProbeTally
+from lvskeeper.ipvs.types import DestKey
+from lvskeeper.observe.events.health import ClientRefused
+from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.status.probe_records import DirectorFlight, ProbeRecord
+from lvskeeper.probes.closing import MAX_CLOSING
+from lvskeeper.probes.runner import MAX_PROBES, ProbeRunner
+from lvskeeper.units import Address, format_address
+
+if TYPE_CHECKING:
+    from lvskeeper.daemon.director.checks.file_check import FileProber
+
+START_RATE: Final = 6400
+"""Most probes per second; after a stall of the machine, all are due at once."""
+MAX_STARTS: Final = 256
+"""Most probes that start in one turn of the event loop, however late it runs."""
+PIECE: Final = 16
+"""Probes that start between two readings of the clock."""
+TURN: Final = 0.004
+"""Seconds after which a turn starts no more probes."""
+LOOK_INTERVAL: Final = 0.1
+"""Seconds between two searches for checks without results."""
+OTHER_FILES: Final = 256 + MAX_CLOSING
+"""Open files that the director needs apart from its running probes."""
+MAX_LOOKS: Final = 250
+"""Checks per search, in turn."""
+STEPS: Final = 64
+"""Checks that a reload handles between two readings of the clock."""
+CONNECTING: Final = frozenset({CheckKind.TCP, CheckKind.HTTP, CheckKind.SSL, CheckKind.SMTP})
+"""Kinds of checks that notice whether a server refuses connections."""
+REFUSAL_PAUSE: Final = 1.0
+"""Seconds between two checks of a server because of refused clients."""
+MAX_NOTED: Final = 4000
+"""Probes that the flight recorder remembers, and as many failed ones."""
+GOOD: Final = (Phase.DONE, Phase.SILENT)
+"""Ends of a probe that found no failure, of the server or of the director."""
+
+ProbeNote: TypeAlias = tuple[float, CheckSpec, ProbeResult]
+OnOffer: TypeAlias = Callable[[str, DestKey, TcpOffer], None]
+OnEffects: TypeAlias = Callable[[str, list[PoolEffect[DestKey]]], None]
+
+
+@final
+class Member(msgspec.Struct, eq=False, gc=False):
+    """One of the checks that share a target."""
+
+    name: str
+    """Name of the virtual server."""
+    key: DestKey
+    """The real server."""
+    pool: Pool[DestKey]
+    checker: Checker
+    age: int
+    """Number of the reload that *pool* belongs to."""
+
+
+@final
+class Target(msgspec.Struct, eq=False):
+    """One target, which is probed once for all its checks."""
+
+    spec: CheckSpec
+    members: list[Member]
+    age: int
+    """Number of the last reload that contains it."""
+    probe: "Probe | None" = None
+    """The running probe."""
+
+
+@final
+class Probe(msgspec.Struct, eq=False):
+    """One probe, and the checks that get its result."""
+
+    target: Target
+    members: list[Member]
+    age: int
+    """Number of the last reload that contained its target when it started."""
+
+
+@final
+class HealthLoop:
+    """The timer and the probes of a director. The pools make the decisions."""
+
+    def __init__(self, on_effects: OnEffects, on_offer: OnOffer, emit: Emit) -> None:
+        self._on_effects = on_effects
+        self._on_offer = on_offer
+        self._pools: Mapping[str, Pool[DestKey]] = {}
+        self._targets: dict[CheckSpec, Target] = {}
+        self._age = 0
+        self._complete = True
+        """Whether the targets have all checks of the pools; False during a reload."""
+        self._wheel: Wheel[Target] = Wheel()
+        self._scripts = ScriptProber()
+        self._emit = emit
+        self._files: FileProber | None = None
+        self._sessions = BfdProber()
+        self._agents = AgentProber()
+        self._expiry = CertificateExpiry(emit)
+        self._incomplete = IncompletePages(emit)
+        self._runner: ProbeRunner[Probe] = ProbeRunner(
+            self._on_result,
+            limit=room_for_probes(),
+            others={
+                CheckKind.MISC: self._scripts.probe,
+                CheckKind.FILE: self._probe_file,
+                CheckKind.BFD: self._sessions.probe,
+                CheckKind.AGENT: self._agents.probe,
+            },
+        )
+        self._paused: frozenset[str] = frozenset()
+        """Virtual servers whose checks are paused."""
+        self._by_address: dict[Address, list[Target]] = {}
+        """The targets of checks that connect; filled when first needed after a reload."""
+        self._hurried: dict[Address, float] = {}
+        """When the checks of a server were last due because it had refused clients."""
+        self._again: set[Target] = set()
+        """Targets whose file has changed while their probe was running."""
+        self._held: list[tuple[Probe, ProbeResult]] | None = None
+        """Results that wait for the end of :meth:`hold`; ``None`` if they need not wait."""
+        self._latest: deque[ProbeNote] = deque(maxlen=MAX_NOTED)
+        self._bad: deque[ProbeNote] = deque(maxlen=MAX_NOTED)
+        self.tally = ProbeTally()
+        """Counters of all probes, by kind."""
+        self._loop = asyncio.get_running_loop()
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_at = inf
+        self._last_tick = 0.0
+        self._unlooked: Iterator[Member] = iter(())
+        self._looking = self._loop.call_later(LOOK_INTERVAL, self._look)
+
+    @asynccontextmanager
+    async def hold(self) -> AsyncIterator[None]:
+        """Let results wait while new pools take over from the old ones."""
+        self._held = []
+        try:
+            yield
+        finally:
+            held, self._held = self._held, None
+            time_slice = TimeSlice()
+            for probe, result in held:
+                self._on_result(probe, result)
+                await time_slice.yield_if_used()
+
+    async def replace(
+        self, pools: Mapping[str, Pool[DestKey]], at_once: Callable[[], None] = lambda: None
+    ) -> None:
+        """Continue with *pools*; probes of checks that no longer exist are cancelled.
+
+        Results reach *pools* at once. Then *at_once* is called, which may :meth:`rest` checks. The
+        remaining work is done in slices.
+        """
+        before, self._pools = self._pools, pools
+        self._runner.forget_files()
+        self._age += 1
+        at_once()
+        # A usual reload changes few of many pools. After a cancelled one, nothing is certain.
+        same = {name for name, pool in pools.items() if self._complete and before.get(name) is pool}
+        self._complete = False
+        changed = await self._part(same)
+        await _spread(await self._gather(before, same, changed))
+        time_slice = TimeSlice()
+        for number, target in enumerate(changed):
+            if target.members:
+                self._arrange(target)
+            else:
+                del self._targets[target.spec]
+                self._wheel.remove(target)
+                self._again.discard(target)
+            if number % STEPS == 0:
+                await time_slice.yield_if_used()
+        self._complete = True
+        self._abandon_probes()
+        self._expiry.follow(pools)
+        self._incomplete.follow(pools)
+        self._by_address, self._hurried = {}, {}
+        self._agents.follow({spec.target for spec in self._targets if spec.agent is not None})
+        self._arm()
+
+    async def _part(self, same: AbstractSet[str]) -> dict[Target, None]:
+        """Remove the checks of all but the *same* virtual servers; return the changed targets."""
+        changed: dict[Target, None] = {}
+        time_slice = TimeSlice()
+        for number, target in enumerate(list(self._targets.values())):
+            members = [member for member in target.members if member.name in same]
+            if len(members) < len(target.members):
+                target.members = members
+                changed[target] = None
+            target.age = self._age
+            if number % STEPS == 0:
+                await time_slice.yield_if_used()
+        return changed
+
+    async def _gather(
+        self,
+        before: Mapping[str, Pool[DestKey]],
+        same: AbstractSet[str],
+        changed: dict[Target, None],
+    ) -> list[Checker]:
+        """Add the checks of all but the *same* virtual servers to their targets.
+
+        The targets are added to *changed*. Returns the checks that are new since *before*.
+        """
+        fresh: list[Checker] = []
+        files: list[CheckSpec] = []
+        time_slice = TimeSlice()
+        for name, pool in self._pools.items():
+            old = before.get(name)
+            for number, (key, checker) in enumerate(pool.checkers):
+                if number % STEPS == 0:
+                    await time_slice.yield_if_used()
+                if checker.spec.file is not None:
+                    files.append(checker.spec)
+                if name in same:
+                    continue
+                changed[self._join(Member(name, key, pool, checker, self._age))] = None
+                # Several reloads in a row must not postpone the first probe again and again.
+                if checker.fresh and (old is None or not old.has(key, checker)):
+                    fresh.append(checker)
+        self._follow_files(files)
+        return fresh
+
+    def _abandon_probes(self) -> None:
+        """Cancel the probes that no check waits for."""
+        for probe in self._runner.started():
+            if not any(
+                (member.age == self._age or self._renew(member)) and member.checker.in_flight
+                for member in probe.members
+            ):
+                probe.target.probe = None
+                self._runner.cancel(probe)
+
+    def read_offers(self, *, wanted: bool) -> None:
+        """Choose whether the TCP options of real servers are reported; at first they are."""
+        self._runner.read_offers(wanted=wanted)
+
+    def use_marks(self, marks: Mapping[ClientsWay, int]) -> None:
+        """Use *marks* for checks that reach real servers at the virtual address."""
+        self._runner.use_marks(marks)
+
+    def rest(self, names: frozenset[str]) -> None:
+        """Pause the checks of the virtual servers *names*, and resume the others.
+
+        The state of their servers stays. Running probes continue.
+        """
+        ended, begun = self._paused - names, names - self._paused
+        self._paused = names
+        now = monotonic()
+        for name in begun & self._pools.keys():
+            for _, checker in self._pools[name].checkers:
+                if (target := self._targets.get(checker.spec.asked)) is not None:
+                    self._arrange(target)
+        resumed = [self._pools[name] for name in ended & self._pools.keys()]
+        count = sum(1 for pool in resumed for _ in pool.checkers)
+        for pool in resumed:
+            for key, checker in pool.checkers:
+                # Probe soon, because the results are old, but not all at the same time.
+                spec, place = checker.spec, checker.place
+                first = first_delay(spec, place, serving=pool.servers[key].up)
+                spread = place * start_span(count, spec.delay_loop)
+                checker.on_rest_over(now, now + max(first, spread))
+                if (target := self._targets.get(spec.asked)) is not None:
+                    self._arrange(target)
+        self._arm()
+
+    async def close(self) -> None:
+        """Stop probing."""
+        if self._timer is not None:
+            self._timer.cancel()
+        self._looking.cancel()
+        if self._files is not None:
+            self._files.close()  # first, because its reports start probes
+        await self._runner.close()
+        await self._scripts.close()
+
+    def _join(self, member: Member) -> Target:
+        """Add *member* to the checks of its target, and return the target."""
+        key = member.checker.spec.asked
+        target = self._targets.get(key)
+        if target is None:
+            target = self._targets[key] = Target(key, [member], self._age)
+        else:
+            target.members.append(member)
+        return target
+
+    def _renew(self, member: Member) -> bool:
+        """Update *member*, which is from before a reload; return whether its check still exists."""
+        pool = self._pools.get(member.name)
+        if pool is None or not pool.has(member.key, member.checker):
+            return False
+        member.pool, member.age = pool, self._age
+        return True
+
+    def _arrange(self, target: Target) -> float:
+        """Schedule *target* for the time when the first of its checks is due; return that time."""
+        due = inf
+        for member in target.members:
+            if (
+                (member.age == self._age or self._renew(member))
+                and member.checker.due < due
+                and member.name not in self._paused
+            ):
+                due = member.checker.due
+        if due != inf:
+            self._wheel.add(target, due)
+        else:
+            self._wheel.remove(target)
+        return due
+
+    def _arm(self) -> None:
+        due = self._wheel.next_due()
+        if due > self._last_tick:
+            due = max(due, self._last_tick + 1 / TICKS)
+        # Otherwise the loop is behind, and a sleep would waste time. Other tasks run in between
+        # anyway.
+        if due >= self._timer_at:
+            return
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer_at = due
+        self._timer = self._loop.call_at(due, self._on_timer)
+
+    def _on_timer(self) -> None:
+        now = monotonic()
+        # A loop timer may fire a clock tick early: its probes count as due in any case.
+        most = min(max(1, int((now - self._last_tick) * START_RATE)), MAX_STARTS)
+        due = max(now, self._timer_at)
+        while most > 0 and (targets := self._wheel.pop_due(due, min(most, PIECE))):
+            for target in targets:
+                self._start(target, now)
+            most -= len(targets)
+            if monotonic() - now > TURN:
+                break
+        self._timer, self._timer_at = None, inf
+        self._last_tick = now
+        self._arm()
+
+    def _start(self, target: Target, now: float) -> None:
+        started = []
+        for member in target.members:
+            if member.age != self._age and not self._renew(member):
+                continue
+            checker = member.checker
+            if not checker.in_flight and member.name not in self._paused:
+                checker.on_start(now)
+                started.append(member)
+        if target.probe is not None:
+            target.probe.members += started  # checks that become due meanwhile get its result, too
+        elif started:
+            # Not self._age: a reload in progress may still move its checks to another target.
+            probe = target.probe = Probe(target, started, target.age)
+            self._runner.start(probe, target.spec)
+
+    async def flight(self) -> DirectorFlight:
+        """Return the remembered probes, without blocking the event loop."""
+        return DirectorFlight(await _records(self._latest), await _records(self._bad))
+
+    def _on_result(self, probe: Probe, result: ProbeResult) -> None:
+        if self._held is not None:
+            self._held.append((probe, result))
+            return
+        now = monotonic()
+        target = probe.target
+        target.probe = None
+        self.tally.note(target.spec.kind, result)
+        note = (now, target.spec, result)
+        self._latest.append(note)
+        if result.phase not in GOOD:
+            self._bad.append(note)
+        reported = self._tell_members(probe, result, now)
+        if probe.age == self._age or self._targets.get(target.spec) is target:
+            due = self._arrange(target)
+            if target in self._again:
+                self._again.discard(target)
+                self._wheel.add(target, now)
+                due = now
+            if due < self._timer_at:
+                self._arm()
+        for name, effects in reported:
+            self._on_effects(name, effects)
+
+    def _tell_members(
+        self, probe: Probe, result: ProbeResult, now: float
+    ) -> list[tuple[str, list[PoolEffect[DestKey]]]]:
+        """Give *result* to all checks of *probe*; return the effects by virtual server."""
+        reported = []
+        for member in probe.members:
+            if member.age != self._age and not self._renew(member):
+                continue
+            checker = member.checker
+            if not checker.in_flight:
+                continue
+            if not checker.confirm(result, now) and (
+                effects := member.pool.on_result(member.key, member.checker, result, now)
+            ):
+                reported.append((member.name, effects))
+            if result.offer is not None or result.expires is not None or result.remark:
+                self._note(member, result)
+            if probe.age != self._age:
+                moved = self._targets.get(member.checker.spec.asked)
+                if moved is not None and moved is not probe.target:
+                    self._arrange(moved)  # a reload has changed the check's timing
+                    self._arm()
+        return reported
+
+    def _note(self, member: Member, result: ProbeResult) -> None:
+        """Pass on the results of a probe that do not concern the server's health."""
+        key = member.key
+        # A check may connect to another host than the real server.
+        if result.offer is not None and member.checker.spec.address == key.address:
+            self._on_offer(member.name, key, result.offer)
+        if result.expires is not None:
+            self._expiry.note(member.name, key, member.checker, result.expires)
+        if result.remark:
+            self._incomplete.note(member.name, key, member.checker, result.remark)
+
+    def _follow_files(self, specs: list[CheckSpec]) -> None:
+        """Watch the files of *specs*, and no others."""
+        if specs and self._files is None:
+            from lvskeeper.daemon.director.checks.file_check import FileProber
+
+            self._files = FileProber(self._on_file, self._emit)
+        if self._files is not None:
+            self._files.follow(specs)
+
+    async def _probe_file(self, spec: CheckSpec) -> ProbeResult:
+        assert self._files is not None
+        return await self._files.probe(spec)
+
+    def _on_file(self, path: str) -> None:
+        """Make the targets of a file due, because its number has changed."""
+        self._make_due(lambda spec: spec.file is not None and spec.file.path == path)
+
+    def on_session(self, change: SessionChanged) -> None:
+        """Make the targets of a BFD session due, because its status has changed."""
+        if self._sessions.note(change):
+            self._make_due(lambda spec: spec.session == change.name)
+
+    def on_refusal(self, address: Address) -> None:
+        """Make the checks of the server *address* due, because it has refused clients."""
+        if not self._by_address:
+            for target in self._targets.values():
+                if target.spec.kind in CONNECTING:
+                    self._by_address.setdefault(target.spec.address, []).append(target)
+        now = monotonic()
+        recent = now - self._hurried.get(address, -inf) < REFUSAL_PAUSE
+        if recent or address not in self._by_address:
+            return
+        self._hurried[address] = now
+        self.tally.hurried += 1
+        self._emit(ClientRefused(format_address(address)))
+        for target in self._by_address.get(address, ()):
+            for member in target.members:
+                if member.checker.up:
+                    member.checker.hurry(now)
+            if target in self._wheel:
+                self._wheel.add(target, now)
+        self._arm()
+
+    def check_now(self, addresses: AbstractSet[Address]) -> None:
+        """Make the checks that ask one of *addresses* due."""
+        self._make_due(lambda spec: spec.address in addresses)
+
+    def _make_due(self, concerns: Callable[[CheckSpec], bool]) -> None:
+        now = monotonic()
+        for target in self._targets.values():
+            if not concerns(target.spec):
+                continue
+            if target in self._wheel:
+                self._wheel.add(target, now)
+            else:
+                self._again.add(target)  # it is running, and may have read the old state
+        self._arm()
+
+    def _look(self) -> None:
+        """Report checks that have had no result for long; a limited number per call."""
+        now = monotonic()
+        looked = list(islice(self._unlooked, MAX_LOOKS))
+        if not looked:
+            targets = list(self._targets.values())
+            self._unlooked = chain.from_iterable(target.members for target in targets)
+        for member in looked:
+            if member.age != self._age and not self._renew(member):
+                continue
+            if now - member.checker.updated <= SILENT_INTERVALS * member.checker.spec.delay_loop:
+                continue  # nearly every check has had a result lately
+            if member.name in self._paused:
+                continue
+            if effects := member.pool.on_silence(member.key, member.checker, now):
+                self._on_effects(member.name, effects)
+        self._looking = self._loop.call_later(LOOK_INTERVAL, self._look)
+
+
+def room_for_probes() -> int:
+    """Return how many probes may run at a time; raise the limit of open files if needed."""
+    return max(1, allow_open_files(MAX_PROBES + OTHER_FILES) - OTHER_FILES)
+
+
+async def _spread(fresh: Sequence[Checker]) -> None:
+    """Spread the first probes of checks that start together."""
+    now = monotonic()
+    time_slice = TimeSlice()
+    for number, checker in enumerate(fresh):
+        if checker.fresh:  # otherwise it was due in the meantime
+            loop = checker.spec.delay_loop
+            span = start_span(len(fresh), loop)
+            checker.defer(now + checker.place * span, whole=span == loop)
+        if number % STEPS == 0:
+            await time_slice.yield_if_used()
+
+
+async def _records(notes: Iterable[ProbeNote]) -> tuple[ProbeRecord, ...]:
+    time_slice = TimeSlice()
+    made = []
+    for at, spec, result in list(notes):
+        made.append(
+            ProbeRecord(
+                at,
+                str(spec),
+                result.phase in GOOD,
+                result.phase.value,
+                result.detail,
+                result.elapsed,
+            )
+        )
+        await time_slice.yield_if_used()
+    return tuple(made)

@@ -1,0 +1,103 @@
+"""Counts the traffic of ``fast_path`` by real server and service, across reloads and restarts."""
+
+import asyncio
+import time
+from collections import defaultdict
+from collections.abc import Iterable
+from itertools import islice
+from pathlib import Path
+from typing import final
+
+from lvskeeper.daemon.runtime.fast_traffic_file import read_tallies, save_tallies
+from lvskeeper.daemon.runtime.time_slice import TimeSlice
+from lvskeeper.errors import OperatorError
+from lvskeeper.ipvs.fast_traffic import Counts, Server, Subject, Tally
+from lvskeeper.ipvs.types import ServiceKey
+from lvskeeper.kernel.bpf.fast_path import MOST_SERVERS, FastPathPrograms
+from lvskeeper.kernel.ipvs.client import IpvsClient
+
+
+@final
+class FastCounters:
+    """Gives each real server a place in the programs' counters, and keeps ``fast_path.json``."""
+
+    def __init__(self, run_dir: Path) -> None:
+        self._run_dir = run_dir
+        self._tallies = self._saved = read_tallies(run_dir)
+        self._places: dict[Server, int] = {}
+        self._read: dict[int, Counts] = {}
+        """The programs' counters at the last reading, by place."""
+        self._new: defaultdict[Subject, Counts] = defaultdict(Counts)
+        self._counted = time.monotonic()
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether no counter of IPVS lacks anything."""
+        return not (self._tallies or self._saved or self._new)
+
+    def place(self, servers: Iterable[Server], programs: FastPathPrograms) -> dict[Server, int]:
+        """Return the places of *servers*; known ones keep theirs, and the surplus gets none."""
+        wanted = list(islice(servers, MOST_SERVERS))
+        places = {one: self._places[one] for one in wanted if one in self._places}
+        taken = set(places.values())
+        free = (place for place in range(MOST_SERVERS) if place not in taken)
+        for one, place in zip((one for one in wanted if one not in places), free, strict=False):
+            places[one], self._read[place] = place, programs.counts(place)
+        self._places = places
+        return places
+
+    def collect(self, programs: FastPathPrograms) -> None:
+        """Read what *programs* have forwarded since the last time."""
+        for server, place in self._places.items():
+            counts = programs.counts(place)
+            if counts != self._read[place]:
+                new, self._read[place] = counts.minus(self._read[place]), counts
+                for subject in (server, (server[0], None)):
+                    self._new[subject] = self._new[subject].plus(new)
+
+    def release(self) -> None:
+        """Forget the places, because the programs are gone."""
+        self._places = {}
+
+    def keep(self, servers: Iterable[Server]) -> None:
+        """Forget all but *servers* and their services."""
+        kept = {subject for server in servers for subject in (server, (server[0], None))}
+        self._tallies = {key: one for key, one in self._tallies.items() if key in kept}
+        for key in self._new.keys() - kept:
+            del self._new[key]
+
+    async def publish(self, client: IpvsClient) -> None:
+        """Add what was collected, and save it. Raises :class:`OperatorError`."""
+        subjects = self._tallies.keys() | self._new.keys()
+        seen: dict[Subject, int] = {}
+        time_slice = TimeSlice()
+        for service in {service for service, _ in subjects}:
+            seen |= _packets_in_ipvs(service, client)
+            await time_slice.yield_if_used()
+        before, self._counted = self._counted, time.monotonic()
+        if not self.is_empty:
+            await asyncio.to_thread(self._add, subjects, seen, self._counted - before)
+
+    def _add(self, subjects: set[Subject], seen: dict[Subject, int], seconds: float) -> None:
+        self._tallies = {
+            key: self._tallies.get(key, Tally()).after(
+                self._new.pop(key, Counts()), seconds, seen.get(key)
+            )
+            for key in subjects
+        }
+        self.save()
+
+    def save(self) -> None:
+        """Write the tallies to the file, if they have changed. Raises :class:`OperatorError`."""
+        if self._tallies != self._saved:
+            save_tallies(self._run_dir, self._tallies)
+            self._saved = self._tallies
+
+
+def _packets_in_ipvs(service: ServiceKey, client: IpvsClient) -> dict[Subject, int]:
+    try:
+        stats = client.stats(service)
+    except OperatorError:
+        return {}  # the kernel refused the service, or it is being repaired
+    counters = {None: stats.counters} | {one.key: one.counters for one in stats.destinations}
+    return {(service, key): one.packets_in + one.packets_out for key, one in counters.items()}

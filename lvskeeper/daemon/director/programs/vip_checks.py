@@ -1,0 +1,118 @@
+"""Lets checks reach real servers with DR or TUN at the virtual address (``check_vip``).
+
+If a server fails there, but not at its own address, this finds out why.
+"""
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from pathlib import Path
+from typing import Final, final
+
+from lvskeeper.daemon.director.programs.attached_programs import AttachedPrograms
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.daemon.specs.needed_programs import need_of
+from lvskeeper.health.checker import Checker
+from lvskeeper.health.pool import Pool, PoolEffect, ProbeFailed, ServerDown
+from lvskeeper.health.spec import CheckSpec, ClientsWay
+from lvskeeper.health.vip_findings import comparisons, find_cause, is_about_vip
+from lvskeeper.ipvs.types import DestKey
+from lvskeeper.kernel.bpf.objects import VIP_CHECK
+from lvskeeper.kernel.bpf.vip_check import HOOK, VipCheckPrograms, give_marks
+from lvskeeper.observe.events import vips as events
+from lvskeeper.observe.logs.render import Emit
+from lvskeeper.probes.ask import ask
+
+MOST_QUESTIONS: Final = 32
+"""Servers that are examined at a time; after a common fault, the others wait."""
+
+
+@final
+class VipChecks:
+    """The programs for the configured checks, and the causes of their failures."""
+
+    def __init__(
+        self, emit: Emit, run_dir: Path, use_marks: Callable[[Mapping[ClientsWay, int]], None]
+    ) -> None:
+        """*use_marks* gets the firewall marks for the packets of checks."""
+        self._emit = emit
+        self._use_marks = use_marks
+        self._marks: dict[ClientsWay, int] = {}
+        self.programs: AttachedPrograms[VipCheckPrograms] = AttachedPrograms(
+            HOOK,
+            run_dir / VIP_CHECK.keyword,
+            partial(VipCheckPrograms, run_dir),
+            emit,
+            events.VipChecksUnavailable,
+            loopback=False,
+        )
+        self._failed: asyncio.Queue[tuple[str, DestKey, Checker]] = asyncio.Queue()
+        self.look: Final = self.programs.look
+        self.expect_change: Final = self.programs.expect_change
+        self.close: Final = self.programs.close
+        self.remove: Final = self.programs.remove
+        self.refusals: Final = self.programs.refusals
+
+    async def apply(self, spec: DirectorSpec) -> None:
+        """Prepare for the checks of *spec*, which have not started yet."""
+        if (need := need_of(VIP_CHECK, spec)) is None:
+            self._use_marks({})
+            await self.programs.remove()
+            return
+        ways = dict.fromkeys(
+            check.way
+            for virtual in spec.virtual_servers
+            for server in virtual.real_servers
+            for check in server.checks
+            if check.way is not None
+        )
+        marks = self._marks = give_marks(ways, self._marks)
+        self._use_marks(marks)
+        await self.programs.want(lambda programs: programs.fill(marks), need.servers)
+
+    def on_effects(
+        self, name: str, pool: Pool[DestKey], effects: Iterable[PoolEffect[DestKey]]
+    ) -> None:
+        """Have the cause found for each server of the virtual server *name* that went down."""
+        if self.programs.problem:
+            return
+        for effect in effects:
+            match effect:
+                case (
+                    ServerDown(key=key, check=check, result=result)
+                    | ProbeFailed(key=key, check=check, result=result)
+                ) if is_about_vip(check, result):
+                    for checker in pool.servers[key].checkers:
+                        if checker.spec == check and not checker.up:
+                            self._failed.put_nowait((name, key, checker))
+                case _:
+                    pass
+
+    async def explain_forever(self) -> None:
+        """Find the cause of each failure; the checks go on meanwhile."""
+        while True:
+            group = [await self._failed.get()]
+            while len(group) < MOST_QUESTIONS and not self._failed.empty():
+                group.append(self._failed.get_nowait())
+            with contextlib.suppress(OSError):  # the failure is reported, only its cause is not
+                await asyncio.gather(*(self._explain(*one) for one in group))
+
+    async def _explain(self, name: str, key: DestKey, checker: Checker) -> None:
+        spec, failure, started = checker.spec, checker.last, time.monotonic()
+        if failure is None or spec.way is None:
+            return
+        usual, ping = await ask(comparisons(spec), self._marks)
+        refused = self._refuses(spec, started - failure.elapsed)
+        found = find_cause(spec, failure, usual, ping, refused=refused)
+        if found is None or checker.up:
+            return
+        checker.cause = f"{found.text}: {found.command}"
+        self._emit(events.VipUnanswered(name, str(key), str(spec), found.text, found.command))
+
+    def _refuses(self, spec: CheckSpec, since: float) -> bool:
+        programs = self.programs.loaded
+        if programs is None or spec.way is None:
+            return False
+        return programs.refuses(spec.address, spec.way, since)

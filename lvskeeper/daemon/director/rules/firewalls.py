@@ -1,0 +1,138 @@
+"""Watches the firewalls of this machine, and reports the rules that stop services."""
+
+import asyncio
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final, final
+
+from lvskeeper.daemon.director.rules.service_paths import (
+    find_blocking,
+    needs_tracking,
+    read_ways,
+)
+from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.firewall.blocked import BlockingRule
+from lvskeeper.kernel.nft.client import Generation
+from lvskeeper.kernel.nft.firewalls import read_firewalls
+from lvskeeper.kernel.system.sysctls import CONNTRACK, read_number
+from lvskeeper.observe.events import fullnat as events
+from lvskeeper.observe.logs.render import Emit
+
+if TYPE_CHECKING:
+    from lvskeeper.firewall.listing import FirewallTable
+
+FIREWALL_INTERVAL: Final = 1.0
+"""Seconds between two looks at the generation of nftables."""
+
+MOST_STEPS: Final = 4
+"""After so many looks the rules are read although they still change.
+
+Firewalls load their rules in several steps, and between these they may drop everything.
+"""
+
+SHARE: Final = 0.05
+"""Largest share of time for reading the rules, which may have very many addresses."""
+
+CREDIT: Final = 600.0
+"""Seconds without a reading that count for this share. Only constant changes wait for their turn: a
+single new rule is read at once, even if that takes long."""
+
+
+@final
+class Firewalls:
+    """Examines the rules of other programs after each change, and for each configuration."""
+
+    def __init__(self, emit: Emit, track: Callable[[bool], None]) -> None:
+        """*track* learns whether plain NAT needs ``net.ipv4.vs.conntrack`` 1, and may set it."""
+        self._emit = emit
+        self._track = track
+        self._problems = ReportedProblems()
+        self._nftables: Generation | None = None
+        self._tables: tuple[FirewallTable, ...] = ()
+        self._read = self._seen = -1
+        """The generations of the rules that were read, and at the last look."""
+        self._steps = 0
+        self._next_reading = -CREDIT
+        self._spec: DirectorSpec | None = None
+        """The configuration that was examined, with ``_tracked``."""
+        self._tracked = False
+        self.blocking: tuple[BlockingRule, ...] = ()
+        """The rules that stop all clients of a service."""
+
+    @property
+    def tracked(self) -> bool:
+        """Whether there are rules of other programs, and connection tracking knows IPVS."""
+        return self._tracked and bool(self._tables)
+
+    def close(self) -> None:
+        """Close the netlink socket."""
+        if self._nftables is not None:
+            self._nftables.close()
+            self._nftables = None
+
+    async def look(self, spec: DirectorSpec, *, at_once: bool = False) -> None:
+        """Examine the rules if they or the configuration have changed.
+
+        Unless *at_once*, wait for later looks until the rules have settled. Raises
+        :class:`OperatorError`.
+        """
+        if self._is_due(at_once=at_once):
+            await self._read_rules()
+        if spec is self._spec and _is_tracked() == self._tracked:
+            return
+        self._report(await self._examine(spec, self._tables))
+        self._spec = spec
+
+    async def _examine(
+        self, spec: DirectorSpec, tables: "tuple[FirewallTable, ...]"
+    ) -> tuple[BlockingRule, ...]:
+        if not tables:
+            self._tracked = _is_tracked()
+            return ()
+        ways = await asyncio.to_thread(read_ways, spec)
+        self._track(await asyncio.to_thread(needs_tracking, spec, tables, ways))
+        self._tracked = _is_tracked()
+        return await asyncio.to_thread(find_blocking, spec, tables, ways, tracked=self._tracked)
+
+    def _is_due(self, *, at_once: bool) -> bool:
+        """Return whether there are changed rules to read now."""
+        try:
+            self._nftables = self._nftables or Generation()
+            generation = self._nftables.read()
+        except OperatorError:
+            return False  # this kernel has no nftables
+        self._steps = 0 if generation == self._seen else self._steps + 1
+        self._seen = generation
+        settled = at_once or not self._steps or self._steps >= MOST_STEPS
+        return generation != self._read and settled and time.monotonic() >= self._next_reading
+
+    async def _read_rules(self) -> None:
+        generation, started = self._seen, time.monotonic()
+        try:
+            tables = await read_firewalls()
+        except OperatorError as error:
+            if error.status is not ExitStatus.UNSUPPORTED:
+                raise
+            tables = ()  # `doctor` reports that nft is missing
+        finally:
+            now = time.monotonic()
+            earliest = max(self._next_reading, now - CREDIT)
+            self._next_reading = earliest + (now - started) / SHARE
+        self._read = generation
+        if tables != self._tables:
+            self._tables, self._spec = tables, None
+
+    def _report(self, found: tuple[BlockingRule, ...]) -> None:
+        now = {one.place: events.FirewallBlocks(str(one), one.advice) for one in found}
+        for event in self._problems.update("rules", now):
+            self._emit(event)
+        for one in self.blocking:
+            if one.place not in now:
+                self._emit(events.FirewallPasses(str(one)))
+        self.blocking = found
+
+
+def _is_tracked() -> bool:
+    return read_number(CONNTRACK.name) == 1

@@ -1,0 +1,482 @@
+"""Keeps the nftables table of a stock kernel: FULLNAT, SYN cookies, defences, and its guard."""
+
+import asyncio
+import contextlib
+import time
+from collections import Counter
+from collections.abc import Set as AbstractSet
+from heapq import nsmallest
+from typing import Final, final
+
+from msgspec.structs import replace
+
+from lvskeeper.daemon.director.base.desired_ruleset import (
+    EMPTY,
+    Measured,
+    differences_from,
+    ruleset_of,
+    union,
+)
+from lvskeeper.daemon.runtime.gc_pause import GC
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.errors import OperatorError
+from lvskeeper.fullnat.nft_parts import COOKIE_LIFE, TABLE
+from lvskeeper.fullnat.ruleset import (
+    KEEP,
+    REPLACING,
+    Ruleset,
+    adopting,
+    changes,
+    flood_changes,
+    render,
+    serving_changes,
+)
+from lvskeeper.fullnat.synproxy import Cookies, Floods
+from lvskeeper.fullnat.table_content import Content
+from lvskeeper.ipvs.types import ServiceKey
+from lvskeeper.kernel.conntrack.client import ConntrackClient
+from lvskeeper.kernel.nft.client import Nft, NftTimeoutError
+from lvskeeper.kernel.nft.cookie_sets import read_answered, read_floods
+from lvskeeper.kernel.nft.dumps import TableReader
+from lvskeeper.kernel.nft.guard_table import RulesetGuard
+from lvskeeper.kernel.nft.watch import RulesetWatch
+from lvskeeper.observe.events import fullnat as events
+from lvskeeper.observe.logs.render import Emit
+from lvskeeper.units import Address, format_duration
+
+LISTING_SHARE: Final = 0.2
+"""Largest share of time for listing the table when only other programs' tables change."""
+
+LISTING_PATIENCE: Final = 10.0
+"""Seconds. Time limit of a listing, which cannot end while other programs make transactions.
+
+Some programs restore thousands of addresses with one transaction each.
+"""
+
+SHOWN: Final = 3
+"""Most differences or services that one event names."""
+
+
+@final
+class NftRuleset:
+    """The only writer of lvskeeper's nftables table; it never waits for work on the IPVS table."""
+
+    def __init__(self, emit: Emit) -> None:
+        self._emit = emit
+        self.measured: Measured = {}
+        """TCP options of the real servers; the next :meth:`settle` makes the cookies offer them."""
+        self.tracked = False
+        """Whether firewalls may judge packets of IPVS by connection tracking."""
+        self.own: frozenset[Address] = frozenset()
+        """The real servers that are this machine itself."""
+        self._nft: Nft | None = None
+        self._lock = asyncio.Lock()
+        self._ruleset_guard = RulesetGuard()
+        self._unguarded = False
+        self._current = EMPTY
+        self._known_generation = -1
+        self._watch = RulesetWatch()
+        self._next_listing = 0.0
+        self._serving: frozenset[ServiceKey] = frozenset()
+        self._probed = False
+        self._strip = True
+        self._floods = Floods()
+        """As last read, for the case that another program deletes the table."""
+        self._answered: Counter[ServiceKey] = Counter()
+        """SYNs that got a cookie from earlier tables."""
+
+    @property
+    def cookies(self) -> Cookies:
+        """The SYN cookies in the table."""
+        return self._current.cookies
+
+    @property
+    def serving(self) -> frozenset[ServiceKey]:
+        """The services that may send SYN cookies, because they have a real server."""
+        return self._serving
+
+    async def follow_floods(self) -> Floods:
+        """Return the floods that the rules have noted, and keep the chains that these need.
+
+        Raises :class:`OperatorError`.
+        """
+        if not self.cookies.used:
+            return Floods()
+        async with self._lock:
+            found = await asyncio.to_thread(read_floods)
+            if self._nft is not None and self._nft.table_is_there():
+                self._floods = found
+                await self._adjust_to_floods(self._nft)
+            return self._floods
+
+    async def _adjust_to_floods(self, nft: Nft) -> None:
+        old, in_flood = self.cookies, bool(self._floods.flooded or self._floods.devices)
+        # A table that another program may have changed waits for check_drift().
+        if in_flood is old.in_flood or nft.generation() != self._known_generation:
+            return
+        new = replace(old, in_flood=in_flood)
+        if text := await asyncio.to_thread(flood_changes, old, new):
+            self._known_generation = await nft.apply(text)
+        self._current = replace(self._current, cookies=new)
+
+    async def answered(self) -> Counter[ServiceKey]:
+        """Return how many SYNs of each service have got a cookie from the rules."""
+        with contextlib.suppress(OperatorError):
+            return self._answered + Counter(await asyncio.to_thread(read_answered))
+        return self._answered
+
+    def _wanted(self, spec: DirectorSpec) -> Ruleset:
+        return ruleset_of(spec, self.measured, tracked=self.tracked, own=self.own)
+
+    async def prepare(self, spec: DirectorSpec) -> None:
+        """Prepare the table for the services of *spec*, before they are in the IPVS table.
+
+        New services get SYN cookies later, from :meth:`settle`, because they may have no server
+        yet. Raises :class:`OperatorError` if this kernel or its nft lacks a feature; nothing has
+        changed then.
+        """
+        with GC.paused():
+            wanted = await asyncio.to_thread(self._wanted, spec)
+            async with self._lock:
+                if self._nft is None:
+                    self._nft = await self._open(wanted)
+                elif wanted.resets and not self._probed:
+                    await self._probe(self._nft, wanted)
+                if self._nft is None:
+                    return
+                between = await asyncio.to_thread(union, self._current, wanted)
+                await self._become(self._nft, between)
+                self._hold_guard()
+
+    async def settle(self, spec: DirectorSpec, serving: AbstractSet[ServiceKey]) -> None:
+        """Reduce the table to what *spec* needs, after the IPVS table has changed.
+
+        *serving* are the services that have a real server.
+        """
+        async with self._lock:
+            # Services that got cookies since the change of the IPVS table began keep them.
+            self._serving |= serving
+            if self._nft is None:
+                return
+            with GC.paused():
+                wanted = await asyncio.to_thread(self._wanted, spec)
+                await self._become(self._nft, wanted)
+            if not (self._current.services or self._current.cookies.used):
+                self._ruleset_guard.release()
+
+    async def follow_firewalls(self, spec: DirectorSpec, *, tracked: bool) -> None:
+        """Adjust the table to whether firewalls may judge packets of IPVS by connection tracking.
+
+        Raises :class:`OperatorError`, and leaves ``tracked`` as it was, so that a next call tries
+        again.
+        """
+        before, self.tracked = self.tracked, tracked
+        try:
+            await self.prepare(spec)
+            await self.settle(spec, frozenset())
+        except OperatorError:
+            self.tracked = before
+            raise
+
+    async def withdraw(self, keys: AbstractSet[ServiceKey]) -> None:
+        """Switch off SYN cookies for *keys*: they have no real server, or will be removed.
+
+        With cookies their clients would connect and wait. Call it before the IPVS table changes.
+        """
+        if self._serving & keys:
+            self._serving -= keys
+            async with self._lock:
+                await self._serve()
+
+    async def admit(self, keys: AbstractSet[ServiceKey]) -> None:
+        """Switch on SYN cookies for *keys*; call it after the IPVS table has their servers."""
+        if keys - self._serving:
+            self._serving |= keys
+            async with self._lock:
+                await self._serve()
+
+    async def changed(self, patience: float) -> None:
+        """Wait for any change of the ruleset, at most *patience* seconds."""
+        await self._watch.changed(patience)
+
+    def held(self) -> tuple[int, int] | None:
+        """Return the held packets of real servers and of clients at take-overs.
+
+        ``None`` if the table does not hold packets.
+        """
+        if self._nft is None or not self._current.hold.used:
+            return None
+        with contextlib.suppress(OperatorError), TableReader(TABLE) as table:
+            servers, clients = map(table.counters().get, self._current.hold.counters())
+            if servers is not None and clients is not None:
+                return servers, clients
+        return None
+
+    async def check_drift(self) -> None:
+        """Repair and report changes of the ruleset by other programs.
+
+        A missing table is restored at once. If other programs constantly change their own tables,
+        lvskeeper's is listed the less often the longer a listing takes.
+        """
+        async with self._lock:
+            if self._nft is None:
+                return
+            await self._serve()
+            nft, current, generation = self._nft, self._current, self._nft.generation()
+            if generation == self._known_generation:
+                return
+            started = time.monotonic()
+            if not nft.table_is_there():
+                await self._settle_drift(
+                    nft, await _differences(current, None), generation, started
+                )
+                return
+            if started < self._next_listing:
+                return
+        # Outside the lock, so that changes of SYN cookies need not wait for this.
+        found = await self._listed(nft, current, started)
+        async with self._lock:
+            if self._nft is not nft:
+                return
+            if found and self._current is not current:
+                # lvskeeper itself has changed the table during the listing.
+                found = await self._listed(nft, self._current, started)
+            await self._settle_drift(nft, found, generation, started)
+
+    async def _listed(self, nft: Nft, current: Ruleset, started: float) -> tuple[str, ...]:
+        """Return how the table differs from *current*; if not at all, postpone the next listing."""
+        found: tuple[str, ...] = ()
+        try:
+            with GC.paused():
+                # Do not store the listing in a variable, so that it is freed at the end of this
+                # block.
+                found = await _differences(current, await nft.read(LISTING_PATIENCE))
+        finally:
+            if not found:
+                now = time.monotonic()
+                self._next_listing = now + (now - started) / LISTING_SHARE
+        return found
+
+    async def _settle_drift(
+        self, nft: Nft, found: tuple[str, ...], generation: int, started: float
+    ) -> None:
+        """Record that the table is known up to *generation*, or repair the differences *found*."""
+        if not found:
+            self._known_generation = generation
+            return
+        makers = self._watch.makers(self._known_generation)
+        with GC.paused():
+            text = await asyncio.to_thread(render, self._current)
+            self._known_generation = await self._apply(nft, text, self._current)
+        took = format_duration(time.monotonic() - started)
+        self._emit(events.RulesetRepaired("; ".join(found[:SHOWN]), makers, took))
+        if translated := {key for key, source in self._current.services.items() if source != KEEP}:
+            # It takes a second for a million connections, and nothing needs to wait for it.
+            _ = asyncio.get_running_loop().run_in_executor(None, _forget, translated)
+
+    async def guard(self) -> None:
+        """Retry a refused guard; an earlier director may have owned it until now."""
+        async with self._lock:
+            if self._unguarded and self._nft is not None:
+                self._hold_guard()
+
+    async def remove(self) -> None:
+        """Remove lvskeeper's tables, even if an earlier director made them."""
+        async with self._lock:
+            if self._nft is None:
+                self._nft = await self._open(EMPTY)
+            if self._nft is not None:
+                # Not through _become(), which would keep the hooks of SYN cookies.
+                self._known_generation = await self._nft.apply(render(EMPTY))
+                self._current, self._serving = EMPTY, frozenset()
+                self._emit(events.FullnatApplied(0, 0, 0))
+        self.close()
+
+    def close(self) -> None:
+        """Close all connections to the kernel; that removes the guard, and keeps the ruleset."""
+        self._ruleset_guard.release()
+        self._watch.stop()
+        if self._nft is not None:
+            self._nft.close()
+            self._nft = None
+
+    async def _open(self, wanted: Ruleset) -> Nft | None:
+        """Return nft if rules are needed, or if an earlier director has left some."""
+        try:
+            nft = Nft()
+        except OperatorError:
+            if wanted.used:
+                raise
+            return None
+        try:
+            if wanted.used:
+                await self._probe(nft, wanted)
+            generation = nft.generation()
+            found = await nft.read()
+        except OperatorError:
+            nft.close()
+            raise
+        if found is None and not wanted.used:
+            nft.close()
+            return None
+        await self._adopt(wanted, found, generation)
+        self._watch.start()
+        return nft
+
+    async def _adopt(self, wanted: Ruleset, found: Content | None, generation: int) -> None:
+        """Adopt the table *found* if it matches *wanted*; otherwise only its hooks and services."""
+        self._current = adopting(EMPTY, found)
+        if found is not None:
+            self._serving = await asyncio.to_thread(_serving, found)
+        adopted = await asyncio.to_thread(self._as_it_is, wanted)
+        if not await _differences(adopted, found):
+            self._current, self._known_generation = adopted, generation
+
+    async def _probe(self, nft: Nft, wanted: Ruleset) -> None:
+        """Validate the ruleset with the kernel; omit the one statement that some kernels lack."""
+        try:
+            await nft.check(await asyncio.to_thread(render, self._as_it_is(wanted)))
+        except OperatorError as error:
+            if isinstance(error, NftTimeoutError) or not (wanted.resets and self._strip):
+                raise
+            cookies = replace(wanted.cookies, strip=False)
+            bare = replace(wanted, cookies=cookies, disarm=False)
+            await nft.check(await asyncio.to_thread(render, bare))
+            self._strip = False
+            if wanted.cookies.used:
+                self._emit(events.TimestampKept(error.message))
+        self._probed = wanted.resets
+
+    def _as_it_is(self, wanted: Ruleset) -> Ruleset:
+        """Return *wanted* with the state that is not configured: hooks and serving services."""
+        cookies = replace(
+            wanted.cookies,
+            serverless=frozenset(wanted.cookies.proxied.keys() - self._serving),
+            hooked=wanted.cookies.used or self._current.cookies.used,
+            strip=self._strip,
+            in_flood=self._current.cookies.in_flood,
+        )
+        return replace(wanted, cookies=cookies, disarm=wanted.disarm and self._strip)
+
+    async def _become(self, nft: Nft, asked: Ruleset) -> None:
+        """Change the table to *asked*: only elements if its content is known, else all of it."""
+        wanted = await asyncio.to_thread(self._as_it_is, asked)
+        generation = nft.generation()
+        # Another transaction came in between, perhaps that of lvskeeper's guard. Usually it did not
+        # change this table.
+        certain = generation == self._known_generation or await self._is_known(nft)
+        text = await asyncio.to_thread(_transaction, self._current if certain else None, wanted)
+        if text is None:
+            self._known_generation = generation
+            return
+        if text:
+            generation = await self._apply(nft, text, wanted)
+        self._known_generation, self._current = generation, wanted
+        self._emit(
+            events.FullnatApplied(
+                len(wanted.services), len(wanted.pools), len(wanted.cookies.proxied)
+            )
+        )
+
+    async def _apply(self, nft: Nft, text: str, wanted: Ruleset) -> int:
+        """Run the transaction to *wanted*; a new table takes over what the old one has noted.
+
+        Otherwise a flood would get through, and clients that answer a cookie would be reset.
+        """
+        if not (wanted.cookies.proxied and text.startswith(REPLACING)):
+            return await nft.apply(text)
+        answered = await self.answered()
+        floods = Floods(self._floods.flooded, dict.fromkeys(self._floods.flooded, COOKIE_LIFE))
+        with contextlib.suppress(OperatorError):
+            if nft.table_is_there():
+                floods = await asyncio.to_thread(read_floods, sent=True)
+        generation = await nft.apply(text + floods.commands())
+        self._answered = answered
+        return generation
+
+    async def _is_known(self, nft: Nft) -> bool:
+        """Return whether the table is unchanged; false if it cannot be read."""
+        try:
+            return not await _differences(self._current, await nft.read(LISTING_PATIENCE))
+        except OperatorError:
+            return False
+
+    async def _serve(self) -> None:
+        """Update the SYN cookies for ``_serving``, without reading the whole table."""
+        if self._nft is None or not self._current.cookies.proxied:
+            return
+        wanted, text = await asyncio.to_thread(_followed, self._current, self._serving)
+        if not text:
+            return
+        known = self._nft.generation() == self._known_generation
+        try:
+            generation = await self._nft.apply(text)
+        except OperatorError:
+            # The table has changed, so replace all of it at once.
+            text = await asyncio.to_thread(render, wanted)
+            generation = await self._apply(self._nft, text, wanted)
+            known = True
+        before, after = self._current.cookies.serverless, wanted.cookies.serverless
+        self._current = wanted
+        if known:
+            self._known_generation = generation
+        if left := after - before:
+            self._emit(events.SynProxyChanged(_in_words(left), "left"))
+        if returned := before - after:
+            self._emit(events.SynProxyChanged(_in_words(returned), "returned"))
+
+    def _hold_guard(self) -> None:
+        cookies = self._current.cookies.used
+        if not (self._current.services or cookies):
+            return
+        try:
+            self._ruleset_guard.hold(cookies=cookies)
+        except OperatorError as error:
+            if not self._unguarded:
+                self._emit(events.GuardMissing(error.message))
+            self._unguarded = True
+        else:
+            self._unguarded = False
+
+
+def _forget(services: AbstractSet[ServiceKey]) -> None:
+    """Let connections that began without the table get their LIP with their next packet.
+
+    Only a first packet is translated, so they would otherwise fail for two minutes.
+    """
+    with contextlib.suppress(OperatorError), contextlib.closing(ConntrackClient()) as conntrack:
+        conntrack.forget_untranslated(services)
+
+
+def _serving(found: Content) -> frozenset[ServiceKey]:
+    return found.serving
+
+
+def _transaction(current: Ruleset | None, wanted: Ruleset) -> str | None:
+    """Return the transaction that changes the table to *wanted*.
+
+    ``None`` if there is nothing to change. If the current table is unknown, it replaces the whole
+    table.
+    """
+    if current is None:
+        return render(wanted)
+    return None if current == wanted else changes(current, wanted)
+
+
+def _followed(current: Ruleset, serving: AbstractSet[ServiceKey]) -> tuple[Ruleset, str]:
+    """Return *current* with cookies only for *serving*, and the transaction for that, if any."""
+    serverless = frozenset(current.cookies.proxied.keys() - serving)
+    if serverless == current.cookies.serverless:
+        return current, ""
+    cookies = replace(current.cookies, serverless=serverless)
+    return replace(current, cookies=cookies), serving_changes(current.cookies, cookies)
+
+
+async def _differences(wanted: Ruleset, found: Content | None) -> tuple[str, ...]:
+    """Compare in a thread: 5,000 services have 20,000 elements."""
+    return await asyncio.to_thread(differences_from, wanted, found)
+
+
+def _in_words(keys: AbstractSet[ServiceKey]) -> str:
+    more = len(keys) - SHOWN
+    return ", ".join(map(str, nsmallest(SHOWN, keys))) + (f" and {more} more" if more > 0 else "")

@@ -1,0 +1,190 @@
+"""``on_server_down reset``: ends connections to real servers that have been down for a while."""
+
+import asyncio
+import contextlib
+from collections.abc import Collection, Iterable, Iterator
+from typing import Final, final
+
+from lvskeeper.daemon.director.base.desired_ipvs import idle_entries, server_key
+from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
+from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
+from lvskeeper.daemon.runtime.time_slice import TimeSlice
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.errors import OperatorError
+from lvskeeper.fullnat.client_resets import FailedServer
+from lvskeeper.ipvs.types import DestKey, Entry, Protocol, ServiceKey
+from lvskeeper.kernel.bpf.device_programs import LOOPBACK
+from lvskeeper.kernel.conntrack.client import ConntrackClient
+from lvskeeper.kernel.ipvs.proc import clients_of
+from lvskeeper.kernel.network.rtnetlink import RouteClient
+from lvskeeper.kernel.nft.client_resets import ResetTable, nudge
+from lvskeeper.observe.events import health as events
+from lvskeeper.observe.events.catalogue import UpkeepFailed
+from lvskeeper.observe.logs.render import Emit
+
+ANSWER_TIME: Final = 0.2
+"""Seconds in which idle clients answer. After that the kernel forgets which server they had."""
+AGAIN: Final = (0.3, 1.0)
+"""Pauses in seconds until idle clients are asked again. Packets get lost, and Linux answers only
+twice a second."""
+
+
+@final
+class ClientResets:
+    """Resets the clients of failed servers, and makes the kernel forget their connections."""
+
+    def __init__(self, emit: Emit, virtual_servers: VirtualServers) -> None:
+        self._emit = emit
+        self._virtual_servers = virtual_servers
+        self._names: frozenset[str] = frozenset()
+        """The virtual servers in which a real server has the keyword."""
+        self._may_set_sysctls = True
+        self._rules: ResetTable | None = None
+        self._failed: frozenset[FailedServer] = frozenset()
+        self._lock = asyncio.Lock()
+        self._ending: set[asyncio.Task[None]] = set()
+        self.total = 0
+        """Connections that were ended."""
+
+    def configure(self, spec: DirectorSpec) -> None:
+        """Follow the keywords of *spec*."""
+        self._names = frozenset(
+            virtual.name
+            for virtual in spec.virtual_servers
+            for server in virtual.real_servers
+            if server.reset_after is not None
+        )
+        self._may_set_sysctls = spec.manage_sysctls
+
+    async def look(self, table: IpvsTable) -> None:
+        """Reset the clients of servers that have been down for long enough, and of no others.
+
+        Raises :class:`OperatorError`.
+        """
+        async with self._lock:
+            failed = frozenset(self._find_failed())
+            news = failed - self._failed
+            await self._reject(failed)
+        if news:
+            # Rules that must change meanwhile do not wait for idle clients.
+            task = asyncio.create_task(self._end_connections(news, table))
+            self._ending.add(task)
+            task.add_done_callback(self._ending.discard)
+
+    async def spare(self) -> None:
+        """Only stop to reset the clients of servers that are about to return to the IPVS table.
+
+        A server that has just failed must leave that table first. Raises as :meth:`look` does.
+        """
+        if self._failed or self._lock.locked():
+            async with self._lock:
+                await self._reject(self._failed.intersection(self._find_failed()))
+
+    async def close(self) -> None:
+        """Remove the rules."""
+        for task in self._ending:
+            task.cancel()
+        await asyncio.gather(*self._ending, return_exceptions=True)
+        if self._rules is not None:
+            self._rules.close()
+            self._rules = None
+        self._failed = frozenset()
+
+    def _find_failed(self) -> Iterator[FailedServer]:
+        now = asyncio.get_running_loop().time()
+        for virtual in self._virtual_servers if self._names else ():
+            for server in virtual.spec.real_servers if virtual.spec.name in self._names else ():
+                state = virtual.pool.servers[server_key(server)]
+                if state.up or server.reset_after is None or now - state.since < server.reset_after:
+                    continue
+                for key in virtual.spec.keys:
+                    name = DestKey(server.address, server.port or key.port)
+                    yield FailedServer(key, name, server.forward)
+
+    async def _reject(self, failed: frozenset[FailedServer]) -> None:
+        if failed != self._failed:
+            self._rules = self._rules or ResetTable()
+            await asyncio.to_thread(self._rules.change, failed)
+            self._failed = failed
+
+    async def _end_connections(self, failed: frozenset[FailedServer], table: IpvsTable) -> None:
+        clients = await self._list_clients(failed)
+        if await self._wake(clients):
+            await asyncio.sleep(ANSWER_TIME)
+        # The kernel's lists skip entries while others come and go.
+        for one, found in (await self._list_clients(failed)).items():
+            clients[one] = list({*found, *clients.get(one, ())})
+        for one, found in sorted(clients.items()):
+            self.total += len(found)
+            self._emit(events.ClientsReset(str(one.service), str(one.server), len(found)))
+        try:
+            await self._forget(failed, table)
+        except OperatorError as error:
+            self._emit(UpkeepFailed(error.message, error.hint))
+        for pause in AGAIN:
+            await asyncio.sleep(pause)
+            await self._wake(clients)
+
+    async def _list_clients(
+        self, failed: frozenset[FailedServer]
+    ) -> dict[FailedServer, list[DestKey]]:
+        try:
+            return await asyncio.to_thread(_find_clients, failed)
+        except OperatorError as error:
+            message = f"idle clients are reset only at their next packet: {error.message}"
+            self._emit(UpkeepFailed(message, error.hint))
+            return {}
+
+    async def _wake(self, clients: dict[FailedServer, list[DestKey]]) -> bool:
+        """Make the TCP *clients* send a packet; return whether there are any."""
+        connections = [
+            (client, one.virtual)
+            for one, found in clients.items()
+            if one.service.protocol is Protocol.TCP
+            for client in found
+        ]
+        if connections:
+            await asyncio.to_thread(nudge, connections)
+        return bool(connections)
+
+    async def _forget(self, failed: frozenset[FailedServer], table: IpvsTable) -> None:
+        """Let the next packet of each client find a living server, even from the same port."""
+        if not self._may_set_sysctls:
+            return
+        idle: dict[ServiceKey, Entry] = {}
+        time_slice = TimeSlice()
+        for virtual in list(self._virtual_servers):
+            idle |= idle_entries(virtual.spec, virtual.pool.serving())
+            await time_slice.yield_if_used()
+        await table.expire({(one.service, one.server) for one in self._failed}, idle)
+        await asyncio.to_thread(_forget_flows, failed & self._failed)
+
+
+def _find_clients(failed: Collection[FailedServer]) -> dict[FailedServer, list[DestKey]]:
+    """Return the clients of *failed*, for the services whose packets come here.
+
+    A backup may know the connections too (``state_sync``), but does not have the virtual address.
+    Raises :class:`OperatorError`.
+    """
+    with RouteClient() as routes:
+        here = [
+            one
+            for one in failed
+            if one.service.port and routes.way_out(one.service.address) == LOOPBACK
+        ]
+        # IPVS does not know the connections that came from the peer by conntrackd.
+        asked = {(one.service, one.server): one for one in here if not one.translated}
+        found = {asked[key]: clients for key, clients in clients_of(asked.keys()).items()}
+        with contextlib.closing(ConntrackClient()) as conntrack:
+            for one in here:
+                if one.translated:
+                    found[one] = conntrack.clients_of(one.service.protocol, one.virtual, one.server)
+    return {one: clients for one, clients in found.items() if clients}
+
+
+def _forget_flows(failed: Iterable[FailedServer]) -> None:
+    """Delete the UDP flows that came from the peer by conntrackd, because they bypass IPVS."""
+    with contextlib.closing(ConntrackClient()) as conntrack:
+        for one in failed:
+            if one.translated and one.service.protocol is Protocol.UDP:
+                conntrack.forget(Protocol.UDP, one.virtual, one.server)

@@ -1,0 +1,530 @@
+"""Keeps the kernel's IPVS table as desired: reconciles, verifies, repairs drift.
+
+Differences are always computed from a fresh dump of the kernel, never from an earlier state.
+"""
+
+import asyncio
+import errno
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Set as AbstractSet
+from contextlib import AbstractContextManager, nullcontext
+from itertools import islice
+from typing import TYPE_CHECKING, Final, NamedTuple, assert_never, final
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from lvskeeper.daemon.director.services.rejected_changes import RefusedChanges
+from lvskeeper.daemon.runtime.time_slice import TimeSlice
+from lvskeeper.daemon.specs.director import VirtualServerSpec
+from lvskeeper.ipvs.desired import render_entry
+from lvskeeper.ipvs.dialect import Traits
+from lvskeeper.ipvs.diff import diff
+from lvskeeper.ipvs.expiry import plan_expiry
+from lvskeeper.ipvs.operation import (
+    AddDest,
+    AddLocal,
+    AddService,
+    DelDest,
+    DelLocal,
+    DelService,
+    Operation,
+    SetDest,
+    SetService,
+)
+from lvskeeper.ipvs.types import DestKey, Entry, Forward, Service, ServiceKey, Table
+from lvskeeper.kernel.ipvs.client import LOOKUPS, Failure, IpvsClient, LostAnswerError, ReadDump
+from lvskeeper.kernel.ipvs.local_marks import wrong_local_marks
+from lvskeeper.kernel.system.sysctls import read_number, switched_on
+from lvskeeper.observe.events import catalogue as events
+from lvskeeper.observe.logs.render import Emit
+from lvskeeper.units import format_duration
+
+if TYPE_CHECKING:
+    from lvskeeper.daemon.director.services.reply_watch import ReplyWatch
+
+SLICE: Final = 256
+"""Operations per send; the event loop runs between two slices (5 to 10 ms)."""
+
+DRIFT_BUDGET: Final = 0.1
+"""Seconds. Time limit of one drift check; a bigger table is checked in parts, in turn.
+
+Only destinations are divided like that; each check covers all services.
+"""
+
+SHOWN: Final = 3
+"""Most repairs that one event describes."""
+
+EXPIRE_NODEST: Final = "net/ipv4/vs/expire_nodest_conn"
+
+EXPIRY_TIME: Final = 0.2
+"""Seconds for the kernel to go through its connections; it does not report the end."""
+
+LOST: Final = errno.ETIMEDOUT
+"""Error number of a change without an answer from the kernel: it may have been made."""
+
+
+_OF_SERVICES: Final = (AddService, SetService, DelService)
+_KINDS: Final[Mapping[type[Operation], str]] = {
+    AddService: "services added",
+    SetService: "services changed",
+    DelService: "services removed",
+    AddDest: "real servers added",
+    SetDest: "real servers changed",
+    DelDest: "real servers removed",
+    AddLocal: "local addresses added",
+    DelLocal: "local addresses removed",
+}
+
+
+@final
+class Outcome(Struct, frozen=True):
+    """The result of a reconciliation."""
+
+    operations: int
+    refused: int
+    kinds: Mapping[str, int] = field(default_factory=dict)
+    """Number of operations by kind."""
+
+
+class _Done(NamedTuple):
+    """The result of sending changes."""
+
+    sent: Sequence[Operation]
+    """What was sent; after a second comparison without the failures of the first attempt."""
+    failures: Sequence[Failure]
+    """What the kernel refused in the end."""
+    drift: AbstractSet[Operation]
+    """Those among *sent* that repair changes by other programs."""
+
+
+@final
+class IpvsTable:
+    """The only writer of this director's IPVS table."""
+
+    def __init__(
+        self,
+        client: IpvsClient,
+        emit: Emit,
+        reject_filter: AbstractContextManager[object] = nullcontext(),  # noqa: B008 - no state
+    ) -> None:
+        """*reject_filter* is active while schedulers change: services then have none."""
+        self._client = client
+        self._emit = emit
+        self._reject_filter = reject_filter
+        self._desired: dict[ServiceKey, Entry] = {}
+        self._removing: set[ServiceKey] = set()
+        self._unsynced: set[ServiceKey] = set()
+        """Services whose desired state has changed since the last :meth:`sync`."""
+        self._refused = RefusedChanges()
+        self._lock = asyncio.Lock()
+        self._turn = 0
+        self.replies: ReplyWatch | None = None
+        """Reads the counters in the dumps of :meth:`check_drift`."""
+        self.on_change: Callable[[], None] = lambda: None
+        """Is called after changes were sent to the kernel."""
+        self.repairs = 0
+        """Total of operations that repaired changes by other programs."""
+
+    @property
+    def client(self) -> IpvsClient:
+        """The client, for other uses than services: sync daemons."""
+        return self._client
+
+    @property
+    def traits(self) -> Traits:
+        """The features of the kernel's dialect."""
+        return self._client.traits
+
+    @property
+    def owned(self) -> frozenset[ServiceKey]:
+        """The director's services: in the kernel, about to be added, or about to be removed."""
+        return frozenset(self._desired.keys() | self._removing)
+
+    def refused(self, keys: Iterable[ServiceKey]) -> tuple[str, ...]:
+        """Return the changes of *keys* that the kernel refuses, each with the reason."""
+        return self._refused.reasons(keys)
+
+    @property
+    def refuses(self) -> bool:
+        """Whether the kernel refuses any change."""
+        return bool(self._refused.services)
+
+    def absent(self, virtual: VirtualServerSpec) -> dict[DestKey, str]:
+        """Return the servers that no service of *virtual* has because the kernel refuses them.
+
+        They are indexed by their configured key; the value is the reason.
+        """
+        if self._refused.services.isdisjoint(virtual.keys):
+            return {}
+        absent = [(key.port, self._refused.absent(key)) for key in virtual.keys]
+        found = {}
+        for server in virtual.servers:
+            reasons = [
+                lack
+                if isinstance(lack, str)
+                else lack.get(DestKey(server.address, server.port or port), "")
+                for port, lack in absent
+            ]
+            if all(reasons):
+                found[DestKey(server.address, server.port)] = reasons[0]
+        return found
+
+    def unserved(self, keys: AbstractSet[ServiceKey]) -> set[ServiceKey]:
+        """Return the *keys* that have no real server because the kernel refuses it."""
+        return {key for key in self._refused.services & keys if self._is_unserved(key)}
+
+    def _is_unserved(self, key: ServiceKey) -> bool:
+        refused = self._refused.of(key)
+        wanted = self._desired[key].destinations.values()
+        missing = {item.destination.key for item in refused if isinstance(item, AddDest)}
+        absent = any(isinstance(item, AddService) for item in refused)
+        return absent or all(item.key in missing for item in wanted if item.weight)
+
+    def want(self, entries: Mapping[ServiceKey, Entry]) -> None:
+        """Set the desired state of the services in *entries*; :meth:`sync` applies it."""
+        self._unsynced.update(entries)  # `|= keys()` would copy the whole set, for each service
+        # Then the kernel would end connections whose packets come while their server moves.
+        ends = any(one.ordered for one in entries.values()) and read_number(EXPIRE_NODEST) == 1
+        for key, entry in entries.items():
+            rendered = render_entry(entry, self.traits)
+            if ends:
+                rendered = replace(rendered, ordered=False)
+            self._desired[key] = rendered
+            self._removing.discard(key)
+
+    def forget(self, keys: Iterable[ServiceKey]) -> None:
+        """Schedule the removal of *keys*, which must be owned; :meth:`sync` applies it."""
+        removed = set(keys)
+        self._unsynced |= removed
+        self._removing |= removed
+        self._refused.forget(removed)
+        for key in removed:
+            self._desired.pop(key, None)
+
+    async def read(
+        self,
+        keys: AbstractSet[ServiceKey],
+        services: Mapping[ServiceKey, Service] | None = None,
+    ) -> dict[ServiceKey, Entry]:
+        """Return the *keys* that the kernel has, without blocking the event loop.
+
+        *services* is the result of a recent dump, if there is one.
+        """
+        return await self._entries((await self._existing(keys, services)).values())
+
+    async def sync(self, keys: AbstractSet[ServiceKey] | None = None) -> Outcome:
+        """Apply the desired state of *keys*; by default all changes of it, with a check afterwards.
+
+        By default, all services are compared with the kernel's, too. The real servers of services
+        without a change are left to :meth:`check_drift`, which compares them all the time.
+
+        With *keys*, changes that the kernel refused before wait for their retry.
+        """
+        async with self._lock:
+            services, chosen = None, keys or set()
+            if keys is None:
+                services = await self._services()
+                chosen = self._unsynced | self._removing | self._refused.services
+                chosen |= await self._changed_services(services)
+            self._unsynced -= chosen
+            try:
+                return await self._sync(chosen, services, everything=keys is None)
+            except BaseException:
+                self._unsynced |= chosen
+                raise
+
+    async def _sync(
+        self,
+        chosen: AbstractSet[ServiceKey],
+        services: Mapping[ServiceKey, Service] | None,
+        *,
+        everything: bool,
+    ) -> Outcome:
+        actual = await self.read(chosen, services)
+        operations = await self._compare(chosen, actual)
+        done = await self._carry_out(chosen, operations, patient=not everything)
+        kinds = {_KINDS[kind]: count for kind, count in Counter(map(type, done.sent)).items()}
+        if everything and not done.failures:
+            self._removing -= chosen - actual.keys()
+            # All other services were just read, and the next drift check comes soon.
+            if wrong := await self._wrong({operation.service for operation in operations}):
+                # Another program has written to the table meanwhile.
+                again = await self._compare(wrong, await self.read(wrong))
+                done = await self._carry_out(wrong, again)
+        return Outcome(sum(kinds.values()), len(done.failures), kinds)
+
+    async def check_drift(self) -> set[ServiceKey]:
+        """Repair and report changes by other programs; retry refused changes.
+
+        Returns the services for which the kernel no longer refuses any change.
+        """
+        async with self._lock:
+            started = time.monotonic()
+            services = await self._own_services()
+            self._removing &= services.keys()
+            refused = set(self._refused.services)
+            suspects = await self._changed_services(services)
+            suspects |= await self._next_turn(started, services)
+            if suspects - refused:
+                # A flush during the comparison has also removed the services that came before it.
+                services = await self._own_services()
+                suspects |= await self._changed_services(services)
+            suspects |= self._removing | refused
+            actual = await self._entries(services[key] for key in suspects & services.keys())
+            # Leave out services whose desired state has changed: their sync() waits for the lock.
+            suspects -= self._unsynced
+            operations = await self._compare(suspects, actual)
+            done = await self._carry_out(suspects, operations, patient=True, drifts=True)
+            failed = {failure.operation for failure in done.failures}
+            repaired = [item for item in done.sent if item in done.drift and item not in failed]
+            self.repairs += len(repaired)
+            if repaired:
+                took = format_duration(time.monotonic() - started)
+                self._emit(events.DriftRepaired(len(repaired), _in_words(repaired), took))
+            return refused - self._refused.services
+
+    async def expire(self, failed: AbstractSet[tuple[ServiceKey, DestKey]], idle: Table) -> None:
+        """Make the kernel forget the connections of *failed*; see :func:`plan_expiry`.
+
+        Raises :class:`OperatorError`.
+        """
+        async with self._lock:
+            rendered = {key: render_entry(entry, self.traits) for key, entry in idle.items()}
+            steps = plan_expiry(await self.read(idle.keys()), rendered, failed)
+            if not steps.deleting:
+                return
+            with self._reject_filter if steps.rejects else nullcontext():
+                try:
+                    await self._apply(steps.before, set())
+                    # No other task may see the sysctl in this state.
+                    with switched_on(EXPIRE_NODEST):
+                        self._client.apply(steps.deleting)
+                    self.on_change()
+                    await asyncio.sleep(EXPIRY_TIME if steps.after else 0)
+                finally:
+                    await self._apply(steps.after, set())
+
+    async def _own_services(self) -> dict[ServiceKey, Service]:
+        """Return the services of a dump, with all owned ones that the kernel has."""
+        services = await self._services()
+        return services | await self._find(self.owned - services.keys())
+
+    async def _changed_services(self, services: Mapping[ServiceKey, Service]) -> set[ServiceKey]:
+        """Return the keys whose service differs from *services* in the kernel."""
+        wrong = set()
+        time_slice = TimeSlice()
+        for key, entry in list(self._desired.items()):
+            if services.get(key) != entry.service:
+                wrong.add(key)
+            await time_slice.yield_if_used()
+        return wrong
+
+    async def _next_turn(
+        self, started: float, services: Mapping[ServiceKey, Service]
+    ) -> set[ServiceKey]:
+        """Compare destinations while time allows; return the keys that differ.
+
+        The next call continues after the last service.
+        """
+        order = list(self._desired)
+        wrong: set[ServiceKey] = set()
+        time_slice = TimeSlice()
+        for step in range(len(order)):
+            key = order[(self._turn + step) % len(order)]
+            service = services.get(key)
+            read = self.replies.read if self.replies and self.replies.wants(key) else None
+            if service is not None and self._differs(key, service, read):
+                wrong.add(key)
+            if time.monotonic() - started > DRIFT_BUDGET:
+                self._turn = (self._turn + step + 1) % len(order)
+                break
+            await time_slice.yield_if_used()
+        return wrong
+
+    async def _wrong(self, keys: AbstractSet[ServiceKey]) -> set[ServiceKey]:
+        """Return the *keys* that the kernel does not have as desired.
+
+        One service is read at a time: a whole table would leave megabytes that Python keeps.
+        """
+        services = await self._existing(keys)
+        self._removing -= keys - services.keys()
+        wrong = set()
+        time_slice = TimeSlice()
+        for key in keys:
+            if self._differs(key, services.get(key)):
+                wrong.add(key)
+            await time_slice.yield_if_used()
+        return wrong
+
+    def _differs(
+        self, key: ServiceKey, service: Service | None, read: ReadDump | None = None
+    ) -> bool:
+        """Read the entry of *key*, whose service is *service*; return whether it is wrong."""
+        actual = {} if service is None else {key: self._client.entry(service, read)}
+        wanted = self._desired.get(key)
+        if wanted is not None and not wanted.ordered and actual.get(key) == wanted:
+            return False  # the usual case; the other way takes longer
+        return bool(self._differences({key}, actual))
+
+    async def _existing(
+        self, keys: AbstractSet[ServiceKey], services: Mapping[ServiceKey, Service] | None = None
+    ) -> dict[ServiceKey, Service]:
+        """Return the services of *keys* in the kernel; for *services*, see :meth:`read`."""
+        if services is None:
+            few = 2 * len(keys) <= len(self._desired)
+            services = {} if few else await self._services()
+        found = {key: services[key] for key in keys & services.keys()}
+        return found | await self._find(keys - found.keys())
+
+    async def _services(self) -> dict[ServiceKey, Service]:
+        """Return the services of a dump, which may lack some; see :meth:`IpvsClient.find`."""
+        found = {}
+        time_slice = TimeSlice()
+        for service in self._client.each_service():
+            found[service.key] = service
+            await time_slice.yield_if_used()
+        return found
+
+    async def _find(self, keys: Iterable[ServiceKey]) -> dict[ServiceKey, Service]:
+        """Return the *keys* that exist, each looked up."""
+        found = {}
+        time_slice = TimeSlice()
+        rest = iter(keys)
+        while chunk := list(islice(rest, LOOKUPS)):
+            found.update(self._client.find(chunk))
+            await time_slice.yield_if_used()
+        return found
+
+    async def _entries(self, services: Iterable[Service]) -> dict[ServiceKey, Entry]:
+        """Return *services* with their destinations and local addresses."""
+        found = {}
+        time_slice = TimeSlice()
+        for service in services:
+            found[service.key] = self._client.entry(service)
+            await time_slice.yield_if_used()
+        return found
+
+    async def _compare(self, keys: AbstractSet[ServiceKey], actual: Table) -> list[Operation]:
+        """Return the differences; a big table is compared in a thread."""
+        if len(keys) <= SLICE:
+            return self._differences(keys, actual)
+        return await asyncio.to_thread(self._diff, self._chosen(keys), actual, keys)
+
+    def _differences(self, keys: AbstractSet[ServiceKey], actual: Table) -> list[Operation]:
+        return self._diff(self._chosen(keys), actual, keys)
+
+    def _diff(
+        self, desired: Table, actual: Table, keys: AbstractSet[ServiceKey]
+    ) -> list[Operation]:
+        remote = wrong_local_marks(actual) if self.traits.native_fullnat else frozenset()
+        return diff(desired, actual, keys, remote, reorder=True)
+
+    def _chosen(self, keys: AbstractSet[ServiceKey]) -> dict[ServiceKey, Entry]:
+        return {key: entry for key in keys if (entry := self._desired.get(key)) is not None}
+
+    async def _carry_out(
+        self,
+        keys: AbstractSet[ServiceKey],
+        operations: Sequence[Operation],
+        *,
+        patient: bool = False,
+        drifts: bool = False,
+    ) -> _Done:
+        """Apply *operations*, all missing changes of *keys*; compare again after a failure.
+
+        A *patient* caller skips refused changes that are not due yet. With *drifts*, repairs of
+        changes by other programs are not reported one by one.
+        """
+        now = time.monotonic()
+        sent = [item for item in operations if not patient or self._refused.is_due(item, now)]
+        waiting = set(operations) - set(sent) if len(sent) < len(operations) else set()
+        drift = self._drift(sent) if drifts else set()
+        failures = await self._apply(sent, drift)
+        if failures:
+            touched = {failure.operation.service for failure in failures}
+            again = await self._compare(touched, await self.read(touched))
+            again = [item for item in again if item not in waiting]
+            lost = any(failure.errno == LOST for failure in failures)
+            # If the table is unchanged, repeating the same operations would fail, too.
+            failed = {failure.operation for failure in failures}
+            if lost or set(again) != failed:
+                # Another program may have removed a service while its real servers were compared.
+                drift |= self._drift(again) if drifts else set()
+                sent = [item for item in sent if item not in failed] + again
+                failures = await self._apply(again, drift)
+        for event in self._refused.update(keys, waiting, failures, now):
+            self._emit(event)
+        return _Done(sent, failures, drift)
+
+    def _drift(self, operations: Iterable[Operation]) -> set[Operation]:
+        """Return the *operations* that repair changes by other programs."""
+        return {
+            operation
+            for operation in operations
+            if operation.service not in self._removing
+            and not self._refused.covers(operation)
+            and not _corrects_local_mark(operation)
+        }
+
+    async def _apply(
+        self, operations: Sequence[Operation], quiet: AbstractSet[Operation]
+    ) -> list[Failure]:
+        # Changes of schedulers come last, and the kernel needs a whole slice's time for each.
+        steady = next(
+            (at for at, one in enumerate(operations) if _reschedules(one)), len(operations)
+        )
+        failures: list[Failure] = []
+        for start in range(0, steady, SLICE):
+            part = operations[start : min(start + SLICE, steady)]
+            failures += await self._send(part, quiet)
+        if steady < len(operations):
+            with self._reject_filter:
+                for operation in operations[steady:]:
+                    failures += await self._send((operation,), quiet)
+        return failures
+
+    async def _send(
+        self, part: Sequence[Operation], quiet: AbstractSet[Operation]
+    ) -> list[Failure]:
+        """Apply one slice, and let the event loop run."""
+        try:
+            failures = self._client.apply(part)
+        except LostAnswerError as error:
+            failures = [Failure(item, LOST, f"cannot {item}: {error.message}") for item in part]
+        self.on_change()
+        # Destinations change with health, which has its own events.
+        reported = [item for item in part if isinstance(item, _OF_SERVICES)]
+        failed = {failure.operation for failure in failures}
+        self._report(item for item in reported if item not in failed and item not in quiet)
+        await asyncio.sleep(0)
+        return failures
+
+    def _report(self, operations: Iterable[AddService | SetService | DelService]) -> None:
+        for operation in operations:
+            match operation:
+                case AddService(service=key):
+                    self._emit(events.ServiceAdded(str(key)))
+                case SetService(service=key):
+                    self._emit(events.ServiceChanged(str(key), str(operation)))
+                case DelService(service=key):
+                    self._emit(events.ServiceRemoved(str(key)))
+                case _:
+                    assert_never(operation)
+
+
+def _corrects_local_mark(operation: Operation) -> bool:
+    """Return whether *operation* repairs a value set by the kernel; see ``local_marks``."""
+    return isinstance(operation, SetDest) and operation.previous.forward is Forward.LOCAL
+
+
+def _reschedules(operation: Operation) -> bool:
+    return type(operation) is SetService and operation.reschedules
+
+
+def _in_words(operations: Sequence[Operation]) -> str:
+    shown = "; ".join(str(operation) for operation in operations[:SHOWN])
+    more = len(operations) - SHOWN
+    return f"{shown}; and {more} more" if more > 0 else shown

@@ -1,0 +1,94 @@
+"""Validates an operator's order, and finds the configured servers that it names."""
+
+from collections.abc import Collection, Iterable, Iterator
+from typing import Final
+
+from lvskeeper.daemon.director.base.desired_ipvs import server_key
+from lvskeeper.daemon.director.services.virtual_servers import VirtualServerState
+from lvskeeper.daemon.ipc.requests import Override, RequestError
+from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec
+from lvskeeper.ipvs.overrides import Subject
+from lvskeeper.observe.status.virtual_names import first_unknown, names_of
+from lvskeeper.units import Address, format_address, parse_address
+
+MAX_WEIGHT: Final = 2**31 - 1
+MAX_SECONDS: Final = 366 * 86_400.0
+MAX_REASON: Final = 200
+
+
+def check(asked: Override) -> None:
+    """Raise :class:`RequestError` for invalid numbers."""
+    for seconds in (asked.for_seconds, asked.deadline_seconds):
+        if seconds is not None and not 0 <= seconds <= MAX_SECONDS:
+            raise RequestError("bad_request", f"{seconds:g} seconds are not between 0 and a year")
+    if not 0 <= asked.weight <= MAX_WEIGHT:
+        raise RequestError(
+            "bad_request", f"weight {asked.weight} is not between 0 and {MAX_WEIGHT}"
+        )
+    if len(asked.reason) > MAX_REASON:
+        raise RequestError("bad_request", f"the reason has more than {MAX_REASON} characters")
+    if asked.action in ("disable", "enable") and not asked.virtual_servers:
+        raise RequestError("bad_request", f"{asked.action} needs the name of a virtual server")
+
+
+def select(
+    asked: Override, virtual_servers: Iterable[VirtualServerState], *, whole: bool
+) -> list[Subject]:
+    """Return the subjects that *asked* names. Raises :class:`RequestError` if there are none."""
+    wanted = asked.virtual_servers
+    named = [virtual for virtual in virtual_servers if is_named(spec_names(virtual), wanted)]
+    if unknown := first_unknown(wanted, [*map(spec_names, named)]):
+        raise RequestError("not_found", f"there is no virtual server {unknown}")
+    if whole:
+        return [Subject(virtual.spec.name) for virtual in named]
+    address, port = parse_server(asked.server)
+    found = [
+        Subject(virtual.spec.name, server_key(server))
+        for virtual in named
+        for server in virtual.spec.real_servers
+        if server.address == address and (port is None or port in _ports(virtual.spec, server))
+    ]
+    if not found:
+        where = ", ".join(asked.virtual_servers) or "any virtual server"
+        raise RequestError("not_found", f"{asked.server} is not a real server of {where}")
+    return found
+
+
+def is_named(names: Collection[str], wanted: Iterable[str]) -> bool:
+    """Return whether *wanted* is empty, or contains one of the *names* of a virtual server."""
+    wanted = tuple(wanted)
+    return not wanted or any(name in names for name in wanted)
+
+
+def spec_names(virtual: VirtualServerState) -> frozenset[str]:
+    """Return the names of a configured virtual server."""
+    keys = virtual.spec.keys
+    addresses = (format_address(key.address) for key in keys if key.address)
+    return names_of(virtual.spec.name, map(str, keys), addresses)
+
+
+def parse_server(text: str) -> tuple[Address, int | None]:
+    """Return address and port of ``ADDRESS``, ``ADDRESS:PORT`` or ``[ADDRESS]:PORT``.
+
+    Raises :class:`RequestError`.
+    """
+    host, colon, port = text, "", ""
+    if text.startswith("["):
+        host, bracket, rest = text[1:].partition("]")
+        colon, port = (bracket and rest[:1]), rest[1:]
+    elif text.count(":") == 1:
+        host, colon, port = text.partition(":")
+    wrong = RequestError("bad_request", f"'{text}' is not ADDRESS, ADDRESS:PORT or [ADDRESS]:PORT")
+    # A colon without a port is a mistake, perhaps of a script, and must not mean all ports.
+    if colon not in ("", ":") or bool(colon) is not (port.isascii() and port.isdecimal()):
+        raise wrong
+    try:
+        return parse_address(host), int(port) if port else None
+    except ValueError:
+        raise wrong from None
+
+
+def _ports(virtual: VirtualServerSpec, server: RealServerSpec) -> Iterator[int]:
+    yield server.port
+    if not server.port:
+        yield from (key.port for key in virtual.keys)

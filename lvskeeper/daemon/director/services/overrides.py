@@ -1,0 +1,427 @@
+"""Executes operators' orders at runtime: finds the servers, saves the orders, follows drains."""
+
+import asyncio
+import errno
+import time
+from collections import Counter, deque
+from collections.abc import Collection, Iterable, Mapping
+from pathlib import Path
+from typing import Final, assert_never, final
+
+from lvskeeper.daemon.director.base.desired_ipvs import names_in_kernel, server_key
+from lvskeeper.daemon.director.services.ipvs_table import EXPIRE_NODEST
+from lvskeeper.daemon.director.services.override_file import OverrideFile
+from lvskeeper.daemon.director.services.override_selection import (
+    check,
+    is_named,
+    parse_server,
+    select,
+    spec_names,
+)
+from lvskeeper.daemon.director.services.virtual_servers import VirtualServerState
+from lvskeeper.daemon.ipc.requests import Override, RequestError
+from lvskeeper.daemon.runtime.time_slice import TimeSlice
+from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
+from lvskeeper.errors import OperatorError
+from lvskeeper.ipvs.overrides import Drained, Ended, Kind, Left, Order, Service, Subject
+from lvskeeper.ipvs.types import DestKey, Protocol
+from lvskeeper.kernel.conntrack.client import ConntrackClient
+from lvskeeper.kernel.ipvs.client import IpvsClient
+from lvskeeper.kernel.network.netlink import NetlinkError
+from lvskeeper.kernel.system.sysctls import read_number
+from lvskeeper.observe.events import operator as events
+from lvskeeper.observe.events.event import Event
+from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.status.views import OrderView, OverridesView, OverrideView
+from lvskeeper.observe.status.virtual_names import first_unknown, names_of
+from lvskeeper.units import escape_controls, format_count, format_duration
+
+OVERRIDE_INTERVAL: Final = 1.0
+"""Seconds between two polls for drains and expired orders."""
+
+FINISH_TURN: Final = 2.0
+"""Seconds per turn for deleting the flows of drained servers, so that other orders are on time."""
+
+_TEMPLATES: Final = "net/ipv4/vs/expire_quiescent_template"
+
+
+@final
+class Overrides:
+    """All orders of one director, and their progress."""
+
+    def __init__(self, emit: Emit, run_dir: Path) -> None:
+        self._emit = emit
+        self._file = OverrideFile(run_dir)
+        self.book: Final = self._file.load()
+        self._unsaved = False
+        self._over: deque[tuple[VirtualServerSpec, Drained, float]] = deque()
+        self._conntrack = ConntrackClient()
+
+    def close(self) -> None:
+        """Close the connection to conntrack."""
+        self._conntrack.close()
+
+    def order(
+        self, asked: Override, virtual_servers: Collection[VirtualServerState], now: float, by: str
+    ) -> list[Subject]:
+        """Add or lift the order in *asked*, and save it; return its subjects.
+
+        The kernel does not have it yet. Raises :class:`RequestError` if a subject does not exist,
+        or if no server would be left to serve. Raises :class:`OperatorError` if saving fails. In
+        both cases nothing has changed.
+        """
+        check(asked)
+        before = dict(self.book.entries)
+        try:
+            subjects, reported = self._do(asked, virtual_servers, now, by)
+            self._save()
+        except (RequestError, OperatorError):
+            self.book.restore(before)
+            raise
+        for event in reported:
+            self._emit(event)
+        return subjects
+
+    def _do(
+        self, asked: Override, virtual_servers: Collection[VirtualServerState], now: float, by: str
+    ) -> tuple[list[Subject], list[Event]]:
+        """Add or lift the order in *asked*; return its subjects and the events to report."""
+        match asked.action:
+            case "drain" | "weight" | "disable":
+                whole = asked.action == "disable"
+                subjects = select(asked, virtual_servers, whole=whole)
+                if not asked.force and not whole:
+                    self._refuse_emptiness(asked, subjects, virtual_servers)
+                kind = Kind(asked.action)
+                order = Order(
+                    kind,
+                    now,
+                    asked.weight if kind is Kind.WEIGHT else 0,
+                    None if asked.for_seconds is None else now + asked.for_seconds,
+                    None if asked.deadline_seconds is None else now + asked.deadline_seconds,
+                    by,
+                    escape_controls(asked.reason),
+                )
+                return subjects, self._give(subjects, order, asked)
+            case "undrain" | "enable":
+                subjects = self._ordered(asked, virtual_servers, whole=asked.action == "enable")
+                why = f"lifted by {by}" if by else "lifted"
+                lifted = [(subject, self.book.lift(subject)) for subject in subjects]
+                return subjects, [_ended(of, held, why) for of, held in lifted if held]
+            case _:
+                assert_never(asked.action)
+
+    def follow(self, spec: DirectorSpec, now: float) -> None:
+        """Process the virtual servers of *spec*, which now applies; see :meth:`save`."""
+        if not self.book.entries:
+            return
+        known = {
+            virtual.name: {server_key(server) for server in virtual.real_servers}
+            for virtual in spec.virtual_servers
+        }
+        for subject in self.book.follow(known, now):
+            order = self.book.entries[subject]
+            self._emit(events.OverrideOrphaned(*_words(subject), order.kind.value))
+        self._unsaved = True
+
+    async def look(
+        self, virtual_servers: Iterable[VirtualServerState], client: IpvsClient, now: float
+    ) -> set[str]:
+        """Poll drains and expired orders; return the names of the virtual servers that change.
+
+        The changes are effective even if they cannot be saved; :meth:`save` does that. For ended
+        drains call :meth:`finish_drains` next.
+        """
+        if not self.book.entries:
+            return set()
+        changed = set()
+        for effect in self.book.on_time(now):
+            assert isinstance(effect, Ended)
+            changed.add(effect.subject.virtual)
+            why = "it expired" if effect.expired else "its subject is no longer configured"
+            self._emit(_ended(effect.subject, effect.order, why))
+        time_slice = TimeSlice()
+        kernel = _Kernel()
+        for virtual in list(virtual_servers):
+            servers = virtual.spec.real_servers
+            draining = self.book.draining(virtual.spec.name, map(server_key, servers))
+            if draining:
+                found = _left(virtual.spec, draining, client)
+                service = service_of(virtual.spec, kernel)
+                for effect in self.book.on_left(virtual.spec.name, service, found, now):
+                    assert isinstance(effect, Drained)
+                    changed.add(virtual.spec.name)
+                    self._over.append((virtual.spec, effect, now))
+                await time_slice.yield_if_used()
+        self._unsaved = self._unsaved or bool(changed)
+        return changed
+
+    async def finish_drains(self) -> None:
+        """Delete the flows of drained servers, and report the end of each drain.
+
+        Call it after the servers have left the table. With many connections it takes seconds per
+        service, and no reload may wait for that. After :data:`FINISH_TURN` the rest waits for the
+        next call.
+        """
+        began = time.monotonic()
+        while self._over and time.monotonic() - began < FINISH_TURN:
+            await self._drained(*self._over.popleft())
+
+    async def save(self) -> None:
+        """Write the orders if they have changed. Raises :class:`OperatorError`."""
+        if self._unsaved:
+            self._save()
+
+    async def view(
+        self,
+        subjects: Iterable[Subject] | None,
+        virtual_servers: Iterable[VirtualServerState],
+        now: float,
+    ) -> OverridesView:
+        """Return the orders for *subjects*, or all orders."""
+        specs = {virtual.spec.name: virtual.spec for virtual in virtual_servers}
+        kernel = _Kernel()
+        chosen = [*(self.book.entries if subjects is None else subjects)]
+        found = []
+        time_slice = TimeSlice()
+        for subject in chosen:
+            if (order := self.book.entries.get(subject)) is not None:
+                view = self._view(subject, order, specs.get(subject.virtual), now, kernel)
+                found.append(OrderView(*_words(subject), view, order.orphaned is not None))
+            await time_slice.yield_if_used()
+        return OverridesView(now, tuple(found))
+
+    def view_of(self, virtual: VirtualServerSpec, now: float) -> OverrideView | None:
+        """Return the order for *virtual* as a whole."""
+        order = self.book.entries.get(Subject(virtual.name))
+        return order and self._view(Subject(virtual.name), order, virtual, now)
+
+    def view_server(
+        self, virtual: VirtualServerSpec, server: DestKey, now: float
+    ) -> OverrideView | None:
+        """Return the order for one *server* of *virtual*."""
+        if not self.book.entries:
+            return None  # the usual case, for each of thousands of servers
+        for subject in (Subject(virtual.name), Subject(virtual.name, server)):
+            order = self.book.entries.get(subject)
+            if order is not None:
+                return self._view(Subject(virtual.name, server), order, virtual, now)
+        return None
+
+    def _view(
+        self,
+        subject: Subject,
+        order: Order,
+        virtual: VirtualServerSpec | None,
+        now: float,
+        kernel: "_Kernel | None" = None,
+    ) -> OverrideView:
+        servers = [subject.server] if subject.server else []
+        if virtual is not None and not servers:
+            servers = [server_key(server) for server in virtual.real_servers]
+        # A server may be drained on its own and with its virtual server; it leaves the table once.
+        gone = self.book.orders_of(subject.virtual, servers).gone
+        # Just after a start the servers of a virtual server are not known yet.
+        unknown = virtual is None and not servers and order.orphaned is None
+        waits = order.drains and (unknown or not set(servers) <= gone)
+        looks = [self.book.left(subject.virtual, server) for server in servers]
+        seen = [left for left in looks if left is not None]
+        left = Left(sum(one.connections for one in seen), sum(one.templates for one in seen))
+        return OverrideView(
+            order.kind.value,
+            ("draining" if waits else "drained") if order.drains else "set",
+            order.weight,
+            now - order.since,
+            None if order.until is None else max(0.0, order.until - now),
+            None if order.deadline is None or not waits else max(0.0, order.deadline - now),
+            left.connections if seen else None,
+            left.templates if seen else None,
+            service_of(virtual, kernel or _Kernel()).note(left if seen else None)
+            if virtual and waits
+            else "",
+            order.by,
+            order.reason,
+        )
+
+    def _give(self, subjects: list[Subject], order: Order, asked: Override) -> list[Event]:
+        """Add *order* for *subjects*; return the events to report."""
+        lasts, deadline = asked.for_seconds, asked.deadline_seconds
+        reported: list[Event] = []
+        for subject in subjects:
+            try:
+                self.book.give(subject, order)
+            except ValueError as error:
+                raise RequestError("refused", str(error), "Lift some orders first.") from None
+            reported.append(
+                events.OverrideGiven(
+                    *_words(subject),
+                    order.kind.value,
+                    order.weight,
+                    "" if lasts is None else format_duration(lasts),
+                    "" if deadline is None else format_duration(deadline),
+                    order.by,
+                    order.reason,
+                )
+            )
+        return reported
+
+    def _ordered(
+        self, asked: Override, virtual_servers: Iterable[VirtualServerState], *, whole: bool
+    ) -> list[Subject]:
+        """Return the subjects of the orders that *asked* lifts."""
+        configured = {virtual.spec.name: spec_names(virtual) for virtual in virtual_servers}
+        held = {
+            name: configured.get(name) or names_of(name)
+            for name in {subject.virtual for subject in self.book.entries}
+        }
+        if unknown := first_unknown(asked.virtual_servers, [*held.values()]):
+            raise RequestError("not_found", f"there is nothing to undo for {unknown}")
+        address, port = (None, None) if whole else parse_server(asked.server)
+        found = [
+            subject
+            for subject in self.book.entries
+            if (subject.server is None) is whole
+            and is_named(held[subject.virtual], asked.virtual_servers)
+            and (subject.server is None or subject.server.address == address)
+            and (port is None or subject.server is None or subject.server.port in (port, 0))
+        ]
+        if not found:
+            what = ", ".join(asked.virtual_servers) if whole else asked.server
+            raise RequestError(
+                "not_found", f"there is nothing to undo for {what or 'any virtual server'}"
+            )
+        return found
+
+    def _refuse_emptiness(
+        self,
+        asked: Override,
+        subjects: Iterable[Subject],
+        virtual_servers: Iterable[VirtualServerState],
+    ) -> None:
+        """Refuse an order after which no server accepts new connections, or the quorum is lost.
+
+        If the quorum is lost, the other servers also stop: a sorry server replaces them, or the
+        address is removed. Raises :class:`RequestError`.
+        """
+        weight = asked.weight if asked.action == "weight" else 0
+        by_name: dict[str, dict[DestKey, int]] = {}
+        for subject in subjects:
+            if subject.server is not None:
+                by_name.setdefault(subject.virtual, {})[subject.server] = weight
+        for virtual in virtual_servers:
+            new_weights = by_name.get(virtual.spec.name)
+            if new_weights is None:
+                continue
+            pool, spec = virtual.pool, virtual.spec
+            now = {
+                key: one.weight
+                for key, one in pool.servers.items()
+                if one.up and one.weight and one.backup is pool.backups_serve
+            }
+            then = {key: each for key in now if (each := new_weights.get(key, now[key]))}
+            if not now:
+                continue
+            if not then and spec.sorry_server is None:
+                what = "have no server left for new connections"
+            elif (
+                then
+                and (spec.sorry_server or spec.vip_device)
+                and sum(then.values()) < pool.lose_below
+                and pool.has_quorum
+            ):
+                others = format_count(len(then), "server")
+                what = f"lose its quorum, and with it {others} in service"
+            else:
+                continue
+            raise RequestError(
+                "refused", f"{spec.name} would {what}", "Use --force to do it anyway."
+            )
+
+    async def _drained(self, virtual: VirtualServerSpec, effect: Drained, now: float) -> None:
+        flows = 0
+        udp = [key for key in virtual.keys if key.protocol is Protocol.UDP]
+        for key in udp:
+            port = effect.server.port or key.port
+            server = DestKey(effect.server.address, port)
+            try:
+                flows += await asyncio.to_thread(
+                    self._conntrack.forget, Protocol.UDP, DestKey(key.address, key.port), server
+                )
+            except OperatorError:
+                break  # without conntrack there are no flows to delete
+        why = "no connection is left"
+        if service_of(virtual, _Kernel()).moves:
+            why = "UDP flows move to other servers with their next packet"
+        if effect.overdue:
+            why = "the deadline has passed"
+        self._emit(
+            events.DrainEnded(
+                virtual.name,
+                str(effect.server),
+                why,
+                effect.left.connections if effect.left else 0,
+                flows,
+                format_duration(now - effect.order.since),
+            )
+        )
+
+    def _save(self) -> None:
+        self._file.save(self.book)
+        self._unsaved = False
+
+
+@final
+class _Kernel:
+    """The settings that affect drains, read once for many servers."""
+
+    def __init__(self) -> None:
+        self.templates = read_number(_TEMPLATES)
+        self.nodest = read_number(EXPIRE_NODEST)
+
+
+def service_of(virtual: VirtualServerSpec, kernel: _Kernel) -> Service:
+    """Return how *kernel* handles the remaining connections of drained servers of *virtual*."""
+    of_udp = all(key.protocol is Protocol.UDP for key in virtual.keys)
+    nodest = kernel.nodest if of_udp else None
+    return Service(
+        persistent=virtual.persistence > 0,
+        templates_hold=kernel.templates == 0,
+        moves=nodest == 1,
+        sticks=nodest == 0,
+    )
+
+
+def _left(
+    virtual: VirtualServerSpec, draining: Iterable[DestKey], client: IpvsClient
+) -> Mapping[DestKey, Left]:
+    """Return the remaining connections of draining servers, over all services of *virtual*.
+
+    The result is empty if the kernel does not answer.
+    """
+    connections: Counter[DestKey] = Counter()
+    templates: Counter[DestKey] = Counter()
+    servers = [*draining]
+    for key in virtual.keys:
+        try:
+            stats = client.stats(key)
+        except OperatorError as error:
+            cause = error.__cause__
+            if isinstance(cause, NetlinkError) and cause.number == errno.ESRCH:
+                continue  # the kernel refused the service, or it is being removed
+            return {}
+        found = {one.key: one for one in stats.destinations}
+        names = names_in_kernel(virtual, key, found.keys())
+        for server in servers:
+            if server in names:
+                one = found[names[server]]
+                connections[server] += one.active + one.inactive
+                templates[server] += one.persistent
+    return {server: Left(connections[server], templates[server]) for server in servers}
+
+
+def _ended(subject: Subject, order: Order, why: str) -> Event:
+    return events.OverrideEnded(*_words(subject), order.kind.value, why)
+
+
+def _words(subject: Subject) -> tuple[str, str]:
+    return subject.virtual, str(subject.server) if subject.server else ""

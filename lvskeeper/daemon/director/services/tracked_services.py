@@ -1,0 +1,42 @@
+"""The virtual servers that VRRP instances track: what their checks prove, for the router role."""
+
+from collections.abc import Iterable, Mapping
+from typing import final
+
+from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
+from lvskeeper.health.evidence import Evidence, last_checked
+from lvskeeper.health.pool import Pool
+from lvskeeper.ipvs.types import DestKey
+from lvskeeper.units import Address
+
+
+@final
+class TrackedServices:
+    """Follows the pools of the tracked virtual servers."""
+
+    def __init__(self, virtual_servers: VirtualServers) -> None:
+        self._virtual_servers = virtual_servers
+        self.tracked: Mapping[str, tuple[str, ...]] = {}
+        """The virtual servers of each entry: TCP and UDP may have the same address and port."""
+        self._states: dict[str, Evidence] = {}
+
+    def states(self, now: float) -> dict[str, Evidence]:
+        """Return the evidence for each entry; call it often, because it notes the changes."""
+        before, self._states = self._states, {}
+        for name in self.tracked:
+            pools = self._pools(name)
+            served = all(pool.is_served for pool in pools)
+            old = before.get(name)
+            since = old.since if old is not None and old.served is served else now
+            self._states[name] = Evidence(served, since, last_checked(pools, now))
+        return self._states
+
+    def checked_addresses(self, names: Iterable[str]) -> set[Address]:
+        """Return the addresses that the checks of the entries *names* ask."""
+        pools = (pool for name in names for pool in self._pools(name))
+        return {checker.spec.address for pool in pools for _, checker in pool.checkers}
+
+    def _pools(self, name: str) -> list[Pool[DestKey]]:
+        # A reload or a stop may have removed some.
+        known = (one for one in self.tracked.get(name, ()) if one in self._virtual_servers)
+        return [self._virtual_servers.pool(one) for one in known]

@@ -1,0 +1,350 @@
+"""The virtual servers of a director with their health, and the changes since the last flush."""
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final, NamedTuple, final
+
+from msgspec import Struct
+
+from lvskeeper.daemon.director.base.desired_ipvs import (
+    LocalPools,
+    Prior,
+    changes_service,
+    entries,
+    is_served,
+    local_pools,
+    make_pool,
+    names_in_kernel,
+    prior_of,
+    server_key,
+)
+from lvskeeper.daemon.director.base.state_file import LastKnownHealth
+from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
+from lvskeeper.daemon.director.services.notifications import DirectorNotifier
+from lvskeeper.daemon.runtime.time_slice import TimeSlice
+from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
+from lvskeeper.errors import OperatorError
+from lvskeeper.health.pool import Pool, PoolEffect, Serving
+from lvskeeper.health.slow_start import STEPS, Load, WlcStart, reduce_weights, steps_of
+from lvskeeper.ipvs.overrides import Book, Orders
+from lvskeeper.ipvs.types import DestKey, ServiceKey
+from lvskeeper.kernel.ipvs.client import IpvsClient
+from lvskeeper.observe.events import catalogue as events
+from lvskeeper.observe.events.health import SlowStartBegan, SlowStartEnded
+from lvskeeper.observe.logs.render import Emit
+from lvskeeper.units import format_duration
+
+MOST_MEASURED: Final = 16
+"""Services of a group whose connections a slow start looks at."""
+
+
+@final
+class VirtualServerState(Struct, frozen=True):
+    """A virtual server and its current health."""
+
+    spec: VirtualServerSpec
+    pool: Pool[DestKey]
+    wlc: WlcStart[DestKey] | None = None
+    """Only with ``slow_start`` and ``wlc``."""
+
+    def steps(self, now: float) -> dict[DestKey, int]:
+        """Return how far each real server is in its ``slow_start``; empty if none is in one."""
+        if not self.spec.slow_start:
+            return {}
+        shares = self.pool.serving().servers
+        return steps_of(self.pool.servers, shares, self.spec.slow_start, now)
+
+    def serving(self, now: float) -> Serving[DestKey]:
+        """Return which servers serve, with the weights for the kernel."""
+        if self.wlc is not None:
+            return reduce_weights(self.pool.serving(), self.wlc.parts, self.wlc.resolution)
+        parts = {key: step / STEPS for key, step in self.steps(now).items()}
+        return reduce_weights(self.pool.serving(), parts)
+
+    def measure(self, client: IpvsClient, now: float) -> None:
+        """Adjust a slow start with ``wlc`` to the connections that the real servers have now."""
+        if self.wlc is None or not ((steps := self.steps(now)) or self.wlc.parts):
+            return
+        loads: dict[DestKey, Load] = {}
+        for key in self.spec.keys[:MOST_MEASURED]:
+            with contextlib.suppress(OperatorError):  # the service is not in the kernel yet
+                found = {one.key: one for one in client.destination_stats(key)}
+                for server, name in names_in_kernel(self.spec, key, found).items():
+                    own, before = found[name], loads.get(server, Load())
+                    loads[server] = Load(
+                        before.active + own.active, before.inactive + own.inactive,
+                        before.scheduled + own.counters.connections,
+                    )  # fmt: skip
+        self.wlc.look(self.pool.serving().servers, steps, loads)
+
+
+class Adoption(NamedTuple):
+    """What a new configuration changes."""
+
+    leaving: list[VirtualServerState]
+    """Virtual servers that it no longer has."""
+    changed: list[VirtualServerState]
+    """Virtual servers whose entries in the IPVS table may be different now."""
+
+
+@final
+class VirtualServers:
+    """The virtual servers of the active configuration; reports what happens to them."""
+
+    def __init__(self, emit: Emit, notifier: DirectorNotifier, book: Book | None = None) -> None:
+        """*book* contains the operators' orders, and may change at any time."""
+        self._emit = emit
+        self._notifier = notifier
+        self._book = book or Book()
+        self._items: dict[str, VirtualServerState] = {}
+        self._groups: LocalPools = {}
+        self._changed: set[str] = set()
+        self._changed_since = 0.0
+        self._steps: dict[str, dict[DestKey, int]] = {}
+        """By name: the steps of ``slow_start`` that the kernel has."""
+
+    def __len__(self) -> int:
+        return len(self._items)
+
+    def __contains__(self, name: str) -> bool:
+        return name in self._items
+
+    def __iter__(self) -> Iterator[VirtualServerState]:
+        return iter(self._items.values())
+
+    @property
+    def pools(self) -> dict[str, Pool[DestKey]]:
+        """The health of each virtual server, by name."""
+        return {name: item.pool for name, item in self._items.items()}
+
+    def pool(self, name: str) -> Pool[DestKey]:
+        """Return the health of the virtual server *name*."""
+        return self._items[name].pool
+
+    @property
+    def past(self) -> dict[str, LastKnownHealth]:
+        """What the next director must know about each virtual server."""
+        return {
+            name: LastKnownHealth(item.pool.has_quorum, tuple(item.pool.servers))
+            for name, item in self._items.items()
+        }
+
+    async def adopt(
+        self, spec: DirectorSpec, table: IpvsTable, past: Mapping[str, LastKnownHealth]
+    ) -> Adoption:
+        """Replace the virtual servers by those in *spec*; return what that changes.
+
+        An existing virtual server continues. If a new one is already in the kernel, it starts from
+        *table* and *past*, otherwise according to alpha. :meth:`take_changed` returns nothing
+        afterwards. The old virtual servers stay in place until all new ones are ready, so no result
+        of a check may arrive before the end.
+        """
+        now = asyncio.get_running_loop().time()
+        fresh = [item for item in spec.virtual_servers if item.name not in self._items]
+        actual = await table.read({key for item in fresh for key in item.keys})
+        priors = {}
+        time_slice = TimeSlice()
+        for item in fresh:
+            priors[item.name] = prior_of(item, actual, past.get(item.name), self._orders(item))
+            await time_slice.yield_if_used()
+        if adopted := [prior for prior in priors.values() if prior is not None]:
+            self._emit(
+                events.TableAdopted(
+                    sum(prior.services for prior in adopted),
+                    sum(prior.destinations for prior in adopted),
+                    sum(not live for prior in adopted for live in prior.live.values()),
+                )
+            )
+        made = []
+        for item in spec.virtual_servers:
+            before = self._items.get(item.name)
+            if before is not None and before.spec == item:
+                made.append(before)  # the usual case in a big reload: its health continues
+            else:
+                prior = priors.get(item.name)
+                pool = make_pool(item, now, prior, self._orders(item))
+                made.append(VirtualServerState(item, pool, _wlc_start(item, before)))
+            await time_slice.yield_if_used()
+        self._notifier.configure(spec)
+        for virtual in made:
+            before = self._items.get(virtual.spec.name)
+            if virtual is before:
+                continue
+            effects = virtual.pool.carry(before.pool) if before else virtual.pool.start()
+            self._report_changed(virtual, before, priors.get(virtual.spec.name))
+            self._notifier.report(virtual.spec, effects)
+            await time_slice.yield_if_used()
+        items = {virtual.spec.name: virtual for virtual in made}
+        leaving = [item for name, item in self._items.items() if name not in items]
+        groups = local_pools(spec)
+        changed = self._changed_by(items, groups)
+        self._items, self._groups = items, groups
+        self._changed.clear()
+        return Adoption(leaving, changed)
+
+    def _changed_by(
+        self, items: Mapping[str, VirtualServerState], groups: LocalPools
+    ) -> list[VirtualServerState]:
+        """Return the *items* whose entries in the IPVS table may be different now.
+
+        Few configurations have local addresses or orders, so their changes are not looked at one by
+        one. A sysctl decides on the entries of an ordered virtual server.
+        """
+        if groups != self._groups or self._book.entries:
+            return list(items.values())
+        return [
+            virtual
+            for name, virtual in items.items()
+            if virtual is not self._items.get(name) or name in self._changed or virtual.spec.ordered
+        ]
+
+    def _report_changed(
+        self, virtual: VirtualServerState, before: VirtualServerState | None, prior: Prior | None
+    ) -> None:
+        """Report servers that are no longer configured, and new ones that are up."""
+        servers = virtual.pool.servers
+        known: Mapping[DestKey, bool] = prior.live if prior else {}
+        if before:
+            known = {key: server.up for key, server in before.pool.servers.items()}
+        if known.keys() == servers.keys():
+            return
+        for server in virtual.spec.real_servers if self._notifier.reports_present else ():
+            key = server_key(server)
+            if key not in known and servers[key].up:
+                self._notifier.present(virtual.spec, server)
+        for server in before.spec.real_servers if before else ():
+            key = server_key(server)
+            if known[key] and key not in servers:
+                self._notifier.gone(virtual.spec, server)
+
+    def count_up(self, table: IpvsTable | None = None) -> tuple[int, int]:
+        """Return the number of real servers that are up, and of all real servers.
+
+        Those that the kernel refuses in *table* are not up.
+        """
+        pools = [item.pool for item in self._items.values()]
+        up = sum([server.up for pool in pools for server in pool.servers.values()])
+        if table is not None and table.refuses:
+            for item in self:
+                servers = item.pool.servers
+                up -= sum(servers[key].up for key in table.absent(item.spec) if key in servers)
+        return up, sum([len(pool.servers) for pool in pools])
+
+    def are_as(self, past: Mapping[str, LastKnownHealth]) -> bool:
+        """Return whether *past* has the same names and quorums, and so the same servers."""
+        return past.keys() == self._items.keys() and all(
+            item.pool.has_quorum is past[name].had_quorum for name, item in self._items.items()
+        )
+
+    def clear(self) -> list[VirtualServerState]:
+        """Remove and return all virtual servers."""
+        leaving = list(self)
+        self._items, self._groups = {}, {}
+        self._changed.clear()
+        return leaving
+
+    def on_effects(self, name: str, effects: list[PoolEffect[DestKey]]) -> bool:
+        """Report *effects* on the virtual server *name*; return whether they change who serves."""
+        changes = changes_service(effects)
+        if changes:
+            if not self._changed:
+                self._changed_since = time.monotonic()
+            self._changed.add(name)
+        self._notifier.report(self._items[name].spec, effects)
+        return changes
+
+    def take_steps(self, now: float) -> bool:
+        """Return whether any real server must take its next step of ``slow_start``."""
+        found = {name: steps for name, one in self._items.items() if (steps := one.steps(now))}
+        moved = {
+            name for name in found.keys() | self._steps.keys()
+            if found.get(name) != self._steps.get(name) and name in self._items
+        }  # fmt: skip
+        for name in sorted(moved):
+            self._report_steps(self._items[name], self._steps.get(name, {}), found.get(name, {}))
+        self._steps = found
+        moved |= {name for name, one in self._items.items() if one.wlc and one.wlc.parts}
+        if moved and not self._changed:
+            self._changed_since = time.monotonic()
+        self._changed |= moved
+        return bool(moved)
+
+    def _report_steps(
+        self, virtual: VirtualServerState, old: Mapping[DestKey, int], new: Mapping[DestKey, int]
+    ) -> None:
+        name, takes = virtual.spec.name, format_duration(virtual.spec.slow_start)
+        for key, server in virtual.pool.servers.items():
+            was, now = (steps.get(key, STEPS) < STEPS for steps in (old, new))
+            if now and not was:
+                self._emit(SlowStartBegan(name, str(key), takes))
+            elif was and not now and server.up:
+                self._emit(SlowStartEnded(name, str(key)))
+
+    async def reorder(self, names: Iterable[str]) -> None:
+        """Apply the current orders of operators to the virtual servers *names*.
+
+        No reload may happen in between.
+        """
+        now = asyncio.get_running_loop().time()
+        time_slice = TimeSlice()
+        for name in names:
+            await time_slice.yield_if_used()
+            virtual = self._items.get(name)
+            if virtual is None:
+                continue
+            effects = virtual.pool.order(self._orders(virtual.spec).weights, now)
+            if not self._changed:
+                self._changed_since = time.monotonic()
+            self._changed.add(name)
+            self._notifier.report(virtual.spec, effects)
+
+    def take_changed(self) -> tuple[list[VirtualServerState], float]:
+        """Return the virtual servers that changed since the last call, and when the first did."""
+        changed = [self._items[name] for name in sorted(self._changed)]
+        self._changed.clear()
+        return changed, self._changed_since
+
+    def return_changed(self, virtual_servers: Iterable[VirtualServerState]) -> None:
+        """Make :meth:`take_changed` return *virtual_servers* again, unless they were replaced."""
+        self._changed |= {
+            item.spec.name for item in virtual_servers if self._items.get(item.spec.name) is item
+        }
+
+    def _orders(self, spec: VirtualServerSpec) -> Orders:
+        return self._book.orders_of(spec.name, map(server_key, spec.real_servers))
+
+    async def want(self, virtual_servers: Iterable[VirtualServerState], table: IpvsTable) -> None:
+        """Set the desired entries of *virtual_servers* in *table* from their current health.
+
+        Virtual servers that a reload has replaced meanwhile are skipped.
+        """
+        time_slice = TimeSlice()
+        now = asyncio.get_running_loop().time()
+        for item in virtual_servers:
+            if self._items.get(item.spec.name) is item:
+                group = self._groups.get(item.spec.pool)
+                gone = self._orders(item.spec).gone
+                item.measure(table.client, now)
+                table.want(entries(item.spec, item.serving(now), group, gone))
+            await time_slice.yield_if_used()
+
+
+def _wlc_start(
+    spec: VirtualServerSpec, before: VirtualServerState | None
+) -> WlcStart[DestKey] | None:
+    if not spec.slow_start or spec.scheduler != "wlc":
+        return None
+    return before.wlc if before and before.wlc else WlcStart()
+
+
+async def served(virtual_servers: Iterable[VirtualServerState]) -> set[ServiceKey]:
+    """Return the services of *virtual_servers* behind SYN cookies that have a real server."""
+    found: set[ServiceKey] = set()
+    time_slice = TimeSlice()
+    for item in virtual_servers:
+        if item.spec.syn_proxy and is_served(item.spec, item.pool.serving()):
+            found.update(item.spec.keys)
+        await time_slice.yield_if_used()
+    return found

@@ -1,0 +1,1 @@
+"""Copies connections to the peer, so that they outlive a fail-over."""

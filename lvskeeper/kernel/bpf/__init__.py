@@ -1,0 +1,1 @@
+"""Loads lvskeeper's eBPF programs, fills their maps, and attaches them."""

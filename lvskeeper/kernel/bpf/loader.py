@@ -1,0 +1,157 @@
+"""Gets eBPF programs for the daemon, also if it has no right to load any.
+
+Such a daemon sends a keyword to the loader, a short-lived process with that right. The loader loads
+the object of the keyword, and returns the descriptors of its programs and maps. It reads no
+configuration, and accepts no path and no code. ``lvskeeper-bpf.socket`` starts this module for each
+connection, with the socket as standard input.
+"""
+
+import contextlib
+import errno
+import json
+import os
+import socket
+import struct
+import subprocess
+from pathlib import Path
+from typing import Final
+
+from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.bpf.libbpf import Descriptors, Programs
+from lvskeeper.kernel.bpf.objects import SETS, ProgramSet
+from lvskeeper.kernel.system.capabilities import effective
+
+SOCKET_UNIT: Final = "lvskeeper-bpf.socket"
+SOCKET: Final = Path("/run/lvskeeper-bpf.sock")
+OWN_SOCKET: Final = "bpf.sock"
+"""In the runtime directory: the socket of a loader that systemd has not started."""
+DEADLINE: Final = 25.0
+"""Seconds. Time limit of a request; a usual one takes less than a second."""
+RETRY_INTERVAL: Final = 60.0
+"""Seconds until programs that the kernel refused are tried again."""
+
+_MOST_BYTES: Final = 16 << 10
+_MOST_DESCRIPTORS: Final = 64
+_CREDENTIALS: Final = struct.Struct("iII")
+"""``struct ucred``: process, user, group."""
+_CONNTRACK: Final = Path("/proc/sys/net/netfilter")
+
+
+def obtain(wanted: ProgramSet, run_dir: Path | None = None, inherited: int = 0) -> Descriptors:
+    """Return new programs and maps. Raises :class:`OperatorError`.
+
+    *inherited* is the number of the map that they take over, if it still exists.
+    """
+    if wanted.conntrack:
+        _require_conntrack()
+    if not effective().isdisjoint({"SYS_ADMIN", "BPF"}):
+        return _load(wanted, inherited)
+    return ask_loader(wanted, run_dir, inherited)
+
+
+def ask_loader(wanted: ProgramSet, run_dir: Path | None = None, inherited: int = 0) -> Descriptors:
+    """Return what the loader has loaded; see :func:`obtain`."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as connection:
+        connection.settimeout(DEADLINE)
+        _connect(connection, run_dir)
+        try:
+            connection.send(f"{wanted.keyword} {inherited}".encode())
+            data, numbers, flags, _ = socket.recv_fds(connection, _MOST_BYTES, _MOST_DESCRIPTORS)
+        except OSError as error:
+            raise _no_answer(error.strerror or f"not within {DEADLINE:g} s") from error
+    for number in numbers:
+        os.set_inheritable(number, False)
+    if not data or flags & socket.MSG_CTRUNC:
+        for number in numbers:
+            os.close(number)
+        raise _no_answer("this process has too many open files" if data else "it has ended")
+    answer = json.loads(data)
+    if "message" in answer:
+        status = ExitStatus(answer["status"])
+        raise OperatorError(answer["message"], status=status, hint=answer["hint"])
+    rest = iter(numbers)
+    return Descriptors(
+        *({name: next(rest) for name in answer[one]} for one in ("maps", "programs"))
+    )
+
+
+def _connect(connection: socket.socket, run_dir: Path | None) -> None:
+    if run_dir is not None and not connection.connect_ex(os.fspath(run_dir / OWN_SOCKET)):
+        return
+    if number := connection.connect_ex(os.fspath(SOCKET)):
+        hint = f"Run `systemctl restart {SOCKET_UNIT}`. Without systemd, run it as root"
+        raise OperatorError(
+            "this process may not load eBPF programs, and the loader does not answer at "
+            f"{SOCKET}: {os.strerror(number)}",
+            status=ExitStatus.PERMISSION,
+            hint="Run it as root." if number == errno.EACCES else f"{hint} with CAP_SYS_ADMIN.",
+        )
+
+
+def _no_answer(reason: str) -> OperatorError:
+    return OperatorError(
+        f"no answer from the loader of eBPF programs: {reason}",
+        status=ExitStatus.KERNEL,
+        hint="`journalctl -u 'lvskeeper-bpf@*'` shows its log.",
+    )
+
+
+def answer(connection: socket.socket) -> None:
+    """Answer one request, as the loader. Raises ``OSError`` if the other side is silent or gone."""
+    connection.settimeout(DEADLINE)
+    request = connection.recv(_MOST_BYTES)
+    try:
+        _require_daemon(connection)
+        loaded = _load(*_read(request))
+    except OperatorError as error:
+        refusal = {"message": error.message, "hint": error.hint, "status": error.status}
+        connection.send(json.dumps(refusal).encode())
+        return
+    with contextlib.closing(loaded):
+        names = {"maps": list(loaded.maps), "programs": list(loaded.programs)}
+        numbers = [*loaded.maps.values(), *loaded.programs.values()]
+        socket.send_fds(connection, [json.dumps(names).encode()], numbers)
+
+
+def _require_daemon(connection: socket.socket) -> None:
+    """Refuse scripts: they have the daemon's user, but not its capabilities."""
+    found = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+    if "NET_ADMIN" not in effective(_CREDENTIALS.unpack(found)[0]):
+        raise OperatorError(
+            "the loader of eBPF programs serves only processes with CAP_NET_ADMIN",
+            status=ExitStatus.PERMISSION,
+            hint="Run it as root.",
+        )
+
+
+def _read(request: bytes) -> tuple[ProgramSet, int]:
+    keyword, _, number = request.partition(b" ")
+    for one in SETS:
+        if one.keyword.encode() == keyword and number.isdigit() and len(number) <= 10:
+            return one, int(number)
+    raise OperatorError(
+        "the loader does not know these eBPF programs",
+        status=ExitStatus.UNSUPPORTED,
+        hint="Restart lvskeeper: it may be another version than the installed one.",
+    )
+
+
+def _load(wanted: ProgramSet, inherited: int) -> Descriptors:
+    earlier = (wanted.inherits, inherited) if wanted.inherits and inherited else None
+    with contextlib.closing(Programs(wanted.name, inherited=earlier)) as programs:
+        return programs.descriptors()
+
+
+def _require_conntrack() -> None:
+    if not _CONNTRACK.exists():
+        with contextlib.suppress(OSError):
+            subprocess.run(["modprobe", "--quiet", "nf_conntrack"], check=False)
+    if not _CONNTRACK.exists():
+        raise OperatorError(
+            "conntrack is not loaded", status=ExitStatus.UNSUPPORTED, hint="modprobe nf_conntrack"
+        )
+
+
+if __name__ == "__main__":
+    with contextlib.suppress(ConnectionError, FileNotFoundError):  # the daemon has ended
+        answer(socket.socket(fileno=0))

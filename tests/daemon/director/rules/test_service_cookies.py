@@ -1,0 +1,376 @@
+"""``syn_proxy above``: cookies only during a flood, and XDP for most of its SYNs.
+
+IPVS is missing here. An ordinary connection ends at a web server on the director, and nftables
+forwards those that began with a cookie. So each page says how its connection began.
+"""
+
+import asyncio
+import contextlib
+import re
+import socket
+from collections.abc import AsyncIterator, Iterator
+from ipaddress import ip_address
+from pathlib import Path
+
+import pytest
+from msgspec.json import decode
+from scapy.layers.inet import IP, TCP
+from scapy.layers.inet6 import IPv6
+from scapy.layers.l2 import Ether
+from support.asking import ask
+from support.director_site import Site, site
+from support.fake_ipvs import FakeIpvs
+from support.flood import Flood, Kind, packets
+from support.fullnat_net import namespace
+from support.speaker import SACK, TIMESTAMPS, WSCALE, Agreed
+from support.steady_clock import unqueued_time
+from support.toa import NEEDS_PROGRAMS
+from support.waiting import LIMIT
+from support.xdp import receiving_xdp
+
+from lvskeeper.daemon.director.rules import service_cookies, xdp_answers
+from lvskeeper.fullnat.nft_parts import FLOOD_TIME
+from lvskeeper.ipvs.dialect import MAINLINE
+from lvskeeper.lab.longlived import connect_in
+from lvskeeper.lab.netns import inside
+from lvskeeper.lab.servers import nginx_server
+from lvskeeper.lab.topology import CLIENT4, CLIENT6, FRONT, VIPS4, VIPS6, Laboratory, Plan
+from lvskeeper.lab.wire import ETH_P_ALL
+from lvskeeper.observe.status.views import CookiesView
+from lvskeeper.units import format_address
+
+pytestmark = [pytest.mark.root, pytest.mark.asyncio]
+
+VIP4, VIP6, EVERY_PORT = VIPS4[0], VIPS6[0], VIPS4[1]
+RATE = 20
+TCP_REPAIR = 19
+ORDINARY, PROXIED = "director", "rs1"
+STAND_IN = f"""
+table inet standin {{
+  chain out {{
+    type nat hook output priority -100
+    ip daddr {{ {VIP4}, {EVERY_PORT} }} tcp dport 80 dnat ip to 10.1.1.2
+    ip6 daddr {VIP6} tcp dport 80 dnat ip6 to fd01:1::2
+  }}
+}}
+"""
+HOLD = (
+    "table inet hold { chain out { type filter hook output priority 0; tcp flags != syn drop; }; }"
+)
+
+
+POOL = "local_address_group lips {\n10.0.0.10 back\nfd00::10 back\n}\n"
+
+
+def service(vip: str, port: int, lines: str) -> str:
+    server = "fd01:1::2" if ":" in vip else "10.1.1.2"
+    lines += "" if port else "\npersistence_timeout 5"
+    return (
+        f"virtual_server {vip} {port} {{\nprotocol TCP\nlb_algo rr\nlb_kind FNAT\n{lines}\n"
+        f"laddr_group_name lips\nreal_server {server} {port} {{\n}}\n}}\n"
+    )
+
+
+def text(cookies: str = f"above {RATE}/s", more: str = "", head: str = "") -> str:
+    lines = f"syn_proxy {cookies}\n{more}"
+    services = service(VIP4, 80, lines) + service(VIP6, 80, lines) + service(EVERY_PORT, 0, lines)
+    return f"global_defs {{\nsyn_flood_rate {RATE}\n{head}\n}}\n{POOL}{services}"
+
+
+@pytest.fixture
+def lab(tmp_path: Path) -> Iterator[Laboratory]:
+    with Laboratory(Plan(servers=1, lips=False)) as made:
+        nginx_server(made.director, ORDINARY, 80, tmp_path / ORDINARY)
+        nginx_server(made.servers[0], PROXIED, 80, tmp_path / PROXIED)
+        made.director.run(["nft", "-f", "-"], input_text=STAND_IN)
+        yield made
+
+
+@contextlib.asynccontextmanager
+async def running(lab: Laboratory, folder: Path, config: str) -> AsyncIterator[Site]:
+    with namespace(lab.director.name):
+        async with site(FakeIpvs(MAINLINE), folder) as here:
+            await here.applied(config)
+            yield here
+
+
+def burst(lab: Laboratory, vip: str) -> None:
+    with Flood(lab.client, vip, 80, count=10 * RATE, rate=5000):
+        pass
+
+
+@contextlib.contextmanager
+def flooding(lab: Laboratory, vip: str) -> Iterator[Flood]:
+    with Flood(lab.client, vip, 80, count=40_000, rate=1000) as flood:
+        try:
+            yield flood
+        finally:
+            flood.stop()
+
+
+async def cookies_of(here: Site, vip: str) -> CookiesView:
+    view = await here.director._look(asyncio.get_running_loop().time())
+    return next(one.cookies for one in view.virtual_servers if vip in one.addresses)
+
+
+def chains(lab: Laboratory) -> set[str]:
+    return set(re.findall(r"chain (\S+)", lab.director.run(["nft", "list", "chains"]).stdout))
+
+
+def xdp_mode(lab: Laboratory) -> int:
+    """Return where the device of the clients has a program: 0 nowhere, 1 driver, 2 generic."""
+    (link,) = decode(lab.director.run(["ip", "-j", "link", "show", FRONT]).stdout)
+    return link.get("xdp", {}).get("mode", 0)
+
+
+async def test_only_a_flooded_service_gets_cookies(lab: Laboratory, tmp_path: Path) -> None:
+    vips = [VIP4, VIP6, EVERY_PORT]
+    async with running(lab, tmp_path, text()) as here:
+        calm = chains(lab)
+        for number, vip in enumerate(vips, 1):
+            assert ask(lab.client, vip, 80).server == ORDINARY
+            burst(lab, vip)
+            assert ask(lab.client, vip, 80).server == PROXIED
+            await here.until(lambda n=number: len(here.named("syn_cookies_on")) == n)
+            cookies = await cookies_of(here, vip)
+            assert cookies.on
+            assert 5 * RATE < cookies.answered <= 9 * RATE + 2
+        assert chains(lab) - calm == {"cookie_syn", "cookie_raw", "cookie_stale"}
+        await asyncio.sleep(FLOOD_TIME - 2)
+        await here.until(lambda: len(here.named("syn_cookies_off")) == len(vips))
+        assert {ask(lab.client, vip, 80).server for vip in vips} == {ORDINARY}
+        assert not (await cookies_of(here, VIP4)).on
+        await here.until(lambda: chains(lab) == calm)
+        # Another program's transaction makes the director compare its table.
+        lab.director.run(["nft", "add", "table", "inet", "other"])
+        await here.director._reconciler.nft_ruleset.check_drift()
+        assert not here.named("ruleset_repaired")
+
+
+@pytest.mark.parametrize("how", ["reload", "restart", "flush"])
+async def test_a_cookie_outlives_the_table(lab: Laboratory, tmp_path: Path, how: str) -> None:
+    """The client's ACK is late, and meets a new table."""
+    other = text(more="syn_proxy_mss 1400", head="defence_udp_drop")
+    with contextlib.ExitStack() as stack:
+        async with running(lab, tmp_path, text()) as here:
+            burst(lab, VIP4)
+            await here.until(lambda: here.named("syn_cookies_on"))
+            lab.client.run(["nft", "-f", "-"], input_text=HOLD)
+            client = stack.enter_context(connect_in(lab.client, VIP4, 80, 5))
+            if how == "reload":
+                before = (await cookies_of(here, VIP4)).answered
+                await here.applied(other)
+                assert (await cookies_of(here, VIP4)).answered == before
+            elif how == "flush":
+                lab.director.run(["nft", "delete", "table", "inet", "lvskeeper"])
+                await here.until(lambda: here.named("ruleset_repaired"))
+        if how == "restart":
+            async with running(lab, tmp_path, other):
+                pass
+        lab.client.run(["nft", "delete", "table", "inet", "hold"])
+        client.sendall(b"GET / HTTP/1.0\r\n\r\n")
+        assert PROXIED.encode() in client.recv(1000)
+        assert ask(lab.client, VIP4, 80).server == PROXIED, "the flood goes on"
+
+
+async def test_a_repeated_syn_of_an_ordinary_connection_gets_no_cookie(
+    lab: Laboratory, tmp_path: Path
+) -> None:
+    deaf = "table inet deaf { chain i { type filter hook input priority 0; tcp sport 80 drop; }; }"
+    async with running(lab, tmp_path, text(head="syn_proxy_xdp no")):
+        lab.client.run(["nft", "-f", "-"], input_text=deaf)
+        with inside(lab.client.name, socket.socket) as client:
+            client.setblocking(False)
+            client.connect_ex((VIP4, 80))
+            burst(lab, VIP4)
+            lab.client.run(["nft", "delete", "table", "inet", "deaf"])
+            client.settimeout(LIMIT)
+            client.sendall(b"GET / HTTP/1.0\r\n\r\n")
+            assert ORDINARY.encode() in client.recv(1000)
+
+
+async def test_a_new_rate_counts_at_once(lab: Laboratory, tmp_path: Path) -> None:
+    """The services swap their rates, so the table needs no other chain."""
+    low, high = f"above {RATE}/s", "above 100000/s"
+    first, second = (
+        POOL + service(VIP4, 80, f"syn_proxy {one}") + service(VIP4, 81, f"syn_proxy {other}")
+        for one, other in ((high, low), (low, high))
+    )
+    async with running(lab, tmp_path, first) as here:
+        assert ask(lab.client, VIP4, 80).server == ORDINARY
+        await here.applied(second)
+        burst(lab, VIP4)
+        assert ask(lab.client, VIP4, 80).server == PROXIED
+
+
+def answer_to_syn(lab: Laboratory, vip: str, mac: str = "") -> Ether | None:
+    """Send a SYN with complete checksums to the director, or to *mac*; return the answer."""
+    (link,) = decode(lab.director.run(["ip", "-j", "link", "show", FRONT]).stdout)
+    (own,) = decode(lab.client.run(["ip", "-j", "link", "show", "eth0"]).stdout)
+    source = ip_address(CLIENT6 if ":" in vip else CLIENT4)
+    syn = (IPv6 if ":" in vip else IP)(next(packets(Kind.SYN, vip, 80, (source,))))
+    if IP in syn:
+        del syn[IP].chksum
+    with inside(lab.client.name, lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW)) as wire:
+        wire.bind(("eth0", ETH_P_ALL))
+        wire.settimeout(1)
+        wire.send(bytes(Ether(src=own["address"], dst=mac or link["address"]) / syn))
+        deadline = unqueued_time() + 0.5
+        with contextlib.suppress(TimeoutError):
+            while unqueued_time() < deadline:
+                found = Ether(wire.recv(200))
+                if TCP in found and found[TCP].flags == "SA" and found[TCP].dport == syn.sport:
+                    return found
+    return None
+
+
+@NEEDS_PROGRAMS
+@pytest.mark.parametrize(
+    ("vip", "cookies"), [(VIP4, f"above {RATE}/s"), (VIP6, f"above {RATE}/s"), (EVERY_PORT, "")]
+)
+async def test_xdp_answers_a_flood(
+    lab: Laboratory, tmp_path: Path, vip: str, cookies: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(service_cookies, "XDP_AFTER", 0.0)
+    # Then each of the following SYNs meets the program.
+    monkeypatch.setattr(service_cookies, "PASSING", 0)
+    async with running(lab, tmp_path, text(cookies, "syn_proxy_mss 1400")) as here:
+        assert xdp_mode(lab) == 0
+        with flooding(lab, vip):
+            await here.until(lambda: here.named("xdp_changed"))
+        assert xdp_mode(lab) == 2
+        before = here.director._reconciler.cookies.answered_in_xdp()
+        with connect_in(lab.client, vip, 80, 5) as client:
+            assert Agreed.of(client).options == TIMESTAMPS | SACK | WSCALE
+            client.sendall(b"GET / HTTP/1.0\r\n\r\n")
+            assert PROXIED.encode() in client.recv(1000)
+        answer = answer_to_syn(lab, vip)
+        assert here.director._reconciler.cookies.answered_in_xdp() == before + 2
+        again = answer.copy()
+        del again[TCP].chksum, again.payload.fields["chksum" if IP in again else "plen"]
+        assert bytes(again) == bytes(answer), "its checksums"
+        options = dict(answer[TCP].options)
+        assert (answer[TCP].window, options["MSS"], options["WScale"]) == (1, 1400, 7)
+        assert answer_to_syn(lab, vip, "02:00:00:00:00:99") is None, "a frame for the peer"
+        assert (await cookies_of(here, vip)).xdp
+
+        xdp = here.director._reconciler.cookies._xdp
+        lab.director.ip(f"addr del {vip}/{128 if ':' in vip else 32} dev lo")
+        await here.until(
+            lambda: not any(vip == format_address(key.address) for key in xdp.services)
+        )
+        assert answer_to_syn(lab, vip) is None, "the address is the peer's now"
+        assert xdp_mode(lab) == (0 if cookies else 2), "plain services share their flood"
+
+
+@NEEDS_PROGRAMS
+@pytest.mark.parametrize(("mode", "shown"), [("driver", 1), ("no", 0)])
+async def test_the_mode_of_xdp(
+    lab: Laboratory, tmp_path: Path, mode: str, shown: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(service_cookies, "XDP_AFTER", 0.0)
+    monkeypatch.setattr(service_cookies, "PASSING", 0)
+    with receiving_xdp(lab):
+        async with running(lab, tmp_path, text(head=f"syn_proxy_xdp {mode}")) as here:
+            burst(lab, VIP4)
+            await here.until(lambda: here.named("syn_cookies_on"))
+            polls = here.director._reconciler.counters
+            later = polls.snapshot.at + 1.5
+            await here.until(lambda: polls.snapshot.at > later)
+            await here.until(lambda: xdp_mode(lab) == shown)
+            assert answer_to_syn(lab, VIP4)[TCP].window == 1
+            assert here.director._reconciler.cookies.answered_in_xdp() == shown
+
+
+@NEEDS_PROGRAMS
+async def test_nftables_sees_a_flood_as_long_as_xdp_answers_it(
+    lab: Laboratory, tmp_path: Path
+) -> None:
+    async with running(lab, tmp_path, text()) as here:
+        with flooding(lab, VIP4) as flood:
+            await here.until(lambda: here.named("xdp_changed"))
+            before = flood.sent
+            await asyncio.sleep(FLOOD_TIME + 2)
+            assert not here.named("syn_cookies_off")
+            assert ask(lab.client, VIP4, 80).server == PROXIED
+        assert here.director._reconciler.cookies.answered_in_xdp() > 0.8 * (flood.sent - before)
+        assert (await cookies_of(here, VIP4)).answered > 0.9 * flood.sent
+        assert here.named("syn_flood_started")
+    assert xdp_mode(lab) == 0, "it leaves with its process"
+
+
+@pytest.mark.parametrize(("vip", "cookies"), [(VIP4, ""), (VIP6, f"above {RATE}/s")])
+async def test_a_client_that_meets_an_old_connection_of_the_server(
+    lab: Laboratory, tmp_path: Path, vip: str, cookies: str
+) -> None:
+    """As after a fail-over without ``state_sync``."""
+    async with running(lab, tmp_path, text(cookies)) as here:
+        if cookies:
+            burst(lab, vip)
+            await here.until(lambda: here.named("syn_cookies_on"))
+        with connect_in(lab.client, vip, 80, 5) as old:
+            old.sendall(b"GET / HTTP/1.1\r\nHost: laboratory\r\n\r\n")
+            assert old.recv(1000)
+            port = old.getsockname()[1]
+            old.setsockopt(socket.IPPROTO_TCP, TCP_REPAIR, 1)  # it closes without a packet
+        lab.director.run(["conntrack", "-F"])
+        assert ask(lab.client, vip, 80, source_port=port).server == PROXIED
+
+
+@NEEDS_PROGRAMS
+@pytest.mark.parametrize("vip", [VIP4, VIP6])
+async def test_xdp_leaves_the_port_of_a_known_connection_to_conntrack(
+    lab: Laboratory, tmp_path: Path, vip: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The end of a connection was lost, and a later client has the same port."""
+    monkeypatch.setattr(service_cookies, "XDP_AFTER", 0.0)
+    monkeypatch.setattr(service_cookies, "PASSING", 0)
+    async with running(lab, tmp_path, text()) as here:
+        with connect_in(lab.client, vip, 80, 5) as old:
+            old.sendall(b"GET / HTTP/1.1\r\nHost: laboratory\r\n\r\n")
+            assert old.recv(1000)
+            port = old.getsockname()[1]
+            old.setsockopt(socket.IPPROTO_TCP, TCP_REPAIR, 1)  # it closes without a packet
+        burst(lab, vip)
+        await here.until(lambda: here.named("xdp_changed"))
+        assert ask(lab.client, vip, 80, source_port=port).resent <= 2
+        assert here.director._reconciler.cookies.answered_in_xdp() == 0
+        assert ask(lab.client, vip, 80).server == PROXIED
+        assert here.director._reconciler.cookies.answered_in_xdp() == 1
+
+
+@NEEDS_PROGRAMS
+async def test_a_cookie_of_xdp_does_not_get_a_client_past_the_access_rules(
+    lab: Laboratory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(service_cookies, "XDP_AFTER", 0.0)
+    monkeypatch.setattr(service_cookies, "PASSING", 0)
+    async with running(lab, tmp_path, text(more=f"deny {CLIENT4}")) as here:
+        burst(lab, VIP4)
+        await here.until(lambda: here.named("xdp_changed"))
+        with pytest.raises(ConnectionResetError):
+            ask(lab.client, VIP4, 80)
+        assert here.director._reconciler.cookies.answered_in_xdp() == 1
+
+
+async def test_xdp_that_cannot_load_is_a_problem_while_the_flood_lasts(
+    lab: Laboratory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(_run_dir: Path) -> None:
+        raise PermissionError(13, "Permission denied", "/run/lvskeeper/bpf")
+
+    def problems() -> list[str]:
+        return [one.text for one in here.director._reconciler.refusals if "XDP" in one.text]
+
+    monkeypatch.setattr(service_cookies, "XDP_AFTER", 0.0)
+    monkeypatch.setattr(xdp_answers, "XdpCookies", fail)
+    async with running(lab, tmp_path, text()) as here:
+        with flooding(lab, VIP4):
+            await here.until(problems)
+            assert problems() == [
+                "nftables answers a SYN flood without XDP: /run/lvskeeper/bpf: Permission denied"
+            ]
+            assert ask(lab.client, VIP4, 80).server == PROXIED
+            await here.applied(text(head="syn_proxy_xdp no"))
+            await here.until(lambda: not problems())
+        assert len(here.named("xdp_unavailable")) == 1

@@ -1,0 +1,133 @@
+"""A daemon with a user of its own gets its programs from the loader, and no others."""
+
+import json
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from support.fullnat_net import empty_namespace, run
+from support.own_user import as_nobody
+from support.paths import ROOT
+from support.toa import NEEDS_PROGRAMS
+from support.waiting import wait_until
+
+from lvskeeper.errors import OperatorError
+from lvskeeper.kernel.bpf.loader import OWN_SOCKET, ask_loader
+from lvskeeper.kernel.bpf.objects import PROXY_PROTOCOL, SETS, TOA
+
+pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
+
+USE = """
+import sys
+from pathlib import Path
+from lvskeeper.fullnat.toa import ToaTables
+from lvskeeper.kernel.bpf import vip_check
+from lvskeeper.kernel.bpf import syn_cookies
+from lvskeeper.kernel.bpf.device_programs import attach
+from lvskeeper.kernel.bpf import toa as director
+from lvskeeper.kernel.bpf import fast_path
+from lvskeeper.kernel.bpf import proxy_protocol
+run_dir = Path(sys.argv[1])
+toa = director.DirectorPrograms(run_dir)
+toa.fill(ToaTables(frozenset({bytes(4)})))
+for module, programs in (
+    (director, toa),
+    (fast_path, fast_path.FastPathPrograms(run_dir)),
+    (proxy_protocol, proxy_protocol.ProxyPrograms(run_dir)),
+    (vip_check, vip_check.VipCheckPrograms(run_dir)),
+):
+    attach(module.HOOK, programs.filters(), [1])
+print(sum(toa.counters().values()), syn_cookies.XdpCookies(run_dir).answered())
+"""
+
+
+class Place:
+    def __init__(self, folder: Path) -> None:
+        self.run_dir = folder / "run"
+        self.user = as_nobody(folder)
+
+    def start_loader(self) -> None:
+        module = "lvskeeper.kernel.toa.prepare"
+        command = [sys.executable, "-m", module, self.run_dir, "nobody", "/etc/lvskeeper"]
+        subprocess.run(command, check=True, capture_output=True)
+
+    def use(self, user: list[str]) -> subprocess.CompletedProcess[str]:
+        command = [*user, sys.executable, "-c", USE, self.run_dir]
+        return subprocess.run(command, capture_output=True, text=True, check=False)
+
+    def loaders(self) -> int:
+        return Path("/proc/thread-self/net/unix").read_text().count(f"{self.run_dir}/{OWN_SOCKET}")
+
+
+@pytest.fixture
+def place() -> Iterator[Place]:
+    # Not in tmp_path, whose parents are closed to other users
+    with empty_namespace():
+        with tempfile.TemporaryDirectory() as name:
+            made = Place(Path(name))
+            yield made
+        wait_until(lambda: not made.loaders(), "the loader outlives its socket")
+
+
+def test_a_user_without_the_right_to_load_programs_can_use_all_of_them(place: Place) -> None:
+    assert "systemctl restart lvskeeper-bpf.socket" in place.use(place.user).stderr
+    place.start_loader()
+    done = place.use(place.user)
+    assert done.stdout == "0 {}\n", done.stderr
+    assert run("tc filter show dev lo egress").count("lvskeeper_") == 4
+
+
+def test_a_script_of_that_user_gets_none(place: Place) -> None:
+    place.start_loader()
+    script = [word for word in place.user if "-caps" not in word]
+    assert "serves only processes with CAP_NET_ADMIN" in place.use(script).stderr
+
+
+def test_a_second_loader_replaces_the_first(place: Place) -> None:
+    place.start_loader()
+    place.start_loader()
+    wait_until(lambda: place.loaders() == 1, "the first one stays")
+    ask_loader(TOA, place.run_dir).close()
+
+
+@pytest.mark.parametrize(
+    "text", [b"trace 0", b"toa_server 0", b"toa_director 0", b"toa", b"toa -1", b"\xff 0"]
+)
+def test_it_loads_only_the_objects_of_the_director(place: Place, text: bytes) -> None:
+    place.start_loader()
+    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as connection:
+        connection.connect(str(place.run_dir / OWN_SOCKET))
+        connection.send(text)
+        data, descriptors, _, _ = socket.recv_fds(connection, 4096, 64)
+    assert json.loads(data)["message"] == "the loader does not know these eBPF programs"
+    assert not descriptors
+
+
+def test_only_the_map_of_handshakes_is_taken_over(place: Place) -> None:
+    place.start_loader()
+    name = PROXY_PROTOCOL.inherits
+    first = ask_loader(PROXY_PROTOCOL, place.run_dir)
+    heir = ask_loader(PROXY_PROTOCOL, place.run_dir, first.number(name))
+    other = ask_loader(PROXY_PROTOCOL, place.run_dir, first.number("servers"))
+    assert heir.number(name) == first.number(name)
+    assert heir.number("servers") != first.number("servers")
+    assert other.number(name) not in {first.number(name), first.number("servers")}
+    for one in (first, heir, other):
+        one.close()
+
+
+def test_a_map_of_another_version_is_refused(place: Place) -> None:
+    place.start_loader()
+    loaded = ask_loader(TOA, place.run_dir)
+    with pytest.raises(OperatorError, match="another version"):
+        loaded.table("local", 20, 4)
+    assert not loaded.maps
+
+
+def test_each_object_of_the_director_is_in_the_list() -> None:
+    sources = {path.name.removesuffix(".bpf.c") for path in ROOT.glob("lvskeeper/bpf/*.bpf.c")}
+    assert sources - {one.name for one in SETS} == {"toa_server", "trace"}
