@@ -9,6 +9,7 @@ import pytest
 from support.steady_clock import loop_delays, real_time
 from support.waiting import LIMIT
 
+from lvskeeper.kernel.system.older_kernels import time_since_boot
 from lvskeeper.probes import engine
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
@@ -52,3 +53,9 @@ async def test_a_limit_passes_while_a_child_computes():
         await asyncio.wait_for(child.wait(), SPAN)
     child.kill()
     await child.wait()
+
+
+async def test_a_stall_does_not_look_like_a_suspended_machine():
+    suspended = time_since_boot() - time.monotonic()
+    subprocess.run(["sleep", str(SPAN)], check=True)  # noqa: ASYNC221 - this is the stall
+    assert time_since_boot() - time.monotonic() == pytest.approx(suspended, abs=SPAN / 10)

@@ -39,6 +39,7 @@ TICK: Final = 0.005
 real_time: Final = time.monotonic
 """The clock of other processes. Load cannot break a lower bound on it, or an order."""
 _real_sleep: Final = time.sleep
+_real_gettime: Final = time.clock_gettime
 _real_select: Final = selectors.EpollSelector.select
 
 
@@ -121,6 +122,7 @@ class SteadyClock:
         self._pid, self._thread = os.getpid(), threading.get_native_id()
         self._latest = real_time()
         self._offset = self._latest - time.process_time()
+        self._suspended = _real_gettime(time.CLOCK_BOOTTIME) - self._latest
         self._sleepers: set[int] = set()
         self._running = True
 
@@ -133,6 +135,12 @@ class SteadyClock:
             return real_time()
         self._latest = now = max(self._latest, time.process_time() + self._offset)
         return now
+
+    def clock_gettime(self, clock: int) -> float:
+        """Keep the boot clock in step: a router takes its lead for a suspended machine."""
+        if clock != time.CLOCK_BOOTTIME:
+            return _real_gettime(clock)
+        return self._suspended + self.monotonic()
 
     def sleep(self, seconds: float) -> None:
         thread = threading.get_native_id()
@@ -207,6 +215,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
     clock = SteadyClock(skip=marker.kwargs.get("skip", True))
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(time, "monotonic", clock.monotonic)
+        patch.setattr(time, "clock_gettime", clock.clock_gettime)
         patch.setattr(time, "sleep", clock.sleep)
         patch.setattr(
             selectors.EpollSelector,

@@ -1,6 +1,7 @@
 """The control socket of a real supervisor, asked over HTTP as commands do."""
 
 import asyncio
+import contextlib
 import grp
 import json
 import os
@@ -66,7 +67,11 @@ async def opened(daemon: Running) -> Client:
 def control_processes() -> list[int]:
     """Return the processes of the control socket, children of this one."""
     children = Path(f"/proc/{os.getpid()}/task/{os.getpid()}/children").read_text().split()
-    return [int(pid) for pid in children if "control" in Path(f"/proc/{pid}/comm").read_text()]
+    found = []
+    for pid in children:
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it has just ended
+            found += [int(pid)] if "control" in Path(f"/proc/{pid}/comm").read_text() else []
+    return found
 
 
 def is_answered(client: Client) -> bool:

@@ -13,6 +13,7 @@ import msgspec
 import pytest
 import pytest_asyncio
 from support.paths import ROOT
+from support.processes import alive
 from support.waiting import LIMIT, until
 
 from lvskeeper.daemon.ipc.packets import PacketSocket, packet_pair
@@ -67,14 +68,6 @@ async def queue(
 async def runner(outcomes: Outcomes) -> AsyncIterator[ScriptQueue]:
     async with queue(outcomes) as made:
         yield made
-
-
-def alive(pid: int) -> bool:
-    """Whether *pid* is a process that has not ended (a zombie has)."""
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
-    except (FileNotFoundError, ProcessLookupError):
-        return False
 
 
 async def gone(pid: int) -> bool:

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 from support.hung_directory import hung
+from support.processes import alive
 from support.steady_clock import unqueued_time
 from support.waiting import LIMIT, until
 
@@ -54,14 +55,6 @@ def mode(path: Path) -> str:
 
 def there(path: Path) -> bool:
     return path.exists()
-
-
-def alive(pid: int) -> bool:
-    """Whether *pid* is a process that has not ended (a zombie has)."""
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
-    except (FileNotFoundError, ProcessLookupError):
-        return False
 
 
 class Bench:

@@ -138,7 +138,7 @@ async def test_packets_are_held_from_a_take_over_on_and_not_when_an_address_come
         async with role(tmp_path) as boss:
             await boss.apply(1, RouterSpec(instances=(config(1, vip),), hold=seconds))
             await asyncio.wait_for(boss.masters.acquire(), LIMIT)
-            assert held() == (2 if seconds else 0)
+            await until(lambda: held() == (2 if seconds else 0))  # a thread begins it
             run("nft flush set inet lvskeeper hold")
             assert held() == 0
             run("ip addr del 198.51.100.9/32 dev lo")

@@ -3,8 +3,8 @@ import os
 import signal
 import socket
 import subprocess
-from pathlib import Path
 
+from support.processes import alive
 from support.waiting import wait_until
 
 from lvskeeper.daemon.runtime.fork import abort_on_unhandled_error, describe_status, fork_child
@@ -117,13 +117,4 @@ def test_a_child_that_is_to_die_with_its_parent_does() -> None:
     child.sock.close()
     child.release()
 
-    wait_until(lambda: not _runs(grandchild))
-
-
-def _runs(pid: int) -> bool:
-    """Whether the process is there and no zombie, whose reaper may be slow."""
-    try:
-        stat = Path(f"/proc/{pid}/stat").read_text()
-    except FileNotFoundError:
-        return False
-    return stat.rpartition(")")[2].split()[0] != "Z"
+    wait_until(lambda: not alive(grandchild))

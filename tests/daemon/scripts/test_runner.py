@@ -15,6 +15,7 @@ import pytest
 import pytest_asyncio
 from support.own_user import NOBODY, as_nobody
 from support.paths import ROOT
+from support.processes import alive
 from support.waiting import until
 
 from lvskeeper.daemon.scripts import host_client
@@ -64,12 +65,7 @@ async def test_what_a_script_leaves_in_the_background_is_killed_if_it_must_run_a
     result = await runner.run(
         sh("sleep 1000 >/dev/null 2>&1 & echo $!"), 30, options=RunOptions(alone=True)
     )
-
-    def gone() -> bool:
-        stat = Path(f"/proc/{result.output}/stat")
-        return not stat.exists() or stat.read_text().rpartition(")")[2].split()[0] == "Z"
-
-    await until(gone)
+    await until(lambda: not alive(int(result.output)))
 
 
 async def test_a_host_that_does_not_answer_is_replaced(

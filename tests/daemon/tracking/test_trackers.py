@@ -12,6 +12,7 @@ from typing import TypeVar
 import pytest
 import pytest_asyncio
 from support.paths import ROOT, TESTS
+from support.processes import alive, state
 from support.steady_clock import loop_delays
 from support.waiting import LIMIT, until
 
@@ -98,18 +99,6 @@ def sh(text: str, spec: ScriptSpec = FAST, *, name: str = "s", user: str = "") -
 
 def lines(path: Path) -> list[str]:
     return path.read_text().split() if path.exists() else []
-
-
-def state(pid: int) -> str:
-    return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-
-
-def alive(pid: int) -> bool:
-    """Whether *pid* is a process that has not ended (a zombie has)."""
-    try:
-        return state(pid) != "Z"
-    except (FileNotFoundError, ProcessLookupError):
-        return False
 
 
 # --- scripts

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
+from support.processes import alive, state
 from support.replacing import replace
 from support.steady_clock import loop_delays
 from support.waiting import until
@@ -46,18 +47,6 @@ def sh(text: str, *, limit: float = 10.0, dynamic: bool = False, user: str = "")
     return CheckSpec(
         CheckKind.MISC, parse_address("192.0.2.1"), 80, connect_timeout=limit, script=run
     )
-
-
-def state(pid: int) -> str:
-    return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-
-
-def alive(pid: int) -> bool:
-    """Whether *pid* is a process that has not ended (a zombie has)."""
-    try:
-        return state(pid) != "Z"
-    except (FileNotFoundError, ProcessLookupError):
-        return False
 
 
 def write_script(path: Path, mode: int) -> None:
