@@ -1,1 +1,1 @@
-"""PURE. BFD packets and sessions."""
+"""Decides what BFD sessions do, and encodes their packets; pure."""

@@ -79,7 +79,7 @@ class Tool:
     def _run(self, request: Request) -> int:
         """Run one command; return the exit status. Raises :class:`CommandLineError`."""
         if request.command == "help":
-            from lvskeeper.cli.ipvs import help_text
+            from lvskeeper.cli.ipvs_help import help_text
 
             self._output.write(help_text(self._program))
             return 0

@@ -25,9 +25,10 @@ from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, Severity, error
 from lvskeeper.config.diagnostics.source import NOWHERE, Files, Source, Span, Surroundings
 from lvskeeper.config.diagnostics.suppressed import without
+from lvskeeper.config.lint.host import Host
 from lvskeeper.config.lint.installation import lint_certificates, lint_programs
 from lvskeeper.config.lint.lint import lint
-from lvskeeper.config.lint.scripts import Host, lint_files, lint_host, lint_kernel, lint_namespace
+from lvskeeper.config.lint.scripts import lint_files, lint_host, lint_kernel, lint_namespace
 from lvskeeper.config.model.config import Config
 from lvskeeper.config.syntax.directive import Directive, Tree
 from lvskeeper.config.syntax.tree import parse_file

@@ -1,1 +1,1 @@
-"""PURE. Local-address pools, and nftables rulesets that give stock kernels FULLNAT."""
+"""Computes the nftables rules that give stock kernels FULLNAT and SYN cookies; pure."""

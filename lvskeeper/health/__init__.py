@@ -1,1 +1,1 @@
-"""PURE. Checker state, quorum, probe schedule."""
+"""Decides from probe results which real servers serve, and when to probe next; pure."""

@@ -1,1 +1,1 @@
-"""PURE. IPVS types, desired table, diff, dialects, netlink codec."""
+"""Describes IPVS tables, compares them, and encodes their netlink messages; pure."""

@@ -1,1 +1,1 @@
-"""PURE. VRRP packets, instances, sync groups."""
+"""Decides what VRRP instances and sync groups do, and encodes their packets; pure."""

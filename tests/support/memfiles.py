@@ -9,7 +9,7 @@ from ipaddress import IPv4Network
 from types import MappingProxyType
 from typing import final
 
-from lvskeeper.config.lint.scripts import Refused
+from lvskeeper.config.lint.host import Refused
 from lvskeeper.config.model.config import Config
 from lvskeeper.daemon.compile.router import compile_router
 from lvskeeper.errors import ExitStatus, OperatorError

@@ -5,10 +5,9 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from lvskeeper.config.model.vrrp import SyncGroup, Tracked, Vmac, VrrpInstance
+from lvskeeper.config.model.vrrp import MULTICAST_BIT, SyncGroup, Tracked, Vmac, VrrpInstance
 from lvskeeper.config.model.vrrp_config import VrrpConfig, VrrpGlobals
 from lvskeeper.config.model.vrrp_resolve import version_of
-from lvskeeper.config.model.vrrp_rules import MULTICAST_BIT
 from lvskeeper.vrrp.packet import MAX_CENTISECONDS
 
 _Tracker = TypeVar("_Tracker", VrrpInstance, SyncGroup)

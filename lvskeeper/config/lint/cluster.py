@@ -7,7 +7,7 @@ from lvskeeper.config.builder.builder import Built
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error
 from lvskeeper.config.lint.context import place_of
-from lvskeeper.config.lint.scripts import Host
+from lvskeeper.config.lint.host import Host
 from lvskeeper.config.model.config import Cluster
 from lvskeeper.config.syntax.directive import Directive
 

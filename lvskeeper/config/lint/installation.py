@@ -8,7 +8,7 @@ from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
 from lvskeeper.config.diagnostics.source import Span
 from lvskeeper.config.lint.context import place
-from lvskeeper.config.lint.scripts import Host
+from lvskeeper.config.lint.host import Host
 from lvskeeper.config.model.checks import SslGet
 from lvskeeper.config.model.config import Config
 from lvskeeper.config.syntax.directive import Directive

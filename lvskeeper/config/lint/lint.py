@@ -13,9 +13,10 @@ from lvskeeper.config.lint.context import Site, known_names, site_of
 from lvskeeper.config.lint.fast_path import fast_path_rules
 from lvskeeper.config.lint.fullnat import lint_fullnat
 from lvskeeper.config.lint.global_defs import lint_globals
+from lvskeeper.config.lint.host import Host
 from lvskeeper.config.lint.model_rules import broken_rules
 from lvskeeper.config.lint.proxy_protocol import lint_proxy_protocol
-from lvskeeper.config.lint.scripts import Host, lint_scripts
+from lvskeeper.config.lint.scripts import lint_scripts
 from lvskeeper.config.lint.state_sync import lint_state_sync
 from lvskeeper.config.lint.virtual_server import (
     RULES,

@@ -1,9 +1,9 @@
 """Rules that need the machine: scripts, interfaces, addresses and link speeds."""
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from itertools import chain
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Final
 
 from lvskeeper.config.builder.builder import Built
 from lvskeeper.config.builder.findings import Script
@@ -11,6 +11,7 @@ from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
 from lvskeeper.config.diagnostics.source import Files, Source, Span
 from lvskeeper.config.lint.context import place
+from lvskeeper.config.lint.host import Host
 from lvskeeper.config.lint.vips import absent_vips, wide_vips
 from lvskeeper.config.model.checks import AnyCheck, Connected, SmtpCheck
 from lvskeeper.config.model.config import Config
@@ -19,8 +20,6 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.units import Address, format_address
 
 if TYPE_CHECKING:
-    from ipaddress import IPv4Network
-
     from lvskeeper.config.model.vrrp_config import VrrpConfig
 
 CARRIED: Final = 0.01
@@ -47,94 +46,6 @@ _HELD: Final = frozenset({
     "static_ipaddress", "static_routes",
 })  # fmt: skip
 """Blocks whose entries name an interface after ``dev``."""
-
-
-class Refused(NamedTuple):
-    """An entry of an instance that the kernel refuses."""
-
-    instance: str
-    block: str
-    """``virtual_ipaddress``, ``virtual_routes`` or ``virtual_rules``."""
-    entry: int
-    """Its number in all blocks of the instance with that name, from 0; for addresses in
-    :attr:`~lvskeeper.config.model.vrrp.VrrpInstance.held`.
-    """
-    reason: str
-    hint: str
-
-
-class Host(Protocol):
-    """The machine that will use the file. The config package itself does not access it."""
-
-    @property
-    def for_user(self) -> bool:
-        """Whether a user asks, and not the daemon for its log."""
-        ...
-
-    def enter_namespace(self, name: str) -> None:
-        """Look at the network namespace *name* from now on; empty: at the present one.
-
-        Raises :class:`~lvskeeper.errors.OperatorError` if that is impossible.
-        """
-        ...
-
-    def add_ipvs_namespace(self, name: str | None) -> None:
-        """Look for IPVS in *name*; empty: where the first process is, ``None``: where it looks now.
-
-        Raises :class:`~lvskeeper.errors.OperatorError` if that is impossible.
-        """
-        ...
-
-    def interfaces(self) -> Collection[str]:
-        """Return the names of its network interfaces."""
-        ...
-
-    def megabits(self, interface: str) -> int:
-        """Return the speed of an interface in Mbit/s; 0 if unknown."""
-        ...
-
-    def networks(self, interface: str) -> "Collection[IPv4Network]":
-        """Return the IPv4 networks that an interface is connected to."""
-        ...
-
-    def has_address(self, address: Address) -> bool:
-        """Return whether a socket can be bound to *address*."""
-        ...
-
-    def ipvs_sysctl(self, name: str) -> int | None:
-        """Return a setting below ``net.ipv4.vs``; ``None`` if the kernel does not have it."""
-        ...
-
-    def has_program(self, name: str) -> bool:
-        """Return whether the command *name* exists and is executable."""
-        ...
-
-    def problem(self, argv: Sequence[str]) -> str:
-        """Return why a command cannot run, or is unsafe; empty if there is no problem."""
-        ...
-
-    def has_group(self, name: str) -> bool:
-        """Return whether there is a group *name*, or that cannot be found out."""
-        ...
-
-    def file_problem(self, path: str, *, secret: bool) -> tuple[str, str, str] | None:
-        """Return why a file cannot be used: the name of a code, the reason and a hint.
-
-        Other users must not be able to read a *secret* one.
-        """
-        ...
-
-    def refused(self, config: Config) -> Collection[Refused]:
-        """Return what the kernel would refuse to the instances of *config*, as far as known."""
-        ...
-
-    def lacking_programs(self, config: Config) -> Mapping[str, OperatorError]:
-        """Return the keywords of *config* whose eBPF programs this installation lacks, and why."""
-        ...
-
-    def user_problem(self, user: str) -> str:
-        """Return why the packaged service cannot run scripts as *user*; empty if it can."""
-        ...
 
 
 def lint_files(built: Built, sources: Sequence[Source], files: Files) -> Iterator[Diagnostic]:

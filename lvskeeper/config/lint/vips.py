@@ -3,18 +3,16 @@
 from collections.abc import Iterator
 from ipaddress import IPv4Address
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from lvskeeper.config.builder.builder import Built
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, warning
 from lvskeeper.config.diagnostics.source import Span
+from lvskeeper.config.lint.host import Host
 from lvskeeper.config.model.config import VirtualServer
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.units import Address, format_address
-
-if TYPE_CHECKING:
-    from lvskeeper.config.lint.scripts import Host
 
 SHORTEST: Final = {4: 8, 16: 16}
 """The shortest prefix length of a real network, by the length of its addresses."""
@@ -22,7 +20,7 @@ MAX_ASKED: Final = 1000
 """Highest number of addresses that are looked for on the machine."""
 
 
-def wide_vips(built: Built, host: "Host") -> Iterator[Diagnostic]:
+def wide_vips(built: Built, host: Host) -> Iterator[Diagnostic]:
     """Find VIPs whose network is larger than the network of their interface."""
     vrrp, origin = built.config.vrrp, built.origin.vrrp
     assert vrrp is not None
@@ -51,7 +49,7 @@ def _place(at: Directive, block: str, vip: str) -> Span:
     return next((one.span(0) for one in entries if one.words[0].startswith(f"{vip}/")), at.span(1))
 
 
-def absent_vips(built: Built, host: "Host") -> Iterator[Diagnostic]:
+def absent_vips(built: Built, host: Host) -> Iterator[Diagnostic]:
     """Find virtual servers whose address neither this machine nor the file has.
 
     A backup has no VIPs, but its file has them. Addresses may also come from a command of the file.

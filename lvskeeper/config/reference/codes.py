@@ -4,14 +4,9 @@ The descriptions and hints come from :mod:`lvskeeper.config.diagnostics.codes`. 
 diagnostics of the golden files; a test writes them to examples.json.
 """
 
-from collections.abc import Mapping, Sequence
-from typing import Final
+from collections.abc import Mapping
 
 from lvskeeper.config.diagnostics.codes import Code
-from lvskeeper.config.diagnostics.diagnostic import Diagnostic, printable
-
-MAX_HINT: Final = 100
-"""Longest hint of an example, in characters."""
 
 Example = Mapping[str, str]
 """The ``line``, ``carets``, ``severity``, ``message`` and ``hint`` of a diagnostic."""
@@ -26,25 +21,6 @@ to `global_defs`, or use `--off CODE`.
 
 This page is generated (`python -m lvskeeper.cli.explain`).
 """
-
-
-def make_example(found: Sequence[Diagnostic]) -> dict[str, str]:
-    """Return an example from the first diagnostic with a short hint, or else the first one."""
-    shown = [one for one in found if "***" not in one.message] or found
-    one = next((one for one in shown if 0 < len(one.hint) < MAX_HINT), shown[0])
-    lines = one.span.source.lines
-    line = lines[one.span.line - 1] if one.span.line <= len(lines) else ""
-    text = printable(line.expandtabs(1))
-    indent = len(text) - len(text.lstrip())
-    carets = "^" * max(1, min(one.span.length, len(text) - one.span.column + 1))
-    pad = " " * max(0, one.span.column - 1 - indent)
-    return {
-        "line": text.strip(),
-        "carets": f"{pad}{carets}" if text.strip() else "",
-        "severity": one.severity.value,
-        "message": one.message,
-        "hint": one.hint,
-    }
 
 
 def explain(code: Code, example: Example) -> str:

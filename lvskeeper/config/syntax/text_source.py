@@ -18,11 +18,10 @@ from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.syntax.expanded_line import Line, decomment
 from lvskeeper.config.syntax.include import INCLUDES
 from lvskeeper.config.syntax.lexer import PLAIN, Kind, Token, tokens
+from lvskeeper.config.syntax.tree_parser import TreeParser
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-
-    from lvskeeper.config.syntax.tree import Parser
 
 MAX_NESTING: Final = 32
 """Maximum depth of nested blocks; no keyword needs more than five."""
@@ -45,7 +44,7 @@ AMBIGUOUS: Final = frozenset({"track_file", "track_group"})
 """Top-level keywords that also exist in blocks that this module does not examine."""
 
 
-def read_text(parser: "Parser", source: Source, into: list[Directive], block: str) -> None:
+def read_text(parser: TreeParser, source: Source, into: list[Directive], block: str) -> None:
     """Append the directives of *source* to *into*, the content of *block*."""
     _TextReader(parser, source, into, block).run()
 
@@ -82,7 +81,9 @@ def _form(line: str) -> tuple[_Form, list[str]]:
 class _TextReader:
     """Parses one keepalived.conf file; a file must close the blocks that it opens."""
 
-    def __init__(self, parser: "Parser", source: Source, into: list[Directive], block: str) -> None:
+    def __init__(
+        self, parser: TreeParser, source: Source, into: list[Directive], block: str
+    ) -> None:
         self.parser = parser
         self.source = source
         self.block = block

@@ -9,19 +9,19 @@ a list under their plural name. See docs/configuration.md.
 """
 
 import re
-from collections.abc import Mapping
-from typing import Final, Protocol, TypeAlias, final
+from typing import Final, TypeAlias, final
 
 import yaml
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import LimitError, error
-from lvskeeper.config.diagnostics.source import Source, Span, Surroundings
+from lvskeeper.config.diagnostics.source import Source, Span
 from lvskeeper.config.keywords.keyword import Keyword
 from lvskeeper.config.keywords.table import BLOCKS, ENTRY_BLOCKS, ROOT, SAME
 from lvskeeper.config.syntax.builtin_definitions import number_of
-from lvskeeper.config.syntax.directive import Directive, Tree
+from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.syntax.include import INCLUDES
+from lvskeeper.config.syntax.tree_parser import TreeParser
 
 Mark: TypeAlias = tuple[int, int, int]
 
@@ -102,23 +102,6 @@ _UNCLOSED: Final = {
     "quoted scalar": "Add the closing quote.",
 }
 """What begins at the place of an error, and a hint."""
-
-
-class TreeParser(Protocol):
-    """The functions of the parser that reading YAML needs."""
-
-    tree: Tree
-    surroundings: Surroundings
-
-    def nodes(self) -> Mapping[str, str]:
-        """Return the number of each node in the ``cluster`` blocks so far."""
-        ...
-
-    def include(
-        self, directive: Directive, pattern: str, into: list[Directive], block: str
-    ) -> None:
-        """Append the files of an include directive."""
-        ...
 
 
 def read_yaml(parser: TreeParser, source: Source, into: list[Directive], block: str) -> None:

@@ -468,12 +468,11 @@ def link_delay(words: Sequence[str]) -> dict[str, object]:
         message = f"'{words[0]}' needs one or two times in seconds"
         raise BadValueError(0, message, "Write `INTERFACE DOWN [UP]`.")
     read = v.seconds(zero=True, high=255)
+    down = read(words)
     try:
-        down = read(words)
         up = read(words[1:]) if len(words) > 2 else down
     except BadValueError as bad:
-        at = next(index for index in range(1, len(words)) if words[index] in bad.message)
-        raise BadValueError(at, bad.message, bad.hint) from None
+        raise BadValueError(2, bad.message, bad.hint) from None
     return {"interface": to_device(words[0], 0), "down": down, "up": up}
 
 

@@ -57,6 +57,7 @@ from lvskeeper.health import spec as health
 from lvskeeper.ipvs.kernel_info import SyncDaemon, SyncState, Timeouts
 from lvskeeper.ipvs.types import (
     NO_FLAGS,
+    TRANSLATING,
     Family,
     Forward,
     Protocol,
@@ -371,9 +372,7 @@ def _defence(
     if all(member.fwmark for member in members):
         return DefenceSpec()  # firewall marks have no address to defend
     tcp = TcpDefence(first(server.defence_tcp_drop, defs.defence_tcp_drop, default="no"))
-    if not forwards <= {Forward.NAT, Forward.FULLNAT} or (
-        tcp is TcpDefence.SERVICE and server.protocol != "TCP"
-    ):
+    if not forwards <= TRANSLATING or (tcp is TcpDefence.SERVICE and server.protocol != "TCP"):
         tcp = TcpDefence.NO  # the global default does not fit this virtual server
     return DefenceSpec(
         tcp=tcp,

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from lvskeeper.daemon.specs.common import Namespaces
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.bpf.objects import SETS, ProgramSet
+from lvskeeper.kernel.bpf.objects import OBJECTS, BpfObject
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.units import Address, format_address
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from ipaddress import IPv4Network
 
     from lvskeeper.config.diagnostics.source import Files
-    from lvskeeper.config.lint.scripts import Refused
+    from lvskeeper.config.lint.host import Refused
     from lvskeeper.config.model.config import Config
     from lvskeeper.daemon.compile.service import Service
 
@@ -210,7 +210,7 @@ class LocalHost:
         # Most files have no such keyword, and a check must be quick.
         lacking = {
             one: why
-            for one in SETS
+            for one in OBJECTS
             if not one.optional
             and any(getattr(block, one.keyword, None) for block in blocks)
             and (why := _not_installed(one))
@@ -238,7 +238,7 @@ class LocalHost:
         return read_service()
 
 
-def _not_installed(programs: ProgramSet) -> OperatorError | None:
+def _not_installed(programs: BpfObject) -> OperatorError | None:
     from lvskeeper.kernel.bpf.libbpf import require_installed
 
     try:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from lvskeeper.config.lint.scripts import Refused
+from lvskeeper.config.lint.host import Refused
 from lvskeeper.daemon.compile.router import compile_router
 from lvskeeper.kernel.network.network_copy import refused_in_copy
 from lvskeeper.kernel.network.rtnetlink_changes import AddAddress, AddRoute, AddRule, Change

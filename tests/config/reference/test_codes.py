@@ -2,7 +2,8 @@
 
 import json
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
 
 import pytest
 from config.test_golden import NAMES, load_bad
@@ -12,8 +13,9 @@ from support.paths import ROOT
 from lvskeeper.cli.explain import EXAMPLES, read_examples
 from lvskeeper.cli.main import main
 from lvskeeper.config.diagnostics.codes import Code
+from lvskeeper.config.diagnostics.diagnostic import Diagnostic, printable
 from lvskeeper.config.load import load
-from lvskeeper.config.reference.codes import make_example, render
+from lvskeeper.config.reference.codes import render
 from lvskeeper.config.syntax.include import MAX_DEPTH
 
 if TYPE_CHECKING:
@@ -21,6 +23,27 @@ if TYPE_CHECKING:
 
 PAGE = ROOT / "docs" / "diagnostics.md"
 WRITE = os.environ.get("LVSKEEPER_GOLDEN") == "write"
+MAX_HINT: Final = 100
+"""Longest hint of an example, in characters."""
+
+
+def make_example(found: Sequence[Diagnostic]) -> dict[str, str]:
+    """Return an example from the first diagnostic with a short hint, or else the first one."""
+    shown = [one for one in found if "***" not in one.message] or found
+    one = next((one for one in shown if 0 < len(one.hint) < MAX_HINT), shown[0])
+    lines = one.span.source.lines
+    line = lines[one.span.line - 1] if one.span.line <= len(lines) else ""
+    text = printable(line.expandtabs(1))
+    indent = len(text) - len(text.lstrip())
+    carets = "^" * max(1, min(one.span.length, len(text) - one.span.column + 1))
+    pad = " " * max(0, one.span.column - 1 - indent)
+    return {
+        "line": text.strip(),
+        "carets": f"{pad}{carets}" if text.strip() else "",
+        "severity": one.severity.value,
+        "message": one.message,
+        "hint": one.hint,
+    }
 
 
 def examples() -> dict[str, dict[str, str]]:

@@ -1,0 +1,99 @@
+"""What the rules may ask of the machine that will use a file."""
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple, Protocol
+
+from lvskeeper.config.model.config import Config
+from lvskeeper.errors import OperatorError
+from lvskeeper.units import Address
+
+if TYPE_CHECKING:
+    from ipaddress import IPv4Network
+
+
+class Refused(NamedTuple):
+    """An entry of an instance that the kernel refuses."""
+
+    instance: str
+    block: str
+    """``virtual_ipaddress``, ``virtual_routes`` or ``virtual_rules``."""
+    entry: int
+    """Its number in all blocks of the instance with that name, from 0; for addresses in
+    :attr:`~lvskeeper.config.model.vrrp.VrrpInstance.held`.
+    """
+    reason: str
+    hint: str
+
+
+class Host(Protocol):
+    """The machine that will use the file. The config package itself does not access it."""
+
+    @property
+    def for_user(self) -> bool:
+        """Whether a user asks, and not the daemon for its log."""
+        ...
+
+    def enter_namespace(self, name: str) -> None:
+        """Look at the network namespace *name* from now on; empty: at the present one.
+
+        Raises :class:`~lvskeeper.errors.OperatorError` if that is impossible.
+        """
+        ...
+
+    def add_ipvs_namespace(self, name: str | None) -> None:
+        """Look for IPVS in *name*; empty: where the first process is, ``None``: where it looks now.
+
+        Raises :class:`~lvskeeper.errors.OperatorError` if that is impossible.
+        """
+        ...
+
+    def interfaces(self) -> Collection[str]:
+        """Return the names of its network interfaces."""
+        ...
+
+    def megabits(self, interface: str) -> int:
+        """Return the speed of an interface in Mbit/s; 0 if unknown."""
+        ...
+
+    def networks(self, interface: str) -> "Collection[IPv4Network]":
+        """Return the IPv4 networks that an interface is connected to."""
+        ...
+
+    def has_address(self, address: Address) -> bool:
+        """Return whether a socket can be bound to *address*."""
+        ...
+
+    def ipvs_sysctl(self, name: str) -> int | None:
+        """Return a setting below ``net.ipv4.vs``; ``None`` if the kernel does not have it."""
+        ...
+
+    def has_program(self, name: str) -> bool:
+        """Return whether the command *name* exists and is executable."""
+        ...
+
+    def problem(self, argv: Sequence[str]) -> str:
+        """Return why a command cannot run, or is unsafe; empty if there is no problem."""
+        ...
+
+    def has_group(self, name: str) -> bool:
+        """Return whether there is a group *name*, or that cannot be found out."""
+        ...
+
+    def file_problem(self, path: str, *, secret: bool) -> tuple[str, str, str] | None:
+        """Return why a file cannot be used: the name of a code, the reason and a hint.
+
+        Other users must not be able to read a *secret* one.
+        """
+        ...
+
+    def refused(self, config: Config) -> Collection[Refused]:
+        """Return what the kernel would refuse to the instances of *config*, as far as known."""
+        ...
+
+    def lacking_programs(self, config: Config) -> Mapping[str, OperatorError]:
+        """Return the keywords of *config* whose eBPF programs this installation lacks, and why."""
+        ...
+
+    def user_problem(self, user: str) -> str:
+        """Return why the packaged service cannot run scripts as *user*; empty if it can."""
+        ...
