@@ -39,7 +39,7 @@ def on_advert(r: Record, event: ev.AdvertHeard, now: float) -> None:
         return
     r.deadline = now + r.learn(advert.interval)
     r.cause = Cause.SILENCE
-    r.wants = r.looked = r.extended = r.joining = False
+    r.waits_for_group = r.reread_sockets = r.extended = r.joining = False
     r.stop_taking()
     r.master = claim
     if master is None or source != master.address:
@@ -66,7 +66,7 @@ def _hear_resignation(r: Record, advert: Advert, source: Address, now: float) ->
     if not r.impaired or r.complains(source):
         r.out.append(fx.PeerResigned(r.key, source, obeyed))
     r.report_end(r.watch.end(now, gone=source), now)
-    if obeyed and not r.wants:
+    if obeyed and not r.waits_for_group:
         r.deadline = now + r.resignation_skew
         if r.impaired:
             r.deadline += offer_time(r.spec.version, max(r.known, advert.interval))
@@ -78,7 +78,12 @@ def on_master_lost(r: Record, event: ev.MasterLost, now: float) -> None:
     master, suspicion = r.master, r.suspicion
     if r.spec.fast_failover is None or master is None or master.address != event.address:
         return
-    if r.taking or r.wants or master.received > event.at or now < suspicion.paused_until:
+    if (
+        r.installing
+        or r.waits_for_group
+        or master.received > event.at
+        or now < suspicion.paused_until
+    ):
         return
     # After a stall, BFD may have missed packets like VRRP: the master gets time for one advert
     deadline = max(now, r.stalled + r.known) + r.resignation_skew
@@ -89,7 +94,7 @@ def on_master_lost(r: Record, event: ev.MasterLost, now: float) -> None:
 
 def on_addresses_elsewhere(r: Record, event: ev.AddressesElsewhere, now: float) -> None:
     """Without a master of its own, wait in the same way for the master with the addresses."""
-    if r.master is None and not (r.taking or r.wants):
+    if r.master is None and not (r.installing or r.waits_for_group):
         r.deadline = max(now, event.until) + r.skew
 
 
@@ -114,7 +119,7 @@ def on_timer(r: Record, _event: ev.TimerFired, now: float) -> None:
     """Take over if no advert came in time, but read the sockets once more before that."""
     if now < r.deadline:
         return
-    if r.taking:
+    if r.installing:
         _on_addresses_placed(r, now)
         return
     if r.looks_again(now):
@@ -124,7 +129,7 @@ def on_timer(r: Record, _event: ev.TimerFired, now: float) -> None:
     r.known = r.spec.interval
     r.demoted = False
     if r.grouped:
-        r.wants = True
+        r.waits_for_group = True
         r.deadline = inf
     else:
         r.take(now)
@@ -137,10 +142,10 @@ def _on_addresses_placed(r: Record, now: float) -> None:
     """
     if r.impaired and now - r.weaker_heard <= r.master_down:
         r.stop_taking()
-        r.wants, r.weaker_heard = False, -inf
+        r.waits_for_group, r.weaker_heard = False, -inf
         r.deadline = now + r.master_down
     elif r.grouped:
-        r.placed = True
+        r.installed = True
         r.deadline = inf
     else:
         _become_master(r, now)
@@ -172,7 +177,7 @@ def _extends(r: Record, late: float, now: float) -> bool:
 
 def on_take_over(r: Record, _event: ev.TakeOver, now: float) -> None:
     """Take over with the rest of the sync group: all members install their addresses first."""
-    if r.placed:
+    if r.installed:
         _become_master(r, now)
     else:
         r.take(now)

@@ -49,7 +49,7 @@ def _master(instance: Instance, now: float) -> str:
 
 def _backup(instance: Instance, now: float) -> str:
     priority = f"our priority is {instance.priority_sum}"
-    if instance.wants:
+    if instance.waits_for_group:
         return f"{priority}, no master is heard; waits for the other members of its sync group"
     soon = format_duration(max(0.0, instance.deadline() - now))
     master = instance.master

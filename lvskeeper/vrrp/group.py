@@ -29,9 +29,9 @@ class Condition(NamedTuple):
 
     state: State
     joining: bool
-    wants: bool
-    taking: bool
-    placed: bool
+    waits_for_group: bool
+    installing: bool
+    installed: bool
     offer_ends: float
     faulty: bool = False
     """Whether it is in FAULT for a reason other than the group."""
@@ -155,7 +155,14 @@ class SyncGroup:
         return effects
 
     def _condition(self, one: Instance) -> Condition:
-        plain = Condition(one.state, one.joining, one.wants, one.taking, one.placed, one.offer_ends)
+        plain = Condition(
+            one.state,
+            one.joining,
+            one.waits_for_group,
+            one.installing,
+            one.installed,
+            one.offer_ends,
+        )
         if not (faults := one.faults):
             return plain
         impairments = one.impairments
@@ -226,9 +233,9 @@ def _masters_stand_back_together(group: SyncGroup) -> Moves:
 
 
 def _take_overs_end_together(group: SyncGroup) -> Moves:
-    if all(one.wants for one in group.conditions):
+    if all(one.waits_for_group for one in group.conditions):
         return []
-    return [(one, ev.StandBack()) for one in group.conditions if one.taking]
+    return [(one, ev.StandBack()) for one in group.conditions if one.installing]
 
 
 def _masters_take_over_together(group: SyncGroup) -> Moves:
@@ -238,12 +245,14 @@ def _masters_take_over_together(group: SyncGroup) -> Moves:
     """
     takers = [one for one in group.conditions if one.state is State.BACKUP]
     others = [one for one in group.conditions if one.state is State.MASTER]
-    if len(takers) + len(others) < len(group.conditions) or not all(one.wants for one in takers):
+    if len(takers) + len(others) < len(group.conditions) or not all(
+        one.waits_for_group for one in takers
+    ):
         return []
     if others and not all(one.joining for one in takers):
         return []
-    if not all(one.placed for one in takers):
-        takers = [one for one in takers if not one.taking]
+    if not all(one.installed for one in takers):
+        takers = [one for one in takers if not one.installing]
     return [(one, ev.TakeOver()) for one in takers]
 
 

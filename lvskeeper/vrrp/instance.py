@@ -124,7 +124,7 @@ _REFUSABLE: Final = frozenset({ev.Started, ev.TakeOver, ev.Reconfigured})
 class Instance:
     """One VRRP instance; *grouped* marks a member of a sync group.
 
-    A grouped instance never becomes master by itself: it sets :attr:`wants`, and its group decides.
+    A grouped instance never becomes master by itself: it waits for its group, which decides.
     """
 
     __slots__ = ("_record",)
@@ -152,30 +152,64 @@ class Instance:
 
     def checkpoint(self) -> Checkpoint:
         """Return the state between two inputs, without contention and reported peers."""
-        r = self._record
+        record = self._record
         return Checkpoint(
-            r.spec, r.grouped, r.source, r.state, _some(r.since), _some(r.seen), r.started,
-            _some(r.deadline), _some(r.sent), r.known, tuple(r.faults), r.heard_master(), r.cause,
-            r.joining, r.wants, r.looked, r.extended, _some(r.preempt_at), r.demoted, r.owner_since,
-            r.taking, r.placed, r.watched, r.suspicion, r.stalled, _some(r.offer_ends),
-            _some(r.weaker_heard), r.former, _some(r.former_until),
-        )  # fmt: skip
+            spec=record.spec,
+            grouped=record.grouped,
+            source=record.source,
+            state=record.state,
+            since=_some(record.since),
+            seen=_some(record.seen),
+            started=record.started,
+            deadline=_some(record.deadline),
+            sent=_some(record.sent),
+            known=record.known,
+            faults=tuple(record.faults),
+            master=record.heard_master(),
+            cause=record.cause,
+            joining=record.joining,
+            waits_for_group=record.waits_for_group,
+            reread_sockets=record.reread_sockets,
+            extended=record.extended,
+            preempt_at=_some(record.preempt_at),
+            demoted=record.demoted,
+            owner_since=record.owner_since,
+            installing=record.installing,
+            installed=record.installed,
+            watched=record.watched,
+            suspicion=record.suspicion,
+            stalled=record.stalled,
+            offer_ends=_some(record.offer_ends),
+            weaker_heard=_some(record.weaker_heard),
+            former=record.former,
+            former_until=_some(record.former_until),
+        )
 
     @classmethod
-    def resume(cls, one: Checkpoint, verdict: Verdict) -> "Instance":
+    def resume(cls, saved: Checkpoint, verdict: Verdict) -> "Instance":
         """Return an instance restored from a checkpoint."""
-        made = cls(one.spec, grouped=one.grouped, verdict=verdict, joining=one.joining)
+        made = cls(saved.spec, grouped=saved.grouped, verdict=verdict, joining=saved.joining)
         r = made._record
-        r.source, r.state, r.started, r.known = one.source, one.state, one.started, one.known
-        r.since, r.seen, r.sent = _past(one.since), _past(one.seen), _past(one.sent)
-        r.deadline = inf if one.deadline is None else one.deadline
-        r.faults, r.master, r.cause = set(one.faults), one.master, one.cause
-        r.wants, r.looked, r.extended, r.demoted = one.wants, one.looked, one.extended, one.demoted
-        r.preempt_at, r.owner_since = _past(one.preempt_at), one.owner_since
-        r.taking, r.placed = one.taking, one.placed
-        r.watched, r.suspicion, r.stalled = one.watched, one.suspicion, one.stalled
-        r.offer_ends, r.weaker_heard = _past(one.offer_ends), _past(one.weaker_heard)
-        r.former, r.former_until = one.former, _past(one.former_until)
+        r.source, r.state, r.started, r.known = (
+            saved.source,
+            saved.state,
+            saved.started,
+            saved.known,
+        )
+        r.since, r.seen, r.sent = _past(saved.since), _past(saved.seen), _past(saved.sent)
+        r.deadline = inf if saved.deadline is None else saved.deadline
+        r.faults, r.master, r.cause = set(saved.faults), saved.master, saved.cause
+        r.waits_for_group, r.reread_sockets, r.extended, r.demoted = (
+            saved.waits_for_group,
+            saved.reread_sockets,
+            saved.extended,
+            saved.demoted,
+        )
+        r.preempt_at, r.owner_since = _past(saved.preempt_at), saved.owner_since
+        r.installing, r.installed = saved.installing, saved.installed
+        r.watched, r.suspicion, r.stalled = saved.watched, saved.suspicion, saved.stalled
+        r.offer_ends, r.weaker_heard = _past(saved.offer_ends), _past(saved.weaker_heard)
+        r.former, r.former_until = saved.former, _past(saved.former_until)
         return made
 
     @property
@@ -239,19 +273,19 @@ class Instance:
         return self._record.source
 
     @property
-    def wants(self) -> bool:
+    def waits_for_group(self) -> bool:
         """Whether a member of a sync group would be master if it were alone."""
-        return self._record.wants or self._record.state is State.MASTER
+        return self._record.waits_for_group or self._record.state is State.MASTER
 
     @property
-    def taking(self) -> bool:
+    def installing(self) -> bool:
         """Whether a backup is installing its addresses, to become master next."""
-        return self._record.taking
+        return self._record.installing
 
     @property
-    def placed(self) -> bool:
+    def installed(self) -> bool:
         """Whether the kernel accepted the addresses of a member that waits for the others."""
-        return self._record.placed
+        return self._record.installed
 
     @property
     def joining(self) -> bool:
@@ -349,7 +383,7 @@ class Instance:
         match event:
             case ev.Started() if self._record.started:
                 raise IllegalTransitionError(f"{self.key}: started already")
-            case ev.TakeOver() if not self.wants:
+            case ev.TakeOver() if not self.waits_for_group:
                 raise IllegalTransitionError(f"{self.key}: has a master, and cannot take over")
             case ev.Reconfigured(spec) if (spec.key, spec.version) != (self.key, self.spec.version):
                 raise IllegalTransitionError(

@@ -67,17 +67,17 @@ class Record(Struct, eq=False):
     """Set while only repetitions arrive; the master's last one came at ``seen``."""
     cause: Cause = Cause.SILENCE
     """The cause to report when the timer of a backup expires."""
-    taking: bool = False
+    installing: bool = False
     """A backup is installing its addresses, and becomes master if the kernel accepts them."""
-    placed: bool = False
+    installed: bool = False
     """The addresses are installed; a member of a sync group waits for the other members."""
     joining: bool = False
     """New in a sync group whose other members are masters. It does not hold them back until it has
     found a master itself.
     """
-    wants: bool = False
+    waits_for_group: bool = False
     """A member of a sync group found no master, and waits for the other members."""
-    looked: bool = False
+    reread_sockets: bool = False
     """The sockets were read again after the timer expired."""
     extended: bool = False
     preempt_at: float = -inf
@@ -227,7 +227,9 @@ class Record(Struct, eq=False):
         self.known = self.spec.interval
         self.master = self.owner_since = self.renewal = None
         self.cause = Cause.SILENCE
-        self.wants = self.looked = self.extended = self.taking = self.placed = False
+        self.waits_for_group = self.reread_sockets = self.extended = self.installing = (
+            self.installed
+        ) = False
         self.joining = self.joining and new is State.BACKUP
         self.preempt_at = self.offer_ends = self.weaker_heard = -inf
         self.former = NO_ADDRESS
@@ -238,14 +240,14 @@ class Record(Struct, eq=False):
 
     def take(self, now: float) -> None:
         """Install the addresses; the timer, due at once, then checks the result."""
-        self.taking = True
+        self.installing = True
         self.deadline = now
         self.out.append(fx.HoldAddresses(self.key))
 
     def stop_taking(self) -> None:
         """Remove the addresses again if a take-over was in progress."""
-        if self.taking:
-            self.taking = self.placed = False
+        if self.installing:
+            self.installing = self.installed = False
             self.out.append(fx.ReleaseAddresses(self.key))
 
     def give_up(self, *, resign: bool) -> None:
@@ -307,15 +309,15 @@ class Record(Struct, eq=False):
         A backup always does, because the missing advert may be waiting in a socket. A master does
         if it was late, because another router may be master by now.
         """
-        if self.looked:
-            self.looked = False
+        if self.reread_sockets:
+            self.reread_sockets = False
             return False
         late = now - self.deadline
         if late > LATE_FLOOR and late > self.skew:
             self.out.append(fx.Late(self.key, self.state, late))
         elif self.state is State.MASTER:
             return False
-        self.looked = True
+        self.reread_sockets = True
         self.out.append(fx.LookAgain(self.key))
         return True
 

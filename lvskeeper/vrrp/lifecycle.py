@@ -86,7 +86,7 @@ def on_judged(r: Record, event: ev.Judged, now: float) -> None:
 
 def _shift(r: Record, by: float, now: float) -> None:
     """Extend a running master-down timer *by* seconds; its start stays the same."""
-    if r.state is State.BACKUP and r.deadline != inf and not r.taking:
+    if r.state is State.BACKUP and r.deadline != inf and not r.installing:
         r.deadline = max(now, r.deadline + by)
 
 
@@ -141,9 +141,9 @@ def on_reconfigured(r: Record, event: ev.Reconfigured, now: float) -> None:
         r.known = event.spec.interval
     r.demoted = r.demoted and event.spec.owner
     r.grouped = event.grouped
-    if r.wants and not event.grouped:
+    if r.waits_for_group and not event.grouped:
         # There are no other members to wait for any more
-        r.wants, r.deadline = False, now
+        r.waits_for_group, r.deadline = False, now
     _shift(r, r.master_down - down, now)
     if r.state is State.MASTER:
         # Send the new priority, interval and addresses now, not after the current interval
@@ -159,7 +159,7 @@ def on_resumed(r: Record, _event: ev.Resumed, now: float) -> None:
         r.give_up(resign=False)
         r.change(State.BACKUP, Cause.RESUMED, now)
     r.stop_taking()
-    r.wants = False
+    r.waits_for_group = False
     r.deadline = now + r.master_down
 
 

@@ -146,7 +146,7 @@ def _slept_too_long(r: Record, now: float) -> bool:
 def _answer(r: Record, now: float) -> None:
     """Send an advert at once, and restart the advert interval."""
     _advertise(r, now)
-    r.looked = False
+    r.reread_sockets = False
     r.deadline = now + r.spec.interval
 
 

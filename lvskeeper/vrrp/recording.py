@@ -46,14 +46,14 @@ class Checkpoint(NamedTuple):
     master: Claim | None
     cause: Cause
     joining: bool
-    wants: bool
-    looked: bool
+    waits_for_group: bool
+    reread_sockets: bool
     extended: bool
     preempt_at: float | None
     demoted: bool
     owner_since: tuple[float, int] | None
-    taking: bool = False
-    placed: bool = False
+    installing: bool = False
+    installed: bool = False
     watched: Address = NO_ADDRESS
     suspicion: Suspicion = Suspicion()
     stalled: float = 0.0

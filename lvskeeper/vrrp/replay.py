@@ -45,7 +45,7 @@ def replay(segment: Segment) -> list[Step]:
 def _take_over(router: Router, now: float) -> Effects:
     """Complete take-overs as if the kernel had refused nothing: old recordings lack its answer."""
     effects: Effects = []
-    while any(one.taking and one.deadline() <= now for one in router.instances.values()):
+    while any(one.installing and one.deadline() <= now for one in router.instances.values()):
         effects += router.on_timer(now)
     return effects
 

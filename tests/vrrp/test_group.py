@@ -44,7 +44,7 @@ def test_all_members_are_master_when_all_want_it() -> None:
     made = router()
     made.on_advert(OTHER, advert(200), HIGH, 102.0)
     run(made, 104.0)
-    assert made.instances[KEY].wants
+    assert made.instances[KEY].waits_for_group
     assert states(made) == ["BACKUP", "BACKUP"]
     effects = run(made, 106.0)
     assert states(made) == ["MASTER", "MASTER"]
@@ -71,7 +71,7 @@ def test_a_master_whose_advert_arrives_while_others_are_awaited_is_followed() ->
     made.on_advert(KEY, advert(200), HIGH, 105.0)
     run(made, 106.0)
     assert states(made) == ["BACKUP", "BACKUP"]
-    assert not made.instances[KEY].wants
+    assert not made.instances[KEY].waits_for_group
 
 
 def test_a_member_that_yields_takes_the_others_along_without_a_resignation() -> None:
