@@ -61,8 +61,9 @@ def mistakes_of(played: Played) -> Iterator[Mistake]:
     if any(one.code is Code.NO_AGREEMENT for one in always):
         return
     for outcome in played.outcomes:
-        if outcome.failure.single and len(outcome.addresses.members) > 1:
-            yield from _after_failure(played, outcome)
+        shared = len(outcome.addresses.members) > 1
+        if outcome.failure.single and shared and (mistake := _after_failure(played, outcome)):
+            yield mistake
 
 
 def names(members: tuple[Member, ...]) -> str:
@@ -164,60 +165,97 @@ def _refused(sender: Member, receiver: Member, refusal: Reject) -> _Cause:
     return _Cause(receiver, _KEYWORDS.get(refusal.kind, "unicast_peer"), text)
 
 
-def _after_failure(played: Played, one: Outcome) -> Iterator[Mistake]:
-    failure, addresses = one.failure, one.addresses
-    able = [it for it in addresses.members if not failure.disables(it)]
-    own = next((it for it in addresses.members if it.node in failure.nodes), addresses.members[0])
-    track = failure.track_of(own)
-    place, edit, code = Place(own), list[Edit](), Code.NO_SERVICE
-    if len(one.during) > 1:
-        text = f"{names(one.during)} both have {addresses}"
-        place, advice = Place(own, ("dont_track_primary",)), "Let a node without adverts give up."
-        remove = "Remove dont_track_primary for " + own.node.name
-        edit = [edits.setting(own, remove, dont_track_primary=False)]
-        code = Code.NO_FAILOVER
-    elif one.lacks:
-        more = f" and {len(one.lacks) - 1} more" if len(one.lacks) > 1 else ""
-        text = (
-            f"{one.lacks[0]}{more} gets no answer: {names(one.during)} has no such virtual server"
-        )
-        place = Place(one.before[0], service=one.lacks[0])
-        advice = "Give all nodes the same virtual servers."
-    elif one.apart:
-        text = (
-            f"{addresses} is on {names(one.during)}, but the real servers send their replies to "
-            f"{one.apart}, which is not"
-        )
-        place, advice = Place(addresses.members[0]), "Let the same node have both."
-        edit = [edits.grouped((*addresses.members, *one.apart.members))]
-    elif failure.kind is Kind.SERVERS:
-        return
-    elif one.outage == inf and able and one.during and track:
-        yield _stays(played, one, track, able)
-        return
-    elif (one.outage == inf and able) or not one.after:
-        text = f"no healthy node gets {addresses}" + (
-            "" if one.after else ", even after the repair"
-        )
-        advice, code = "Give all nodes the same sync groups and tracking.", Code.NO_FAILOVER
-    else:
-        if track and takes_any_number(track) and own.config.spec.owner and own in one.before:
-            yield _any_number_is_a_fault(one, own, track)
-        return
-    yield Mistake(code, addresses, place, f"if {failure}, {text}", advice, tuple(edit), one)
+def _after_failure(played: Played, outcome: Outcome) -> Mistake | None:
+    failure, members = outcome.failure, outcome.addresses.members
+    failed_member = next((each for each in members if each.node in failure.nodes), members[0])
+    if len(outcome.during) > 1:
+        return _two_holders(outcome, failed_member)
+    if outcome.missing_services:
+        return _missing_services(outcome)
+    if outcome.stranded_gateway:
+        return _stranded_gateway(outcome, outcome.stranded_gateway)
+    if failure.kind is Kind.SERVERS:
+        return None
+    return _missing_failover(played, outcome, failed_member)
 
 
-def _stays(played: Played, one: Outcome, track: Track, able: list[Member]) -> Mistake:
+def _missing_failover(played: Played, outcome: Outcome, failed_member: Member) -> Mistake | None:
+    failure = outcome.failure
+    able = [member for member in outcome.addresses.members if not failure.disables(member)]
+    track = failure.track_of(failed_member)
+    if outcome.outage == inf and able and outcome.during and track:
+        return _stays(played, outcome, track, able)
+    if (outcome.outage == inf and able) or not outcome.after:
+        return _no_healthy_holder(outcome, failed_member)
+    is_owner = failed_member.config.spec.owner and failed_member in outcome.before
+    if track and takes_any_number(track) and is_owner:
+        return _any_number_is_a_fault(outcome, failed_member, track)
+    return None
+
+
+def _shown_by(
+    outcome: Outcome, code: Code, place: Place, *, text: str, advice: str, edit: Edit | None = None
+) -> Mistake:
+    message, possible = f"if {outcome.failure}, {text}", (edit,) if edit else ()
+    return Mistake(code, outcome.addresses, place, message, advice, possible, outcome)
+
+
+def _two_holders(outcome: Outcome, failed_member: Member) -> Mistake:
+    remove = f"Remove dont_track_primary for {failed_member.node.name}"
+    return _shown_by(
+        outcome,
+        Code.NO_FAILOVER,
+        Place(failed_member, ("dont_track_primary",)),
+        text=f"{names(outcome.during)} both have {outcome.addresses}",
+        advice="Let a node without adverts give up.",
+        edit=edits.setting(failed_member, remove, dont_track_primary=False),
+    )
+
+
+def _missing_services(outcome: Outcome) -> Mistake:
+    first, *others = outcome.missing_services
+    more = f" and {len(others)} more" if others else ""
+    text = f"{first}{more} gets no answer: {names(outcome.during)} has no such virtual server"
+    place, advice = (
+        Place(outcome.before[0], service=first),
+        "Give all nodes the same virtual servers.",
+    )
+    return _shown_by(outcome, Code.NO_SERVICE, place, text=text, advice=advice)
+
+
+def _stranded_gateway(outcome: Outcome, gateway: AddressSet) -> Mistake:
+    members = outcome.addresses.members
+    return _shown_by(
+        outcome,
+        Code.NO_SERVICE,
+        Place(members[0]),
+        text=f"{outcome.addresses} is on {names(outcome.during)}, but the real servers send their "
+        f"replies to {gateway}, which is not",
+        advice="Let the same node have both.",
+        edit=edits.grouped((*members, *gateway.members)),
+    )
+
+
+def _no_healthy_holder(outcome: Outcome, failed_member: Member) -> Mistake:
+    lasting = "" if outcome.after else ", even after the repair"
+    text = f"no healthy node gets {outcome.addresses}{lasting}"
+    advice = "Give all nodes the same sync groups and tracking."
+    return _shown_by(outcome, Code.NO_FAILOVER, Place(failed_member), text=text, advice=advice)
+
+
+def _stays(played: Played, outcome: Outcome, track: Track, able: list[Member]) -> Mistake:
     """Return why the failure of *track* leaves the addresses where they are."""
-    holder, other = one.during[0], max(able, key=lambda it: one.priorities[it])
-    low, high = one.priorities[holder], one.priorities[other]
+    holder, other = outcome.during[0], max(able, key=lambda member: outcome.priorities[member])
+    low, high = outcome.priorities[holder], outcome.priorities[other]
     fault = edits.weight(track, 0)
     if track.id.kind is not TrackKind.SERVICE:
         fault = fault._replace(price="No node has the address while it fails on all.")
     gap = min(_without(holder, track) - _without(other, track) + 1, MAX_TERM)
     possible = [edits.weight(track, gap if track.reverse else -gap)] * (gap > 0) + [fault]
     advice = "Let the same failure lower the priority below that of the other node."
-    if one.failure.kind is Kind.SERVICE and not has_reporting_peer(one.failure, played.part):
+    if outcome.failure.kind is Kind.SERVICE and not has_reporting_peer(
+        outcome.failure, played.part
+    ):
         cause, possible = f"{other.node} does not report whether it can", []
         advice = "Write the same track_virtual_server for all nodes."
     elif holder.node.notice_time(track.id) == inf:
@@ -225,17 +263,17 @@ def _stays(played: Played, one: Outcome, track: Track, able: list[Member]) -> Mi
         advice = "Give each real server a check."
     elif holder.config.spec.owner:
         cause = f"weights do not change priority {OWNER}"
-    elif not one.story and holder.name in holder.node.groups:
+    elif not outcome.story and holder.name in holder.node.groups:
         cause = "the weights of members do not count in a sync group"
     elif low < high:
         cause = f"{other.node} has the higher priority then ({high} to {low}), but nopreempt"
     else:
         theirs = f"{other.node} {'too' if low == high else f'only {high}'}"
         cause = f"{holder.node} has priority {low} then, {theirs}"
-    message = f"if {one.failure}, {one.addresses} stays there without service: {cause}"
+    message = f"if {outcome.failure}, {outcome.addresses} stays there without service: {cause}"
     place = Place(holder, track=track.id)
     return Mistake(
-        Code.NO_FAILOVER, one.addresses, place, message, advice, tuple(possible), one, gap
+        Code.NO_FAILOVER, outcome.addresses, place, message, advice, tuple(possible), outcome, gap
     )
 
 
@@ -248,11 +286,11 @@ def _without(member: Member, track: Track) -> int:
     return judge(member.config.spec.priority, tracks, statuses).priority.total
 
 
-def _any_number_is_a_fault(one: Outcome, owner: Member, track: Track) -> Mistake:
+def _any_number_is_a_fault(outcome: Outcome, owner: Member, track: Track) -> Mistake:
     message = (
-        f"weights do not change priority {OWNER}, so {owner.node} gives up {one.addresses} at any "
-        f"number but 0 in {track.id}, even if it should raise the priority"
+        f"weights do not change priority {OWNER}, so {owner.node} gives up {outcome.addresses} "
+        f"at any number but 0 in {track.id}, even if it should raise the priority"
     )
     edit = edits.keyword(owner, "priority", OWNER - 1)
     place = Place(owner, ("priority",))
-    return Mistake(Code.NO_FAILOVER, one.addresses, place, message, "", (edit,), one)
+    return Mistake(Code.NO_FAILOVER, outcome.addresses, place, message, "", (edit,), outcome)

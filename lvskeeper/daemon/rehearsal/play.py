@@ -32,9 +32,9 @@ class Outcome(NamedTuple):
     """The priorities of the running instances before the repair."""
     story: list[tuple[Member, Entry]]
     """What the instances did until the repair."""
-    lacks: tuple[ServiceKey, ...] = ()
+    missing_services: tuple[ServiceKey, ...] = ()
     """Virtual services that the new master does not have."""
-    apart: AddressSet | None = None
+    stranded_gateway: AddressSet | None = None
     """Addresses that the new master needs for replies, and does not have."""
 
 
@@ -80,19 +80,27 @@ class Played:
         }
         repair(failure, self.part, simulation)
         simulation.settle()
-        for one in sets:
-            if failure.kind is Kind.SERVERS and not one.services(failure.nodes[0]):
+        for addresses in sets:
+            if failure.kind is Kind.SERVERS and not addresses.services(failure.nodes[0]):
                 continue
-            before = tuple(it for it in one.members if it in state.holds)
-            able = [it for it in one.members if not failure.disables(it)]
-            story = _story(one, log)
-            lacks, apart = _lacks(one, before, during[one]), self._apart(one, state.holds, during)
-            outage = inf if lacks or apart else _outage(story, able, state.holds, 0.0)
-            outage_after = _outage(_story(one, simulation.log), one.members, held, middle)
+            members, story = addresses.members, _story(addresses, log)
+            before = tuple(member for member in members if member in state.holds)
+            able = [member for member in members if not failure.disables(member)]
+            missing = _missing_services(addresses, before, during[addresses])
+            stranded = self._stranded_gateway(addresses, state.holds, during)
             yield Outcome(
-                failure, one, before, during[one], self._reachable(one), outage, outage_after,
-                {it: priorities[it] for it in one.members if it in priorities}, story, lacks, apart,
-            )  # fmt: skip
+                failure=failure,
+                addresses=addresses,
+                before=before,
+                during=during[addresses],
+                after=self._reachable(addresses),
+                outage=inf if missing or stranded else _outage(story, able, state.holds, 0.0),
+                outage_after=_outage(_story(addresses, simulation.log), members, held, middle),
+                priorities={each: priorities[each] for each in members if each in priorities},
+                story=story,
+                missing_services=missing,
+                stranded_gateway=stranded,
+            )
 
     def _reachable(self, addresses: AddressSet) -> tuple[Member, ...]:
         holds, down = self._simulation.holds, self._simulation.down
@@ -102,7 +110,7 @@ class Played:
             if one in holds and not (down and any((one.node, it) in down for it in one.links))
         )
 
-    def _apart(
+    def _stranded_gateway(
         self,
         addresses: AddressSet,
         normal: Collection[Member],
@@ -151,7 +159,7 @@ def _outage(
     return total if serving else inf
 
 
-def _lacks(
+def _missing_services(
     addresses: AddressSet, before: tuple[Member, ...], during: tuple[Member, ...]
 ) -> tuple[ServiceKey, ...]:
     if not before or not during or before == during:
