@@ -12,20 +12,20 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.health.spec import CheckKind, CheckSpec, ClientsWay, Tunnel
 from lvskeeper.health.vip_findings import PATIENCE, VipFinding, comparisons, find_cause
 from lvskeeper.ipvs.types import Forward, Protocol, TunnelType
-from lvskeeper.kernel.bpf.device_programs import attach, detach
+from lvskeeper.kernel.bpf.device_programs import LOOPBACK, detach
 from lvskeeper.kernel.bpf.vip_check import (
     ONCE_HOOK,
     ONCE_MARK,
     VipCheckPrograms,
     give_marks,
 )
-from lvskeeper.kernel.network.addresses import Network, read_outgoing
+from lvskeeper.kernel.network.addresses import Network
+from lvskeeper.kernel.network.rtnetlink import ways_out
 from lvskeeper.probes.ask import ask
 from lvskeeper.units import Address, format_address
 
 MOST: Final = 200
 """Real servers that are checked."""
-LOOPBACK: Final = 1
 TCP_HEADER: Final = 20
 
 _HEADERS: Final = {Tunnel.IPIP: 0, Tunnel.GRE: 4, Tunnel.GUE: 12}
@@ -115,13 +115,13 @@ async def _examine(
 
     Also return for each tunnel the MSS of its server, and the device that leads there.
     """
-    found = await read_outgoing({check.address for check in checks})
+    found = ways_out({check.address for check in checks})
     devices = frozenset(found.values()) - {0, LOOPBACK}
     marks = give_marks(dict.fromkeys(one.way for one in checks if one.way), first=ONCE_MARK)
     programs = await asyncio.to_thread(VipCheckPrograms)
     try:
         programs.fill(marks)
-        await asyncio.to_thread(attach, ONCE_HOOK, programs.filters(), devices)
+        await asyncio.to_thread(programs.attach_to, devices, ONCE_HOOK)
         results = dict(zip(checks, await ask(checks, marks, offers=True), strict=True))
         failed = [one for one, result in results.items() if not result.ok]
         compared = await ask([other for one in failed for other in comparisons(one)], marks)

@@ -1,6 +1,5 @@
 """Check the network: interfaces, routes, ARP, received adverts, and network managers."""
 
-import asyncio
 import contextlib
 import ipaddress
 import select
@@ -12,8 +11,9 @@ from typing import Final
 
 from lvskeeper.doctor.findings import Finding, Needs, Router, ok, problem, warning
 from lvskeeper.errors import OperatorError
-from lvskeeper.kernel.network.addresses import Network, read_outgoing
+from lvskeeper.kernel.network.addresses import Network
 from lvskeeper.kernel.network.interfaces import find_interface
+from lvskeeper.kernel.network.rtnetlink import ways_out
 from lvskeeper.kernel.network.vrrp_socket import Receiver
 from lvskeeper.kernel.system.older_kernels import network_namespace
 from lvskeeper.kernel.system.sysctls import ROOT, read_number, strict_filter
@@ -64,7 +64,7 @@ def reverse_paths(needs: Needs, network: Network, root: Path = ROOT) -> Iterator
     strict = [device for device in needs.behind if strict_filter(device, root)]
     wrong = False
     for device in strict:
-        outgoing = asyncio.run(read_outgoing(needs.behind[device][:MAX_SERVERS]))
+        outgoing = ways_out(needs.behind[device][:MAX_SERVERS])
         if others := set(map(network.name, outgoing.values())) - {"", device, "lo"}:
             wrong = True
             yield problem(
@@ -150,7 +150,7 @@ def ways(needs: Needs, network: Network) -> Iterator[Finding]:
             "through this director",
             "(set the interface in local_address_group, or add that route on the real servers)",
         )
-    outgoing = asyncio.run(read_outgoing(needs.servers[:MAX_SERVERS]))
+    outgoing = ways_out(needs.servers[:MAX_SERVERS])
     unreached = [server for server, index in outgoing.items() if not index]
     if unreached:
         more = f" and {len(unreached) - 1} more" if len(unreached) > 1 else ""

@@ -14,7 +14,7 @@ from lvskeeper.kernel.bpf.objects import (
     SYN_COOKIES,
     TOA,
     VIP_CHECK,
-    ProgramSet,
+    BpfObject,
 )
 
 _WITHOUT: Final = {
@@ -42,7 +42,7 @@ def programs(needs: Needs, service: Service | None = None) -> Iterator[Finding]:
             yield ok(one.keyword, text)
 
 
-def _try(wanted: ProgramSet, service: Service | None) -> str:
+def _try(wanted: BpfObject, service: Service | None) -> str:
     if service is not None and service.user != "root":
         state = read_state(SOCKET_UNIT)
         if state is None:

@@ -1,6 +1,5 @@
 """Check virtual addresses: clients must reach them here, and no other host may have them."""
 
-import asyncio
 import json
 import subprocess
 from collections import defaultdict
@@ -12,7 +11,8 @@ from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.types import Forward
 from lvskeeper.kernel.network.address_probe import find_holders
-from lvskeeper.kernel.network.addresses import Network, read_outgoing
+from lvskeeper.kernel.network.addresses import Network
+from lvskeeper.kernel.network.rtnetlink import ways_out
 from lvskeeper.kernel.nft.vip_firewall import FAMILY, TABLE
 from lvskeeper.kernel.system.programs import find_program
 from lvskeeper.observe.status.text_table import in_words
@@ -34,7 +34,7 @@ MAX_ADDRESSES: Final = 5
 def services(needs: Needs, network: Network) -> Iterator[Finding]:
     """Yield virtual servers with an address that is not here and that lvskeeper does not add."""
     away = [one for one in needs.services if not network.device_of(one[1])]
-    outgoing = asyncio.run(read_outgoing({address for _, address in away})) if away else {}
+    outgoing = ways_out({address for _, address in away})
     missing: defaultdict[Address, list[str]] = defaultdict(list)
     for name, address in away:
         # A local route may assign a whole network to this machine.

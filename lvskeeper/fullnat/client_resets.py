@@ -11,7 +11,7 @@ from struct import pack
 from typing import Final, NamedTuple
 
 from lvskeeper.checksum import internet_sum
-from lvskeeper.ipvs.types import DestKey, Family, Forward, Protocol, ServiceKey
+from lvskeeper.ipvs.types import TRANSLATING, DestKey, Family, Forward, Protocol, ServiceKey
 from lvskeeper.units import Address, format_address
 
 TABLE: Final = "lvskeeper_resets"
@@ -39,7 +39,7 @@ class FailedServer(NamedTuple):
     @property
     def translated(self) -> bool:
         """Whether connection tracking knows the server of each connection."""
-        return self.forward in {Forward.NAT, Forward.FULLNAT}
+        return self.forward in TRANSLATING
 
 
 def resets_text(failed: Collection[FailedServer]) -> str:

@@ -113,12 +113,12 @@ class Ruleset(Struct, frozen=True):
     defences: Defences = field(default_factory=Defences)
     hold: Hold = field(default_factory=Hold)
     one_way: OneWay = field(default_factory=OneWay)
-    direct: bool = False
+    has_dr_servers: bool = False
     """Some real servers use DR; they see the clients' addresses."""
-    disarm: bool = False
+    strips_toa: bool = False
     """Clients must not send the option that carries a client's address (``toa``)."""
     shared: SharedMachine = field(default_factory=SharedMachine)
-    tracking: bool = False
+    needs_conntrack: bool = False
     """eBPF programs need connection tracking, which works only while some rule uses it."""
 
     def __post_init__(self) -> None:
@@ -140,14 +140,14 @@ class Ruleset(Struct, frozen=True):
     def used(self) -> bool:
         """Whether a table is needed."""
         parts = (self.cookies, self.defences, self.hold, self.one_way, self.shared)
-        return bool(self.services or self.disarm or self.tracking) or any(
+        return bool(self.services or self.strips_toa or self.needs_conntrack) or any(
             part.used for part in parts
         )
 
     @property
     def resets(self) -> bool:
         """Whether it removes TCP options from packets, which kernels before 5.18 cannot do."""
-        return self.disarm or self.cookies.used
+        return self.strips_toa or self.cookies.used
 
     def elements(self) -> dict[Slot, str]:
         """Return the elements of all maps and sets, with their targets."""
@@ -166,13 +166,13 @@ class Ruleset(Struct, frozen=True):
         """Return all chains; a chain comes before the chains that jump to it."""
         return (
             *self._pool_chains(),
-            _POSTROUTING_DIRECT if self.direct else _POSTROUTING,
+            _POSTROUTING_DIRECT if self.has_dr_servers else _POSTROUTING,
             *self.cookies.chains(),
             *self.defences.chains(),
             *self.hold.chains(),
             *self.one_way.chains(),
             *self.shared.chains(),
-            *((_DISARM,) if self.disarm else ()),
+            *((_DISARM,) if self.strips_toa else ()),
         )
 
     def _pool_chains(self) -> Iterator[Chain]:

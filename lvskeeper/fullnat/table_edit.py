@@ -74,7 +74,7 @@ def ruleset_of(translation: Translation, services: Iterable[ServiceKey]) -> Rule
         pools,
         covering({key: Source(pool_name(key)) for key in local}, every - local.keys()),
         Cookies(proxied, direct),
-        direct=True,
+        has_dr_servers=True,
     )
 
 

@@ -1,7 +1,7 @@
 """``slow_start``: a real server that comes up gets its share of the clients in ten steps."""
 
 from collections import deque
-from collections.abc import Hashable, Iterable, Mapping
+from collections.abc import Collection, Hashable, Iterable, Mapping
 from math import ceil
 from typing import Final, Generic, NamedTuple, TypeVar, final
 
@@ -18,7 +18,7 @@ ACTIVE: Final = 256
 """``wlc`` counts an open connection as so many closed ones (``ip_vs_dest_conn_overhead``)."""
 CATCHING_UP: Final = 1.05
 """How much of its share a new server gets, so that it reaches the others in the end."""
-MOST_LOOKS: Final = 1200
+MOST_UPDATES: Final = 1200
 """After the last step, ten minutes: then it gets its weight even if it has not caught up."""
 FINEST: Final = 1000
 """Steps of the weight with ``wlc``."""
@@ -52,6 +52,11 @@ class Load(NamedTuple):
     """All that it ever got."""
 
     @property
+    def cost(self) -> int:
+        """What ``wlc`` divides by the weight."""
+        return ACTIVE * self.active + self.inactive
+
+    @property
     def forgotten(self) -> int:
         """The connections that IPVS no longer knows."""
         return self.scheduled - self.active - self.inactive
@@ -61,56 +66,70 @@ class Load(NamedTuple):
 class WlcStart(Generic[K]):
     """Keeps ``wlc`` from sending a new server more than its share.
 
-    ``wlc`` also counts connections that were closed in the last two minutes. A new server has none,
-    so it would get the clients of all others until it has as many. So its weight follows what it
-    has, with room for its share until the next look.
+    ``wlc`` picks the least (256 * active + inactive) / weight; a closed connection counts for two
+    minutes. A new server has none, so it would get the clients of all others until it has as many.
+    So its weight follows its load, with room for its share until the next update.
     """
 
     def __init__(self) -> None:
         self.parts: dict[K, float] = {}
         """The part of its weight that each new server gets; empty when all have caught up."""
         self.resolution = STEPS
-        self._looks = 0
+        self._late_updates = 0
+        """Updates since the last step."""
         self._loads: Mapping[K, Load] = {}
         self._active: deque[int] = deque(maxlen=4)
 
-    def look(
+    def update(
         self, shares: Iterable[Share[K]], steps: Mapping[K, int], loads: Mapping[K, Load]
     ) -> None:
         """Compute :attr:`parts` from the present *loads*."""
-        weights = {one.key: one.weight for one in shares if one.live and one.weight > 0}
-        due = {key: steps.get(key, STEPS) / STEPS for key in weights}
-        self._looks = 0 if steps else self._looks + 1
-        behind = self.parts if self._looks < MOST_LOOKS else {}
-        new = [key for key in weights if due[key] < 1 or key in behind]
+        weights = {share.key: share.weight for share in shares if share.live and share.weight > 0}
+        progress = {key: steps.get(key, STEPS) / STEPS for key in weights}
+        self._late_updates = 0 if steps else self._late_updates + 1
+        catching_up = self.parts if self._late_updates < MOST_UPDATES else {}
+        new = [key for key in weights if progress[key] < 1 or key in catching_up]
         old = weights.keys() - new
         before, self._loads = self._loads or loads, loads if new else {}
-        arrived = sum(
-            max(0, one.scheduled - before.get(key, one).scheduled) for key, one in loads.items()
-        )
-        # Short connections are open only by chance at the moment of a look.
-        self._active.append(sum(loads.get(key, Load()).active for key in old))
-        active = min(self._active)
-        inactive = sum(loads.get(key, Load()).inactive for key in old)
-        if not active + inactive:
-            self.parts, self.resolution = {key: due[key] for key in new if due[key] < 1}, STEPS
+
+        old_load = self._load_of(old, loads)
+        if not old_load.cost:
+            self.parts = {key: progress[key] for key in new if progress[key] < 1}
+            self.resolution = STEPS
             return
         old_weight = sum(weights[key] for key in old)
-        whole = sum(due[key] * weights[key] for key in weights)
+        per_weight = _arrivals(before, loads) / sum(progress[key] * weights[key] for key in weights)
         self.parts = {}
         for key in new:
-            size = weights[key] / old_weight
-            own = loads.get(key, Load())
-            forgotten = max(0, own.forgotten - before.get(key, own).forgotten)
-            room = CATCHING_UP * arrived * due[key] * weights[key] / whole - forgotten
-            allowed = ACTIVE * active * size * due[key] + own.inactive + room
-            part = min(due[key], allowed / (size * (ACTIVE * active + inactive)))
-            if part < 1:
+            # Its load if it had run as long as the others; open connections follow the steps.
+            scale = weights[key] / old_weight
+            active = old_load.active * scale * progress[key]
+            load = loads.get(key, Load())
+            expected = per_weight * progress[key] * weights[key]
+            allowed = ACTIVE * active + _allowed_inactive(before.get(key, load), load, expected)
+            if (part := min(progress[key], allowed / (scale * old_load.cost))) < 1:
                 self.parts[key] = part
-        # Before Linux 3.12, the product of load and weight must fit into 31 bits.
-        highest = max(ACTIVE * load.active + load.inactive for load in loads.values())
-        fitting = 2**30 * min(weights.values()) // (highest * max(weights.values()))
-        self.resolution = max(STEPS, min(FINEST, fitting))
+        self.resolution = _resolution(weights.values(), loads.values())
+
+    def _load_of(self, servers: Collection[K], loads: Mapping[K, Load]) -> Load:
+        # Short connections are open only by chance, so take the least of the last updates.
+        self._active.append(sum(loads.get(key, Load()).active for key in servers))
+        return Load(min(self._active), sum(loads.get(key, Load()).inactive for key in servers))
+
+
+def _arrivals(before: Mapping[K, Load], now: Mapping[K, Load]) -> int:
+    return sum(max(0, now[key].scheduled - before.get(key, now[key]).scheduled) for key in now)
+
+
+def _allowed_inactive(before: Load, now: Load, expected: float) -> float:
+    """Return a server's inactive connections at the next update, if it gets *expected* new ones."""
+    return now.inactive + CATCHING_UP * expected - max(0, now.forgotten - before.forgotten)
+
+
+def _resolution(weights: Collection[int], loads: Iterable[Load]) -> int:
+    """Return the finest steps; before Linux 3.12, load times weight must fit into 31 bits."""
+    finest = 2**30 * min(weights) // (max(load.cost for load in loads) * max(weights))
+    return max(STEPS, min(FINEST, finest))
 
 
 def reduce_weights(

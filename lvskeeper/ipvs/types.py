@@ -59,6 +59,10 @@ class Forward(IntEnum):
     """FULLNAT fork only. Mainline stores it but forwards nothing: never send it there."""
 
 
+TRANSLATING: Final = frozenset({Forward.NAT, Forward.FULLNAT})
+"""The methods whose replies pass the director."""
+
+
 @final
 class ServiceFlag(IntFlag):
     """Flags of a service that configuration can set (``IP_VS_SVC_F_*``)."""

@@ -14,8 +14,7 @@ from bench import throughput
 from bench.measure import Row
 from bench.throughput import CLIENTS, PORT, PRECISE_SECONDS, SERVER_PORT, Cost, Mode
 
-from lvskeeper.kernel.bpf.device_programs import attach
-from lvskeeper.kernel.bpf.fast_path import HOOK, FastPathPrograms, devices_with_addresses
+from lvskeeper.kernel.bpf.fast_path import FastPathPrograms, devices_with_addresses
 from lvskeeper.kernel.system.sysctls import ensure, required_for_missed_packets
 from lvskeeper.lab.netns import Namespace, inside
 from lvskeeper.lab.servers import nginx_server
@@ -32,7 +31,7 @@ def switch_on() -> None:
     ((key, entry),) = throughput.table(1, servers=1).items()
     with contextlib.closing(FastPathPrograms()) as programs:
         programs.fill([key], {(key, one): at for at, one in enumerate(entry.destinations)})
-        attach(HOOK, programs.filters(), devices_with_addresses())
+        programs.attach_to(devices_with_addresses())
         programs.permit(throughput.PATIENCE)
 
 

@@ -40,8 +40,9 @@ from lvskeeper.ipvs.types import (
     ServiceKey,
 )
 from lvskeeper.kernel.bpf import proxy_protocol, vip_check
-from lvskeeper.kernel.bpf.device_programs import attach, attached_devices, detach
-from lvskeeper.kernel.bpf.toa import HOOK, DirectorPrograms
+from lvskeeper.kernel.bpf.device_programs import attached_devices, detach
+from lvskeeper.kernel.bpf.objects import PROXY_PROTOCOL, VIP_CHECK
+from lvskeeper.kernel.bpf.toa import DirectorPrograms
 from lvskeeper.kernel.bpf.toa_server import disable, enable
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.lab.netns import Namespace, inside, set_sysctls
@@ -144,7 +145,7 @@ def fullnat(services: int, *, syn_proxy: bool = False, toa: bool = False, above:
     keys = [service(number) for number in range(services)]
     cookies = Cookies(dict.fromkeys(keys, SynProxy(MSS, above=above)) if syn_proxy or above else {})
     sources = dict.fromkeys(keys, Source(pool.name))
-    return render(Ruleset((pool,), sources, cookies, disarm=toa))
+    return render(Ruleset((pool,), sources, cookies, strips_toa=toa))
 
 
 def access(rules: Access) -> str:
@@ -199,12 +200,13 @@ def carry(director: Namespace, services: int) -> None:
     """Let the director send the clients' addresses for the services; for none, end it."""
 
     def follow() -> None:
-        detach(HOOK, attached_devices(HOOK))
+        hook = DirectorPrograms.OBJECT.hook
+        detach(hook, attached_devices(hook))
         if services:
             programs = DirectorPrograms()
             lips = frozenset(map(parse_address, local_addresses()[0]))
             programs.fill(ToaTables(lips, dict.fromkeys(map(service, range(services)), USUAL)))
-            attach(HOOK, programs.filters(), [socket.if_nametoindex(BACK)])
+            programs.attach_to([socket.if_nametoindex(BACK)])
             programs.close()
 
     inside(director.name, follow)
@@ -215,11 +217,11 @@ def watch(director: Namespace, *, wanted: bool) -> None:
 
     def follow() -> None:
         device = [socket.if_nametoindex(BACK)]
-        detach(vip_check.HOOK, device)
+        detach(VIP_CHECK.hook, device)
         if wanted:
             programs = vip_check.VipCheckPrograms()
             programs.fill(vip_check.give_marks([ClientsWay(parse_address(VIPS4[0]))]))
-            attach(vip_check.HOOK, programs.filters(), device)
+            programs.attach_to(device)
             programs.close()
 
     inside(director.name, follow)
@@ -230,12 +232,12 @@ def send_headers(director: Namespace, *, wanted: bool) -> None:
 
     def follow() -> None:
         device = [socket.if_nametoindex(BACK)]
-        detach(proxy_protocol.HOOK, device)
+        detach(PROXY_PROTOCOL.hook, device)
         if wanted:
             programs = proxy_protocol.ProxyPrograms()
             (entry,) = table(1, PROXY_PORT).values()
             programs.fill(dict.fromkeys(entry.destinations, True))
-            attach(proxy_protocol.HOOK, programs.filters(), device)
+            programs.attach_to(device)
             programs.close()
 
     inside(director.name, follow)

@@ -13,7 +13,7 @@ from lvskeeper.daemon.compile.service import Service, UnitState
 from lvskeeper.doctor.daemon import restarts, running
 from lvskeeper.doctor.findings import Verdict
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.observe.status.views import RefusalView
+from lvskeeper.observe.status.views import ProblemView
 
 ROUTER = """vrrp_instance web {
     interface front
@@ -64,7 +64,7 @@ def test_a_process_that_keeps_dying_and_what_the_daemon_lacks(laboratory, tmp_pa
             wait_until(lambda n=deaths: len(daemon.events("role_revived")) == n)
         snapshot = client.snapshot()
     assert problems(snapshot) == ["the router process has died 3 times in the last 5 min 0 s"]
-    lacking = replace(snapshot.router, refusals=(RefusalView("`toa` does not work"),))
+    lacking = replace(snapshot.router, refusals=(ProblemView("`toa` does not work"),))
     older = replace(snapshot.daemon, version="0.0.9", roles=())
     version, refusal = problems(replace(snapshot, router=lacking, daemon=older))
     assert version.startswith("version 0.0.9 runs, but ")

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.sane_metrics import SANE, SERVERS, Director, insane
+from support.sane_metrics import SANE, SERVERS, Director, insane, series_of
 from support.scraping import Metrics, scrape
 
 from lvskeeper.lab.netns import Namespace, inside
@@ -16,7 +16,7 @@ from lvskeeper.lab.pair import ECHO, PRIORITIES, VIP4, WEB
 from lvskeeper.lab.survivors import PATIENCE
 from lvskeeper.lab.synced import COOKIES, OVER6, SyncedPair
 from lvskeeper.lab.topology import CLIENT4, real_server
-from lvskeeper.observe.metrics.catalogue import METRICS, series_of
+from lvskeeper.observe.metrics.catalogue import METRICS
 from lvskeeper.observe.metrics.metric import Suite
 
 EACH: Final = 3

@@ -8,13 +8,14 @@ from pathlib import Path
 import pytest
 from support import scraping
 from support.commands import command
+from support.sane_metrics import series_of
 from support.scraping import get
 from support.vrrp_lan import wait_until
 from support.vrrp_site import Site, instance, site
 
 from lvskeeper.daemon.control.listen import open_web
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.observe.metrics.catalogue import METRICS, series_of
+from lvskeeper.observe.metrics.catalogue import METRICS
 from lvskeeper.observe.metrics.metric import Suite
 
 pytestmark = pytest.mark.root

@@ -176,7 +176,7 @@ def test_a_server_by_dr_in_a_fullnat_service_sees_the_client(director: Director,
     mixed = replace(
         RULESET,
         services={**RULESET.services, key(vip, protocol=Protocol.UDP): Source("web")},
-        direct=True,
+        has_dr_servers=True,
     )
     server = network.name(SERVER)
     with contextlib.ExitStack() as undo:

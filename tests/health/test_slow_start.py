@@ -65,7 +65,7 @@ def shares_with_wlc(rate, lasts, seconds, start):
         if now > max(0, looked + 0.5):
             looked, taken = now, steps_of(servers, serving.servers, seconds, now)
             loads = {n: Load(len(opened[n]), len(closed[n]), scheduled[n]) for n in names}
-            start.look(serving.servers, taken, loads)
+            start.update(serving.servers, taken, loads)
             reduced = reduce_weights(serving, start.parts, start.resolution)
             weights = {share.key: share.weight for share in reduced.servers}
         name = min(weights, key=lambda n: (256 * len(opened[n]) + len(closed[n])) / weights[n])

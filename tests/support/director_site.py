@@ -6,7 +6,7 @@ import socket
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 import msgspec
 import pytest
@@ -34,6 +34,7 @@ from lvskeeper.observe.events.event import Event
 if TYPE_CHECKING:
     from lvskeeper.observe.events.event_ring import ForwardedEvent
 
+C = TypeVar("C")
 PORTS = (8091, 8092, 8093)
 
 
@@ -128,6 +129,10 @@ class Site:
         self.channel.close()
         assert self.task is not None
         await asyncio.wait_for(self.task, 20)
+
+    def component(self, kind: type[C]) -> C:
+        (found,) = (each for each in self.director._reconciler.components if type(each) is kind)
+        return found
 
     def named(self, name: str) -> list[Event]:
         return [event for event in self.events if name == event.NAME]

@@ -6,11 +6,13 @@ Nothing is sent or asked; results and adverts are given, and the clock is a numb
 from dataclasses import dataclass, field
 
 import msgspec
+from msgspec.structs import replace
 from support.memfiles import MemoryFiles
 
 from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.router import compile_router
+from lvskeeper.daemon.director.addresses.lip_usage import with_capacity
 from lvskeeper.daemon.director.base.desired_ipvs import make_pool
 from lvskeeper.daemon.director.services.notifications import DirectorNotifier
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServerState
@@ -215,13 +217,10 @@ class Incident:
 
     async def snapshot(self) -> Snapshot:
         """Return what the control socket would answer now."""
-        director = await view_director(
-            self.virtual_servers,
-            self.now,
-            capacity=self.capacity,
-            state_sync=self.state_sync,
-            tally=self.tally,
-        )
+        director = await view_director(self.virtual_servers, self.now, tally=self.tally)
+        director = replace(director, state_sync=self.state_sync)
+        if self.capacity is not None:
+            director = with_capacity(director, self.capacity)
         age = self.now - START
         roles = (
             RoleView("director", 4712, age + 1.0, 0.4),

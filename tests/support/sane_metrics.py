@@ -15,9 +15,10 @@ from support.scraping import Metrics
 
 from lvskeeper import __version__
 from lvskeeper.health.tally import BOUNDS
-from lvskeeper.kernel.bpf.toa import COUNTERS
+from lvskeeper.kernel.bpf.toa import DirectorPrograms
 from lvskeeper.lab.pair import PRIORITIES
 from lvskeeper.lab.topology import BACK, FRONT
+from lvskeeper.observe.metrics.metric import Kind, Metric
 from lvskeeper.observe.metrics.services import VIRTUAL_STATES
 from lvskeeper.observe.metrics.vrrp import STATES
 
@@ -218,7 +219,7 @@ def _cookies(it: Director, samples: Samples) -> bool:
 
 def _toa(_it: Director, samples: Samples) -> bool:
     # Linux 6.1 refuses the programs.
-    return [at["result"] for at, _ in samples] in ([], list(COUNTERS))
+    return [at["result"] for at, _ in samples] in ([], list(DirectorPrograms.COUNTERS))
 
 
 def _of_checks(low: float, high: float | None = None) -> Judge:
@@ -397,3 +398,10 @@ def insane(it: Director, metrics: Metrics) -> dict[str, Samples]:
         for name, found in samples.items()
         if name not in SANE or not SANE[name](it, found)
     }
+
+
+def series_of(metric: Metric) -> tuple[str, ...]:
+    """Return the names of the time series of *metric*."""
+    if metric.kind is Kind.HISTOGRAM:
+        return tuple(f"{metric.name}_{suffix}" for suffix in ("bucket", "sum", "count"))
+    return (metric.name,)

@@ -13,8 +13,9 @@ from typing import NamedTuple
 from lvskeeper.errors import OperatorError
 from lvskeeper.firewall.listing import OWN
 from lvskeeper.fullnat.nft_parts import FAMILY
-from lvskeeper.kernel.bpf.device_programs import Hook, detach, own_hooks
+from lvskeeper.kernel.bpf.device_programs import detach, own_hooks
 from lvskeeper.kernel.bpf.libbpf import is_bpf_file_system
+from lvskeeper.kernel.bpf.objects import Hook
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.kernel.nft.dumps import lasting_tables
 

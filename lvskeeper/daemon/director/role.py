@@ -10,14 +10,15 @@ import gc
 import socket
 import sys
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, assert_never, final
+from typing import Final, assert_never, final
 
 import msgspec
 from msgspec.structs import replace
 
+from lvskeeper.daemon.director.base.component import Component
 from lvskeeper.daemon.director.reconciler import Reconciler
-from lvskeeper.daemon.director.services.ipvs_table import Outcome
 from lvskeeper.daemon.director.services.tracked_services import TrackedServices
 from lvskeeper.daemon.director.snapshot import (
     encode_view,
@@ -71,29 +72,10 @@ from lvskeeper.kernel.system.namespace import separate_ipvs
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.access_views import DenyResult
 from lvskeeper.observe.status.views import (
-    CookiesView,
     DirectorView,
     HandoverProgressView,
     OverridesView,
 )
-
-if TYPE_CHECKING:
-    from typing import TypeAlias
-
-    from lvskeeper.observe.status.nodes import DirectorHealth
-    from lvskeeper.observe.status.probe_records import DirectorFlight
-    from lvskeeper.observe.status.served import ServedView
-
-    Answer: TypeAlias = (
-        DirectorView
-        | OverridesView
-        | HandoverProgressView
-        | DirectorHealth
-        | DirectorFlight
-        | ServedView
-        | DenyResult
-        | int
-    )
 
 SWITCH_INTERVAL: Final = 0.001
 """Seconds that a thread may compute while the event loop waits; Python's default is 5 ms."""
@@ -127,7 +109,9 @@ class DirectorRole:
         *state_dir* keeps what must survive a reboot.
         """
         self._channel = channel
-        self._reconciler = Reconciler(emit, run_dir, client, self._post, state_dir or run_dir)
+        self._reconciler = Reconciler(
+            emit, run_dir, client=client, post=self._post, state_dir=state_dir or run_dir
+        )
         self._upkeep = Upkeep(self._reconciler)
         self._bfd = (
             BfdClient(asyncio.get_running_loop(), bfd, self._on_session)
@@ -141,7 +125,7 @@ class DirectorRole:
         """Handle messages until the supervisor sends a stop or ends."""
         async with asyncio.TaskGroup() as tasks:
             self._tasks = tasks
-            works = (self._beat(), self._send_services(), *self._upkeep.tend())
+            works = (self._beat(), self._send_services(), *self._upkeep.tasks())
             background = [tasks.create_task(work) for work in works]
             await self._receive()
             for task in background:
@@ -162,22 +146,20 @@ class DirectorRole:
         while (message := await self._channel.receive(decoder)) is not None:
             match message:
                 case Apply():
-                    applying = self._tasks.create_task(self._answer(message, after=applying))
+                    applying = self._tasks.create_task(self._apply_in_turn(message, after=applying))
                 case Stop(remove=remove):
                     await _drop(applying)
                     await self._stop(remove=remove)
                     return
                 case SyncRole(master=master):
-                    self._reconciler.sync.follow(master=master)
-                    self._reconciler.state_sync.follow(active=master)
-                    await self._reconciler.retrying.guarded("sync daemon", self._reconciler.follow)
+                    await self._reconciler.follow_role(master=master)
                 case CheckServices(names):
                     self._reconciler.health.check_now(
                         self._tracked_services.checked_addresses(names)
                     )
                 case Report():
-                    self._reconciler.counters.report()
-                    self._reconciler.state_sync.report()
+                    for component in self._reconciler.components:
+                        component.report()
                 case Request():
                     self._tasks.create_task(self._reply(message))
                 case _:
@@ -188,7 +170,7 @@ class DirectorRole:
     async def _reply(self, asked: Request) -> None:
         """Answer a request for the current state, or execute an operator's order."""
         problem = None
-        view: Answer | None = None
+        view: msgspec.Struct | int | None = None
         try:
             view = await self._view(asked)
         except RequestError as error:
@@ -202,10 +184,10 @@ class DirectorRole:
             body = msgspec.Raw(msgspec.json.encode(view))
         await self._send(Response(asked.number, body, problem))
 
-    async def _view(self, asked: Request) -> "Answer":
+    async def _view(self, asked: Request) -> msgspec.Struct | int:
         """Return the answer to a request; raise :class:`RequestError` if it is refused."""
         reconciler, now = self._reconciler, asyncio.get_running_loop().time()
-        view: Answer
+        view: msgspec.Struct | int
         match asked.question:
             case GetRecording():
                 view = await reconciler.health.flight()
@@ -217,63 +199,47 @@ class DirectorRole:
                 view = DenyResult(await reconciler.access.execute(asked.question, asked.by))
             case GetNode():
                 view = await view_health(
-                    reconciler.virtual_servers, reconciler.announced.here, reconciler.table
+                    reconciler.virtual_servers, reconciler.vips.here, reconciler.table
                 )
                 view = replace(view, denials=tuple(reconciler.access.denials.orders.values()))
             case GetServed():
                 view = await served_services(
-                    reconciler.virtual_servers, reconciler.table, reconciler.refusals
+                    reconciler.virtual_servers, reconciler.table, reconciler.problems()
                 )
             case GetHandover():
-                view = await reconciler.announced.progress(reconciler.table)
+                view = await reconciler.handover.progress()
             case OrderHandover():
                 view = await self._hand_over(asked.question, asked.by)
             case Withdraw():
-                view = await reconciler.withdraw_announced()
+                view = len(reconciler.vips.here)
+                await reconciler.retrying.guarded("virtual addresses", reconciler.handover.withdraw)
             case _:
-                view = await self._look(now)
+                view = await self._describe(now)
         return view
 
-    async def _look(self, now: float) -> DirectorView:
-        service_cookies: dict[str, CookiesView] = {}
-
-        async def count_cookies() -> None:
-            specs = (virtual.spec for virtual in self._reconciler.virtual_servers)
-            service_cookies.update(await self._reconciler.cookies.view(specs))
-
-        await self._reconciler.retrying.guarded("counters of SYN cookies", count_cookies)
-        return await view_director(
-            self._reconciler.virtual_servers,
+    async def _describe(self, now: float) -> DirectorView:
+        reconciler = self._reconciler
+        view = await view_director(
+            reconciler.virtual_servers,
             now,
-            table=self._reconciler.table,
-            capacity=self._reconciler.lip_usage.snapshot,
-            cookies=self._reconciler.counters.snapshot,
-            service_cookies=service_cookies,
-            toa=self._reconciler.toa.counters(),
-            proxy_headers=self._reconciler.proxy_headers.counters(),
-            fast_path=self._reconciler.fast_path.counters(),
-            programs=self._reconciler.at_devices.working(),
-            tally=self._reconciler.health.tally,
-            state_sync=self._reconciler.state_sync.view(now),
-            overrides=self._reconciler.overrides,
-            handover=self._reconciler.announced.view_handover(now),
-            blocking=self._reconciler.firewalls.blocking,
-            refusals=self._reconciler.refusals,
-            reset_clients=self._reconciler.client_resets.total,
-            access=self._reconciler.access.view(),
+            table=reconciler.table,
+            tally=reconciler.health.tally,
+            overrides=reconciler.overrides,
         )
+
+        async def add(component: Component) -> None:
+            nonlocal view
+            view = await component.describe(view)
+
+        for component in reconciler.components:
+            await reconciler.retrying.guarded(component.describe, partial(add, component))
+        return replace(view, refusals=reconciler.problems())
 
     async def _hand_over(self, asked: OrderHandover, by: str) -> HandoverProgressView:
         """Execute *asked*; return when the kernel has it. Raises :class:`RequestError`."""
-        announced = self._reconciler.announced
-        try:
-            if asked.cancel:
-                await announced.cancel_handover(by)
-            else:
-                await announced.hand_over(by, asked.reason)
-        except OperatorError as error:
-            raise RequestError("internal", error.message, error.hint) from error
-        return await announced.progress(self._reconciler.table)
+        handover = self._reconciler.handover
+        await (handover.cancel(by) if asked.cancel else handover.begin(by, asked.reason))
+        return await handover.progress()
 
     async def _override(self, asked: Override, by: str) -> OverridesView:
         """Execute *asked*; return when the kernel has it. Raises :class:`RequestError`."""
@@ -292,22 +258,20 @@ class DirectorRole:
                 {subject.virtual for subject in subjects}
             )
             await self._reconciler.flush()
-        except OperatorError as error:
-            raise RequestError("internal", error.message, error.hint) from error
         finally:
             self._reconciler.changing.release()
         return await self._reconciler.overrides.view(
             subjects, self._reconciler.virtual_servers, now
         )
 
-    async def _answer(self, message: Apply, *, after: "asyncio.Task[None] | None") -> None:
+    async def _apply_in_turn(self, message: Apply, *, after: "asyncio.Task[None] | None") -> None:
         if after is not None:
             await asyncio.wait({after})
         async with self._reconciler.changing:
-            answer = await self._carry_out(message)
+            answer = await self._apply_without_gc(message)
         await self._send(answer)
 
-    async def _carry_out(self, message: Apply) -> Applied | Failed:
+    async def _apply_without_gc(self, message: Apply) -> Applied | Failed:
         gc.collect()  # the freeze below would keep older garbage for ever
         # A new configuration creates no garbage, but the collector would scan it repeatedly.
         with GC.paused():
@@ -322,20 +286,12 @@ class DirectorRole:
         self._keep = spec.keep_on_stop
         intact = True
         try:
-            outcome = Outcome(0, 0)
-            if self._reconciler.needs_table(spec):
-                table = await self._reconciler.open_table()
-                native = table.traits.native_fullnat
-                async with self._reconciler.at_devices.change(spec, native, strict=message.reload):
-                    await self._reconciler.prepare(spec, table)
-                    intact = False
-                    outcome = await self._reconciler.apply(spec, table)
+            async with self._reconciler.prepared(spec, reload=message.reload):
+                intact = False
+                outcome = await self._reconciler.apply(spec)
         except (OperatorError, OSError) as failure:
             error = for_operator(failure)
             return Failed(message.generation, error.message, error.hint, error.status, intact)
-        if message.reload:
-            self._reconciler.forget_unread()
-        self._reconciler.state_sync.configure(spec.state_sync)
         self._tracked_services.tracked = dict(spec.tracked)
         return Applied(
             message.generation,
@@ -373,11 +329,6 @@ class DirectorRole:
 
     async def _stop(self, *, remove: bool) -> None:
         kept = not remove or self._keep
-        if not kept:
-            await self._reconciler.state_sync.stop()
-        if not kept and not self._reconciler.needs_table(DirectorSpec()):
-            await self._send(Stopped())
-            return
         left = () if kept else await self._reconciler.remove_all()
         await self._send(Stopped(kept=kept, left=left))
 

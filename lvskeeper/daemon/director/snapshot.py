@@ -3,11 +3,9 @@
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from math import isfinite
-from types import MappingProxyType
 from typing import Final
 
 import msgspec
-from msgspec.structs import replace
 
 from lvskeeper.daemon.director.base.desired_ipvs import server_key
 from lvskeeper.daemon.director.services.ipvs_table import EXPIRE_NODEST, IpvsTable
@@ -15,29 +13,20 @@ from lvskeeper.daemon.director.services.overrides import Overrides
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServerState
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import RealServerSpec
-from lvskeeper.firewall.blocked import BlockingRule
-from lvskeeper.fullnat.capacity import PoolUse
-from lvskeeper.fullnat.capacity import Snapshot as Capacity
-from lvskeeper.fullnat.counters import Snapshot as Cookies
 from lvskeeper.health.checker import Checker
 from lvskeeper.health.pool import Pool, Serving, Share
 from lvskeeper.health.slow_start import STEPS
 from lvskeeper.health.tally import ProbeTally
 from lvskeeper.ipvs.types import DestKey, Protocol, ServiceFlag
 from lvskeeper.kernel.system.sysctls import read_number
-from lvskeeper.observe.status.access_views import AccessView
 from lvskeeper.observe.status.nodes import DirectorHealth, ServiceHealth
 from lvskeeper.observe.status.served import Served, ServedView
 from lvskeeper.observe.status.views import (
     CheckView,
-    CookiesView,
     DirectorView,
-    HandoverView,
-    PoolView,
     ProbesView,
-    RefusalView,
+    ProblemView,
     ServerView,
-    StateSyncView,
     VirtualView,
     virtual_state,
 )
@@ -52,75 +41,41 @@ async def view_director(
     now: float,
     *,
     table: IpvsTable | None = None,
-    capacity: Capacity | None = None,
-    cookies: Cookies | None = None,
-    service_cookies: Mapping[str, CookiesView] = MappingProxyType({}),
-    toa: dict[str, int] | None = None,
-    proxy_headers: dict[str, int] | None = None,
-    fast_path: dict[str, int] | None = None,
-    programs: Mapping[str, tuple[str, ...]] | None = None,
     tally: ProbeTally | None = None,
-    state_sync: StateSyncView | None = None,
     overrides: Overrides | None = None,
-    handover: HandoverView | None = None,
-    blocking: tuple[BlockingRule, ...] = (),
-    refusals: tuple[RefusalView, ...] = (),
-    reset_clients: int = 0,
-    access: AccessView | None = None,
 ) -> DirectorView:
-    """Return the state of *virtual_servers* at the time *now*, with pools, cookies and overrides.
-
-    This does not block the event loop.
-    """
+    """Return the state of *virtual_servers* at the time *now*, without blocking the event loop."""
     time_slice = TimeSlice()
     views = []
     keeps_flows = read_number(EXPIRE_NODEST) == 0
     for virtual in list(virtual_servers):
-        view = view_virtual(virtual, now, table, overrides, keeps_flows=keeps_flows)
-        if view.name in service_cookies:
-            view = replace(view, cookies=service_cookies[view.name])
-        views.append(view)
+        views.append(view_virtual(virtual, now, table, overrides, keeps_flows=keeps_flows))
         await time_slice.yield_if_used()
-    tracked = capacity.conntrack if capacity else None
     return DirectorView(
         taken=now,
         dialect=table.traits.dialect.value if table else "",
         virtual_servers=tuple(views),
-        pools=tuple(map(_view_pool, capacity.pools)) if capacity else (),
-        conntrack_entries=tracked.entries if tracked else None,
-        conntrack_limit=tracked.limit if tracked else None,
-        syn_cookies=dict(cookies.values) if cookies else None,
-        toa=toa,
-        proxy_headers=proxy_headers,
-        fast_path=fast_path,
         repairs=table.repairs if table else 0,
-        reset_clients=reset_clients,
         refusal_checks=tally.hurried if tally else 0,
         probes=tuple(_view_probes(tally)) if tally else (),
-        state_sync=state_sync,
-        handover=handover,
-        blocking=blocking,
-        refusals=refusals,
-        access=access,
-        programs=None if programs is None else dict(programs),
     )
 
 
 async def served_services(
     virtual_servers: Iterable[VirtualServerState],
     table: IpvsTable | None,
-    refusals: tuple[RefusalView, ...],
+    problems: tuple[ProblemView, ...],
 ) -> ServedView:
     """Return whether each virtual server serves, without blocking the event loop."""
     time_slice = TimeSlice()
     found = []
     refused: list[str] = []
-    addresses = {one.part: one.text for one in refusals if one.part}
+    addresses = {problem.part: problem.text for problem in problems if problem.part}
     for virtual in list(virtual_servers):
         found.append(_served(virtual, table, addresses))
         refused += table.refused(virtual.spec.keys) if table else ()
         await time_slice.yield_if_used()
-    return ServedView(tuple(found), tuple(refused), refusals)
+    return ServedView(tuple(found), tuple(refused), problems)
 
 
 def _accepted(
@@ -135,7 +90,9 @@ def _accepted(
         return wanted
     sorry = virtual.spec.sorry_server
     return Serving(
-        tuple(Share(one.key, False, 0) if one.key in absent else one for one in wanted.servers),
+        tuple(
+            Share(share.key, False, 0) if share.key in absent else share for share in wanted.servers
+        ),
         wanted.sorry and sorry is not None and server_key(sorry) not in absent,
     )
 
@@ -166,7 +123,7 @@ def _served(
     """Return whether *virtual* serves; *addresses* has those that it lacks, with the reasons."""
     spec, pool = virtual.spec, virtual.pool
     state, serving = _state(virtual, table)
-    lacks = [why for one in spec.addresses if (why := addresses.get(format_address(one)))]
+    lacks = [why for address in spec.addresses if (why := addresses.get(format_address(address)))]
     available = state != "down" and not lacks
     # One healthy server is enough to decide. That all have failed needs the results of all.
     results = (
@@ -244,23 +201,16 @@ async def encode_view(view: DirectorView) -> msgspec.Raw:
     return encoded
 
 
-def _view_pool(use: PoolUse) -> PoolView:
-    worst = use.worst
-    return PoolView(
-        use.pool,
-        use.connections,
-        str(worst.place),
-        worst.connections,
-        worst.capacity,
-        worst.share,
-        use.state.value,
-    )
-
-
 def _view_probes(tally: ProbeTally) -> Iterator[ProbesView]:
-    for kind, it in tally.kinds.items():
+    for kind, probes in tally.kinds.items():
         yield ProbesView(
-            kind.value, it.good, it.bad, it.broken, it.seconds, tuple(it.lengths), it.silent
+            kind.value,
+            probes.good,
+            probes.bad,
+            probes.broken,
+            probes.seconds,
+            tuple(probes.lengths),
+            probes.silent,
         )
 
 
@@ -337,7 +287,7 @@ def _view_server(
     starting: int,
 ) -> ServerView:
     state = virtual.pool.servers[share.key]
-    refusals = [one.refused_at for one in state.checkers if one.refused_at is not None]
+    refusals = [checker.refused_at for checker in state.checkers if checker.refused_at is not None]
     return ServerView(
         name=str(share.key),
         up=state.up and not refused,

@@ -23,7 +23,7 @@ def server_label(virtual: VirtualServerSpec, server: RealServerSpec) -> str:
     """Return the name of a real server; if it has no port, use the port of the first service."""
     key = virtual.keys[0]
     protocol = "none" if key.fwmark else key.protocol.name.lower()
-    return _trio(server.address, protocol, server.port or key.port)
+    return _trio(server.address, protocol, server.key_in(key).port)
 
 
 def server_line(virtual: VirtualServerSpec, server: RealServerSpec, state: UpDown) -> bytes:

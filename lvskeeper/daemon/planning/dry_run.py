@@ -76,6 +76,7 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.reader import ReadingSocket
 from lvskeeper.kernel.system.namespace import separate_ipvs
 from lvskeeper.observe.events import dry_run as events
+from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.snapshot import Problem
 from lvskeeper.observe.status.views import OverridesView
@@ -156,7 +157,7 @@ class DryRun:
         self._retrying = Retrying(emit)
         self._changed = asyncio.Event()
         self._comparing = asyncio.Lock()
-        self._differences = ReportedProblems()
+        self._differences = ReportedProblems[Event]()
         self._differed = False
         self._since: dict[str, float] = {}
         """When each current difference was first seen, in monotonic seconds."""
@@ -239,7 +240,7 @@ class DryRun:
                 async with asyncio.timeout(LOOK_INTERVAL):
                     await self._changed.wait()
             started = time.monotonic()
-            await self._retrying.guarded("virtual addresses", self._vips.look)
+            await self._retrying.guarded("virtual addresses", self._vips.check)
             await self._retrying.guarded("table", self._compare_again)
             self._rounds += 1
             await asyncio.sleep((time.monotonic() - started) / LOOK_SHARE)

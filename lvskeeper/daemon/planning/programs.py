@@ -1,26 +1,17 @@
 """The changes of the eBPF programs at devices."""
 
 from collections.abc import Collection, Iterator, Mapping
-from typing import Final, TypeAlias
+from operator import attrgetter
+from typing import TypeAlias
 
 from lvskeeper.daemon.planning.change import Change, Effect
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.daemon.specs.needed_programs import needed_programs
-from lvskeeper.kernel.bpf import fast_path, proxy_protocol
-from lvskeeper.kernel.bpf import toa as director
-from lvskeeper.kernel.bpf import vip_check as vip_checks
 from lvskeeper.kernel.bpf.device_programs import own_hooks
-from lvskeeper.kernel.bpf.objects import FAST_PATH, PROXY_PROTOCOL, TOA, VIP_CHECK
+from lvskeeper.kernel.bpf.objects import OBJECTS, PROXY_PROTOCOL
 
 Working: TypeAlias = Mapping[str, Collection[str]]
 """By keyword: the users of the programs of a running daemon."""
-
-_HOOKS: Final = {
-    TOA: director.HOOK,
-    VIP_CHECK: vip_checks.HOOK,
-    PROXY_PROTOCOL: proxy_protocol.HOOK,
-    FAST_PATH: fast_path.HOOK,
-}
 
 
 def program_changes(
@@ -33,13 +24,13 @@ def program_changes(
     needs = needed_programs(spec, native=native)
     attached = own_hooks() if working is None else {}
     kept = {virtual.name for virtual in spec.virtual_servers}.intersection(present)
-    for programs, hook in _HOOKS.items():
+    for programs in filter(attrgetter("hook"), OBJECTS):
         keyword = programs.keyword
         wanted = needs[programs].users if programs in needs else frozenset()
         if working is not None:
             before = frozenset(working.get(keyword, ()))
         else:
-            before = (wanted or frozenset({""})) if hook in attached else frozenset()
+            before = (wanted or frozenset({""})) if programs.hook in attached else frozenset()
         for verb, users in (("on", wanted - before), ("off", before - wanted)):
             for user in sorted(users):
                 text, effect = f"switch `{keyword}` {verb} for {user or 'all'}", Effect.IN_PLACE

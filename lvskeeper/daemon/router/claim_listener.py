@@ -14,6 +14,7 @@ from lvskeeper.kernel.network.neighbour_claims import ClaimReceiver
 from lvskeeper.observe.events import vips as vip_events
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
+from lvskeeper.observe.events.event import Event
 from lvskeeper.units import Address, format_address, format_duration
 from lvskeeper.vrrp import events as ev
 from lvskeeper.vrrp.announce import Announcement, Place
@@ -42,7 +43,7 @@ class ClaimListener:
         """Claims that are reported with the next answer: until then they may prove rightful."""
         self._receivers: dict[SocketKey, ClaimReceiver] = {}
         self._watched: dict[SocketKey, frozenset[Address]] = {}
-        self._problems = ReportedProblems()
+        self._problems = ReportedProblems[Event]()
         self._following: asyncio.TimerHandle | None = None
         self._answering: asyncio.TimerHandle | None = None
 

@@ -23,7 +23,7 @@ class GarpSender:
         self._on_failure: Final = on_failure
         self._announcers: dict[str, NeighbourAnnouncer | None] = {}
         """``None`` for an interface without neighbours, such as the loopback."""
-        self._problems = ReportedProblems()
+        self._problems = ReportedProblems[str]()
 
     def announce(self, announcements: Iterable[Announcement]) -> None:
         """Send *announcements* without waiting."""

@@ -37,6 +37,7 @@ from lvskeeper.kernel.network.rtnetlink_monitor import (
 )
 from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
+from lvskeeper.observe.status.problems import ProblemEvent
 from lvskeeper.units import NO_ADDRESS, Address
 from lvskeeper.vrrp import events as ev
 from lvskeeper.vrrp.states import Fault, FaultKind, Occasion, State
@@ -136,9 +137,9 @@ class InterfaceMonitor:
         self._named_sources = {config.spec.key: config.spec.source for config in configs}
 
     @property
-    def refusals(self) -> Iterator[object]:
+    def problems(self) -> Iterator[ProblemEvent]:
         """The events of all that the kernel refuses."""
-        return chain(self.vips.refusals, self._vmacs.refusals)
+        return chain(self.vips.problems, self._vmacs.problems)
 
     @property
     def left_behind(self) -> bool:

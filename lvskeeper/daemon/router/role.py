@@ -120,7 +120,7 @@ class RouterRole:
         """When the first configuration arrived."""
         self._starting: asyncio.TimerHandle | None = None
         """The timer of a start that ``vrrp_startup_delay`` or ``vrrp_delay_after_boot`` delays."""
-        self._refused = ReportedProblems()
+        self._refused = ReportedProblems[vrrp_events.SchedulingFailed]()
         """Scheduling settings that the kernel refused."""
         self._rounds = 0
         """Rounds of the upkeep, for the watchdog."""
@@ -136,7 +136,7 @@ class RouterRole:
                 for work in (self._beat(), self._upkeep(), self._vip_firewall.look_after())
             ]
             try:
-                stopped = await self._obey()
+                stopped = await self._receive()
             finally:
                 for task in background:
                     task.cancel()
@@ -145,31 +145,32 @@ class RouterRole:
                 await self._send(Stopped())
         self._channel.close()
 
-    async def _obey(self) -> bool:
+    async def _receive(self) -> bool:
         """Handle the supervisor's messages; return whether it sent a stop."""
         applying = None
         try:
             while (message := await self._channel.receive(_MESSAGE_DECODER)) is not None:
-                if isinstance(message, Apply):
-                    # This may wait for nft; a stop and the heartbeats must not wait with it.
-                    applying = self._tasks.create_task(self._take_on(message, applying))
-                elif self._is_stop(message):
-                    return True
+                match message:
+                    case Apply():
+                        # This may wait for nft; a stop and the heartbeats must not wait with it.
+                        applying = self._tasks.create_task(self._apply_in_turn(message, applying))
+                    case Stop():
+                        return True
+                    case _:
+                        self._handle(message)
             return False
         finally:
             if applying is not None and not applying.done():
                 applying.cancel()
                 await asyncio.wait({applying})
 
-    async def _take_on(self, message: Apply, before: asyncio.Task[None] | None) -> None:
+    async def _apply_in_turn(self, message: Apply, before: asyncio.Task[None] | None) -> None:
         if before is not None:
             await asyncio.wait({before})
         await self._send(await self._answer(message))
 
-    def _is_stop(
-        self, message: DirectorHeartbeat | ServiceStates | Report | Stop | Request
-    ) -> bool:
-        """Handle a message that needs no waiting; return whether it is a stop."""
+    def _handle(self, message: DirectorHeartbeat | ServiceStates | Report | Request) -> None:
+        """Handle a message that needs no waiting."""
         match message:
             case DirectorHeartbeat():
                 self._hear_director()
@@ -180,25 +181,22 @@ class RouterRole:
             case Request(number=number, question=GetRecording()):
                 self._tasks.create_task(self._report_flight(number))
             case Request(number=number):
-                refusals = (
-                    *self._interface_monitor.refusals,
+                problems = (
+                    *self._interface_monitor.problems,
                     *self._vip_firewall.failures,
                     *self._refused.current,
                 )
                 view = view_router(
                     self._driver,
                     self._loop.time(),
-                    refusals,
+                    problems,
                     unwatched=self._bfd.unwatched,
                     ended=self._bfd.ended,
                     decisions=self._service_tracking.decisions,
                 )
                 self._send_soon(Response(number, msgspec.Raw(msgspec.json.encode(view))))
-            case Stop():
-                return True
             case _:
                 assert_never(message)
-        return False
 
     async def _report_flight(self, number: int) -> None:
         """Send the flight recording piece by piece, because packets come first."""

@@ -11,7 +11,7 @@ from lvskeeper.daemon.router.claim_listener import UNHEARD
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.events import address_text
 from lvskeeper.daemon.router.instance import InstanceRuntime
-from lvskeeper.observe.status.problems import view_refusals
+from lvskeeper.observe.status.problems import ProblemEvent, view_problem
 from lvskeeper.observe.status.views import (
     CountersView,
     GroupView,
@@ -31,7 +31,7 @@ from lvskeeper.vrrp.types import InstanceKey
 def view_router(
     driver: VrrpDriver,
     now: float,
-    refusals: Iterable[object] = (),
+    problems: Iterable[ProblemEvent] = (),
     *,
     unwatched: Collection[InstanceKey] = (),
     ended: Collection[str] = (),
@@ -39,7 +39,7 @@ def view_router(
 ) -> RouterView:
     """Return the state of *driver*'s instances and groups at the time *now*.
 
-    *refusals* are the events of what the kernel refuses, *unwatched* the backups without their BFD
+    *problems* are the events of what the kernel refuses, *unwatched* the backups without their BFD
     session, *ended* the tracked sessions that a neighbour has ended, and *decisions* the reasons
     for the statuses of tracked virtual servers.
     """
@@ -74,8 +74,9 @@ def view_router(
         GroupView(name, group.state.value, tuple(member.spec.name for member in group.members))
         for name, group in core.groups.items()
     ]
-    refused = tuple(view_refusals(refusals))
-    return RouterView(now, tuple(instances), tuple(groups), refusals=refused)
+    return RouterView(
+        now, tuple(instances), tuple(groups), refusals=tuple(map(view_problem, problems))
+    )
 
 
 def _view_instance(
@@ -116,7 +117,7 @@ def _view_instance(
         contention=contention,
         contention_for=contention_for,
         group=group,
-        waits=bool(group) and state is State.BACKUP and instance.wants,
+        waits=bool(group) and state is State.BACKUP and instance.waits_for_group,
         addresses=tuple(format_address(place.address) for place in runtime.places),
         networks=tuple(held.text for held in runtime.addresses),
         interfaces=tuple(held.device for held in runtime.addresses),

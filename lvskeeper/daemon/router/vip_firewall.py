@@ -12,6 +12,7 @@ from lvskeeper.kernel.nft.vip_firewall import VipFirewall
 from lvskeeper.kernel.nft.watch import RulesetWatch
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events.event import Event
+from lvskeeper.observe.status.problems import ProblemEvent
 from lvskeeper.units import format_duration
 from lvskeeper.vrrp.virtual_resources import HeldAddress
 
@@ -34,7 +35,7 @@ class VipFirewallManager:
         """Whether the table could not be changed to :attr:`_wanted`."""
 
     @property
-    def failures(self) -> Iterator[object]:
+    def failures(self) -> Iterator[ProblemEvent]:
         """The events of all that failed the last time."""
         return self._retrying.failures
 

@@ -19,6 +19,7 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network.rtnetlink import Refusal, RouteClient, forbidden
 from lvskeeper.observe.events import vips as vip_events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
+from lvskeeper.observe.status.problems import ProblemEvent
 from lvskeeper.units import Address, format_duration
 from lvskeeper.vrrp import events as ev
 from lvskeeper.vrrp.states import Fault, FaultKind, Occasion, State
@@ -55,7 +56,7 @@ class VipManager:
         """Names of the owners in log events."""
         self._addresses: dict[str, tuple[HeldAddress, ...]] = {}
         """The addresses of each instance."""
-        self._problems = ReportedProblems()
+        self._problems = ReportedProblems[vip_events.VipRefused]()
         self._refusals = VipRefusals()
         self._in_place: set[str] = set()
         """Owners whose addresses, routes and rules are installed and were reported."""
@@ -70,7 +71,7 @@ class VipManager:
         self._fence: asyncio.TimerHandle | None = None
 
     @property
-    def refusals(self) -> Iterator[object]:
+    def problems(self) -> Iterator[ProblemEvent]:
         """The events of all that the kernel refuses."""
         return self._problems.current
 

@@ -18,8 +18,10 @@ from lvskeeper.kernel.network.rtnetlink_changes import (
 from lvskeeper.kernel.network.vmac import Device, Vmacs, is_like
 from lvskeeper.kernel.system.sysctls import Finding
 from lvskeeper.observe.events import vips as events
+from lvskeeper.observe.events.catalogue import SysctlWrong
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.sysctls import sysctl_event
+from lvskeeper.observe.status.problems import ProblemEvent
 from lvskeeper.units import NO_ADDRESS, Address
 from lvskeeper.vrrp.virtual_resources import HeldAddress
 
@@ -49,14 +51,15 @@ class VmacManager:
         """Interfaces that keep their secondary addresses when the primary one is removed."""
         self._repairs: Counter[str] = Counter()
         """By device: repairs since it was last right."""
-        self._problems = ReportedProblems()
+        self._problems = ReportedProblems[Event]()
         self.failed: frozenset[str] = frozenset()
         """Devices that cannot be created, for example because another device has their name."""
 
     @property
-    def refusals(self) -> Iterator[object]:
+    def problems(self) -> Iterator[ProblemEvent]:
         """The events of all that the kernel refuses."""
-        return self._problems.current
+        kinds = events.VipRefused, SysctlWrong  # the others report a repair
+        return (event for event in self._problems.current if isinstance(event, kinds))
 
     def prepare(self, spec: RouterSpec, *, left: Iterable[str] = ()) -> bool:
         """Create the devices of *spec* and delete all others; return whether anything changed.

@@ -5,11 +5,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, Literal, final
 
-import msgspec
-from msgspec import Struct
 from msgspec.structs import astuple, replace
 
-from lvskeeper.daemon.runtime.saved_file import save_state, this_kernel
+from lvskeeper.daemon.runtime.kernel_file import KernelFile, Saved
 from lvskeeper.ipvs.fast_traffic import Counts, Subject, Tally
 from lvskeeper.ipvs.kernel_info import Counters, DestinationStats
 from lvskeeper.ipvs.types import ServiceKey
@@ -20,20 +18,18 @@ RATES_LAST: Final = 30.0
 
 
 @final
-class _Saved(Struct, frozen=True):
+class _Saved(Saved, frozen=True):
     format: Literal[1]
-    kernel: str
     tallies: list[tuple[Subject, Tally]]
 
 
 def read_tallies(run_dir: Path) -> dict[Subject, Tally]:
     """Return the tallies for this boot and network namespace; none without a readable file."""
-    try:
-        saved = msgspec.json.decode((run_dir / FILE).read_bytes(), type=_Saved)
-        age = time.time() - (run_dir / FILE).stat().st_mtime
-    except (OSError, msgspec.DecodeError):
+    if (saved := KernelFile(run_dir / FILE, _Saved).load()) is None:
         return {}
-    if saved.kernel != this_kernel():
+    try:
+        age = time.time() - (run_dir / FILE).stat().st_mtime
+    except OSError:
         return {}
     if age > RATES_LAST:
         return {key: replace(one, rates=Counts()) for key, one in saved.tallies}
@@ -43,8 +39,7 @@ def read_tallies(run_dir: Path) -> dict[Subject, Tally]:
 def save_tallies(run_dir: Path, tallies: Mapping[Subject, Tally]) -> None:
     """Replace the file, or remove it without *tallies*. Raises :class:`OperatorError`."""
     if tallies:
-        saved = _Saved(1, this_kernel(), list(tallies.items()))
-        save_state(run_dir / FILE, msgspec.json.encode(saved))
+        KernelFile(run_dir / FILE, _Saved).save(1, list(tallies.items()))
     else:
         (run_dir / FILE).unlink(missing_ok=True)
 

@@ -1,23 +1,23 @@
 """Report a problem once, however often it is found, until it is gone."""
 
 from collections.abc import Hashable, Iterator, Mapping
-from typing import Any, TypeVar, final
+from typing import Any, Generic, TypeVar, final
 
 Report = TypeVar("Report")
 
 
 @final
-class ReportedProblems:
+class ReportedProblems(Generic[Report]):
     """Remembers which problems were reported, separately for each owner.
 
     An owner is whatever is checked as a whole: a device, a service, a step of the maintenance.
     """
 
     def __init__(self) -> None:
-        self._known: dict[Hashable, Mapping[Any, object]] = {}
+        self._known: dict[Hashable, Mapping[Any, Report]] = {}
 
     @property
-    def current(self) -> Iterator[object]:
+    def current(self) -> Iterator[Report]:
         """The reports of all problems that are not gone."""
         return (report for known in self._known.values() for report in known.values())
 

@@ -1,7 +1,6 @@
-"""Repeats a role's work. A failure is reported and does not end the role."""
+"""Runs a role's work. A failure is reported and does not end the role."""
 
-import asyncio
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Hashable, Iterator
 from typing import TypeVar, final
 
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
@@ -18,14 +17,14 @@ class Retrying:
 
     def __init__(self, emit: Emit) -> None:
         self._emit = emit
-        self._problems = ReportedProblems()
+        self._problems = ReportedProblems[events.UpkeepFailed]()
 
     @property
-    def failures(self) -> Iterator[object]:
+    def failures(self) -> Iterator[events.UpkeepFailed]:
         """The events of all work that failed the last time."""
         return self._problems.current
 
-    async def guarded(self, what: str, work: Callable[[], Awaitable[None]]) -> bool:
+    async def guarded(self, what: Hashable, work: Callable[[], Awaitable[object]]) -> bool:
         """Do *work* and return whether it succeeded; report a failure once until *what* works."""
         try:
             await work()
@@ -45,13 +44,7 @@ class Retrying:
         self._problems.update(what, {})
         return result
 
-    def _report(self, what: str, error: OperatorError) -> None:
+    def _report(self, what: Hashable, error: OperatorError) -> None:
         failure = events.UpkeepFailed(error.message, error.hint)
         for event in self._problems.update(what, {"failure": failure}):
             self._emit(event)
-
-    async def repeat(self, pause: float, work: Callable[[], Awaitable[None]]) -> None:
-        """Do *work* forever, with a pause of *pause* seconds after each time."""
-        while True:
-            await self.guarded(work.__name__, work)
-            await asyncio.sleep(pause)

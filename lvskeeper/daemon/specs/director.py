@@ -13,7 +13,7 @@ from lvskeeper.access.spec import Access, Networks
 from lvskeeper.daemon.specs.common import Fifo, MailSpec, Script
 from lvskeeper.health.spec import CheckSpec, QuorumSpec
 from lvskeeper.ipvs.kernel_info import SyncDaemon, Timeouts
-from lvskeeper.ipvs.types import NO_FLAGS, Forward, ServiceFlag, ServiceKey, TunnelType
+from lvskeeper.ipvs.types import NO_FLAGS, DestKey, Forward, ServiceFlag, ServiceKey, TunnelType
 from lvskeeper.units import Address
 
 
@@ -73,6 +73,10 @@ class RealServerSpec(Struct, frozen=True, omit_defaults=True, gc=False):
     """``backup_real_server``."""
     reset_after: float | None = None
     """Seconds after its failure at which its clients are reset; ``None``: never."""
+
+    def key_in(self, service: ServiceKey) -> DestKey:
+        """Return its address and port in *service*."""
+        return DestKey(self.address, self.port or service.port)
 
 
 Ports: TypeAlias = tuple[int, int]

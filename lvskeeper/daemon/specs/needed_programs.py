@@ -6,12 +6,12 @@ from typing import Final, NamedTuple
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec, XdpMode
 from lvskeeper.kernel.bpf.objects import (
     FAST_PATH,
+    OBJECTS,
     PROXY_PROTOCOL,
-    SETS,
     SYN_COOKIES,
     TOA,
     VIP_CHECK,
-    ProgramSet,
+    BpfObject,
 )
 from lvskeeper.units import Address, format_endpoint
 
@@ -25,29 +25,27 @@ class Need(NamedTuple):
     """The programs belong at the devices that lead to these."""
 
 
-_OF_SERVICE: Final[Mapping[ProgramSet, Callable[[VirtualServerSpec], object]]] = {
+_OF_SERVICE: Final[Mapping[BpfObject, Callable[[VirtualServerSpec], object]]] = {
     FAST_PATH: lambda virtual: virtual.fast_path,
     SYN_COOKIES: lambda virtual: virtual.syn_proxy,
 }
-_OF_SERVER: Final[Mapping[ProgramSet, Callable[[RealServerSpec], list[Address]]]] = {
+_OF_SERVER: Final[Mapping[BpfObject, Callable[[RealServerSpec], list[Address]]]] = {
     TOA: lambda server: [server.address] if server.toa else [],
     PROXY_PROTOCOL: lambda server: [server.address] if server.proxy_protocol else [],
     VIP_CHECK: lambda server: [one.address for one in server.checks if one.way is not None],
 }
-_BUILT_IN: Final = frozenset({TOA, FAST_PATH, SYN_COOKIES})
-"""A FULLNAT kernel does their work itself, or has no use for them."""
 
 
-def needed_programs(spec: DirectorSpec, *, native: bool) -> dict[ProgramSet, Need]:
+def needed_programs(spec: DirectorSpec, *, native: bool) -> dict[BpfObject, Need]:
     """Return the programs that *spec* needs; *native* stands for a FULLNAT kernel."""
     return {
         one: need
-        for one in SETS
-        if not (native and one in _BUILT_IN) and (need := need_of(one, spec)) is not None
+        for one in OBJECTS
+        if not (native and one.built_in) and (need := need_of(one, spec)) is not None
     }
 
 
-def need_of(programs: ProgramSet, spec: DirectorSpec) -> Need | None:
+def need_of(programs: BpfObject, spec: DirectorSpec) -> Need | None:
     """Return what in *spec* needs *programs* on a stock kernel; ``None`` if nothing does."""
     if programs is SYN_COOKIES and spec.syn_proxy_xdp is XdpMode.NO:
         return None

@@ -74,7 +74,7 @@ class TrackedScripts:
         self._on_status: Final = on_status
         self._on_news: Final = on_news
         self._host: Final = ScriptHostClient(self._on_ready, self._on_host_lost)
-        self._problems: Final = ReportedProblems()
+        self._problems: Final = ReportedProblems[ScriptHostLost]()
         self._tracks: dict[str, _Track] = {}
         self._running: set[str] = set()
         self._turns: dict[str, _Track] = {}

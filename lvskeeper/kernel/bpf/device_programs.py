@@ -3,14 +3,13 @@
 Programs stay at a device after the end of the process, and a later one replaces them in one step.
 """
 
-import asyncio
 import errno
-import gc
-import importlib
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
-from typing import Any, Final, NamedTuple, TypeVar
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from typing import Any, Final, TypeVar
 
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.bpf.objects import Hook
+from lvskeeper.kernel.network.iproute import pyroute2, with_route
 
 DEADLINE: Final = 10.0
 """Seconds. Time limit for the requests of one call."""
@@ -30,22 +29,8 @@ _GONE: Final = frozenset({errno.ENODEV, errno.ENOENT, errno.EINVAL})
 T = TypeVar("T")
 
 
-class Hook(NamedTuple):
-    """The place of one pair of programs at a device."""
-
-    name: str
-    priority: int
-
-
-class Filters(NamedTuple):
-    """The file descriptors of the programs for received and for sent packets."""
-
-    received: int
-    sent: int
-
-
-def attach(hook: Hook, filters: Filters, devices: Iterable[int]) -> tuple[str, ...]:
-    """Attach *filters* to *devices*, in place of earlier ones at *hook*.
+def attach(hook: Hook, programs: Sequence[int], devices: Iterable[int]) -> tuple[str, ...]:
+    """Attach the *programs* for received and for sent packets, in place of earlier ones at *hook*.
 
     Returns the names of the devices that cannot have them, because they are not Ethernet devices.
     Raises :class:`OperatorError`.
@@ -53,7 +38,7 @@ def attach(hook: Hook, filters: Filters, devices: Iterable[int]) -> tuple[str, .
 
     async def work(route: Any) -> tuple[str, ...]:
         return tuple([
-            name for device in devices if (name := await _attach(route, hook, filters, device))
+            name for device in devices if (name := await _attach(route, hook, programs, device))
         ])  # fmt: skip
 
     return _run(work)
@@ -77,7 +62,7 @@ def own_hooks() -> dict[Hook, set[int]]:
 
     async def work(route: Any) -> dict[Hook, set[int]]:
         found: dict[Hook, set[int]] = {}
-        for qdisc in [one async for one in await route.get_qdiscs()]:
+        for qdisc in [qdisc async for qdisc in await route.get_qdiscs()]:
             if qdisc.get_attr("TCA_KIND") == "clsact":
                 for _, hook in await _filters(route, qdisc["index"]):
                     if hook.name.startswith(OWN):
@@ -94,7 +79,7 @@ def detach(hook: Hook, devices: Iterable[int]) -> None:
         for device in devices:
             try:
                 await _detach(route, hook, device)
-            except _netlink_error() as error:
+            except pyroute2().NetlinkError as error:
                 if error.code not in _GONE:
                     raise
 
@@ -105,9 +90,9 @@ def require_room(devices: Collection[int]) -> None:
     """Raise :class:`OperatorError` if one of *devices* cannot have programs; change nothing."""
 
     async def work(route: Any) -> None:
-        links = [one async for one in await route.link("dump") if one["index"] in devices]
-        names = {one["index"]: one.get_attr("IFLA_IFNAME") for one in links}
-        if others := [names[one["index"]] for one in links if one["ifi_type"] not in _ETHERNET]:
+        links = [link async for link in await route.link("dump") if link["index"] in devices]
+        names = {link["index"]: link.get_attr("IFLA_IFNAME") for link in links}
+        if others := [names[link["index"]] for link in links if link["ifi_type"] not in _ETHERNET]:
             raise not_ethernet(others)
         await _require_both_sides(route, names)
 
@@ -122,7 +107,7 @@ def not_ethernet(names: Iterable[str]) -> OperatorError:
 
 async def _require_both_sides(route: Any, devices: Mapping[int, str]) -> None:
     # The qdisc `ingress` has the place of clsact, and would take both filters for received packets.
-    for qdisc in [one async for one in await route.get_qdiscs()]:
+    for qdisc in [qdisc async for qdisc in await route.get_qdiscs()]:
         if qdisc["index"] in devices and qdisc.get_attr("TCA_KIND") == "ingress":
             raise OperatorError(
                 f"{devices[qdisc['index']]} has the qdisc `ingress`, which has no side for sent "
@@ -132,18 +117,18 @@ async def _require_both_sides(route: Any, devices: Mapping[int, str]) -> None:
             )
 
 
-async def _attach(route: Any, hook: Hook, filters: Filters, device: int) -> str:
-    """Attach *filters* to *device*; return its name if it cannot have them."""
+async def _attach(route: Any, hook: Hook, programs: Sequence[int], device: int) -> str:
+    """Attach *programs* to *device*; return its name if it cannot have them."""
     (link,) = await route.link("get", index=device)
     if link["ifi_type"] not in _ETHERNET:
         return str(link.get_attr("IFLA_IFNAME"))
     try:
         await route.tc("add", "clsact", device)
-    except _netlink_error() as error:
+    except pyroute2().NetlinkError as error:
         if error.code != errno.EEXIST:
             raise
         await _require_both_sides(route, {device: link.get_attr("IFLA_IFNAME")})
-    for parent, program in ((_INGRESS, filters.received), (_EGRESS, filters.sent)):
+    for parent, program in zip((_INGRESS, _EGRESS), programs, strict=True):
         await route.tc(
             "replace-filter", "bpf", device, _HANDLE, parent=parent, prio=hook.priority, fd=program,
             name=hook.name, direct_action=True,
@@ -155,48 +140,28 @@ async def _detach(route: Any, hook: Hook, device: int) -> None:
     for parent in await _sides(route, hook, device):
         await route.tc("del-filter", "bpf", device, _HANDLE, parent=parent, prio=hook.priority)
     for parent in (_INGRESS, _EGRESS):
-        if [one async for one in await route.get_filters(index=device, parent=parent)]:
+        if [message async for message in await route.get_filters(index=device, parent=parent)]:
             return
     await route.tc("del", "clsact", device)
 
 
 async def _sides(route: Any, hook: Hook, device: int) -> list[int]:
     """Return the sides of *device* that have a program at *hook*."""
-    return [parent for parent, one in await _filters(route, device) if one.name == hook.name]
+    return [parent for parent, place in await _filters(route, device) if place.name == hook.name]
 
 
 async def _filters(route: Any, device: int) -> list[tuple[int, Hook]]:
     """Return the side and the place of each eBPF program at *device*."""
     return [
-        (parent, Hook(name, one["info"] >> 16))
+        (parent, Hook(name, message["info"] >> 16))
         for parent in (_INGRESS, _EGRESS)
-        async for one in await route.get_filters(index=device, parent=parent)
-        if one.get_attr("TCA_KIND") == "bpf"
-        and (options := one.get_attr("TCA_OPTIONS"))
+        async for message in await route.get_filters(index=device, parent=parent)
+        if message.get_attr("TCA_KIND") == "bpf"
+        and (options := message.get_attr("TCA_OPTIONS"))
         and (name := options.get_attr("TCA_BPF_NAME"))
     ]
 
 
 def _run(work: Callable[[Any], Awaitable[T]]) -> T:
     """Do *work* with a netlink socket. Do not call it in the thread of an event loop."""
-    pyroute2 = importlib.import_module("pyroute2")
-
-    async def run() -> T:
-        async with asyncio.timeout(DEADLINE), pyroute2.AsyncIPRoute() as route:
-            return await work(route)
-
-    try:
-        return asyncio.run(run())
-    except (OSError, pyroute2.NetlinkError, pyroute2.NetlinkDecodeError) as error:
-        reason = str(error) or "the kernel does not answer"
-        raise OperatorError(
-            f"cannot attach eBPF programs: {reason}", status=ExitStatus.KERNEL
-        ) from error
-    finally:
-        # pyroute2 leaves cycles. A reload pauses the collector, and then freezes what exists.
-        if not gc.isenabled():
-            gc.collect(0)
-
-
-def _netlink_error() -> Any:
-    return importlib.import_module("pyroute2").NetlinkError
+    return with_route(work, "cannot attach eBPF programs", DEADLINE)

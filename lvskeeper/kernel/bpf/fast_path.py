@@ -5,21 +5,15 @@ import struct
 import time
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import Final, final
+from typing import ClassVar, Final, final
 
 from lvskeeper.ipvs.fast_traffic import Counts, Server
 from lvskeeper.ipvs.types import Family, ServiceKey
-from lvskeeper.kernel.bpf.device_programs import LOOPBACK, Filters, Hook
-from lvskeeper.kernel.bpf.loader import obtain
+from lvskeeper.kernel.bpf.device_programs import LOOPBACK
 from lvskeeper.kernel.bpf.objects import FAST_PATH
+from lvskeeper.kernel.bpf.program_set import ProgramSet
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.units import mapped_address
-
-COUNTERS: Final = ("forwarded", "learnt", "too_long", "unsuitable", "other_route")
-"""In the order of ``enum counter``."""
-PROGRAMS: Final = ("forward", "learn")
-HOOK: Final = Hook("lvskeeper_fast_path", 0xFFFF)
-"""The last place, because later filters would not see the packets that it forwards."""
 
 MOST_SERVERS: Final = 65_536
 """Real servers of all services together."""
@@ -28,7 +22,6 @@ SETTLE: Final = 0.02
 and the programs' clock is coarse."""
 
 _PERMIT: Final = struct.Struct("=QQ16s")
-_SERVICE_SIZE, _SERVER_SIZE = 24, 44
 _FTP_PORTS: Final = Path("/sys/module/ip_vs_ftp/parameters/ports")
 _FTP: Final = 21
 _GLOBAL: Final = 0
@@ -37,26 +30,28 @@ _MAC_SIZE: Final = 6
 
 
 @final
-class FastPathPrograms:
-    """The programs and their maps. Raises :class:`OperatorError` if this kernel cannot run them.
+class FastPathPrograms(ProgramSet):
+    """They forward packets only during a :meth:`permit`."""
 
-    They forward nothing until :meth:`permit`.
-    """
+    OBJECT = FAST_PATH
+    MAPS: ClassVar = {
+        "services": (24, 4),
+        "servers": (44, 4),
+        "traffic": (4, 8 * len(Counts._fields)),
+        "permits": (4, _PERMIT.size),
+    }
+    COUNTERS = ("forwarded", "learnt", "too_long", "unsuitable", "other_route")
+    SIDES = ("forward", "learn")
 
     def __init__(self, run_dir: Path | None = None) -> None:
-        self._programs: Final = obtain(FAST_PATH, run_dir)
-        self._services: Final = self._programs.table("services", _SERVICE_SIZE, 4)
-        self._servers: Final = self._programs.table("servers", _SERVER_SIZE, 4)
-        self._traffic: Final = self._programs.table("traffic", 4, 8 * len(Counts._fields))
-        self._permits: Final = self._programs.table("permits", 4, _PERMIT.size)
-        self._counters: Final = self._programs.table("counters", 4, 8)
+        super().__init__(run_dir)
         self._until, self._ftp_ports = 0.0, b""
         self.invalidate()
 
     def fill(self, services: Iterable[ServiceKey], places: Mapping[Server, int]) -> None:
         """Set all *services*, and the *places* where the servers with a fast path are counted."""
-        self._services.replace(dict.fromkeys(map(_service, services), 1))
-        self._servers.replace({
+        self._maps["services"].replace(dict.fromkeys(map(_service, services), 1))
+        self._maps["servers"].replace({
             _service(key) + mapped_address(address) + port.to_bytes(2) + bytes(2): place
             for (key, (address, port)), place in places.items()
         })  # fmt: skip
@@ -76,23 +71,11 @@ class FastPathPrograms:
 
     def _write(self) -> None:
         times = (int(1e9 * self._since), int(1e9 * self._until))
-        self._permits.set(bytes(4), _PERMIT.pack(*times, self._ftp_ports))
+        self._maps["permits"].set(bytes(4), _PERMIT.pack(*times, self._ftp_ports))
 
     def counts(self, place: int) -> Counts:
         """Return what was forwarded for the servers at *place* since the programs were loaded."""
-        return Counts(*self._traffic.totals(place))
-
-    def filters(self) -> Filters:
-        """Return the programs for both sides of a device."""
-        return Filters(*map(self._programs.program_fd, PROGRAMS))
-
-    def counters(self) -> dict[str, int]:
-        """Return the counters since the programs were loaded."""
-        return {name: self._counters.total(index) for index, name in enumerate(COUNTERS)}
-
-    def close(self) -> None:
-        """Close the file descriptors. Attached programs work on until the permit ends."""
-        self._programs.close()
+        return Counts(*self._maps["traffic"].totals(place))
 
 
 def devices_with_addresses() -> dict[int, str]:
@@ -101,7 +84,7 @@ def devices_with_addresses() -> dict[int, str]:
     These are VLANs, bonds, bridges and VMACs, and not the devices below them.
     """
     with RouteClient() as client:
-        addressed = {one.index for one in client.addresses() if one.scope == _GLOBAL}
+        addressed = {address.index for address in client.addresses() if address.scope == _GLOBAL}
         return {
             link.index: link.name
             for link in client.links()
@@ -112,7 +95,7 @@ def devices_with_addresses() -> dict[int, str]:
 def _ftp_ports() -> bytes:
     ports = [_FTP]
     with contextlib.suppress(OSError, ValueError):
-        ports = [int(one) for one in _FTP_PORTS.read_text(encoding="ascii").split(",")]
+        ports = [int(port) for port in _FTP_PORTS.read_text(encoding="ascii").split(",")]
     return b"".join(port.to_bytes(2) for port in ports)
 
 

@@ -323,10 +323,6 @@ class Descriptors:
         """Return the kernel's number of a map; see *inherited* of :class:`Programs`."""
         return _map_info(self.maps[name]).number
 
-    def program_fd(self, name: str) -> int:
-        """Return the file descriptor of a program."""
-        return self.programs[name]
-
     def close(self) -> None:
         """Close all descriptors. Programs at devices work on, with their maps."""
         for descriptors in (self.maps, self.programs):

@@ -18,7 +18,7 @@ from typing import Final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.libbpf import Descriptors, Programs
-from lvskeeper.kernel.bpf.objects import SETS, ProgramSet
+from lvskeeper.kernel.bpf.objects import OBJECTS, BpfObject
 from lvskeeper.kernel.system.capabilities import effective
 
 SOCKET_UNIT: Final = "lvskeeper-bpf.socket"
@@ -37,7 +37,7 @@ _CREDENTIALS: Final = struct.Struct("iII")
 _CONNTRACK: Final = Path("/proc/sys/net/netfilter")
 
 
-def obtain(wanted: ProgramSet, run_dir: Path | None = None, inherited: int = 0) -> Descriptors:
+def obtain(wanted: BpfObject, run_dir: Path | None = None, inherited: int = 0) -> Descriptors:
     """Return new programs and maps. Raises :class:`OperatorError`.
 
     *inherited* is the number of the map that they take over, if it still exists.
@@ -49,7 +49,7 @@ def obtain(wanted: ProgramSet, run_dir: Path | None = None, inherited: int = 0) 
     return ask_loader(wanted, run_dir, inherited)
 
 
-def ask_loader(wanted: ProgramSet, run_dir: Path | None = None, inherited: int = 0) -> Descriptors:
+def ask_loader(wanted: BpfObject, run_dir: Path | None = None, inherited: int = 0) -> Descriptors:
     """Return what the loader has loaded; see :func:`obtain`."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as connection:
         connection.settimeout(DEADLINE)
@@ -71,7 +71,7 @@ def ask_loader(wanted: ProgramSet, run_dir: Path | None = None, inherited: int =
         raise OperatorError(answer["message"], status=status, hint=answer["hint"])
     rest = iter(numbers)
     return Descriptors(
-        *({name: next(rest) for name in answer[one]} for one in ("maps", "programs"))
+        *({name: next(rest) for name in answer[kind]} for kind in ("maps", "programs"))
     )
 
 
@@ -124,11 +124,11 @@ def _require_daemon(connection: socket.socket) -> None:
         )
 
 
-def _read(request: bytes) -> tuple[ProgramSet, int]:
+def _read(request: bytes) -> tuple[BpfObject, int]:
     keyword, _, number = request.partition(b" ")
-    for one in SETS:
-        if one.keyword.encode() == keyword and number.isdigit() and len(number) <= 10:
-            return one, int(number)
+    for known in OBJECTS:
+        if known.keyword.encode() == keyword and number.isdigit() and len(number) <= 10:
+            return known, int(number)
     raise OperatorError(
         "the loader does not know these eBPF programs",
         status=ExitStatus.UNSUPPORTED,
@@ -136,7 +136,7 @@ def _read(request: bytes) -> tuple[ProgramSet, int]:
     )
 
 
-def _load(wanted: ProgramSet, inherited: int) -> Descriptors:
+def _load(wanted: BpfObject, inherited: int) -> Descriptors:
     earlier = (wanted.inherits, inherited) if wanted.inherits and inherited else None
     with contextlib.closing(Programs(wanted.name, inherited=earlier)) as programs:
         return programs.descriptors()

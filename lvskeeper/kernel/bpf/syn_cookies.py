@@ -6,18 +6,17 @@ from collections.abc import Collection, Mapping
 from math import ceil
 from pathlib import Path
 from struct import Struct
-from typing import Final, NamedTuple, final
+from typing import ClassVar, Final, NamedTuple, final
 
 from lvskeeper.errors import OperatorError
 from lvskeeper.fullnat.synproxy import SynProxy
 from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.bpf.libbpf import attach_xdp
-from lvskeeper.kernel.bpf.loader import obtain
 from lvskeeper.kernel.bpf.objects import SYN_COOKIES
+from lvskeeper.kernel.bpf.program_set import ProgramSet
 from lvskeeper.kernel.network.rtnetlink_codec import Link
 from lvskeeper.units import mapped_address
 
-PROGRAMS: Final = ("answer_syns",)
 MOST_SERVICES: Final = 4096
 TICK: Final = 2**27 / 1e9
 """Seconds for which the program's budget counts."""
@@ -35,18 +34,14 @@ class Answer(NamedTuple):
 
 
 @final
-class XdpCookies:
-    """The program and its maps. Raises :class:`OperatorError` if this kernel cannot run it.
+class XdpCookies(ProgramSet):
+    """The program leaves the devices when this process ends, and nftables then answers alone."""
 
-    It leaves the devices when this process ends, and nftables then answers alone.
-    """
+    OBJECT = SYN_COOKIES
+    MAPS: ClassVar = {"services": (20, _OFFER.size), "macs": (4, _MAC_SIZE), "answered": (4, 8)}
 
     def __init__(self, run_dir: Path | None = None) -> None:
-        found = obtain(SYN_COOKIES, run_dir)
-        self._programs: Final = found
-        self._services: Final = found.table("services", 20, _OFFER.size)
-        self._macs: Final = found.table("macs", 4, _MAC_SIZE)
-        self._answered: Final = found.table("answered", 4, 8)
+        super().__init__(run_dir)
         self._written: dict[bytes, bytes] = {}
         self._counters: Final[dict[ServiceKey, int]] = {}
         """By service: the index of its counter."""
@@ -71,16 +66,16 @@ class XdpCookies:
                 )  # fmt: skip
         for name, value in wanted.items():
             if self._written.get(name) != value:
-                self._services.set(name, value)
+                self._maps["services"].set(name, value)
                 self._written[name] = value
         for name in self._written.keys() - wanted.keys():
-            self._services.remove(name)
+            self._maps["services"].remove(name)
             del self._written[name]
 
     def attach(self, device: Link, *, driver: bool) -> None:
         """Answer frames to the MAC of *device*; with *driver* in its driver, if that can."""
-        self._macs.set(device.index.to_bytes(4, "little"), device.mac)
-        program = self._programs.program_fd(PROGRAMS[0])
+        self._maps["macs"].set(device.index.to_bytes(4, "little"), device.mac)
+        program = self._loaded.programs["answer_syns"]
         if driver and device.index not in self._links:
             with contextlib.suppress(OperatorError):
                 self._links[device.index] = attach_xdp(program, device.index, driver=True)
@@ -90,17 +85,17 @@ class XdpCookies:
     def detach(self, index: int) -> None:
         """Remove the program from a device."""
         os.close(self._links.pop(index))
-        self._macs.remove(index.to_bytes(4, "little"))
+        self._maps["macs"].remove(index.to_bytes(4, "little"))
 
     def answered(self) -> dict[ServiceKey, int]:
         """Return how many SYNs the program has answered."""
-        return {key: self._answered.total(index) for key, index in self._counters.items()}
+        return {key: self._maps["answered"].total(index) for key, index in self._counters.items()}
 
     def close(self) -> None:
         """Remove the program from all devices, and close its maps."""
         while self._links:
             os.close(self._links.popitem()[1])
-        self._programs.close()
+        super().close()
 
 
 def _key(service: ServiceKey) -> bytes:

@@ -5,19 +5,15 @@ Without the programs, it is an ordinary check.
 """
 
 from collections.abc import Iterable, Mapping
-from pathlib import Path
 from types import MappingProxyType
-from typing import Final, final
+from typing import ClassVar, Final, final
 
 from lvskeeper.health.spec import ClientsWay, Tunnel
-from lvskeeper.kernel.bpf.device_programs import Filters, Hook
-from lvskeeper.kernel.bpf.loader import obtain
-from lvskeeper.kernel.bpf.objects import VIP_CHECK
+from lvskeeper.kernel.bpf.objects import VIP_CHECK, Hook
+from lvskeeper.kernel.bpf.program_set import ProgramSet
 from lvskeeper.units import Address, mapped_address
 
-HOOK: Final = Hook("lvskeeper_vip_check", 4712)
 ONCE_HOOK: Final = Hook("lvskeeper_doctor", 4713)
-PROGRAMS: Final = ("from_server", "to_server")
 
 MARK: Final = 0x4C560000
 """Mark of the first way. The bits 14 and 15, which Kubernetes uses, are never set."""
@@ -25,8 +21,6 @@ MOST_WAYS: Final = 0x3FFF
 ONCE_MARK: Final = MARK + 0x3000
 """Mark of the first way of a check that a command makes beside a daemon."""
 
-_WAY_SIZE: Final = 24
-_ENDPOINT_SIZE: Final = 20
 _ENDINGS_SIZE: Final = 512
 _PROTOCOLS: Final = {Tunnel.IPIP: (4, 41), Tunnel.GRE: (47, 47), Tunnel.GUE: (17, 17)}
 """Protocol numbers of the packets of a tunnel, for IPv4 and IPv6."""
@@ -48,31 +42,28 @@ def give_marks(
 
 
 @final
-class VipCheckPrograms:
-    """The programs and their maps. Raises :class:`OperatorError` if this kernel cannot run them."""
+class VipCheckPrograms(ProgramSet):
+    """The programs that send marked packets the way of clients."""
 
-    def __init__(self, run_dir: Path | None = None) -> None:
-        found = obtain(VIP_CHECK, run_dir)
-        self._programs: Final = found
-        self._ways: Final = found.table("ways", 4, _WAY_SIZE)
-        self._endings: Final = found.table("endings", 4, _ENDINGS_SIZE)
-        self._addresses: Final = found.table("virtual_addresses", 16, 4)
-        self._refusals: Final = found.table("refusals", _ENDPOINT_SIZE, 8)
+    OBJECT = VIP_CHECK
+    MAPS: ClassVar = {
+        "ways": (4, 24),
+        "endings": (4, _ENDINGS_SIZE),
+        "virtual_addresses": (16, 4),
+        "refusals": (20, 8),
+    }
 
     def fill(self, marks: Mapping[ClientsWay, int]) -> None:
         """Change the maps to *marks*; ways that stay are never missing."""
         ways = {mark.to_bytes(4, "little"): _encode(way) for way, mark in marks.items()}
         addresses = {mapped_address(way.address): bytes(4) for way in marks}
-        self._endings.set(bytes(4), _endings(addresses))
-        for table, wanted in ((self._addresses, addresses), (self._ways, ways)):
+        self._maps["endings"].set(bytes(4), _endings(addresses))
+        for name, wanted in (("virtual_addresses", addresses), ("ways", ways)):
+            table = self._maps[name]
             for key, value in wanted.items():
                 table.set(key, value)
             for key in set(table.keys()) - wanted.keys():
                 table.remove(key)
-
-    def filters(self) -> Filters:
-        """Return the programs for both sides of a device."""
-        return Filters(*map(self._programs.program_fd, PROGRAMS))
 
     def refuses(self, server: Address, way: ClientsWay, since: float) -> bool:
         """Return whether *server* has refused packets of *way*'s tunnel since a monotonic time."""
@@ -81,12 +72,8 @@ class VipCheckPrograms:
         protocol = _PROTOCOLS[way.tunnel][len(server) == 16]
         port = way.port if way.tunnel is Tunnel.GUE else 0
         key = mapped_address(server) + port.to_bytes(2, "big") + bytes((protocol, 0))
-        found = self._refusals.get(key)
+        found = self._maps["refusals"].get(key)
         return found is not None and int.from_bytes(found, "little") / 1e9 >= since
-
-    def close(self) -> None:
-        """Close the file descriptors. Attached programs work on."""
-        self._programs.close()
 
 
 def _encode(way: ClientsWay) -> bytes:

@@ -79,11 +79,16 @@ class LostAnswerError(OperatorError):
 
 @final
 class Failure(Struct, frozen=True):
-    """An operation that the kernel refused; *message* names the service and a remedy."""
+    """An operation that the kernel refused, with the reason and a remedy."""
 
     operation: Operation
     errno: int
-    message: str
+    reason: str
+
+    @property
+    def message(self) -> str:
+        """All of it in one line."""
+        return f"cannot {self.operation}: {self.reason}"
 
 
 def load_module() -> None:

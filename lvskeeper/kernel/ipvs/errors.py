@@ -35,9 +35,8 @@ _LOCAL = {
 
 
 def explain(operation: Operation, number: int) -> str:
-    """Return one line: the operation, why it was refused, and a remedy."""
-    reason = _reason(operation, number) or _ANY.get(number) or os.strerror(number)
-    return f"cannot {operation}: {reason}"
+    """Return why *operation* was refused, and a remedy."""
+    return _reason(operation, number) or _ANY.get(number) or os.strerror(number)
 
 
 def _reason(operation: Operation, number: int) -> str:

@@ -1,16 +1,14 @@
 """List, add and remove the addresses of this network namespace, and watch them.
 
-pyroute2 lists and watches. It is imported on first use, because the import takes 0.2 s of CPU time
-and 12 MiB. The import and all requests run in threads: pyroute2 needs 0.1 ms to decode an address,
-so a list of a few hundred would block the event loop.
+pyroute2 lists and watches. Its import and all requests run in threads: it needs 0.1 ms to decode an
+address, so a list of a few hundred would block the event loop.
 """
 
 import asyncio
-import importlib
 import os
 import socket
 import time
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from typing import Any, Final, Literal, TypeAlias, TypeVar, final
 
@@ -18,6 +16,7 @@ from msgspec import Struct
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.network.interfaces import find_interface
+from lvskeeper.kernel.network.iproute import pyroute2, with_route
 from lvskeeper.kernel.network.neighbours import NeighbourAnnouncer
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.network.rtnetlink_changes import (
@@ -30,7 +29,6 @@ from lvskeeper.kernel.network.rtnetlink_changes import (
 from lvskeeper.kernel.network.rtnetlink_codec import (
     IFF_RUNNING,
     IFF_UP,
-    NO_WAY,
     Link,
     PresentAddress,
 )
@@ -113,6 +111,7 @@ async def read_network() -> Network:
     """Return all interfaces and addresses. Raises :class:`OperatorError`."""
 
     async def read(route: Any) -> Network:
+        _check_every_message(route)
         links = await _links(route)
         # Request one family at a time: in a list of both, the kernel does not mark every
         # disturbance by a change.
@@ -123,28 +122,7 @@ async def read_network() -> Network:
         ]
         return Network({link.name: link for link in links}, tuple(filter(None, found)))
 
-    return await _request(read)
-
-
-async def read_outgoing(destinations: Iterable[Address]) -> dict[Address, int]:
-    """Return the index of the outgoing interface for each destination, 0 if there is no route.
-
-    Raises :class:`OperatorError`.
-    """
-
-    async def read(route: Any) -> dict[Address, int]:
-        return {one: await _outgoing(route, one) for one in destinations}
-
-    return await _request(read)
-
-
-async def _outgoing(route: Any, destination: Address) -> int:
-    async with asyncio.timeout(DEADLINE):
-        try:
-            (found,) = await route.route("get", dst=format_address(destination))
-        except _pyroute2().NetlinkError:  # no route, or an unreachable route
-            return 0
-    return 0 if found["type"] in NO_WAY else found.get_attr("RTA_OIF") or 0
+    return await asyncio.to_thread(with_route, read, "cannot read addresses", None)
 
 
 async def add_addresses(places: Iterable[PlacedAddress]) -> AddressOutcome:
@@ -231,8 +209,7 @@ class AddressMonitor:
     async def open(self) -> None:
         """Start listening. Raises :class:`OperatorError`."""
         self.close()
-        pyroute2 = await asyncio.to_thread(_pyroute2)
-        route = pyroute2.AsyncIPRoute()
+        route = (await asyncio.to_thread(pyroute2)).AsyncIPRoute()
         try:
             await route.bind(_RTMGRP_LINK | _RTMGRP_IPV4_IFADDR | _RTMGRP_IPV6_IFADDR)
         except (OSError, KeyError) as error:  # KeyError: no free port
@@ -242,7 +219,7 @@ class AddressMonitor:
             route.close()
             raise
         self._route = route
-        self._listening = asyncio.create_task(self._listen(route, pyroute2))
+        self._listening = asyncio.create_task(self._listen(route))
 
     def close(self) -> None:
         """Stop listening, without a report."""
@@ -251,40 +228,14 @@ class AddressMonitor:
             self._route.close()
             self._listening = self._route = None
 
-    async def _listen(self, route: Any, pyroute2: Any) -> None:
+    async def _listen(self, route: Any) -> None:
         # Lost or unreadable messages count as a change too: the next list is complete.
-        with suppress(OSError, pyroute2.NetlinkError, pyroute2.NetlinkDecodeError):
+        with suppress(OSError, pyroute2().NetlinkError, pyroute2().NetlinkDecodeError):
             async with aclosing(route.get()) as news:
                 await anext(news, None)
         self._listening = self._route = None
         route.close()
         self._on_change()
-
-
-def _pyroute2() -> Any:
-    return importlib.import_module("pyroute2")
-
-
-async def _request(work: Callable[[Any], Awaitable[T]]) -> T:
-    """Run *work* in a thread, with its own netlink socket."""
-
-    async def run() -> T:
-        async with _pyroute2().AsyncIPRoute() as route:
-            _check_every_message(route)
-            return await work(route)
-
-    def in_thread() -> T:
-        pyroute2 = _pyroute2()
-        try:
-            return asyncio.run(run())
-        except TimeoutError:
-            raise _failure(
-                f"the kernel did not list or change addresses within {DEADLINE:.0f} seconds"
-            ) from None
-        except (OSError, pyroute2.NetlinkError, pyroute2.NetlinkDecodeError) as error:
-            raise _failure(f"cannot read or change addresses: {error}") from error
-
-    return await asyncio.to_thread(in_thread)
 
 
 def _failure(message: str) -> OperatorError:
@@ -297,12 +248,11 @@ async def _links(route: Any) -> list[Link]:
 
 async def _list(route: Any, kind: str, **options: int) -> list[Any]:
     """Return what pyroute2 lists; repeat the request until no change disturbs the list."""
-    pyroute2 = _pyroute2()
     async with asyncio.timeout(DEADLINE):
         while True:
             try:
                 return [one async for one in await getattr(route, kind)("dump", **options)]
-            except pyroute2.NetlinkDumpInterrupted:
+            except pyroute2().NetlinkDumpInterrupted:
                 await asyncio.sleep(PAUSE)
 
 
@@ -312,7 +262,7 @@ def _check_every_message(route: Any) -> None:
 
     def check(message: Any) -> bool:
         if message["header"]["flags"] & _NLM_F_DUMP_INTR:
-            raise _pyroute2().NetlinkDumpInterrupted
+            raise pyroute2().NetlinkDumpInterrupted
         return bool(is_last(message))
 
     route.marshal.is_enough = check

@@ -9,7 +9,7 @@ Nothing here caches the kernel's state.
 import errno
 import os
 import socket
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final, Self, TypeAlias, TypeVar, final
 
 from msgspec import Struct
@@ -115,6 +115,12 @@ def forbidden(held: HeldAddress) -> Refusal:
     change = AddAddress(held)
     reason, hint = os.strerror(errno.EPERM), hint_for(change, errno.EPERM)
     return Refusal(change, reason, hint, errno.EPERM)
+
+
+def ways_out(destinations: Iterable[Address]) -> dict[Address, int]:
+    """Return :meth:`RouteClient.way_out` for each destination. Raises :class:`OperatorError`."""
+    with RouteClient() as client:
+        return {address: client.way_out(address) for address in destinations}
 
 
 @final

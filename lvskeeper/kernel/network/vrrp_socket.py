@@ -14,7 +14,7 @@ import contextlib
 import errno
 import os
 import socket
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from struct import Struct
 from typing import Final, Self, TypeAlias, final
@@ -89,18 +89,18 @@ def _refused(
     )
 
 
-def _raw_socket(family: int, protocol: int, interface: Interface | None) -> socket.socket:
-    """Open a raw socket, on *interface* if one is given."""
+@contextlib.contextmanager
+def _raw_socket(family: int, protocol: int, interface: Interface | None) -> Iterator[socket.socket]:
+    """Open a raw socket, on *interface* if one is given; it stays open unless the block fails."""
     kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
     made = socket.socket(socket.AF_INET6 if family == 6 else socket.AF_INET, kind, protocol)
-    if interface:
-        try:
-            name = interface.name.encode()
-            made.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, name)
-        except OSError:
-            made.close()
-            raise
-    return made
+    try:
+        if interface:
+            made.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, interface.name.encode())
+        yield made
+    except OSError:
+        made.close()
+        raise
 
 
 class _Socket:
@@ -175,14 +175,10 @@ class Receiver(_Socket):
         if groups is None:
             groups = (GROUP6 if family == 6 else GROUP4,) if interface else ()
         try:
-            raw = _raw_socket(family, protocol, interface)
-            try:
+            with _raw_socket(family, protocol, interface) as raw:
                 _prepare_receiver(raw, family)
                 for group in groups:
                     _join(raw, interface, group)
-            except OSError:
-                raw.close()
-                raise
         except OSError as error:
             raise _refused(error, "receive VRRP", interface, _OPEN_HINTS) from error
         super().__init__(raw, interface)
@@ -279,8 +275,7 @@ def _open_sender(
 ) -> socket.socket:
     """Open a socket that only sends; this host does not receive its multicast."""
     try:
-        raw = _raw_socket(family, protocol, interface)
-        try:
+        with _raw_socket(family, protocol, interface) as raw:
             _drop_all(raw)
             index = interface.index if interface else 0
             if family == 6:
@@ -295,9 +290,6 @@ def _open_sender(
                 raw.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, LOCAL_TTL)
                 raw.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, LOCAL_TTL)
                 raw.setsockopt(socket.IPPROTO_IP, socket.IP_HDRINCL, int(header))
-        except OSError:
-            raw.close()
-            raise
     except OSError as error:
         raise _refused(error, "send VRRP", interface, _OPEN_HINTS) from error
     return raw
@@ -314,14 +306,10 @@ class Membership(_Socket):
 
     def __init__(self, interface: Interface, family: int, groups: Iterable[Address]) -> None:
         try:
-            raw = _raw_socket(family, VRRP, interface)
-            try:
+            with _raw_socket(family, VRRP, interface) as raw:
                 _drop_all(raw)
                 for group in groups:
                     _join(raw, interface, group)
-            except OSError:
-                raw.close()
-                raise
         except OSError as error:
             raise _refused(error, "join groups", interface, _OPEN_HINTS) from error
         super().__init__(raw, interface)

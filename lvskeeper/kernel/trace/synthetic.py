@@ -4,11 +4,9 @@ It is for directors where no real client is at hand. Everything belongs to the n
 this process holds: when the process ends, however it ends, the kernel removes all of it.
 """
 
-import asyncio
 import contextlib
 import ctypes
 import errno
-import importlib
 import os
 import socket
 import time
@@ -19,6 +17,7 @@ from typing import Any, Final, Self, TypeVar, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.network.address_probe import find_holders
+from lvskeeper.kernel.network.iproute import pyroute2, with_route
 from lvskeeper.kernel.system.namespace import change_namespace
 from lvskeeper.trace.steps import SYNTHETIC_DEVICE, Endpoint
 from lvskeeper.units import Address, format_address, parse_address
@@ -129,7 +128,7 @@ class SyntheticClient:
     async def _find_interface(self, route: Any) -> int:
         """Return the index of the interface where such a client would arrive."""
         index = 0
-        with contextlib.suppress(_netlink_error()):
+        with contextlib.suppress(pyroute2().NetlinkError):
             for way in await route.route("get", dst=self._text):
                 if way["type"] != _UNICAST:
                     raise _used(self._text, "this machine has it")
@@ -200,20 +199,7 @@ async def _remove_link(route: Any) -> None:
 
 def _with_route(work: Callable[[Any], Awaitable[Result]]) -> Result:
     """Do *work* with a netlink socket in the network namespace of this thread."""
-    pyroute2 = importlib.import_module("pyroute2")
-
-    async def run() -> Result:
-        async with asyncio.timeout(DEADLINE), pyroute2.AsyncIPRoute() as route:
-            return await work(route)
-
-    try:
-        return asyncio.run(run())
-    except (OSError, _netlink_error()) as error:
-        raise OperatorError(f"cannot set up a client: {error}", status=ExitStatus.KERNEL) from error
-
-
-def _netlink_error() -> Any:
-    return importlib.import_module("pyroute2").NetlinkError
+    return with_route(work, "cannot set up a client", DEADLINE)
 
 
 def _new_namespace() -> int:

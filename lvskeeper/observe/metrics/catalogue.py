@@ -7,7 +7,7 @@ from lvskeeper.observe.metrics.access import ACCESS_METRICS
 from lvskeeper.observe.metrics.bfd import BFD_METRICS
 from lvskeeper.observe.metrics.cluster import CLUSTER_METRICS
 from lvskeeper.observe.metrics.compat import COMPAT_METRICS
-from lvskeeper.observe.metrics.metric import Facts, Kind, Metric, Sample, one
+from lvskeeper.observe.metrics.metric import Facts, Metric, Sample, one
 from lvskeeper.observe.metrics.services import SERVICE_METRICS
 from lvskeeper.observe.metrics.vrrp import VRRP_METRICS
 from lvskeeper.observe.status.snapshot import RoleView
@@ -145,10 +145,3 @@ METRICS: Final = (
     *SERVICE_METRICS,
     *COMPAT_METRICS,
 )
-
-
-def series_of(metric: Metric) -> tuple[str, ...]:
-    """Return the names of the time series of *metric*."""
-    if metric.kind is Kind.HISTOGRAM:
-        return tuple(f"{metric.name}_{suffix}" for suffix in ("bucket", "sum", "count"))
-    return (metric.name,)

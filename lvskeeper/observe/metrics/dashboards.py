@@ -5,20 +5,14 @@ YAML, and every JSON file is valid YAML.
 """
 
 import json
-import re
 import sys
 from pathlib import Path
 from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.observe.metrics.catalogue import METRICS, series_of
-from lvskeeper.observe.metrics.metric import Suite
-
 RULES: Final = "lvskeeper.rules.yml"
 DASHBOARD: Final = "lvskeeper-dashboard.json"
-
-_NAME: Final = re.compile(r"\b(?:lvskeeper|keepalived|node_ipvs)_[a-z0-9_]+\b")
 
 
 @final
@@ -295,12 +289,6 @@ def dashboard() -> str:
         )
         + "\n"
     )
-
-
-def unknown_names(expr: str) -> set[str]:
-    """Return the names in *expr* that are no metric of lvskeeper."""
-    known = {name for m in METRICS if m.suite is Suite.OWN for name in series_of(m)}
-    return set(_NAME.findall(expr)) - known
 
 
 if __name__ == "__main__":

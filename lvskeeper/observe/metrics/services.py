@@ -1,6 +1,7 @@
 """The metrics of virtual servers, real servers, checks, local addresses and connection sync."""
 
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from typing import Final
 
 from lvskeeper.observe.metrics.metric import Facts, Histogram, Kind, Metric, Sample, one
@@ -70,7 +71,7 @@ def _failing(facts: Facts) -> Iterable[Sample]:
             for it in server.failing:
                 # Only the failed step: with the full error text, each different error would be a
                 # new series.
-                phase = it.detail.partition(":")[0] if it.ok is False else "no result"
+                phase = it.phase if it.ok is False else "no result"
                 yield (virtual.name, server.name, it.name, phase), 1.0
 
 
@@ -153,43 +154,17 @@ def _lengths(facts: Facts) -> Iterable[Sample]:
         yield (it.kind,), Histogram(it.lengths, it.seconds)
 
 
-def _cookies(facts: Facts) -> Iterable[Sample]:
+def _counters(field: str, facts: Facts) -> Iterable[Sample]:
+    """Yield the counters in one *field* of the director's view."""
     director = facts.snapshot.director
-    for name, value in (director.syn_cookies or {}).items() if director else ():
+    for name, value in ((director and getattr(director, field)) or {}).items():
         yield (name,), float(value)
 
 
-def _toa(facts: Facts) -> Iterable[Sample]:
+def _number(field: str, facts: Facts) -> Iterable[Sample]:
+    """Yield the number in one *field* of the director's view."""
     director = facts.snapshot.director
-    for name, value in (director.toa or {}).items() if director else ():
-        yield (name,), float(value)
-
-
-def _fast_path(facts: Facts) -> Iterable[Sample]:
-    director = facts.snapshot.director
-    for name, value in (director.fast_path or {}).items() if director else ():
-        yield (name,), float(value)
-
-
-def _proxy_headers(facts: Facts) -> Iterable[Sample]:
-    director = facts.snapshot.director
-    for name, value in (director.proxy_headers or {}).items() if director else ():
-        yield (name,), float(value)
-
-
-def _repairs(facts: Facts) -> Iterable[Sample]:
-    director = facts.snapshot.director
-    return one(director.repairs if director else None)
-
-
-def _reset_clients(facts: Facts) -> Iterable[Sample]:
-    director = facts.snapshot.director
-    return one(director.reset_clients if director else None)
-
-
-def _refusal_checks(facts: Facts) -> Iterable[Sample]:
-    director = facts.snapshot.director
-    return one(director.refusal_checks if director else None)
+    return one(getattr(director, field) if director else None)
 
 
 def _starting(facts: Facts) -> Iterable[Sample]:
@@ -197,16 +172,6 @@ def _starting(facts: Facts) -> Iterable[Sample]:
         for it in virtual.servers:
             if it.starting < 100:
                 yield (virtual.name, it.name), it.starting / 100
-
-
-def _entries(facts: Facts) -> Iterable[Sample]:
-    director = facts.snapshot.director
-    return one(director.conntrack_entries if director else None)
-
-
-def _limit(facts: Facts) -> Iterable[Sample]:
-    director = facts.snapshot.director
-    return one(director.conntrack_limit if director else None)
 
 
 SERVICE_METRICS: Final = (
@@ -329,21 +294,21 @@ SERVICE_METRICS: Final = (
         "lvskeeper_refusal_checks_total",
         "How often a real server was checked at once because it had refused a client.",
         (),
-        _refusal_checks,
+        partial(_number, "refusal_checks"),
         Kind.COUNTER,
     ),
     Metric(
         "lvskeeper_reset_clients_total",
         "Connections to failed real servers that `on_server_down` has ended.",
         (),
-        _reset_clients,
+        partial(_number, "reset_clients"),
         Kind.COUNTER,
     ),
     Metric(
         "lvskeeper_repairs_total",
         "Repairs of the kernel's IPVS table after another program had changed it.",
         (),
-        _repairs,
+        partial(_number, "repairs"),
         Kind.COUNTER,
     ),
     _pool(
@@ -357,9 +322,17 @@ SERVICE_METRICS: Final = (
         lambda it: it.share,
     ),
     Metric(
-        "lvskeeper_conntrack_entries", "Connections in the connection-tracking table.", (), _entries
+        "lvskeeper_conntrack_entries",
+        "Connections in the connection-tracking table.",
+        (),
+        partial(_number, "conntrack_entries"),
     ),
-    Metric("lvskeeper_conntrack_limit", "Size limit of the connection-tracking table.", (), _limit),
+    Metric(
+        "lvskeeper_conntrack_limit",
+        "Size limit of the connection-tracking table.",
+        (),
+        partial(_number, "conntrack_limit"),
+    ),
     _of_cookies(
         "syn_cookies", "1 if its clients get SYN cookies now, otherwise 0.", lambda it: it.on
     ),
@@ -375,7 +348,7 @@ SERVICE_METRICS: Final = (
         "lvskeeper_syn_cookies_total",
         "The kernel's counters of SYN cookies, by the kernel's names.",
         ("counter",),
-        _cookies,
+        partial(_counters, "syn_cookies"),
         Kind.COUNTER,
     ),
     Metric(
@@ -383,7 +356,7 @@ SERVICE_METRICS: Final = (
         "Packets to real servers with `toa`, while a connection opens: with the client's address "
         "(`inserted`), without it by reason, and with an address that a client forged.",
         ("result",),
-        _toa,
+        partial(_counters, "toa"),
         Kind.COUNTER,
     ),
     Metric(
@@ -391,7 +364,7 @@ SERVICE_METRICS: Final = (
         "Headers of `proxy_protocol`: `sent` for a connection, `repeated` after a loss, and "
         "`missing` for a connection that connection tracking does not know.",
         ("result",),
-        _proxy_headers,
+        partial(_counters, "proxy_headers"),
         Kind.COUNTER,
     ),
     Metric(
@@ -399,7 +372,7 @@ SERVICE_METRICS: Final = (
         "Packets that `fast_path` has `forwarded`, those from which it has `learnt` a flow, and "
         "samples of those that it leaves to the kernel, by reason.",
         ("result",),
-        _fast_path,
+        partial(_counters, "fast_path"),
         Kind.COUNTER,
     ),
     _sync("keeps", "1 if a fail-over now would keep connections.", lambda it: it.keeps),

@@ -1,16 +1,10 @@
 """Find why a virtual server may not respond although its real servers look healthy."""
 
 from collections.abc import Iterator
-from typing import Final
 
+from lvskeeper.health.spec import Phase
 from lvskeeper.observe.status.text_table import count, in_words
 from lvskeeper.observe.status.views import ServerView, VirtualView
-
-BROKEN: Final = "internal: "
-"""Prefix of the result of a check that could not run because of a problem on the director."""
-
-SILENT: Final = "silent: "
-"""Prefix of the result of a check that received neither a response nor an error."""
 
 
 def causes(virtual: VirtualView) -> Iterator[str]:
@@ -42,8 +36,8 @@ def _unchecked(virtual: VirtualView) -> Iterator[str]:
     reasons: dict[str, int] = {}
     for server in virtual.servers:
         for check in server.checks:
-            if check.detail.startswith(BROKEN):
-                reason = check.detail.removeprefix(BROKEN)
+            if check.phase == Phase.INTERNAL.value:
+                reason = check.reason
                 reasons[reason] = reasons.get(reason, 0) + 1
     for reason, number in reasons.items():
         yield f"{count(number, 'check')} cannot run, so the state may be outdated: {reason}"

@@ -8,7 +8,8 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.observe.status.causes import BROKEN, SILENT, causes
+from lvskeeper.health.spec import Phase
+from lvskeeper.observe.status.causes import causes
 from lvskeeper.observe.status.kernel_state import missing_addresses, placement
 from lvskeeper.observe.status.override_text import in_words
 from lvskeeper.observe.status.text_access import explain_access
@@ -17,7 +18,7 @@ from lvskeeper.observe.status.text_table import in_words as in_names
 from lvskeeper.observe.status.views import (
     CheckView,
     DirectorView,
-    RefusalView,
+    ProblemView,
     RouterView,
     ServerView,
     TrafficView,
@@ -101,7 +102,7 @@ def _firewalls(virtual: VirtualView, director: DirectorView) -> list[Reason]:
     ]
 
 
-def _lacking(virtual: VirtualView, director: DirectorView) -> Iterable[RefusalView]:
+def _lacking(virtual: VirtualView, director: DirectorView) -> Iterable[ProblemView]:
     parts = {"", virtual.pool, *virtual.addresses}
     return (one for one in director.refusals if one.part in parts)
 
@@ -151,12 +152,11 @@ def _check(check: CheckView, delay: float) -> Reason:
             f"{check.name} has no result yet, and with `alpha` the server stays down until then"
         )
     asked = f"last probe {format_age(check.age + delay)} ago"
-    if check.detail.startswith(BROKEN):
-        return Reason(f"{check.name} cannot run: {check.detail.removeprefix(BROKEN)}; {asked}")
-    if check.detail.startswith(SILENT):
+    if check.phase == Phase.INTERNAL.value:
+        return Reason(f"{check.name} cannot run: {check.reason}; {asked}")
+    if check.phase == Phase.SILENT.value:
         return Reason(
-            f"{check.name} gets no clear result and keeps its state: "
-            f"{check.detail.removeprefix(SILENT)}; {asked}"
+            f"{check.name} gets no clear result and keeps its state: {check.reason}; {asked}"
         )
     if check.up:
         failures = (

@@ -8,7 +8,7 @@ import msgspec
 
 from lvskeeper.ipvs.types import DestKey
 from lvskeeper.observe.status.snapshot import ServedChange
-from lvskeeper.observe.status.views import InstanceView, RefusalView, RouterView
+from lvskeeper.observe.status.views import InstanceView, ProblemView, RouterView
 
 MARGIN: Final = 1.5
 """Seconds that an election may take in addition to its timer."""
@@ -51,7 +51,7 @@ class ServedView(msgspec.Struct, frozen=True):
     served: tuple[Served, ...] = ()
     refused: tuple[str, ...] = ()
     """Refused changes of the IPVS table."""
-    refusals: tuple[RefusalView, ...] = ()
+    refusals: tuple[ProblemView, ...] = ()
 
 
 def served_instances(view: RouterView) -> list[Served]:

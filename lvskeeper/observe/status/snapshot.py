@@ -9,7 +9,7 @@ from typing import Final, final
 import msgspec
 
 from lvskeeper.observe.status.nodes import ClusterSummary
-from lvskeeper.observe.status.views import BfdView, DirectorView, RefusalView, RouterView
+from lvskeeper.observe.status.views import BfdView, DirectorView, ProblemView, RouterView
 
 API_VERSION: Final = 1
 """Version in the paths of the control socket; it increases when a field changes its meaning."""
@@ -204,7 +204,7 @@ class Snapshot(msgspec.Struct, frozen=True):
     """``None`` if the nodes do not ask one another, or have not done so yet."""
 
     @property
-    def refusals(self) -> tuple[RefusalView, ...]:
+    def refusals(self) -> tuple[ProblemView, ...]:
         """What the kernel refuses to director and router, besides changes of the IPVS table."""
         director = self.director.refusals if self.director else ()
         return director + (self.router.refusals if self.router else ())

@@ -18,7 +18,7 @@ STALE_AFTER: Final = 5.0
 
 
 @final
-class RefusalView(Struct, frozen=True):
+class ProblemView(Struct, frozen=True):
     """Something that lvskeeper asked of the kernel, and that is not in place; it tries again."""
 
     text: str
@@ -109,6 +109,16 @@ class CheckView(Struct, frozen=True):
     """Command of a MISC_CHECK with its arguments; the status page hides it."""
     cause: str = ""
     """Why it fails, and what to do, if that was found out (``check_vip``)."""
+
+    @property
+    def phase(self) -> str:
+        """The step at which the last probe failed: a value of :class:`Phase`."""
+        return self.detail.partition(": ")[0]
+
+    @property
+    def reason(self) -> str:
+        """Why it failed."""
+        return self.detail.partition(": ")[2]
 
 
 @final
@@ -391,7 +401,7 @@ class DirectorView(Struct, frozen=True):
     """Present while ``lvskeeper handover`` keeps all announced addresses away."""
     blocking: tuple[BlockingRule, ...] = ()
     """Rules of firewalls on this machine that stop all clients of a service."""
-    refusals: tuple[RefusalView, ...] = ()
+    refusals: tuple[ProblemView, ...] = ()
     """What the director lacks besides :attr:`VirtualView.refused`."""
     access: AccessView | None = None
     """``None`` without access rules and orders of ``lvskeeper deny``."""
@@ -546,7 +556,7 @@ class RouterView(Struct, frozen=True):
     instances: tuple[InstanceView, ...] = ()
     groups: tuple[GroupView, ...] = ()
     director_silent: bool = False
-    refusals: tuple[RefusalView, ...] = ()
+    refusals: tuple[ProblemView, ...] = ()
     """What the kernel refuses to the router."""
 
 

@@ -15,7 +15,8 @@ from lvskeeper.cli.main import main
 from lvskeeper.daemon.ipc.channel import Stop, Stopped
 from lvskeeper.doctor.needs import leftovers
 from lvskeeper.ipvs.dialect import MAINLINE
-from lvskeeper.kernel.bpf.device_programs import LOOPBACK, Hook, attach
+from lvskeeper.kernel.bpf.device_programs import LOOPBACK
+from lvskeeper.kernel.bpf.objects import Hook
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
 
 pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
@@ -30,7 +31,7 @@ def namespace() -> Iterator[None]:
             run(f"nft add table {table}")
         with contextlib.closing(DirectorPrograms()) as programs:
             for hook in (Hook("lvskeeper_later", 77), Hook("cilium", 1)):
-                attach(hook, programs.filters(), [LOOPBACK])
+                programs.attach_to([LOOPBACK], hook)
         yield
 
 

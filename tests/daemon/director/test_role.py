@@ -30,7 +30,6 @@ from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.director.role import DirectorRole
 from lvskeeper.daemon.director.services.config_warnings import online_cpus
 from lvskeeper.daemon.director.services.ipvs_table import IpvsTable, Outcome
-from lvskeeper.daemon.director.upkeep import Upkeep
 from lvskeeper.daemon.ipc.channel import (
     Failed,
     Report,
@@ -437,21 +436,13 @@ async def test_a_refused_first_configuration_forgets_no_owned_entry(
         await first.applied(configuration(*PORTS))
     saved = StateFile(tmp_path).load()
     monkeypatch.setattr("lvskeeper.daemon.director.upkeep.SLOW_TURN", 0.05)
-    looks: list[Upkeep] = []
-    look = Upkeep._check_surroundings
-
-    async def noted(self: Upkeep) -> None:
-        await look(self)
-        looks.append(self)
-
     with monkeypatch.context() as patch:
-        patch.setattr(Upkeep, "_check_surroundings", noted)
         patch.setenv("PATH", "/nowhere")
         patch.setattr("lvskeeper.kernel.system.programs.SEARCH_PATH", "/nowhere")
         async with site(kernel, tmp_path) as second:
             assert isinstance(await second.apply(FULLNAT), Failed)
-            looks.clear()
-            await second.until(lambda: len(looks) > 2)
+            rounds = second.director._upkeep.rounds + 2  # each takes longer than a slow turn
+            await second.until(lambda: second.director._upkeep.rounds >= rounds)
     assert saved.services
     assert StateFile(tmp_path).load() == saved
 

@@ -10,8 +10,8 @@ from lvskeeper.daemon.planning.change import Effect
 from lvskeeper.daemon.planning.programs import program_changes
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.ipvs.types import Forward
-from lvskeeper.kernel.bpf.device_programs import LOOPBACK, attach
-from lvskeeper.kernel.bpf.toa import HOOK, DirectorPrograms
+from lvskeeper.kernel.bpf.device_programs import LOOPBACK
+from lvskeeper.kernel.bpf.toa import DirectorPrograms
 
 SAME_TIME = "; the servers must change at the same time"
 
@@ -47,6 +47,6 @@ def test_without_a_daemon_the_devices_count() -> None:
         assert [what for what, _ in changes(None, toa=254)] == [
             "switch `toa` on for a", "switch `toa` on for b",
         ]  # fmt: skip
-        attach(HOOK, programs.filters(), [LOOPBACK])
+        programs.attach_to([LOOPBACK])
         assert changes(None, toa=254) == []
         assert changes(None) == [("switch `toa` off for all", Effect.IN_PLACE)]

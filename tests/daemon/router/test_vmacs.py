@@ -27,6 +27,6 @@ def test_a_device_that_stays_wrong_is_reported():
             links.fill(client.links(), client.addresses(), 0.0)
             repairs += manager.repair()
         assert repairs == MOST_REPAIRS
-        (refusal,) = manager.refusals
+        (refusal,) = manager.problems
         assert refusal.what == f"make macvlan vrrp.5 on {DEVICE}"
         manager.close()

@@ -17,7 +17,7 @@ from support.waiting import wait_until
 
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.bpf.loader import OWN_SOCKET, ask_loader
-from lvskeeper.kernel.bpf.objects import PROXY_PROTOCOL, SETS, TOA
+from lvskeeper.kernel.bpf.objects import OBJECTS, PROXY_PROTOCOL, TOA
 
 pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
 
@@ -25,22 +25,14 @@ USE = """
 import sys
 from pathlib import Path
 from lvskeeper.fullnat.toa import ToaTables
-from lvskeeper.kernel.bpf import vip_check
-from lvskeeper.kernel.bpf import syn_cookies
-from lvskeeper.kernel.bpf.device_programs import attach
-from lvskeeper.kernel.bpf import toa as director
-from lvskeeper.kernel.bpf import fast_path
-from lvskeeper.kernel.bpf import proxy_protocol
+from lvskeeper.kernel.bpf import fast_path, proxy_protocol, syn_cookies, vip_check
+from lvskeeper.kernel.bpf.toa import DirectorPrograms
 run_dir = Path(sys.argv[1])
-toa = director.DirectorPrograms(run_dir)
+toa = DirectorPrograms(run_dir)
 toa.fill(ToaTables(frozenset({bytes(4)})))
-for module, programs in (
-    (director, toa),
-    (fast_path, fast_path.FastPathPrograms(run_dir)),
-    (proxy_protocol, proxy_protocol.ProxyPrograms(run_dir)),
-    (vip_check, vip_check.VipCheckPrograms(run_dir)),
-):
-    attach(module.HOOK, programs.filters(), [1])
+toa.attach_to([1])
+for kind in (fast_path.FastPathPrograms, proxy_protocol.ProxyPrograms, vip_check.VipCheckPrograms):
+    kind(run_dir).attach_to([1])
 print(sum(toa.counters().values()), syn_cookies.XdpCookies(run_dir).answered())
 """
 
@@ -130,4 +122,4 @@ def test_a_map_of_another_version_is_refused(place: Place) -> None:
 
 def test_each_object_of_the_director_is_in_the_list() -> None:
     sources = {path.name.removesuffix(".bpf.c") for path in ROOT.glob("lvskeeper/bpf/*.bpf.c")}
-    assert sources - {one.name for one in SETS} == {"toa_server", "trace"}
+    assert sources - {one.name for one in OBJECTS} == {"toa_server", "trace"}

@@ -16,8 +16,9 @@ from support.toa import NEEDS_PROGRAMS
 
 from lvskeeper.fullnat.toa import ToaTables
 from lvskeeper.ipvs.types import Family, Protocol, ServiceKey
-from lvskeeper.kernel.bpf.device_programs import attach, attached_devices, detach
-from lvskeeper.kernel.bpf.toa import HOOK, DirectorPrograms
+from lvskeeper.kernel.bpf.device_programs import attached_devices, detach
+from lvskeeper.kernel.bpf.objects import TOA
+from lvskeeper.kernel.bpf.toa import DirectorPrograms
 from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
@@ -107,10 +108,10 @@ def programs(hosts):
     with namespace(hosts["d"]):
         made = DirectorPrograms()
         made.fill(ToaTables(lips, dict.fromkeys(keys, 254)))
-        attach(HOOK, made.filters(), [socket.if_nametoindex("back")])
+        made.attach_to([socket.if_nametoindex("back")])
         yield made
         made.close()
-        detach(HOOK, attached_devices(HOOK))
+        detach(TOA.hook, attached_devices(TOA.hook))
 
 
 def ask(hosts, family, size):

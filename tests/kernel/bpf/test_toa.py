@@ -40,8 +40,9 @@ from support.waiting import LIMIT
 from lvskeeper.fullnat.ruleset import Ruleset, render
 from lvskeeper.fullnat.toa import ToaTables
 from lvskeeper.ipvs.types import Family, Protocol, ServiceKey
-from lvskeeper.kernel.bpf.device_programs import attach, attached_devices, detach
-from lvskeeper.kernel.bpf.toa import HOOK, DirectorPrograms
+from lvskeeper.kernel.bpf.device_programs import attached_devices, detach
+from lvskeeper.kernel.bpf.objects import TOA
+from lvskeeper.kernel.bpf.toa import DirectorPrograms
 from lvskeeper.kernel.bpf.toa_server import disable, enable
 
 pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
@@ -169,10 +170,10 @@ def programs(network):
     with network.inside(DIRECTOR):
         made = DirectorPrograms()
         made.fill(TABLES)
-        attach(HOOK, made.filters(), [socket.if_nametoindex("back")])
+        made.attach_to([socket.if_nametoindex("back")])
         yield made
         made.close()
-        detach(HOOK, attached_devices(HOOK))
+        detach(TOA.hook, attached_devices(TOA.hook))
         assert not run("tc filter show dev back ingress") + run("tc filter show dev back egress")
         assert "clsact" not in run("tc qdisc show dev back")
 
@@ -340,7 +341,7 @@ def hidden(client, port):
 def test_an_address_in_the_data_of_another_option_is_none(network, forger, vip, address):
     """Neither without the programs, nor in packets that they do not read."""
     with network.inside(DIRECTOR):
-        run("nft -f -", data=render(Ruleset(disarm=True)))
+        run("nft -f -", data=render(Ruleset(strips_toa=True)))
         try:
             assert forger(vip).peer(hidden(address, 666))[0] in {LIPS4[0], LIPS6[0]}
         finally:
@@ -358,7 +359,7 @@ def test_an_address_in_the_data_of_another_option_is_none(network, forger, vip, 
 def test_the_ruleset_removes_forged_addresses_if_there_are_no_programs(network, forger, vip, lie):
     assert forger(vip).peer(lie)[1] == 666
     with network.inside(DIRECTOR):
-        run("nft -f -", data=render(Ruleset(disarm=True)))
+        run("nft -f -", data=render(Ruleset(strips_toa=True)))
         try:
             assert forger(vip).peer(lie)[0] in {LIPS4[0], LIPS6[0]}
             connection = forger(vip)
@@ -401,7 +402,7 @@ def test_new_programs_replace_the_old_ones_under_load(network):
         before = len(count)
         successor = DirectorPrograms()
         successor.fill(TABLES)
-        attach(HOOK, successor.filters(), [socket.if_nametoindex("back")])
+        successor.attach_to([socket.if_nametoindex("back")])
         successor.close()
         while len(count) < before + 20:
             threading.Event().wait(0.01)

@@ -37,7 +37,7 @@ from lvskeeper.ipvs.types import (
     ServiceFlag,
     TunnelType,
 )
-from lvskeeper.kernel.ipvs.client import IpvsClient
+from lvskeeper.kernel.ipvs.client import Failure, IpvsClient
 from lvskeeper.kernel.ipvs.errors import explain
 from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError
 from lvskeeper.netlink import NLMSG_ERROR, message
@@ -202,7 +202,7 @@ def test_what_a_kernel_would_swallow_never_leaves(traits: Traits, operation: Ope
 
     assert failure.operation == operation
     assert failure.errno == errno.EOPNOTSUPP
-    assert failure.message.startswith("this kernel's IPVS does not support it: ")
+    assert failure.reason.startswith("this kernel's IPVS does not support it: ")
     assert kernel.writes == [Command.NEW_SERVICE]
 
 
@@ -233,7 +233,7 @@ def test_what_a_kernel_would_swallow_never_leaves(traits: Traits, operation: Ope
     ],
 )
 def test_errors_in_words(operation: Operation, number: int, words: str) -> None:
-    text = explain(operation, number)
+    text = Failure(operation, number, explain(operation, number)).message
 
     assert text.startswith(f"cannot {operation}: ")
     assert words in text

@@ -1,11 +1,13 @@
 """Metrics: what is read off incidents, and that docs, alerts and dashboard name what there is."""
 
 import json
+import re
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 from support.incidents import SITE, Incident
 from support.paths import ROOT
+from support.sane_metrics import series_of
 
 from lvskeeper.health.spec import Phase
 from lvskeeper.kernel.ipvs.proc import Backend, IpvsTraffic, Totals
@@ -123,11 +125,17 @@ def test_alerts_and_dashboard_are_generated_and_name_only_what_there_is() -> Non
     assert len(exprs) > 20
     for expr in exprs:
         assert "lvskeeper_" in expr
-        assert not monitoring.unknown_names(expr), expr
+        assert not unknown_names(expr), expr
+
+
+def unknown_names(expr: str) -> set[str]:
+    """Return the names in *expr* that are no metric of lvskeeper."""
+    known = {name for m in METRICS if m.suite is Suite.OWN for name in series_of(m)}
+    return set(re.findall(r"\b(?:lvskeeper|keepalived|node_ipvs)_[a-z0-9_]+\b", expr)) - known
 
 
 def test_a_name_that_does_not_exist_is_found() -> None:
-    assert monitoring.unknown_names("rate(lvskeeper_vrrp_late_totals[5m]) > 0") == {
+    assert unknown_names("rate(lvskeeper_vrrp_late_totals[5m]) > 0") == {
         "lvskeeper_vrrp_late_totals"
     }
 

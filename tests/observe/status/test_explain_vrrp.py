@@ -5,10 +5,10 @@ from msgspec.structs import replace
 from support.incidents import SITE, Incident
 
 from lvskeeper.observe.status.explain_vrrp import CURES, explain_instance
-from lvskeeper.observe.status.views import PeerView, RefusalView
+from lvskeeper.observe.status.views import PeerView, ProblemView
 from lvskeeper.vrrp.states import FaultKind
 
-NO_IPVLAN = RefusalView("make ipvlan vrrp.5 on eth0", "Operation not supported")
+NO_IPVLAN = ProblemView("make ipvlan vrrp.5 on eth0", "Operation not supported")
 
 
 def test_each_fault_has_a_cure():

@@ -38,14 +38,24 @@ MAX_PAUSE: Final = 20.0
 def policy_of(spec: DirectorSpec, own: frozenset[Address] = frozenset()) -> Policy:
     """Return the access rules of *spec*; *own* are the real servers that are this machine."""
     gates = tuple(
-        Gate(one.name, one.keys, one.access, _is_tracked(one), one.syn_proxy is not None)
-        for one in spec.virtual_servers
-        if one.access is not None
+        Gate(
+            virtual.name,
+            virtual.keys,
+            virtual.access,
+            _is_tracked(virtual),
+            virtual.syn_proxy is not None,
+        )
+        for virtual in spec.virtual_servers
+        if virtual.access is not None
     )
-    others = tuple(key for one in spec.virtual_servers if one.access is None for key in one.keys)
+    others = tuple(
+        key for virtual in spec.virtual_servers if virtual.access is None for key in virtual.keys
+    )
     trusted = set(spec.peers)
     if own:  # the other real servers are directors too, and check this one at the virtual address
-        trusted.update(one.address for virtual in spec.virtual_servers for one in virtual.servers)
+        trusted.update(
+            server.address for virtual in spec.virtual_servers for server in virtual.servers
+        )
     return Policy(
         gates, others, spec.address_lists,
         Networks.of((address, 8 * len(address)) for address in trusted),

@@ -1,15 +1,16 @@
-"""Refuses clients by the lists and limits of the configuration, and by ``lvskeeper deny``."""
+"""Denies clients by the lists and limits of the configuration, and by ``lvskeeper deny``."""
 
 import asyncio
 import os
 import time
-from collections.abc import Coroutine, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from ipaddress import ip_network
 from math import inf
 from pathlib import Path
 from typing import Final, final
 
 from msgspec.structs import replace
+from typing_extensions import override
 
 from lvskeeper.access.denials import MOST, Denial, Denials, network_name, networks_of
 from lvskeeper.access.policy import Policy
@@ -22,19 +23,19 @@ from lvskeeper.daemon.director.access.access_table import (
 )
 from lvskeeper.daemon.director.access.connection_counts import ConnectionCounts
 from lvskeeper.daemon.director.access.denial_file import load_denials, save_denials
-from lvskeeper.daemon.director.access.denied_clients import RefusedClients
+from lvskeeper.daemon.director.access.denied_clients import DeniedClients
+from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.ipc.requests import Deny, MergeDenials, RequestError
-from lvskeeper.daemon.runtime.retry import Retrying
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.events import access as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
-from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.access_views import AccessView, DenialView
+from lvskeeper.observe.status.views import DirectorView
 from lvskeeper.units import Address, format_duration
 
-LOOK_INTERVAL: Final = 1.0
-"""Seconds between two looks at the counters and at the ends of orders."""
+POLL_INTERVAL: Final = 1.0
+"""Seconds between two polls of the counters and of the ends of orders."""
 COUNT_INTERVAL: Final = 0.1
 """Seconds between two counts of the connections with DR and TUN."""
 WIDEST: Final = {4: 8, 6: 16}
@@ -42,15 +43,21 @@ WIDEST: Final = {4: 8, 6: 16}
 
 
 @final
-class ClientAccess:
+class ClientAccess(Component):
     """The access rules of one director; *folder* keeps the orders."""
 
-    def __init__(self, emit: Emit, folder: Path) -> None:
-        self._emit = emit
+    REQUIRED = True
+
+    def __init__(
+        self, director: Director, folder: Path, own: Callable[[], frozenset[Address]]
+    ) -> None:
+        """*own* returns the real servers that are this machine."""
+        super().__init__(director)
+        self._own = own
         self._folder = folder
-        self._table = AccessTable(emit)
+        self._table = AccessTable(self._emit)
         self._counts = ConnectionCounts(self._table)
-        self._refused = RefusedClients(emit)
+        self._denied = DeniedClients(self._emit)
         self._lock = asyncio.Lock()
         self._wanted = Policy()
         self._configured = False
@@ -58,51 +65,46 @@ class ClientAccess:
         try:
             self.denials = load_denials(folder, time.time())
         except OperatorError as error:
-            emit(UpkeepFailed(error.message, error.hint))
-        self._holding = {one.network: one for one in self.denials.holding(time.time())}
+            self._emit(UpkeepFailed(error.message, error.hint))
+        self._holding = {order.network: order for order in self.denials.holding(time.time())}
         """The orders that are in the table."""
 
-    def tend(self, retrying: Retrying) -> Iterator[Coroutine[object, object, None]]:
-        """Yield the tasks that run all the time."""
+    @override
+    def jobs(self) -> Iterator[Job]:
+        yield Job("table of access rules", self._table.check_drift, wait=self._table.changed)
+        yield Job("denied clients", self._poll_denials, POLL_INTERVAL)
+        yield Job(
+            "connections of clients",
+            self._count_connections,
+            COUNT_INTERVAL,
+            share=SHARE,
+            longest=MAX_PAUSE,
+            wait=self._pause_while_unused,
+        )
 
-        async def watch() -> None:
-            while True:
-                await self._table.changed()
-                await retrying.guarded("table of access rules", self._table.check_drift)
-
-        async def count() -> None:
-            while True:
-                started = time.monotonic()
-                await retrying.guarded("connections of clients", self._count)
-                polled = any(gate.polled for gate in self._table.policy.gates)
-                pause = min((time.monotonic() - started) / SHARE, MAX_PAUSE)
-                await asyncio.sleep(max(COUNT_INTERVAL, pause) if polled else LOOK_INTERVAL)
-
-        yield watch()
-        yield count()
-        yield retrying.repeat(LOOK_INTERVAL, self._look_at_refusals)
-
-    async def prepare(self, spec: DirectorSpec, own: frozenset[Address]) -> None:
-        """Load the rules of *spec* before IPVS has its services. Raises :class:`OperatorError`."""
-        wanted = await asyncio.to_thread(policy_of, spec, own)
+    @override
+    async def before_table(self, spec: DirectorSpec) -> None:
+        """Load the rules of *spec*, and keep those for the services that it removes."""
+        wanted = await asyncio.to_thread(policy_of, spec, self._own())
         async with self._lock:
             await self._load(during_change(self._table.policy, wanted), self._holding.values())
             if not self._configured:
-                await self._refused.look(self._table.policy.refusing, _now())
+                await self._denied.poll(self._table.policy.refusing, _now())
             self._wanted, self._configured = wanted, True
 
-    async def settle(self) -> None:
-        """Remove the rules of services that IPVS no longer has. Raises :class:`OperatorError`."""
+    @override
+    async def after_table(self, spec: DirectorSpec) -> None:
         async with self._lock:
             await self._load(self._wanted, self._holding.values())
 
+    @override
     async def remove(self) -> None:
-        """Remove the table; the orders stay in their file. Raises :class:`OperatorError`."""
+        """Remove the table; the orders stay in their file."""
         self._wanted = Policy()
-        await self.settle()
+        await self.after_table(DirectorSpec())
 
-    def close(self) -> None:
-        """Close the connections to the kernel, and leave the table."""
+    @override
+    async def close(self) -> None:
         self._table.close()
 
     async def execute(self, asked: Deny | MergeDenials, by: str) -> tuple[DenialView, ...]:
@@ -123,13 +125,15 @@ class ClientAccess:
                 for name in names
             ]
             await self._adopt(orders, now)
-            return tuple(_view(self.denials.orders.get(one.network, one), now) for one in orders)
+            return tuple(
+                _view(self.denials.orders.get(order.network, order), now) for order in orders
+            )
 
-    def view(self) -> AccessView | None:
-        """Return the rules, the refusals and the orders; ``None`` if there are none."""
-        refused = self._refused.view(self._table.policy.refusing, _now())
-        denials = tuple(_view(one, time.time()) for one in self._holding.values())
-        return AccessView(refused, denials) if refused or denials else None
+    @override
+    async def describe(self, view: DirectorView) -> DirectorView:
+        denied = self._denied.view(self._table.policy.refusing, _now())
+        orders = tuple(_view(order, time.time()) for order in self._holding.values())
+        return replace(view, access=AccessView(denied, orders) if denied or orders else None)
 
     def _checked(self, text: str, asked: Deny) -> str:
         try:
@@ -161,13 +165,13 @@ class ClientAccess:
             raise RequestError("internal", error.message, error.hint) from error
 
     async def _enforce(self, denials: Denials, now: float) -> None:
-        holding = {one.network: one for one in denials.holding(now)}
+        holding = {order.network: order for order in denials.holding(now)}
         if self._configured:
             await self._load(self._table.policy, holding.values())
-        for name, one in holding.items():
-            if self._holding.get(name) != one:
-                lasts = "ever" if one.until is None else format_duration(one.until - now)
-                self._emit(events.ClientDenied(name, lasts, _who(one), one.reason))
+        for name, order in holding.items():
+            if self._holding.get(name) != order:
+                lasts = "ever" if order.until is None else format_duration(order.until - now)
+                self._emit(events.ClientDenied(name, lasts, _who(order), order.reason))
         for name in self._holding.keys() - holding.keys():
             last = denials.orders.get(name, self._holding[name])
             why = f"lifted by {_who(last)}" if last.lifted else "its time is over"
@@ -178,14 +182,18 @@ class ClientAccess:
         denied = await asyncio.to_thread(networks_of, list(holding))
         await self._table.become(replace(policy, denied=denied))
 
-    async def _look_at_refusals(self) -> None:
+    async def _poll_denials(self) -> None:
         async with self._lock:
-            if min((one.end for one in self._holding.values()), default=inf) <= time.time():
+            if min((order.end for order in self._holding.values()), default=inf) <= time.time():
                 await self._enforce(self.denials, time.time())
             if self._configured:
-                await self._refused.look(self._table.policy.refusing, _now())
+                await self._denied.poll(self._table.policy.refusing, _now())
 
-    async def _count(self) -> None:
+    async def _pause_while_unused(self) -> None:
+        if not any(gate.polled for gate in self._table.policy.gates):
+            await asyncio.sleep(POLL_INTERVAL - COUNT_INTERVAL)
+
+    async def _count_connections(self) -> None:
         if not self._lock.locked():  # the time of a reload must not prolong the pause
             async with self._lock:
                 await self._counts.count(_now())

@@ -45,10 +45,13 @@ def _changes(gates: list[Gate], *, renewing: bool) -> str:
             for family in gate.families:
                 opened = table.elements(gate.named("open", family))
                 counts.update(
-                    one.key[: min(family.size, 8)].ljust(family.size, b"\0") for one in opened
+                    connection.key[: min(family.size, 8)].ljust(family.size, b"\0")
+                    for connection in opened
                 )
-                known.update(one.key for one in table.elements(gate.full(family)))
-            full = {one for one, number in counts.items() if number >= gate.access.connections}
+                known.update(client.key for client in table.elements(gate.full(family)))
+            full = {
+                client for client, number in counts.items() if number >= gate.access.connections
+            }
             if full != known or (full and renewing):
                 text += full_clients(gate, map(Address, full))
     return text

@@ -1,4 +1,4 @@
-"""Reads what the access rules have refused, and reports the begin and the end of each wave."""
+"""Reads what the access rules have denied, and reports the begin and the end of each wave."""
 
 import asyncio
 from collections import Counter
@@ -18,12 +18,12 @@ from lvskeeper.units import Address, format_address, format_duration
 BUSIEST: Final = 5
 """Addresses that are shown."""
 MOST_READ: Final = 20
-"""Virtual servers whose refused addresses are read at a time; the others follow later."""
+"""Virtual servers whose denied addresses are read at a time; the others follow later."""
 
 
 @final
 class _Tally:
-    """The refusals of one virtual server."""
+    """The denied packets of one virtual server."""
 
     def __init__(self) -> None:
         self.packets: Counter[str] = Counter()
@@ -37,15 +37,15 @@ class _Tally:
 
 
 @final
-class RefusedClients:
-    """The refusals of all virtual servers."""
+class DeniedClients:
+    """The denied clients of all virtual servers."""
 
     def __init__(self, emit: Emit) -> None:
         self._emit = emit
         self._tallies: dict[str, _Tally] = {}
         self._started = False
 
-    async def look(self, gates: Sequence[Gate], now: float) -> None:
+    async def poll(self, gates: Sequence[Gate], now: float) -> None:
         """Read the counters of *gates*. Raises :class:`OperatorError`."""
         counted = await asyncio.to_thread(_read_counters, gates) if gates else {}
         tallies = {name: self._tallies.get(name) or _Tally() for name in counted}
@@ -62,13 +62,15 @@ class RefusedClients:
             for name, busiest in (await asyncio.to_thread(_busiest, unread[:MOST_READ])).items():
                 tallies[name].busiest, tallies[name].read = busiest, now
         # The wave of a virtual server that has lost its rules must end, too.
-        waving = {name: one for name, one in self._tallies.items() if one.waves.since is not None}
+        waving = {
+            name: tally for name, tally in self._tallies.items() if tally.waves.since is not None
+        }
         self._tallies, self._started = waving | tallies, True
         for name, tally, change in changes:
             self._report(name, tally, change)
 
     def view(self, gates: Iterable[Gate], now: float) -> tuple[RefusedView, ...]:
-        """Return the rules and the refusals of *gates*."""
+        """Return the rules and the denied packets of *gates*."""
         views = []
         for gate in gates:
             tally = self._tallies.get(gate.name) or _Tally()
@@ -110,7 +112,9 @@ def _read_counters(gates: Iterable[Gate]) -> dict[str, Counter[str]]:
     with TableReader(TABLE) as table:
         found = table.counters()
     return {
-        gate.name: Counter({one.value: found.get(gate.counter(one), 0) for one in gate.causes})
+        gate.name: Counter(
+            {cause.value: found.get(gate.counter(cause), 0) for cause in gate.causes}
+        )
         for gate in gates
     }
 
@@ -120,9 +124,9 @@ def _busiest(gates: Iterable[Gate]) -> dict[str, dict[str, int]]:
     with TableReader(TABLE) as table:
         for gate in gates:
             packets = Counter({
-                one.key: one.packets
+                client.key: client.packets
                 for family in gate.families
-                for one in table.elements(gate.named("refused", family))
+                for client in table.elements(gate.named("refused", family))
             })  # fmt: skip
             found[gate.name] = {
                 format_address(Address(key)) + ("/64" if len(key) == 16 else ""): number

@@ -4,21 +4,30 @@ The order is stored in the runtime directory. So it survives a restart of the da
 the next boot.
 """
 
+import asyncio
 from collections.abc import Iterable
-from pathlib import Path
 from typing import Final, final
 
-import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
+from typing_extensions import override
 
-from lvskeeper.daemon.director.services.virtual_servers import VirtualServerState
-from lvskeeper.daemon.runtime.saved_file import save_state, this_kernel
+from lvskeeper.daemon.director.addresses.vip_placement import VipPlacement
+from lvskeeper.daemon.director.base.component import Component, Director
+from lvskeeper.daemon.director.services.virtual_servers import VirtualServers, VirtualServerState
+from lvskeeper.daemon.ipc.requests import RequestError
+from lvskeeper.daemon.runtime.kernel_file import KernelFile, Saved
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.proc import count_packets
 from lvskeeper.kernel.system.sysctls import read_number
-from lvskeeper.observe.status.views import HandoverView
+from lvskeeper.observe.events import operator as events
+from lvskeeper.observe.status.views import (
+    DirectorView,
+    HandoverProgressView,
+    HandoverView,
+)
 from lvskeeper.units import escape_controls
 
 _FILE: Final = "handover.json"
@@ -36,41 +45,78 @@ class HandoverOrder(Struct, frozen=True):
 
 
 @final
-class _Saved(Struct, frozen=True):
-    kernel: str
+class _Saved(Saved, frozen=True):
     order: HandoverOrder | None
 
 
 @final
-class Handover:
-    """The order that is in force, if any."""
+class Handover(Component):
+    """Withdraws the addresses that a routing daemon announces: by order, or before a stop."""
 
-    def __init__(self, run_dir: Path) -> None:
-        self._path = run_dir / _FILE
-        self.order = self._load()
+    def __init__(
+        self, director: Director, vips: VipPlacement, virtual_servers: VirtualServers
+    ) -> None:
+        super().__init__(director)
+        self._vips = vips
+        self._virtual_servers = virtual_servers
+        self._file = KernelFile(director.run_dir / _FILE, _Saved)
+        saved = self._file.load()
+        self._order = saved.order if saved else None
+        vips.withheld = self.in_force
 
-    def _load(self) -> HandoverOrder | None:
-        try:
-            saved = msgspec.json.decode(self._path.read_bytes(), type=_Saved)
-        except (OSError, msgspec.DecodeError):
-            return None
-        return saved.order if saved.kernel == this_kernel() else None
+    @property
+    def in_force(self) -> bool:
+        """Whether there is an order."""
+        return self._order is not None
 
-    def begin(self, now: float, by: str, reason: str) -> None:
-        """Set the order and save it. Raises :class:`OperatorError` if that fails."""
-        self._save(HandoverOrder(now, by, escape_controls(reason)))
+    async def withdraw(self) -> None:
+        """Remove the addresses before a stop. Raises :class:`OperatorError`."""
+        self._vips.withheld = True
+        await self._vips.withdraw()
 
-    def cancel(self) -> None:
-        """Remove the order. Raises :class:`OperatorError` if that cannot be saved."""
+    async def begin(self, by: str, reason: str) -> None:
+        """Remove the addresses until :meth:`cancel`.
+
+        Raises :class:`RequestError` if no address is announced, and :class:`OperatorError` if the
+        order cannot be saved or the kernel does not answer.
+        """
+        if not self._announcing():
+            hint = "Add announce to the virtual servers that other nodes serve, too."
+            raise RequestError("refused", "no virtual server has announce", hint)
+        self._save(HandoverOrder(asyncio.get_running_loop().time(), by, escape_controls(reason)))
+        self._emit(events.HandoverBegan(len(self._vips.here), by, reason))
+        await self.withdraw()
+
+    async def cancel(self, by: str) -> None:
+        """Add the addresses again; raises as :meth:`begin` does."""
+        if not self.in_force:
+            raise RequestError("not_found", "there is no handover to cancel")
         self._save(None)
+        self._vips.withheld = False
+        self._emit(events.HandoverEnded(by))
+        await self._vips.settle()
+
+    async def progress(self) -> HandoverProgressView:
+        """Return what the virtual servers with announced addresses still forward."""
+        counts = 0, 0
+        if self._director.is_open():
+            counts = await count_traffic(self._announcing(), self._director.client)
+        now = asyncio.get_running_loop().time()
+        return HandoverProgressView(now, self._view(now), self._vips.here, *counts)
+
+    @override
+    async def describe(self, view: DirectorView) -> DirectorView:
+        return replace(view, handover=self._view(view.taken))
+
+    def _announcing(self) -> list[VirtualServerState]:
+        return [virtual for virtual in self._virtual_servers if virtual.spec.vip_device]
 
     def _save(self, order: HandoverOrder | None) -> None:
-        save_state(self._path, msgspec.json.encode(_Saved(this_kernel(), order)))
-        self.order = order
+        self._file.save(order)
+        self._order = order
 
-    def view(self, now: float) -> HandoverView | None:
-        """Return the order for ``status``."""
-        order = self.order
+    def _view(self, now: float) -> HandoverView | None:
+        order = self._order
         return order and HandoverView(now - order.since, order.by, order.reason)
 
 
@@ -91,7 +137,7 @@ async def count_traffic(
             except OperatorError:
                 continue  # the kernel refused the service, or it is being removed
             packets += stats.counters.packets_in + stats.counters.packets_out
-            connections += sum(one.active + one.inactive for one in stats.destinations)
+            connections += sum(server.active + server.inactive for server in stats.destinations)
             await time_slice.yield_if_used()
     if read_number(RUN_ESTIMATION) == 0 and (every := count_packets()) is not None:
         packets = every

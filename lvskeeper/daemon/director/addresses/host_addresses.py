@@ -107,7 +107,7 @@ class OutsideAddresses:
 
 def _read_outside() -> frozenset[Address]:
     with outside_ipvs(), RouteClient() as client:
-        return frozenset(one.address for one in client.addresses())
+        return frozenset(present.address for present in client.addresses())
 
 
 @final
@@ -136,7 +136,7 @@ class OwnedAddresses:
         self._make_refused = refused
         self._refused: frozenset[PlacedAddress] = frozenset()
         """Addresses that the kernel refused at the last attempt."""
-        self._problems = ReportedProblems()
+        self._problems = ReportedProblems[AddressRefusal]()
         self._lock = asyncio.Lock()
 
     @property
@@ -150,8 +150,8 @@ class OwnedAddresses:
         return frozenset(self._owned)
 
     @property
-    def refusals(self) -> Iterator[object]:
-        """The events of all changes that the kernel refuses."""
+    def rejected(self) -> Iterator[AddressRefusal]:
+        """All changes that the kernel refuses."""
         return self._problems.current
 
     async def add(self, wanted: Iterable[PlacedAddress]) -> None:
@@ -211,6 +211,5 @@ class OwnedAddresses:
         self._emit(self._make_changed(format_address(address), device, change))
 
     def _report(self, command: str, refused: Iterable[AddressRefusal]) -> None:
-        found = {refusal: self._make_refused(refusal) for refusal in refused}
-        for event in self._problems.update(command, found):
-            self._emit(event)
+        for new in self._problems.update(command, {change: change for change in refused}):
+            self._emit(self._make_refused(new))

@@ -2,12 +2,16 @@
 
 import asyncio
 import os
-import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from itertools import chain
 from typing import Final, assert_never, final
 
+from msgspec.structs import replace
+from typing_extensions import override
+
+from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.lip_demand import Places, places_of, rooms_of
+from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.fullnat.capacity import (
@@ -17,6 +21,7 @@ from lvskeeper.fullnat.capacity import (
     Judge,
     Load,
     PoolTurned,
+    PoolUse,
     Snapshot,
     State,
     Turn,
@@ -28,58 +33,55 @@ from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events import fullnat as events
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.status.views import DirectorView, PoolView
 from lvskeeper.units import Address
 
 CAPACITY_INTERVAL: Final = 5.0
 """Seconds between two polls; one costs some 5 us per destination with FULLNAT."""
 
-SLICE_TIME: Final = 0.005
-"""Seconds of reading after which the event loop runs other tasks."""
-STEPS: Final = 100
-"""Destinations that are read between two readings of the clock."""
-
 
 @final
-class LipUsageMonitor:
+class LipUsageMonitor(Component):
     """Polls the connections of real servers, and reports what fills up or has room again."""
 
-    def __init__(self, emit: Emit) -> None:
-        self._emit = emit
+    def __init__(self, director: Director) -> None:
+        super().__init__(director)
         self._judge = Judge()
         self._conntrack = ConntrackClient()
         self._spec: DirectorSpec | None = None
         self._places: Places = {}
 
-    @property
-    def snapshot(self) -> Snapshot:
-        """The results of the last poll."""
-        return self._judge.snapshot
+    @override
+    def jobs(self) -> Iterator[Job]:
+        yield Job("use of LIPs", self.poll, CAPACITY_INTERVAL, when=self._director.is_open)
 
-    async def look(self, spec: DirectorSpec, client: IpvsClient) -> None:
+    @override
+    async def describe(self, view: DirectorView) -> DirectorView:
+        return with_capacity(view, self._judge.snapshot)
+
+    async def poll(self) -> None:
         """Poll once, without blocking the event loop for long.
 
         Raises :class:`OperatorError` if IPVS does not answer. If conntrack does not answer, it is
         left out.
         """
+        spec, client = self._director.spec, self._director.client
         native = client.traits.native_fullnat
         if spec is not self._spec:
             self._places = await asyncio.to_thread(places_of, spec, native=native)
             self._spec = spec
         places = self._places
-        if not places and self.snapshot == Snapshot():
+        if not places and self._judge.snapshot == Snapshot():
             return
         connections = dict.fromkeys(chain.from_iterable(map(dict.values, places.values())), 0)
         counted: dict[str, dict[Address, int]] = {}
         conflicts: dict[str, int] = {}
-        time_slice = time.monotonic()
+        time_slice = TimeSlice()
         for key, known in places.items():
-            for step, (server, count) in enumerate(client.loads(key)):
+            for server, count in client.loads(key):
                 if server in known:
                     connections[known[server]] += count
-                if step % STEPS == 0 and time.monotonic() - time_slice > SLICE_TIME:
-                    await asyncio.sleep(0)
-                    time_slice = time.monotonic()
+                await time_slice.yield_if_used()
             if native:
                 pool = next(iter(known.values()))[0].pool
                 _add_locals(client, key, counted.setdefault(pool, {}), conflicts, pool)
@@ -93,8 +95,8 @@ class LipUsageMonitor:
         for turn in turns:
             self._emit(event_of(turn))
 
-    def close(self) -> None:
-        """Close the connection to conntrack."""
+    @override
+    async def close(self) -> None:
         self._conntrack.close()
 
     def _stats(self) -> ConntrackStats | None:
@@ -102,6 +104,30 @@ class LipUsageMonitor:
             return self._conntrack.stats()
         except OperatorError:
             return None
+
+
+def with_capacity(view: DirectorView, capacity: Snapshot) -> DirectorView:
+    """Return *view* with the use of the pools and of conntrack."""
+    tracked = capacity.conntrack
+    return replace(
+        view,
+        pools=tuple(map(_view_pool, capacity.pools)),
+        conntrack_entries=tracked.entries if tracked else None,
+        conntrack_limit=tracked.limit if tracked else None,
+    )
+
+
+def _view_pool(use: PoolUse) -> PoolView:
+    worst = use.worst
+    return PoolView(
+        use.pool,
+        use.connections,
+        str(worst.place),
+        worst.connections,
+        worst.capacity,
+        worst.share,
+        use.state.value,
+    )
 
 
 def _receives_sync(client: IpvsClient) -> bool:

@@ -22,6 +22,7 @@ from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.network.addresses import AddressRefusal, PlacedAddress
 from lvskeeper.observe.events import fullnat as events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.status.views import ProblemView
 from lvskeeper.units import Address, format_address, format_duration
 
 LEAVING_LIMIT: Final = 3600.0
@@ -72,10 +73,16 @@ class LocalAddresses:
         """The LIPs that a director added, to be remembered over restarts."""
         return self._owned.owned
 
-    @property
-    def refusals(self) -> Iterator[object]:
-        """The events of all changes that the kernel refuses."""
-        return self._owned.refusals
+    def problems(self, pools: Iterable[PoolSpec]) -> Iterator[ProblemView]:
+        """Yield the changes that the kernel rejects, each with its group among *pools*."""
+        rejected = list(self._owned.rejected)
+        if not rejected:
+            return
+        groups = {lip.address: pool.name for pool in pools for lip in pool.addresses}
+        for change in rejected:
+            event = _refused(change)
+            text = f"local address {event.address} on {event.device}: {event.reason}"
+            yield ProblemView(text, part=groups.get(change.address, ""))
 
     async def add(self, pools: Iterable[PoolSpec]) -> None:
         """Add the LIPs of *pools* that name a device, unless they exist.

@@ -27,6 +27,7 @@ from lvskeeper.kernel.system.namespace import ipvs_is_separate
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.events import vips as vip_events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.status.views import ProblemView
 from lvskeeper.units import format_address
 
 if TYPE_CHECKING:
@@ -72,10 +73,11 @@ class VipPlacement:
         """The virtual addresses that a director added, for storage across restarts."""
         return self._owned.owned
 
-    @property
-    def refusals(self) -> Iterator[object]:
-        """The events of all changes that the kernel refuses."""
-        return self._owned.refusals
+    def problems(self) -> Iterator[ProblemView]:
+        """Yield the changes that the kernel rejects."""
+        for change in self._owned.rejected:
+            address = format_address(change.address)
+            yield ProblemView(f"{change}: {change.reason}", change.hint, part=address)
 
     async def prepare(self, spec: DirectorSpec) -> None:
         """Read the addresses of this host if *spec* needs them. Raises :class:`OperatorError`."""
@@ -111,7 +113,9 @@ class VipPlacement:
             device = item.spec.vip_device
             refused = bool(unserved) and unserved >= set(item.spec.keys)
             if device and item.pool.is_served and not refused:
-                self._held[item.spec.name] = tuple((one, device) for one in item.spec.addresses)
+                self._held[item.spec.name] = tuple(
+                    (address, device) for address in item.spec.addresses
+                )
             else:
                 self._held.pop(item.spec.name, None)
 
@@ -133,7 +137,9 @@ class VipPlacement:
         they know of the withdrawal are served.
         """
         leaving = self._owned.places - self._needed()
-        if self.withheld and (late := [one for one, device in leaving if device == LOOPBACK]):
+        if self.withheld and (
+            late := [address for address, device in leaving if device == LOOPBACK]
+        ):
             self._serves_late = True
             accept_late_traffic(late)
         await self._owned.remove(leaving)
@@ -146,7 +152,7 @@ class VipPlacement:
     @property
     def here(self) -> tuple[str, ...]:
         """The addresses that are on a device now."""
-        return tuple(dict.fromkeys(format_address(one.address) for one in self._owned.owned))
+        return tuple(dict.fromkeys(format_address(vip.address) for vip in self._owned.owned))
 
     async def release(self) -> None:
         """Remove all that a director added. Raises as :meth:`settle` does."""
@@ -154,7 +160,7 @@ class VipPlacement:
         await self.withdraw()
         self._refuse_late_traffic()
 
-    async def look(self) -> None:
+    async def check(self) -> None:
         """Pause or resume checks depending on the addresses on this host, and :meth:`settle`."""
         if self._suspending:
             await self._awaited.refresh()

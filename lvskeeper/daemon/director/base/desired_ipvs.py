@@ -279,14 +279,10 @@ def names_in_kernel(
 
     The result is indexed by :func:`server_key`.
     """
-    wanted = {server_key(server): _dest_key(server, key) for server in virtual.servers}
-    forwards = {_dest_key(server, key): server.forward for server in virtual.servers}
+    wanted = {server_key(server): server.key_in(key) for server in virtual.servers}
+    forwards = {server.key_in(key): server.forward for server in virtual.servers}
     names = kernel_names(forwards.items(), present)
     return {server: names[name] for server, name in wanted.items() if name in names}
-
-
-def _dest_key(server: RealServerSpec, key: ServiceKey) -> DestKey:
-    return DestKey(server.address, server.port or key.port)
 
 
 def _destinations(

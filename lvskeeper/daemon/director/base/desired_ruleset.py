@@ -1,6 +1,6 @@
 """Computes the director's nftables ruleset, and the steps from one ruleset to the next.
 
-These are plain functions of values, for :mod:`.nft_ruleset` and for ``lvskeeper plan``.
+These are plain functions of values, for the director and for ``lvskeeper plan``.
 """
 
 from collections.abc import Iterable, Mapping
@@ -25,7 +25,7 @@ from lvskeeper.fullnat.ruleset import KEEP, Ruleset, Source, covering, expected_
 from lvskeeper.fullnat.synproxy import MSS, WSCALE, Cookies, SynProxy, exempt
 from lvskeeper.fullnat.table_content import Content, differences
 from lvskeeper.fullnat.takeover_hold import Hold
-from lvskeeper.ipvs.types import Forward, ServiceKey
+from lvskeeper.ipvs.types import TRANSLATING, Forward, ServiceKey
 from lvskeeper.units import Address
 
 Measured: TypeAlias = Mapping[ServiceKey, tuple[int, int]]
@@ -61,19 +61,23 @@ def ruleset_of(
     used = {source.pool for source in fullnat.values()}
     pools = tuple(group for name, group in groups.items() if name in used)
     services = covering(fullnat, (key for key in every if key not in fullnat))
-    direct = exempt(proxied, (key for key in every if is_tcp(key) and key not in proxied))
-    cookies, defences = Cookies(proxied, direct), _defences(spec, every)
+    unproxied = exempt(proxied, (key for key in every if is_tcp(key) and key not in proxied))
     with_fullnat = filter(uses_fullnat, spec.virtual_servers)
     servers = [server for virtual in with_fullnat for server in virtual.servers]
-    mixed = any(server.forward is Forward.DR for server in servers)
-    toa = any(server.toa for server in servers)
-    programs = any(one.sends_headers or one.fast_path for one in spec.virtual_servers)
+    programs = any(virtual.sends_headers or virtual.fast_path for virtual in spec.virtual_servers)
     tracked = tracked or any(map(counts_by_conntrack, spec.virtual_servers))
-    one_way = _one_way(spec, every) if tracked or fullnat or proxied or programs else OneWay()
     return Ruleset(
-        pools, services, cookies, defences, _hold(spec, pools), one_way, mixed, toa,
-        shared_machine(spec, own), programs,
-    )  # fmt: skip
+        pools=pools,
+        services=services,
+        cookies=Cookies(proxied, unproxied),
+        defences=_defences(spec, every),
+        hold=_hold(spec, pools),
+        one_way=_one_way(spec, every) if tracked or fullnat or proxied or programs else OneWay(),
+        has_dr_servers=any(server.forward is Forward.DR for server in servers),
+        strips_toa=any(server.toa for server in servers),
+        shared=shared_machine(spec, own),
+        needs_conntrack=programs,
+    )
 
 
 def union(old: Ruleset, new: Ruleset) -> Ruleset:
@@ -97,14 +101,18 @@ def union(old: Ruleset, new: Ruleset) -> Ruleset:
         direct=frozenset((old.cookies.direct | new.cookies.direct) - proxied.keys()),
         serverless=old.cookies.serverless | new.cookies.serverless,
     )
-    defences = old.defences.common(new.defences)
-    mixed = old.direct or new.direct
-    toa = old.disarm or new.disarm
-    one_way = OneWay(old.one_way.services & new.one_way.services)
     return Ruleset(
-        tuple(pools.values()), services, cookies, defences, new.hold, one_way, mixed, toa,
-        new.shared, old.tracking or new.tracking,
-    )  # fmt: skip
+        pools=tuple(pools.values()),
+        services=services,
+        cookies=cookies,
+        defences=old.defences.common(new.defences),
+        hold=new.hold,
+        one_way=OneWay(old.one_way.services & new.one_way.services),
+        has_dr_servers=old.has_dr_servers or new.has_dr_servers,
+        strips_toa=old.strips_toa or new.strips_toa,
+        shared=new.shared,
+        needs_conntrack=old.needs_conntrack or new.needs_conntrack,
+    )
 
 
 def differences_from(wanted: Ruleset, found: Content | None) -> tuple[str, ...]:
@@ -198,7 +206,7 @@ def returns_through_director(virtual: VirtualServerSpec) -> bool:
 
     Otherwise conntrack sees only half of each connection, and all segments look stray.
     """
-    return all(server.forward in {Forward.NAT, Forward.FULLNAT} for server in virtual.servers)
+    return all(server.forward in TRANSLATING for server in virtual.servers)
 
 
 def counts_by_conntrack(virtual: VirtualServerSpec) -> bool:

@@ -7,7 +7,7 @@ from lvskeeper.daemon.director.base.desired_ipvs import local_addresses, local_p
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.fullnat.capacity import Place, Room
 from lvskeeper.fullnat.pools import FIRST_PORT, LAST_PORT
-from lvskeeper.ipvs.types import DestKey, Family, Forward, ServiceKey
+from lvskeeper.ipvs.types import TRANSLATING, DestKey, Family, ServiceKey
 
 Places: TypeAlias = dict[ServiceKey, dict[DestKey, tuple[Place, int]]]
 """By service and destination: the place whose ports its connections use, and its LIPs."""
@@ -61,6 +61,6 @@ def rooms_of(spec: DirectorSpec, *, native: bool = False) -> list[Room]:
 
 def _servers(virtual: VirtualServerSpec, key: ServiceKey) -> Iterator[DestKey]:
     for server in virtual.servers:
-        port = server.port or key.port
-        if server.forward in {Forward.FULLNAT, Forward.NAT} and port:
+        port = server.key_in(key).port
+        if server.forward in TRANSLATING and port:
             yield DestKey(server.address, port)

@@ -22,7 +22,7 @@ def shared_machine(spec: DirectorSpec, own: AbstractSet[Address]) -> SharedMachi
     services: set[ServiceKey] = set()
     fellows: set[Address] = set()
     for virtual in spec.virtual_servers if own else ():
-        direct = {one.address for one in virtual.servers if one.forward is Forward.DR}
+        direct = {server.address for server in virtual.servers if server.forward is Forward.DR}
         if not direct.isdisjoint(own):
             services.update(key for key in virtual.keys if not key.fwmark)
             fellows |= direct - own
@@ -34,7 +34,7 @@ def own_entries(spec: DirectorSpec, own: AbstractSet[Address]) -> dict[ServiceKe
     result: dict[ServiceKey, Entry] = {}
     if not shared_machine(spec, own).used:
         return result
-    servers = {one.address for virtual in spec.virtual_servers for one in virtual.servers}
+    servers = {server.address for virtual in spec.virtual_servers for server in virtual.servers}
     for address in sorted(servers & own):
         key = ServiceKey(Family.of(address), Protocol.TCP, fwmark=FELLOW_MARK)
         itself = DestKey(address, 0)

@@ -6,10 +6,9 @@ Only objects in this file or in the configuration are ever removed from the kern
 from pathlib import Path
 from typing import Final, final
 
-import msgspec
 from msgspec import Struct, field
 
-from lvskeeper.daemon.runtime.saved_file import save_state, this_kernel
+from lvskeeper.daemon.runtime.kernel_file import KernelFile, Saved
 from lvskeeper.daemon.specs.director import LocalAddressSpec
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.ipvs.types import DestKey, ServiceKey
@@ -40,9 +39,7 @@ class OwnedState(Struct, frozen=True):
 
 
 @final
-class _Saved(Struct, frozen=True):
-    kernel: str
-    """The boot and the network namespace of the state."""
+class _Saved(Saved, frozen=True):
     state: OwnedState
 
 
@@ -51,7 +48,7 @@ class StateFile:
     """Stores :class:`OwnedState` in ``director.json`` of the runtime directory."""
 
     def __init__(self, run_dir: Path) -> None:
-        self._path = run_dir / _FILE
+        self._file = KernelFile(run_dir / _FILE, _Saved)
         self._saved: OwnedState | None = None
 
     def load(self) -> OwnedState:
@@ -62,16 +59,14 @@ class StateFile:
         if the file exists but cannot be read.
         """
         try:
-            saved = msgspec.json.decode(self._path.read_bytes(), type=_Saved)
-        except (FileNotFoundError, msgspec.DecodeError):
-            return OwnedState()
+            saved = self._file.load(ignored=FileNotFoundError)
         except OSError as error:
             raise OperatorError(
-                f"{self._path}: {error.strerror}",
+                f"{self._file.path}: {error.strerror}",
                 status=ExitStatus.PERMISSION,
                 hint="Run as the user of the daemon, root usually.",
             ) from error
-        if saved.kernel != this_kernel():
+        if saved is None:
             return OwnedState()
         self._saved = saved.state
         return saved.state
@@ -85,8 +80,6 @@ class StateFile:
 
         Raises :class:`OperatorError` if it cannot be written.
         """
-        if state == self._saved:
-            self._saved = state
-            return
-        save_state(self._path, msgspec.json.encode(_Saved(this_kernel(), state)))
+        if state != self._saved:
+            self._file.save(state)
         self._saved = state

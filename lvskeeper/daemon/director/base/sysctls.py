@@ -13,7 +13,7 @@ from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.dialect import Dialect, Traits
-from lvskeeper.ipvs.types import Family, Forward
+from lvskeeper.ipvs.types import TRANSLATING, Family, Forward
 from lvskeeper.kernel.network.rtnetlink import RouteClient, index_of
 from lvskeeper.kernel.system.sysctls import (
     ASYMMETRIC,
@@ -39,6 +39,8 @@ from lvskeeper.observe.events import fullnat as fullnat_events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.sysctls import sysctl_event
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.status.problems import view_problem
+from lvskeeper.observe.status.views import ProblemView
 from lvskeeper.units import Address
 
 BELOW: Final = "net/ipv4/vs"
@@ -84,18 +86,19 @@ class ManagedSysctls:
     def __init__(self, emit: Emit, root: Path = ROOT) -> None:
         self._emit = emit
         self._root: Final = root
-        self._problems = ReportedProblems()
-        self._advice = ReportedProblems()
+        self._problems = ReportedProblems[Event]()
+        self._advice = ReportedProblems[Event]()
         """Values that work, but have a disadvantage."""
         self._spec: DirectorSpec | None = None
         self._needs = _Needs()
         self.firewalled = False
         """Whether a firewall on this machine drops replies unless conntrack knows them."""
 
-    @property
-    def refusals(self) -> Iterator[object]:
-        """The events of all required and configured sysctls that have another value."""
-        return self._problems.current
+    def problems(self) -> Iterator[ProblemView]:
+        """Yield the sysctls that have a wrong value; a setting that this kernel lacks has none."""
+        for event in self._problems.current:
+            if isinstance(event, events.SysctlWrong):
+                yield view_problem(event)
 
     def apply(
         self, spec: DirectorSpec, traits: Traits, connections: int = CONNTRACK_MINIMUM
@@ -106,7 +109,7 @@ class ManagedSysctls:
         because that may change the kernel's defaults. Raises nothing. Costs some 20 microseconds
         per sysctl, and as much per route.
         """
-        self._problems, self._advice = ReportedProblems(), ReportedProblems()
+        self._problems, self._advice = ReportedProblems[Event](), ReportedProblems[Event]()
         return self._keep(spec, traits, connections, may_write=True)
 
     def check(
@@ -156,13 +159,13 @@ class ManagedSysctls:
         return ensure(wanted, set_allowed=set_allowed, root=self._root)
 
     def _report_all(
-        self, findings: Iterable[Finding], problems: ReportedProblems | None = None
+        self, findings: Iterable[Finding], problems: ReportedProblems[Event] | None = None
     ) -> None:
         for finding in findings:
             self._report(finding, sysctl_event(finding), problems)
 
     def _report(
-        self, finding: Finding, event: Event | None, problems: ReportedProblems | None = None
+        self, finding: Finding, event: Event | None, problems: ReportedProblems[Event] | None = None
     ) -> None:
         if finding.ok and event is not None:
             # Report each repair, because another program may keep changing the sysctl.
@@ -200,7 +203,7 @@ class ManagedSysctls:
         name: str,
         found: State | str,
         event: Event | None,
-        problems: ReportedProblems | None = None,
+        problems: ReportedProblems[Event] | None = None,
     ) -> None:
         """Report *event* unless the sysctl *name* had the same finding the last time."""
         for new in (problems or self._problems).update(
@@ -231,11 +234,13 @@ def _needs_of(spec: DirectorSpec, traits: Traits) -> _Needs:
         if any(server.forward is Forward.NAT for server in virtual.servers)
         for key in virtual.keys
     }
-    shares = spec.state_sync is not None and any(one.announce for one in spec.virtual_servers)
+    shares = spec.state_sync is not None and any(
+        virtual.announce for virtual in spec.virtual_servers
+    )
     servers = servers_behind(spec) if families else {}
     syncs = spec.sync is not None and spec.sync.implied
     resets = any(
-        server.reset_after is not None and server.forward in {Forward.NAT, Forward.FULLNAT}
+        server.reset_after is not None and server.forward in TRANSLATING
         for virtual in spec.virtual_servers
         for server in virtual.real_servers
     )
@@ -255,7 +260,10 @@ def required_by_fast_path(spec: DirectorSpec) -> tuple[Requirement, ...]:
     # The sync daemon usually waits for a number of packets, which IPVS may never see.
     late = "`fast_path` stays off, because connections would reach the peer late"
     asked = {item.name for item in _asked(spec)}
-    return (*needed, *(replace(one, consequence=late) for one in SYNCED if one.name not in asked))
+    return (
+        *needed,
+        *(replace(sysctl, consequence=late) for sysctl in SYNCED if sysctl.name not in asked),
+    )
 
 
 def servers_behind(spec: DirectorSpec) -> dict[str, tuple[Address, ...]]:

@@ -8,32 +8,37 @@ import asyncio
 from collections.abc import Callable
 from typing import final
 
+from typing_extensions import override
+
+from lvskeeper.daemon.director.base.component import Component, Director
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.ipvs.types import Forward, Protocol
+from lvskeeper.ipvs.types import TRANSLATING, Protocol
 from lvskeeper.kernel.nft.refusals import RefusalWatch
 from lvskeeper.units import Address
 
 
 @final
-class RefusalReports:
+class EarlyChecks(Component):
     """Receives the reports for the configured real servers.
 
     Kernels before 5.12 cannot make them; then each server is checked at its turn.
     """
 
-    def __init__(self, on_refusal: Callable[[Address], None]) -> None:
+    def __init__(self, director: Director, on_refusal: Callable[[Address], None]) -> None:
+        super().__init__(director)
         self._on_refusal = on_refusal
         self._watch: RefusalWatch | None = None
 
-    async def follow(self, spec: DirectorSpec) -> None:
+    @override
+    async def before_table(self, spec: DirectorSpec) -> None:
         """Receive reports for the servers of *spec* whose replies pass this machine."""
         servers = frozenset(
             server.address
             for virtual in spec.virtual_servers
             if any(key.protocol is Protocol.TCP for key in virtual.keys)
             for server in virtual.real_servers
-            if server.forward in {Forward.NAT, Forward.FULLNAT} and server.checks
+            if server.forward in TRANSLATING and server.checks
         )
         try:
             if self._watch is None and servers:
@@ -42,10 +47,10 @@ class RefusalReports:
             if self._watch is not None:
                 await asyncio.to_thread(self._watch.watch, servers)
         except (OperatorError, OSError):
-            self.close()
+            await self.close()
 
-    def close(self) -> None:
-        """End the reports."""
+    @override
+    async def close(self) -> None:
         if self._watch is not None:
             asyncio.get_running_loop().remove_reader(self._watch)
             self._watch.close()

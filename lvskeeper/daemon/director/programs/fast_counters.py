@@ -38,11 +38,13 @@ class FastCounters:
     def place(self, servers: Iterable[Server], programs: FastPathPrograms) -> dict[Server, int]:
         """Return the places of *servers*; known ones keep theirs, and the surplus gets none."""
         wanted = list(islice(servers, MOST_SERVERS))
-        places = {one: self._places[one] for one in wanted if one in self._places}
+        places = {server: self._places[server] for server in wanted if server in self._places}
         taken = set(places.values())
         free = (place for place in range(MOST_SERVERS) if place not in taken)
-        for one, place in zip((one for one in wanted if one not in places), free, strict=False):
-            places[one], self._read[place] = place, programs.counts(place)
+        for server, place in zip(
+            (server for server in wanted if server not in places), free, strict=False
+        ):
+            places[server], self._read[place] = place, programs.counts(place)
         self._places = places
         return places
 
@@ -62,7 +64,7 @@ class FastCounters:
     def keep(self, servers: Iterable[Server]) -> None:
         """Forget all but *servers* and their services."""
         kept = {subject for server in servers for subject in (server, (server[0], None))}
-        self._tallies = {key: one for key, one in self._tallies.items() if key in kept}
+        self._tallies = {key: tally for key, tally in self._tallies.items() if key in kept}
         for key in self._new.keys() - kept:
             del self._new[key]
 
@@ -99,5 +101,9 @@ def _packets_in_ipvs(service: ServiceKey, client: IpvsClient) -> dict[Subject, i
         stats = client.stats(service)
     except OperatorError:
         return {}  # the kernel refused the service, or it is being repaired
-    counters = {None: stats.counters} | {one.key: one.counters for one in stats.destinations}
-    return {(service, key): one.packets_in + one.packets_out for key, one in counters.items()}
+    counters = {None: stats.counters} | {
+        server.key: server.counters for server in stats.destinations
+    }
+    return {
+        (service, key): counts.packets_in + counts.packets_out for key, counts in counters.items()
+    }

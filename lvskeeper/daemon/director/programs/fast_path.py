@@ -5,29 +5,28 @@ Whatever fails here only costs speed: the kernel's path still serves all clients
 
 import asyncio
 import contextlib
-import time
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
-from pathlib import Path
 from typing import Any, Final, final
 
+from msgspec.structs import replace
+from typing_extensions import override
+
+from lvskeeper.daemon.director.base.component import Director, Job
 from lvskeeper.daemon.director.base.sysctls import required_by_fast_path
 from lvskeeper.daemon.director.programs.attached_programs import AttachedPrograms
 from lvskeeper.daemon.director.programs.fast_counters import FastCounters
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.daemon.specs.needed_programs import need_of
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.fast_traffic import Server
-from lvskeeper.ipvs.types import DestKey, Forward
-from lvskeeper.kernel.bpf.fast_path import HOOK, FastPathPrograms, devices_with_addresses
-from lvskeeper.kernel.bpf.objects import FAST_PATH
-from lvskeeper.kernel.ipvs.client import IpvsClient
+from lvskeeper.ipvs.types import TRANSLATING
+from lvskeeper.kernel.bpf.fast_path import FastPathPrograms, devices_with_addresses
 from lvskeeper.kernel.network.netlink_monitor import Monitor
 from lvskeeper.kernel.network.rtnetlink_monitor import PathMonitor
 from lvskeeper.kernel.nft.monitor import NftMonitor
 from lvskeeper.kernel.system.sysctls import Requirement, ensure
 from lvskeeper.observe.events import programs as events
-from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.status.views import DirectorView
 from lvskeeper.units import Address
 
 COUNT_INTERVAL: Final = 2.0
@@ -46,133 +45,124 @@ def servers_of(spec: DirectorSpec, *, only_fast: bool) -> Iterator[Server]:
     for virtual in spec.virtual_servers:
         for key in virtual.keys if virtual.fast_path or not only_fast else ():
             for server in virtual.servers:
-                if server.forward in {Forward.NAT, Forward.FULLNAT}:
-                    yield key, DestKey(server.address, server.port or key.port)
+                if server.forward in TRANSLATING:
+                    yield key, server.key_in(key)
 
 
 @final
-class FastPath:
+class FastPath(AttachedPrograms[FastPathPrograms]):
     """The programs, with the servers of the configuration."""
 
-    def __init__(self, emit: Emit, run_dir: Path) -> None:
-        self._emit = emit
-        self._spec = DirectorSpec()
+    PROGRAMS = FastPathPrograms
+    UNAVAILABLE = events.FastPathUnavailable
+
+    def __init__(self, director: Director) -> None:
+        super().__init__(director)
         self._required: tuple[Requirement, ...] = ()
-        self._counters = FastCounters(run_dir)
-        self.programs: AttachedPrograms[FastPathPrograms] = AttachedPrograms(
-            HOOK,
-            run_dir / FAST_PATH.keyword,
-            partial(FastPathPrograms, run_dir),
-            emit,
-            events.FastPathUnavailable,
-            on_attached=lambda devices: emit(events.FastPathAttached(devices)),
-            find_devices=_find_devices,
-        )
-        self._lock = asyncio.Lock()
+        self._traffic = FastCounters(director.run_dir)
+        self._counting = asyncio.Lock()
         """Held while a thread uses the counters."""
         self._wanted = asyncio.Event()
-        self._count_due = 0.0
-        self.expect_change: Final = self.programs.expect_change
-        self.refusals: Final = self.programs.refusals
 
-    def tend(self) -> Iterator[Coroutine[object, object, None]]:
-        """Yield the tasks that run all the time."""
-        yield self._permit_forever()
-        yield self._watch(NftMonitor)
-        yield self._watch(PathMonitor)
-
-    async def apply(self, spec: DirectorSpec) -> None:
-        """Change the programs to what *spec* needs; report if they cannot work."""
-        async with self._lock:
+    @override
+    async def after_table(self, spec: DirectorSpec) -> None:
+        await super().after_table(spec)
+        async with self._counting:
             await self._collect()
-            self._spec = spec
-            if not self._counters.is_empty:
-                self._counters.keep(servers_of(spec, only_fast=False))
+            if not self._traffic.is_empty:
+                self._traffic.keep(servers_of(spec, only_fast=False))
             self._required = required_by_fast_path(spec)
-            if need_of(FAST_PATH, spec) is not None:
+            if self._users:
                 self._wanted.set()
-                await self.programs.want(self._fill, frozenset())
+                await self._attach(partial(self._fill_maps, spec), frozenset())
                 self.invalidate()
-                self._permit()
+                await self._extend_permit()
             else:
                 self._wanted.clear()
-                self._counters.release()
-                await self.programs.remove()
+                self._traffic.release()
+                await self._detach_all()
 
-    async def look(self) -> None:
-        """Follow the devices, and restore programs that another program removed."""
-        async with self._lock:
-            await self.programs.look()
+    @override
+    def jobs(self) -> Iterator[Job]:
+        yield from super().jobs()
+        yield Job("permit", self._extend_permit, PERMIT_INTERVAL, wait=self._wanted.wait)
+        for monitor in (NftMonitor, PathMonitor):
+            watch = partial(self._watch, monitor)
+            yield Job(monitor.__name__, watch, NOTICE_PAUSE, wait=self._wanted.wait)
+        yield Job(
+            "traffic of the fast path",
+            self._publish_traffic,
+            COUNT_INTERVAL,
+            share=COUNT_SHARE,
+            longest=PERMIT,
+            when=self._director.is_open,
+        )
+
+    @override
+    async def check_devices(self) -> None:
+        async with self._counting:
+            await super().check_devices()
 
     def invalidate(self) -> None:
         """Let the kernel judge the next packets of all connections, because it has changed."""
-        self.programs.use("permit", FastPathPrograms.invalidate)
+        self._use("permit", FastPathPrograms.invalidate)
 
-    async def count(self, client: IpvsClient) -> None:
-        """Publish the traffic for readers of IPVS's counters. Raises :class:`OperatorError`."""
-        started = time.monotonic()
-        if started >= self._count_due:
-            async with self._lock:
-                await self._collect()
-                await self._counters.publish(client)
-            self._count_due = started + min((time.monotonic() - started) / COUNT_SHARE, PERMIT)
+    @override
+    async def describe(self, view: DirectorView) -> DirectorView:
+        return replace(await super().describe(view), fast_path=self.counters())
 
-    def counters(self) -> dict[str, int] | None:
-        """Return the counters; ``None`` if no virtual server has the keyword, or it cannot work."""
-        return self.programs.use("counters", FastPathPrograms.counters)
-
-    async def stop(self, client: IpvsClient) -> None:
-        """Stop the programs, and publish their last traffic. Raises :class:`OperatorError`."""
-        self._wanted.clear()
-        if self.programs.loaded is not None:
-            self.programs.loaded.permit(0)
-            self._count_due = 0.0
-            await self.count(client)
-
-    def close(self) -> None:
-        """Release the programs; they stay at the devices."""
-        self.programs.close()
-
+    @override
     async def remove(self) -> None:
-        """Remove the programs, even if an earlier director attached them."""
-        await self.apply(DirectorSpec())
-        self._counters.save()
+        await self.after_table(DirectorSpec())
+        self._traffic.save()
 
-    def _fill(self, programs: FastPathPrograms) -> None:
-        services = (key for virtual in self._spec.virtual_servers for key in virtual.keys)
-        places = self._counters.place(servers_of(self._spec, only_fast=True), programs)
+    @override
+    async def close(self) -> None:
+        """Stop the programs, and publish their last traffic; they stay at the devices."""
+        try:
+            if self._loaded is not None:
+                self._loaded.permit(0)
+                await self._publish_traffic()
+        finally:
+            await super().close()
+
+    @override
+    def _find_devices(self, servers: frozenset[Address]) -> frozenset[int]:
+        return frozenset(devices_with_addresses())  # clients may arrive at any of them
+
+    @override
+    def _on_attached(self, devices: int) -> None:
+        self._emit(events.FastPathAttached(devices))
+
+    async def _publish_traffic(self) -> None:
+        """Save the traffic for readers of IPVS's counters."""
+        async with self._counting:
+            await self._collect()
+            await self._traffic.publish(self._director.client)
+
+    def _fill_maps(self, spec: DirectorSpec, programs: FastPathPrograms) -> None:
+        services = (key for virtual in spec.virtual_servers for key in virtual.keys)
+        places = self._traffic.place(servers_of(spec, only_fast=True), programs)
         programs.fill(services, places)
 
     async def _collect(self) -> None:
-        if self.programs.loaded is not None:
-            await asyncio.to_thread(self._counters.collect, self.programs.loaded)
+        if self._loaded is not None:
+            await asyncio.to_thread(self._traffic.collect, self._loaded)
 
-    def _permit(self) -> None:
+    async def _extend_permit(self) -> None:
         """Extend the permit, unless conntrack would break connections whose packets it misses."""
 
         def permit(programs: FastPathPrograms) -> None:
             found = ensure(self._required, set_allowed=False)
-            programs.permit(PERMIT if all(one.ok for one in found) else 0)
+            programs.permit(PERMIT if all(sysctl.ok for sysctl in found) else 0)
 
-        self.programs.use("permit", permit)
-
-    async def _permit_forever(self) -> None:
-        while await self._wanted.wait():
-            self._permit()
-            await asyncio.sleep(PERMIT_INTERVAL)
+        self._use("permit", permit)
 
     async def _watch(self, open_monitor: Callable[[], Monitor[Any]]) -> None:
         """Invalidate the flows after each reported change. Without reports they soon expire."""
-        while await self._wanted.wait():
-            with contextlib.suppress(OperatorError, OSError), open_monitor() as monitor:
-                while self._wanted.is_set():
-                    await monitor.wait()
-                    monitor.discard()
-                    self.invalidate()
-                    await asyncio.sleep(NOTICE_PAUSE)
-            await asyncio.sleep(NOTICE_PAUSE)
-
-
-async def _find_devices(_servers: frozenset[Address]) -> frozenset[int]:
-    """Clients may arrive at any device."""
-    return frozenset(await asyncio.to_thread(devices_with_addresses))
+        with contextlib.suppress(OperatorError, OSError), open_monitor() as monitor:
+            while self._wanted.is_set():
+                await monitor.wait()
+                monitor.discard()
+                self.invalidate()
+                await asyncio.sleep(NOTICE_PAUSE)

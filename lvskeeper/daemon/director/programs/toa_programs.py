@@ -3,19 +3,18 @@
 If they cannot work, the real servers see LIPs, and everything else continues.
 """
 
-from functools import partial
-from pathlib import Path
-from typing import Final, final
+from typing import final
+
+from msgspec.structs import replace
+from typing_extensions import override
 
 from lvskeeper.daemon.director.programs.attached_programs import AttachedPrograms
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.daemon.specs.needed_programs import need_of
 from lvskeeper.fullnat.toa import ServerPlace, ToaTables
 from lvskeeper.ipvs.types import Family, Forward, ServiceKey
-from lvskeeper.kernel.bpf.objects import TOA
-from lvskeeper.kernel.bpf.toa import HOOK, DirectorPrograms
+from lvskeeper.kernel.bpf.toa import DirectorPrograms
 from lvskeeper.observe.events import programs as events
-from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.status.views import DirectorView
 
 
 def toa_tables(spec: DirectorSpec) -> ToaTables:
@@ -28,7 +27,7 @@ def toa_tables(spec: DirectorSpec) -> ToaTables:
             continue
         services |= dict.fromkeys(virtual.keys, usual)
         exceptions |= {
-            (key, server.address, server.port or key.port): server.toa
+            (key, *server.key_in(key)): server.toa
             for server in virtual.servers
             if server.toa != usual and server.forward is Forward.FULLNAT
             for key in virtual.keys
@@ -41,37 +40,26 @@ def toa_tables(spec: DirectorSpec) -> ToaTables:
 
 
 @final
-class ToaPrograms:
+class ToaPrograms(AttachedPrograms[DirectorPrograms]):
     """The programs of TOA, with the tables of the configuration."""
 
-    def __init__(self, emit: Emit, run_dir: Path) -> None:
-        self._emit = emit
-        self._wanted = ToaTables()
-        self.programs: AttachedPrograms[DirectorPrograms] = AttachedPrograms(
-            HOOK,
-            run_dir / TOA.keyword,
-            partial(DirectorPrograms, run_dir),
-            emit,
-            events.ToaUnavailable,
-            on_attached=self._on_attached,
-        )
-        self.look: Final = self.programs.look
-        self.expect_change: Final = self.programs.expect_change
-        self.close: Final = self.programs.close
-        self.remove: Final = self.programs.remove
-        self.refusals: Final = self.programs.refusals
+    PROGRAMS = DirectorPrograms
+    UNAVAILABLE = events.ToaUnavailable
+    _services = 0
 
-    async def apply(self, spec: DirectorSpec) -> None:
-        """Change the programs to what *spec* needs; report if they cannot work."""
-        if (need := need_of(TOA, spec)) is None:
-            await self.programs.remove()
+    @override
+    async def before_table(self, spec: DirectorSpec) -> None:
+        if (need := await self._need_of(spec)) is None:
+            await self._detach_all()
             return
-        wanted = self._wanted = toa_tables(spec)
-        await self.programs.want(lambda programs: programs.fill(wanted), need.servers)
+        wanted = toa_tables(spec)
+        self._services = len(wanted.services)
+        await self._attach(lambda programs: programs.fill(wanted), need.servers)
 
-    def counters(self) -> dict[str, int] | None:
-        """Return the counters; ``None`` if no virtual server uses TOA, or it does not work."""
-        return self.programs.use("counters", DirectorPrograms.counters)
+    @override
+    async def describe(self, view: DirectorView) -> DirectorView:
+        return replace(await super().describe(view), toa=self.counters())
 
+    @override
     def _on_attached(self, devices: int) -> None:
-        self._emit(events.ToaAttached(len(self._wanted.services), devices))
+        self._emit(events.ToaAttached(self._services, devices))

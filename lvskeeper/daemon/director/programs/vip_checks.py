@@ -6,23 +6,21 @@ If a server fails there, but not at its own address, this finds out why.
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable, Iterable, Mapping
-from functools import partial
-from pathlib import Path
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final, final
 
+from typing_extensions import override
+
+from lvskeeper.daemon.director.base.component import Director, Job
 from lvskeeper.daemon.director.programs.attached_programs import AttachedPrograms
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.daemon.specs.needed_programs import need_of
 from lvskeeper.health.checker import Checker
 from lvskeeper.health.pool import Pool, PoolEffect, ProbeFailed, ServerDown
 from lvskeeper.health.spec import CheckSpec, ClientsWay
 from lvskeeper.health.vip_findings import comparisons, find_cause, is_about_vip
 from lvskeeper.ipvs.types import DestKey
-from lvskeeper.kernel.bpf.objects import VIP_CHECK
-from lvskeeper.kernel.bpf.vip_check import HOOK, VipCheckPrograms, give_marks
+from lvskeeper.kernel.bpf.vip_check import VipCheckPrograms, give_marks
 from lvskeeper.observe.events import vips as events
-from lvskeeper.observe.logs.render import Emit
 from lvskeeper.probes.ask import ask
 
 MOST_QUESTIONS: Final = 32
@@ -30,36 +28,28 @@ MOST_QUESTIONS: Final = 32
 
 
 @final
-class VipChecks:
+class VipChecks(AttachedPrograms[VipCheckPrograms]):
     """The programs for the configured checks, and the causes of their failures."""
 
+    PROGRAMS = VipCheckPrograms
+    UNAVAILABLE = events.VipChecksUnavailable
+    AT_LOOPBACK = False
+
     def __init__(
-        self, emit: Emit, run_dir: Path, use_marks: Callable[[Mapping[ClientsWay, int]], None]
+        self, director: Director, use_marks: Callable[[Mapping[ClientsWay, int]], None]
     ) -> None:
         """*use_marks* gets the firewall marks for the packets of checks."""
-        self._emit = emit
+        super().__init__(director)
         self._use_marks = use_marks
         self._marks: dict[ClientsWay, int] = {}
-        self.programs: AttachedPrograms[VipCheckPrograms] = AttachedPrograms(
-            HOOK,
-            run_dir / VIP_CHECK.keyword,
-            partial(VipCheckPrograms, run_dir),
-            emit,
-            events.VipChecksUnavailable,
-            loopback=False,
-        )
         self._failed: asyncio.Queue[tuple[str, DestKey, Checker]] = asyncio.Queue()
-        self.look: Final = self.programs.look
-        self.expect_change: Final = self.programs.expect_change
-        self.close: Final = self.programs.close
-        self.remove: Final = self.programs.remove
-        self.refusals: Final = self.programs.refusals
 
-    async def apply(self, spec: DirectorSpec) -> None:
+    @override
+    async def before_table(self, spec: DirectorSpec) -> None:
         """Prepare for the checks of *spec*, which have not started yet."""
-        if (need := need_of(VIP_CHECK, spec)) is None:
+        if (need := await self._need_of(spec)) is None:
             self._use_marks({})
-            await self.programs.remove()
+            await self._detach_all()
             return
         ways = dict.fromkeys(
             check.way
@@ -70,13 +60,19 @@ class VipChecks:
         )
         marks = self._marks = give_marks(ways, self._marks)
         self._use_marks(marks)
-        await self.programs.want(lambda programs: programs.fill(marks), need.servers)
+        await self._attach(lambda programs: programs.fill(marks), need.servers)
 
-    def on_effects(
-        self, name: str, pool: Pool[DestKey], effects: Iterable[PoolEffect[DestKey]]
+    @override
+    def jobs(self) -> Iterator[Job]:
+        yield from super().jobs()
+        yield Job("causes of failed checks", self._explain_failures)
+
+    @override
+    def on_health(
+        self, name: str, pool: Pool[DestKey], effects: Sequence[PoolEffect[DestKey]]
     ) -> None:
         """Have the cause found for each server of the virtual server *name* that went down."""
-        if self.programs.problem:
+        if self._problem:
             return
         for effect in effects:
             match effect:
@@ -90,14 +86,13 @@ class VipChecks:
                 case _:
                     pass
 
-    async def explain_forever(self) -> None:
-        """Find the cause of each failure; the checks go on meanwhile."""
-        while True:
-            group = [await self._failed.get()]
-            while len(group) < MOST_QUESTIONS and not self._failed.empty():
-                group.append(self._failed.get_nowait())
-            with contextlib.suppress(OSError):  # the failure is reported, only its cause is not
-                await asyncio.gather(*(self._explain(*one) for one in group))
+    async def _explain_failures(self) -> None:
+        """Wait for failures, and find their causes; the checks go on meanwhile."""
+        group = [await self._failed.get()]
+        while len(group) < MOST_QUESTIONS and not self._failed.empty():
+            group.append(self._failed.get_nowait())
+        with contextlib.suppress(OSError):  # the failure is reported, only its cause is not
+            await asyncio.gather(*(self._explain(*failure) for failure in group))
 
     async def _explain(self, name: str, key: DestKey, checker: Checker) -> None:
         spec, failure, started = checker.spec, checker.last, time.monotonic()
@@ -112,7 +107,6 @@ class VipChecks:
         self._emit(events.VipUnanswered(name, str(key), str(spec), found.text, found.command))
 
     def _refuses(self, spec: CheckSpec, since: float) -> bool:
-        programs = self.programs.loaded
-        if programs is None or spec.way is None:
+        if self._loaded is None or spec.way is None:
             return False
-        return programs.refuses(spec.address, spec.way, since)
+        return self._loaded.refuses(spec.address, spec.way, since)

@@ -2,9 +2,14 @@
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final, final
 
+from msgspec.structs import replace
+from typing_extensions import override
+
+from lvskeeper.daemon.director.base.component import Component, Director, Job
+from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.director.rules.service_paths import (
     find_blocking,
     needs_tracking,
@@ -18,16 +23,16 @@ from lvskeeper.kernel.nft.client import Generation
 from lvskeeper.kernel.nft.firewalls import read_firewalls
 from lvskeeper.kernel.system.sysctls import CONNTRACK, read_number
 from lvskeeper.observe.events import fullnat as events
-from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.status.views import DirectorView
 
 if TYPE_CHECKING:
     from lvskeeper.firewall.listing import FirewallTable
 
 FIREWALL_INTERVAL: Final = 1.0
-"""Seconds between two looks at the generation of nftables."""
+"""Seconds between two polls of the generation of nftables."""
 
 MOST_STEPS: Final = 4
-"""After so many looks the rules are read although they still change.
+"""After so many polls the rules are read although they still change.
 
 Firewalls load their rules in several steps, and between these they may drop everything.
 """
@@ -41,18 +46,21 @@ single new rule is read at once, even if that takes long."""
 
 
 @final
-class Firewalls:
+class Firewalls(Component):
     """Examines the rules of other programs after each change, and for each configuration."""
 
-    def __init__(self, emit: Emit, track: Callable[[bool], None]) -> None:
+    def __init__(
+        self, director: Director, ruleset: NftRuleset, track: Callable[[bool], None]
+    ) -> None:
         """*track* learns whether plain NAT needs ``net.ipv4.vs.conntrack`` 1, and may set it."""
-        self._emit = emit
+        super().__init__(director)
+        self._ruleset = ruleset
         self._track = track
-        self._problems = ReportedProblems()
+        self._problems = ReportedProblems[events.FirewallBlocks]()
         self._nftables: Generation | None = None
         self._tables: tuple[FirewallTable, ...] = ()
         self._read = self._seen = -1
-        """The generations of the rules that were read, and at the last look."""
+        """The generations of the rules that were read, and at the last poll."""
         self._steps = 0
         self._next_reading = -CREDIT
         self._spec: DirectorSpec | None = None
@@ -61,23 +69,46 @@ class Firewalls:
         self.blocking: tuple[BlockingRule, ...] = ()
         """The rules that stop all clients of a service."""
 
-    @property
-    def tracked(self) -> bool:
-        """Whether there are rules of other programs, and connection tracking knows IPVS."""
-        return self._tracked and bool(self._tables)
+    @override
+    async def after_table(self, spec: DirectorSpec) -> None:
+        if spec.virtual_servers:
+            await self._examine_changes(spec, at_once=True)
+        await self._inform_ruleset(spec)
 
-    def close(self) -> None:
-        """Close the netlink socket."""
+    @override
+    def jobs(self) -> Iterator[Job]:
+        yield Job("firewalls", self._poll, FIREWALL_INTERVAL, when=self._director.is_steady)
+
+    @override
+    async def describe(self, view: DirectorView) -> DirectorView:
+        return replace(view, blocking=self.blocking)
+
+    @override
+    async def close(self) -> None:
         if self._nftables is not None:
             self._nftables.close()
             self._nftables = None
 
-    async def look(self, spec: DirectorSpec, *, at_once: bool = False) -> None:
-        """Examine the rules if they or the configuration have changed.
+    @property
+    def _may_judge_ipvs(self) -> bool:
+        """Whether there are rules of other programs, and connection tracking knows IPVS."""
+        native = self._director.client.traits.native_fullnat
+        return self._tracked and bool(self._tables) and not native
 
-        Unless *at_once*, wait for later looks until the rules have settled. Raises
-        :class:`OperatorError`.
-        """
+    async def _poll(self) -> None:
+        if self._director.spec.virtual_servers:
+            await self._examine_changes(self._director.spec)
+        if self._ruleset.tracked is not self._may_judge_ipvs:
+            async with self._director.changing:
+                await self._inform_ruleset(self._director.spec)
+
+    async def _inform_ruleset(self, spec: DirectorSpec) -> None:
+        """Let connection tracking skip DR and TUN services while firewalls may judge by it."""
+        if self._ruleset.tracked is not self._may_judge_ipvs:
+            await self._ruleset.follow_firewalls(spec, tracked=self._may_judge_ipvs)
+
+    async def _examine_changes(self, spec: DirectorSpec, *, at_once: bool = False) -> None:
+        """Examine the rules if they or *spec* have changed; unless *at_once*, when they settle."""
         if self._is_due(at_once=at_once):
             await self._read_rules()
         if spec is self._spec and _is_tracked() == self._tracked:
@@ -125,12 +156,12 @@ class Firewalls:
             self._tables, self._spec = tables, None
 
     def _report(self, found: tuple[BlockingRule, ...]) -> None:
-        now = {one.place: events.FirewallBlocks(str(one), one.advice) for one in found}
+        now = {rule.place: events.FirewallBlocks(str(rule), rule.advice) for rule in found}
         for event in self._problems.update("rules", now):
             self._emit(event)
-        for one in self.blocking:
-            if one.place not in now:
-                self._emit(events.FirewallPasses(str(one)))
+        for rule in self.blocking:
+            if rule.place not in now:
+                self._emit(events.FirewallPasses(str(rule)))
         self.blocking = found
 
 

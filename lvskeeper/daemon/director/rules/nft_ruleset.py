@@ -340,7 +340,7 @@ class NftRuleset:
             if isinstance(error, NftTimeoutError) or not (wanted.resets and self._strip):
                 raise
             cookies = replace(wanted.cookies, strip=False)
-            bare = replace(wanted, cookies=cookies, disarm=False)
+            bare = replace(wanted, cookies=cookies, strips_toa=False)
             await nft.check(await asyncio.to_thread(render, bare))
             self._strip = False
             if wanted.cookies.used:
@@ -356,7 +356,7 @@ class NftRuleset:
             strip=self._strip,
             in_flood=self._current.cookies.in_flood,
         )
-        return replace(wanted, cookies=cookies, disarm=wanted.disarm and self._strip)
+        return replace(wanted, cookies=cookies, strips_toa=wanted.strips_toa and self._strip)
 
     async def _become(self, nft: Nft, asked: Ruleset) -> None:
         """Change the table to *asked*: only elements if its content is known, else all of it."""

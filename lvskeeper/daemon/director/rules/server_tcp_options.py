@@ -34,7 +34,7 @@ class ServerTcpOptions:
         """The smallest options by virtual server, at the last :meth:`measured`."""
         self._fresh: set[str] = set()
         """Virtual servers that have changed since then."""
-        self._mismatches = ReportedProblems()
+        self._mismatches = ReportedProblems[SynProxyMismatch]()
         self.changed = False
         """Whether any options have changed since the last :meth:`measured`."""
 

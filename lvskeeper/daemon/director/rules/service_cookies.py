@@ -5,24 +5,28 @@ The rules in the kernel decide alone, so a flood gets cookies also while the dae
 
 import asyncio
 from collections import Counter
-from collections.abc import Iterable, Iterator
-from pathlib import Path
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Iterator
+from collections.abc import Set as AbstractSet
+from typing import Final, final
 
+from msgspec.structs import replace
+from typing_extensions import override
+
+from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
+from lvskeeper.daemon.director.rules.synproxy_counters import SynproxyCounters
 from lvskeeper.daemon.director.rules.xdp_answers import XdpAnswers
-from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.daemon.specs.needed_programs import need_of
 from lvskeeper.fullnat.synproxy import Floods
+from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.bpf.objects import SYN_COOKIES
 from lvskeeper.kernel.bpf.syn_cookies import Answer
 from lvskeeper.observe.events import syn_cookies as events
-from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.views import CookiesView
+from lvskeeper.observe.status.views import CookiesView, DirectorView, ProblemView
 from lvskeeper.units import format_duration
 
-if TYPE_CHECKING:
-    from lvskeeper.ipvs.types import ServiceKey
+POLL_INTERVAL: Final = 1.0
+"""Seconds between two polls of the counters and the floods."""
 
 XDP_AFTER: Final = 4.0
 """Seconds of cookies until XDP helps; some drivers restart their link when they get a program."""
@@ -32,35 +36,49 @@ PASSING: Final = 2
 
 
 @final
-class ServiceCookies:
-    """The state of SYN cookies for each service, on a stock kernel."""
+class ServiceCookies(Component):
+    """The state of SYN cookies for each service, and their counters."""
 
-    def __init__(self, emit: Emit, run_dir: Path, ruleset: NftRuleset) -> None:
-        self._emit = emit
+    def __init__(self, director: Director, ruleset: NftRuleset) -> None:
+        super().__init__(director)
         self._ruleset = ruleset
-        self._xdp = XdpAnswers(emit, run_dir)
-        self._spec = DirectorSpec()
+        self._xdp = XdpAnswers(self._emit, director.run_dir)
+        self._counters = SynproxyCounters(self._emit)
         self._floods = Floods()
         self._states: dict[ServiceKey, tuple[bool, float]] = {}
         """By service: whether it sends cookies, and since when."""
         self._helped: list[ServiceKey] = []
         """The services whose flood has lasted long enough for XDP."""
 
-    @property
-    def problems(self) -> Iterator[object]:
-        """The events of what keeps XDP from helping."""
-        return self._xdp.problems
+    @override
+    def jobs(self) -> Iterator[Job]:
+        yield Job("floods", self._poll_floods, POLL_INTERVAL)
+
+    async def withdraw(self, keys: AbstractSet[ServiceKey]) -> None:
+        """Send no more cookies for *keys*. Raises :class:`OperatorError`."""
+        await self._ruleset.withdraw(keys)
+        self._update_xdp()
+
+    @override
+    def on_network_change(self) -> None:
+        self._update_xdp()
+
+    @override
+    def problems(self) -> Iterator[ProblemView]:
+        return self._xdp.problems()
+
+    @override
+    def report(self) -> None:
+        self._counters.report()
 
     def answered_in_xdp(self) -> int:
         """Return the SYNs that the kernel's own counters lack."""
         return sum(self._xdp.answered().values())
 
-    async def look(self, spec: DirectorSpec, now: float, *, flooded: bool) -> None:
-        """Read the floods; *flooded* is whether all services together have one.
-
-        Raises :class:`OperatorError`.
-        """
-        self._spec, self._floods = spec, await self._ruleset.follow_floods()
+    async def _poll_floods(self) -> None:
+        spec, now = self._director.spec, asyncio.get_running_loop().time()
+        self._counters.poll(spec, now, self.answered_in_xdp())
+        self._floods = await self._ruleset.follow_floods()
         cookies = self._ruleset.cookies
         states, self._helped = {}, []
         for key, options in cookies.proxied.items():
@@ -73,7 +91,12 @@ class ServiceCookies:
                 self._emit(events.SynCookiesOn(str(key), options.above))
             elif options.above and was and not on:
                 self._emit(events.SynCookiesOff(str(key), format_duration(now - since)))
-            if on and was and now - since >= XDP_AFTER and (options.above or flooded):
+            if (
+                on
+                and was
+                and now - since >= XDP_AFTER
+                and (options.above or self._counters.flooded)
+            ):
                 self._helped.append(key)
         self._states = states
         if self._helped and need_of(SYN_COOKIES, spec) is not None:
@@ -81,11 +104,11 @@ class ServiceCookies:
         else:
             self._helped = []
             self._xdp.rest()
-        self.update_xdp()
+        self._update_xdp()
 
-    def update_xdp(self) -> None:
+    def _update_xdp(self) -> None:
         """Follow servers and addresses that have gone. Raises :class:`OperatorError`."""
-        cookies, spec = self._ruleset.cookies, self._spec
+        cookies, spec = self._ruleset.cookies, self._director.spec
         services = {
             key: Answer(options, PASSING * (options.above or spec.syn_flood_rate))
             for key in self._helped
@@ -99,23 +122,28 @@ class ServiceCookies:
         ]
         self._xdp.answer(services, others, self._floods.devices, spec.syn_proxy_xdp)
 
-    async def view(self, virtual_servers: Iterable[VirtualServerSpec]) -> dict[str, CookiesView]:
-        """Return by name the state of the *virtual_servers* that have SYN cookies."""
+    @override
+    async def describe(self, view: DirectorView) -> DirectorView:
+        if (totals := self._counters.snapshot) is not None:
+            view = replace(view, syn_cookies=dict(totals.values))
         if not self._states:
-            return {}
+            return view
         answered = await self._ruleset.answered() + Counter(self._xdp.answered())
         now = asyncio.get_running_loop().time()
-        views = {}
-        for virtual in virtual_servers:
+        found = {}
+        for virtual in self._director.spec.virtual_servers:
             states = [self._states[key] for key in virtual.keys if key in self._states]
             if virtual.syn_proxy is not None and states:
                 on, since = max(states)
-                views[virtual.name] = CookiesView(
-                    on, now - since, sum(answered[key] for key in virtual.keys),
-                    virtual.syn_proxy.above, not self._xdp.services.isdisjoint(virtual.keys),
-                )  # fmt: skip
-        return views
+                in_xdp = not self._xdp.services.isdisjoint(virtual.keys)
+                total = sum(answered[key] for key in virtual.keys)
+                found[virtual.name] = CookiesView(
+                    on, now - since, total, virtual.syn_proxy.above, in_xdp
+                )
+        shown = (replace(each, cookies=found.get(each.name)) for each in view.virtual_servers)
+        return replace(view, virtual_servers=tuple(shown))
 
-    def close(self) -> None:
+    @override
+    async def close(self) -> None:
         """Remove the program of XDP; the rules stay."""
         self._xdp.close()

@@ -46,7 +46,7 @@ def read_ways(spec: DirectorSpec) -> Ways:
     }
     with RouteClient() as client:
         names = {link.index: link.name for link in client.links() if link.up}
-        servers = {one: names.get(client.way_out(one), "") for one in addresses}
+        servers = {address: names.get(client.way_out(address), "") for address in addresses}
     possible = {name for name in names.values() if name != LOOPBACK and not _OF_GUESTS.match(name)}
     # Rules often admit everything from the servers' network, and few clients are there.
     return Ways(servers, frozenset(possible - {*servers.values()} or possible))
@@ -64,7 +64,7 @@ def find_blocking(
         return found
     instruction = "(remove `conntrack 0` from `ipvs_sysctls`, then lvskeeper reload)"
     return tuple(
-        replace(one, command=instruction) if one.command == TRACK else one for one in found
+        replace(rule, command=instruction) if rule.command == TRACK else rule for rule in found
     )
 
 

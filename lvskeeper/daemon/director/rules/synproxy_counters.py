@@ -11,9 +11,6 @@ from lvskeeper.observe.events import syn_cookies as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
 
-LOOK_INTERVAL: Final = 1.0
-"""Seconds between two polls."""
-
 _MAIN: Final = frozenset(
     {
         "syn_received", "cookie_valid", "cookie_invalid",
@@ -39,7 +36,7 @@ class SynproxyCounters:
         """Whether a flood was reported, and goes on."""
         return self._watch.flooded
 
-    def look(self, spec: DirectorSpec, now: float, in_xdp: int = 0) -> None:
+    def poll(self, spec: DirectorSpec, now: float, in_xdp: int = 0) -> None:
         """Poll, and report the start or end of a flood; costs at most some 50 microseconds.
 
         *in_xdp* is the number of SYNs that got their cookie before the kernel counted them.

@@ -16,6 +16,7 @@ from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.network.rtnetlink_codec import Link
 from lvskeeper.observe.events import syn_cookies as events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.status.views import ProblemView
 
 _MAC_SIZE: Final = 6
 
@@ -29,7 +30,7 @@ class XdpAnswers:
         self._run_dir = run_dir
         self._program: XdpCookies | None = None
         self._next_try = 0.0
-        self._problems = ReportedProblems()
+        self._problems = ReportedProblems[events.XdpUnavailable]()
         self._names: dict[int, str] = {}
         self.services: frozenset[ServiceKey] = frozenset()
         """The services for which it answers now."""
@@ -38,10 +39,11 @@ class XdpAnswers:
         """Return how many SYNs it has answered."""
         return self._program.answered() if self._program else {}
 
-    @property
-    def problems(self) -> Iterator[object]:
-        """The events of what keeps XDP from helping in the present flood."""
-        return self._problems.current
+    def problems(self) -> Iterator[ProblemView]:
+        """Yield what keeps XDP from helping in the present flood."""
+        for event in self._problems.current:
+            text = f"nftables answers a SYN flood without XDP: {event.reason}"
+            yield ProblemView(text, "`syn_proxy_xdp no` does without it")
 
     async def load(self, now: float) -> None:
         """Load the program for a flood; after a failure, try again only once a minute."""
@@ -57,7 +59,7 @@ class XdpAnswers:
 
     def rest(self) -> None:
         """Forget the problems, because no flood needs XDP now."""
-        self._problems, self._next_try = ReportedProblems(), 0.0
+        self._problems, self._next_try = ReportedProblems[events.XdpUnavailable](), 0.0
 
     def answer(
         self,
@@ -91,7 +93,7 @@ class XdpAnswers:
             self._emit(events.XdpChanged(self._names.pop(index), "detached"))
         for link in wanted:
             # A card removes the tag before its driver runs the program, so answers would lack it.
-            tagged = any(one.kind == "vlan" and one.lower == link.index for one in links)
+            tagged = any(other.kind == "vlan" and other.lower == link.index for other in links)
             self._attach(program, link, driver=mode is XdpMode.DRIVER and not tagged)
         self.services = frozenset(here if program.devices else ())
 

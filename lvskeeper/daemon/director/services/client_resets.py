@@ -2,9 +2,13 @@
 
 import asyncio
 import contextlib
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
 from typing import Final, final
 
+from msgspec.structs import replace
+from typing_extensions import override
+
+from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.desired_ipvs import idle_entries, server_key
 from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
@@ -20,8 +24,10 @@ from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.nft.client_resets import ResetTable, nudge
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
-from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.status.views import DirectorView
 
+INTERVAL: Final = 0.25
+"""Seconds between two searches for servers whose clients must be reset."""
 ANSWER_TIME: Final = 0.2
 """Seconds in which idle clients answer. After that the kernel forgets which server they had."""
 AGAIN: Final = (0.3, 1.0)
@@ -30,11 +36,17 @@ twice a second."""
 
 
 @final
-class ClientResets:
+class ClientResets(Component):
     """Resets the clients of failed servers, and makes the kernel forget their connections."""
 
-    def __init__(self, emit: Emit, virtual_servers: VirtualServers) -> None:
-        self._emit = emit
+    def __init__(
+        self,
+        director: Director,
+        virtual_servers: VirtualServers,
+        open_table: Callable[[], Awaitable[IpvsTable]],
+    ) -> None:
+        super().__init__(director)
+        self._open_table = open_table
         self._virtual_servers = virtual_servers
         self._names: frozenset[str] = frozenset()
         """The virtual servers in which a real server has the keyword."""
@@ -43,11 +55,11 @@ class ClientResets:
         self._failed: frozenset[FailedServer] = frozenset()
         self._lock = asyncio.Lock()
         self._ending: set[asyncio.Task[None]] = set()
-        self.total = 0
+        self._total = 0
         """Connections that were ended."""
 
-    def configure(self, spec: DirectorSpec) -> None:
-        """Follow the keywords of *spec*."""
+    @override
+    async def before_table(self, spec: DirectorSpec) -> None:
         self._names = frozenset(
             virtual.name
             for virtual in spec.virtual_servers
@@ -56,30 +68,36 @@ class ClientResets:
         )
         self._may_set_sysctls = spec.manage_sysctls
 
-    async def look(self, table: IpvsTable) -> None:
-        """Reset the clients of servers that have been down for long enough, and of no others.
+    @override
+    def jobs(self) -> Iterator[Job]:
+        yield Job("resets of clients", self._reset_failed, INTERVAL, when=self._director.is_open)
 
-        Raises :class:`OperatorError`.
-        """
+    @override
+    async def describe(self, view: DirectorView) -> DirectorView:
+        return replace(view, reset_clients=self._total)
+
+    async def _reset_failed(self) -> None:
+        """Reset the clients of servers that have been down for long enough, and of no others."""
         async with self._lock:
             failed = frozenset(self._find_failed())
             news = failed - self._failed
             await self._reject(failed)
         if news:
             # Rules that must change meanwhile do not wait for idle clients.
-            task = asyncio.create_task(self._end_connections(news, table))
+            task = asyncio.create_task(self._end_connections(news))
             self._ending.add(task)
             task.add_done_callback(self._ending.discard)
 
     async def spare(self) -> None:
         """Only stop to reset the clients of servers that are about to return to the IPVS table.
 
-        A server that has just failed must leave that table first. Raises as :meth:`look` does.
+        A server that has just failed must leave that table first. Raises :class:`OperatorError`.
         """
         if self._failed or self._lock.locked():
             async with self._lock:
                 await self._reject(self._failed.intersection(self._find_failed()))
 
+    @override
     async def close(self) -> None:
         """Remove the rules."""
         for task in self._ending:
@@ -98,7 +116,7 @@ class ClientResets:
                 if state.up or server.reset_after is None or now - state.since < server.reset_after:
                     continue
                 for key in virtual.spec.keys:
-                    name = DestKey(server.address, server.port or key.port)
+                    name = server.key_in(key)
                     yield FailedServer(key, name, server.forward)
 
     async def _reject(self, failed: frozenset[FailedServer]) -> None:
@@ -107,18 +125,18 @@ class ClientResets:
             await asyncio.to_thread(self._rules.change, failed)
             self._failed = failed
 
-    async def _end_connections(self, failed: frozenset[FailedServer], table: IpvsTable) -> None:
+    async def _end_connections(self, failed: frozenset[FailedServer]) -> None:
         clients = await self._list_clients(failed)
         if await self._wake(clients):
             await asyncio.sleep(ANSWER_TIME)
         # The kernel's lists skip entries while others come and go.
-        for one, found in (await self._list_clients(failed)).items():
-            clients[one] = list({*found, *clients.get(one, ())})
-        for one, found in sorted(clients.items()):
-            self.total += len(found)
-            self._emit(events.ClientsReset(str(one.service), str(one.server), len(found)))
+        for failure, found in (await self._list_clients(failed)).items():
+            clients[failure] = list({*found, *clients.get(failure, ())})
+        for failure, found in sorted(clients.items()):
+            self._total += len(found)
+            self._emit(events.ClientsReset(str(failure.service), str(failure.server), len(found)))
         try:
-            await self._forget(failed, table)
+            await self._forget(failed, await self._open_table())
         except OperatorError as error:
             self._emit(UpkeepFailed(error.message, error.hint))
         for pause in AGAIN:
@@ -138,9 +156,9 @@ class ClientResets:
     async def _wake(self, clients: dict[FailedServer, list[DestKey]]) -> bool:
         """Make the TCP *clients* send a packet; return whether there are any."""
         connections = [
-            (client, one.virtual)
-            for one, found in clients.items()
-            if one.service.protocol is Protocol.TCP
+            (client, failure.virtual)
+            for failure, found in clients.items()
+            if failure.service.protocol is Protocol.TCP
             for client in found
         ]
         if connections:
@@ -156,7 +174,7 @@ class ClientResets:
         for virtual in list(self._virtual_servers):
             idle |= idle_entries(virtual.spec, virtual.pool.serving())
             await time_slice.yield_if_used()
-        await table.expire({(one.service, one.server) for one in self._failed}, idle)
+        await table.expire({(failure.service, failure.server) for failure in self._failed}, idle)
         await asyncio.to_thread(_forget_flows, failed & self._failed)
 
 
@@ -168,23 +186,27 @@ def _find_clients(failed: Collection[FailedServer]) -> dict[FailedServer, list[D
     """
     with RouteClient() as routes:
         here = [
-            one
-            for one in failed
-            if one.service.port and routes.way_out(one.service.address) == LOOPBACK
+            failure
+            for failure in failed
+            if failure.service.port and routes.way_out(failure.service.address) == LOOPBACK
         ]
         # IPVS does not know the connections that came from the peer by conntrackd.
-        asked = {(one.service, one.server): one for one in here if not one.translated}
+        asked = {
+            (failure.service, failure.server): failure for failure in here if not failure.translated
+        }
         found = {asked[key]: clients for key, clients in clients_of(asked.keys()).items()}
         with contextlib.closing(ConntrackClient()) as conntrack:
-            for one in here:
-                if one.translated:
-                    found[one] = conntrack.clients_of(one.service.protocol, one.virtual, one.server)
-    return {one: clients for one, clients in found.items() if clients}
+            for failure in here:
+                if failure.translated:
+                    found[failure] = conntrack.clients_of(
+                        failure.service.protocol, failure.virtual, failure.server
+                    )
+    return {failure: clients for failure, clients in found.items() if clients}
 
 
 def _forget_flows(failed: Iterable[FailedServer]) -> None:
     """Delete the UDP flows that came from the peer by conntrackd, because they bypass IPVS."""
     with contextlib.closing(ConntrackClient()) as conntrack:
-        for one in failed:
-            if one.translated and one.service.protocol is Protocol.UDP:
-                conntrack.forget(Protocol.UDP, one.virtual, one.server)
+        for failure in failed:
+            if failure.translated and failure.service.protocol is Protocol.UDP:
+                conntrack.forget(Protocol.UDP, failure.virtual, failure.server)

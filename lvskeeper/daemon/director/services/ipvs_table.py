@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, assert_never, final
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from lvskeeper.daemon.director.services.rejected_changes import RefusedChanges
+from lvskeeper.daemon.director.services.rejected_changes import RejectedChanges
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import VirtualServerSpec
 from lvskeeper.ipvs.desired import render_entry
@@ -118,7 +118,7 @@ class IpvsTable:
         self._removing: set[ServiceKey] = set()
         self._unsynced: set[ServiceKey] = set()
         """Services whose desired state has changed since the last :meth:`sync`."""
-        self._refused = RefusedChanges()
+        self._rejected = RejectedChanges()
         self._lock = asyncio.Lock()
         self._turn = 0
         self.replies: ReplyWatch | None = None
@@ -145,28 +145,26 @@ class IpvsTable:
 
     def refused(self, keys: Iterable[ServiceKey]) -> tuple[str, ...]:
         """Return the changes of *keys* that the kernel refuses, each with the reason."""
-        return self._refused.reasons(keys)
+        return self._rejected.reasons(keys)
 
     @property
     def refuses(self) -> bool:
         """Whether the kernel refuses any change."""
-        return bool(self._refused.services)
+        return bool(self._rejected.services)
 
     def absent(self, virtual: VirtualServerSpec) -> dict[DestKey, str]:
         """Return the servers that no service of *virtual* has because the kernel refuses them.
 
         They are indexed by their configured key; the value is the reason.
         """
-        if self._refused.services.isdisjoint(virtual.keys):
+        if self._rejected.services.isdisjoint(virtual.keys):
             return {}
-        absent = [(key.port, self._refused.absent(key)) for key in virtual.keys]
+        absent = [(key, self._rejected.absent(key)) for key in virtual.keys]
         found = {}
         for server in virtual.servers:
             reasons = [
-                lack
-                if isinstance(lack, str)
-                else lack.get(DestKey(server.address, server.port or port), "")
-                for port, lack in absent
+                lack if isinstance(lack, str) else lack.get(server.key_in(key), "")
+                for key, lack in absent
             ]
             if all(reasons):
                 found[DestKey(server.address, server.port)] = reasons[0]
@@ -174,10 +172,10 @@ class IpvsTable:
 
     def unserved(self, keys: AbstractSet[ServiceKey]) -> set[ServiceKey]:
         """Return the *keys* that have no real server because the kernel refuses it."""
-        return {key for key in self._refused.services & keys if self._is_unserved(key)}
+        return {key for key in self._rejected.services & keys if self._is_unserved(key)}
 
     def _is_unserved(self, key: ServiceKey) -> bool:
-        refused = self._refused.of(key)
+        refused = self._rejected.of(key)
         wanted = self._desired[key].destinations.values()
         missing = {item.destination.key for item in refused if isinstance(item, AddDest)}
         absent = any(isinstance(item, AddService) for item in refused)
@@ -187,7 +185,7 @@ class IpvsTable:
         """Set the desired state of the services in *entries*; :meth:`sync` applies it."""
         self._unsynced.update(entries)  # `|= keys()` would copy the whole set, for each service
         # Then the kernel would end connections whose packets come while their server moves.
-        ends = any(one.ordered for one in entries.values()) and read_number(EXPIRE_NODEST) == 1
+        ends = any(entry.ordered for entry in entries.values()) and read_number(EXPIRE_NODEST) == 1
         for key, entry in entries.items():
             rendered = render_entry(entry, self.traits)
             if ends:
@@ -200,7 +198,7 @@ class IpvsTable:
         removed = set(keys)
         self._unsynced |= removed
         self._removing |= removed
-        self._refused.forget(removed)
+        self._rejected.forget(removed)
         for key in removed:
             self._desired.pop(key, None)
 
@@ -227,7 +225,7 @@ class IpvsTable:
             services, chosen = None, keys or set()
             if keys is None:
                 services = await self._services()
-                chosen = self._unsynced | self._removing | self._refused.services
+                chosen = self._unsynced | self._removing | self._rejected.services
                 chosen |= await self._changed_services(services)
             self._unsynced -= chosen
             try:
@@ -265,7 +263,7 @@ class IpvsTable:
             started = time.monotonic()
             services = await self._own_services()
             self._removing &= services.keys()
-            refused = set(self._refused.services)
+            refused = set(self._rejected.services)
             suspects = await self._changed_services(services)
             suspects |= await self._next_turn(started, services)
             if suspects - refused:
@@ -284,7 +282,7 @@ class IpvsTable:
             if repaired:
                 took = format_duration(time.monotonic() - started)
                 self._emit(events.DriftRepaired(len(repaired), _in_words(repaired), took))
-            return refused - self._refused.services
+            return refused - self._rejected.services
 
     async def expire(self, failed: AbstractSet[tuple[ServiceKey, DestKey]], idle: Table) -> None:
         """Make the kernel forget the connections of *failed*; see :func:`plan_expiry`.
@@ -439,7 +437,7 @@ class IpvsTable:
         changes by other programs are not reported one by one.
         """
         now = time.monotonic()
-        sent = [item for item in operations if not patient or self._refused.is_due(item, now)]
+        sent = [item for item in operations if not patient or self._rejected.is_due(item, now)]
         waiting = set(operations) - set(sent) if len(sent) < len(operations) else set()
         drift = self._drift(sent) if drifts else set()
         failures = await self._apply(sent, drift)
@@ -455,7 +453,7 @@ class IpvsTable:
                 drift |= self._drift(again) if drifts else set()
                 sent = [item for item in sent if item not in failed] + again
                 failures = await self._apply(again, drift)
-        for event in self._refused.update(keys, waiting, failures, now):
+        for event in self._rejected.update(keys, waiting, failures, now):
             self._emit(event)
         return _Done(sent, failures, drift)
 
@@ -465,7 +463,7 @@ class IpvsTable:
             operation
             for operation in operations
             if operation.service not in self._removing
-            and not self._refused.covers(operation)
+            and not self._rejected.covers(operation)
             and not _corrects_local_mark(operation)
         }
 
@@ -474,7 +472,8 @@ class IpvsTable:
     ) -> list[Failure]:
         # Changes of schedulers come last, and the kernel needs a whole slice's time for each.
         steady = next(
-            (at for at, one in enumerate(operations) if _reschedules(one)), len(operations)
+            (at for at, operation in enumerate(operations) if _reschedules(operation)),
+            len(operations),
         )
         failures: list[Failure] = []
         for start in range(0, steady, SLICE):
@@ -493,7 +492,7 @@ class IpvsTable:
         try:
             failures = self._client.apply(part)
         except LostAnswerError as error:
-            failures = [Failure(item, LOST, f"cannot {item}: {error.message}") for item in part]
+            failures = [Failure(item, LOST, error.message) for item in part]
         self.on_change()
         # Destinations change with health, which has its own events.
         reported = [item for item in part if isinstance(item, _OF_SERVICES)]

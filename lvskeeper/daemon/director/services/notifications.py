@@ -305,7 +305,7 @@ def _scripted(virtual: VirtualServerSpec) -> bool:
     scripts = virtual.quorum_up, virtual.quorum_down, virtual.failover_up, virtual.failover_down
     if any(scripts):
         return True
-    return any(one.notify_up or one.notify_down for one in virtual.real_servers)
+    return any(server.notify_up or server.notify_down for server in virtual.real_servers)
 
 
 def _sorry(virtual: VirtualServerSpec) -> str:

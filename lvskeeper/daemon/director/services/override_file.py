@@ -7,11 +7,10 @@ in another network namespace.
 from pathlib import Path
 from typing import Final, final
 
-import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from lvskeeper.daemon.runtime.saved_file import save_state, this_kernel
+from lvskeeper.daemon.runtime.kernel_file import KernelFile, Saved
 from lvskeeper.ipvs.overrides import Book, Order, Subject
 from lvskeeper.ipvs.types import DestKey
 from lvskeeper.units import escape_controls
@@ -27,8 +26,7 @@ class _Held(Struct, frozen=True):
 
 
 @final
-class _Saved(Struct, frozen=True):
-    kernel: str
+class _Saved(Saved, frozen=True):
     held: tuple[_Held, ...]
 
 
@@ -37,26 +35,22 @@ class OverrideFile:
     """Stores the orders of a :class:`Book` in ``overrides.json``."""
 
     def __init__(self, run_dir: Path) -> None:
-        self._path = run_dir / _FILE
+        self._file = KernelFile(run_dir / _FILE, _Saved)
 
     def load(self) -> Book:
         """Return the saved orders; none if the file is missing, damaged, or of another boot."""
-        try:
-            saved = msgspec.json.decode(self._path.read_bytes(), type=_Saved)
-        except (OSError, msgspec.DecodeError):
-            return Book()
-        if saved.kernel != this_kernel():
+        if (saved := self._file.load()) is None:
             return Book()
         return Book(
             {
-                Subject(one.virtual, one.server): replace(
-                    one.order, reason=escape_controls(one.order.reason)
+                Subject(held.virtual, held.server): replace(
+                    held.order, reason=escape_controls(held.order.reason)
                 )
-                for one in saved.held
+                for held in saved.held
             }
         )
 
     def save(self, book: Book) -> None:
         """Write the orders of *book*. Raises :class:`OperatorError` if that fails."""
         held = tuple(_Held(*subject, order) for subject, order in book.entries.items())
-        save_state(self._path, msgspec.json.encode(_Saved(this_kernel(), held)))
+        self._file.save(held)

@@ -124,7 +124,7 @@ class Overrides:
             self._emit(events.OverrideOrphaned(*_words(subject), order.kind.value))
         self._unsaved = True
 
-    async def look(
+    async def poll(
         self, virtual_servers: Iterable[VirtualServerState], client: IpvsClient, now: float
     ) -> set[str]:
         """Poll drains and expired orders; return the names of the virtual servers that change.
@@ -226,7 +226,7 @@ class Overrides:
         waits = order.drains and (unknown or not set(servers) <= gone)
         looks = [self.book.left(subject.virtual, server) for server in servers]
         seen = [left for left in looks if left is not None]
-        left = Left(sum(one.connections for one in seen), sum(one.templates for one in seen))
+        left = Left(sum(part.connections for part in seen), sum(part.templates for part in seen))
         return OverrideView(
             order.kind.value,
             ("draining" if waits else "drained") if order.drains else "set",
@@ -314,9 +314,9 @@ class Overrides:
                 continue
             pool, spec = virtual.pool, virtual.spec
             now = {
-                key: one.weight
-                for key, one in pool.servers.items()
-                if one.up and one.weight and one.backup is pool.backups_serve
+                key: server.weight
+                for key, server in pool.servers.items()
+                if server.up and server.weight and server.backup is pool.backups_serve
             }
             then = {key: each for key in now if (each := new_weights.get(key, now[key]))}
             if not now:
@@ -409,7 +409,7 @@ def _left(
             if isinstance(cause, NetlinkError) and cause.number == errno.ESRCH:
                 continue  # the kernel refused the service, or it is being removed
             return {}
-        found = {one.key: one for one in stats.destinations}
+        found = {dest.key: dest for dest in stats.destinations}
         names = names_in_kernel(virtual, key, found.keys())
         for server in servers:
             if server in names:

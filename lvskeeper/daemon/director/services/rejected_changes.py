@@ -1,4 +1,4 @@
-"""Remembers the changes that the kernel refused: when to retry them, and what was reported."""
+"""Remembers the changes that the kernel rejected: when to retry them, and what was reported."""
 
 import errno
 from collections.abc import Iterable, Sequence
@@ -23,10 +23,10 @@ LONGEST_PAUSE: Final = 60.0
 
 
 @final
-class _Refused(Struct):
-    """The refused changes of one service."""
+class _Rejected(Struct):
+    """The rejected changes of one service."""
 
-    operations: dict[Operation, str] = field(default_factory=dict)
+    operations: dict[Operation, Failure] = field(default_factory=dict)
     """The changes, with the reason for each."""
     due: float = 0.0
     """Time of the next attempt, monotonic."""
@@ -36,66 +36,66 @@ class _Refused(Struct):
 
     @property
     def absent(self) -> bool:
-        """Whether the service itself is refused, and so all its real servers."""
+        """Whether the service itself is rejected, and so all its real servers."""
         return any(isinstance(operation, AddService) for operation in self.operations)
 
     def covers(self, operation: Operation) -> bool:
-        """Return whether *operation* was refused, or depends on a refused one."""
+        """Return whether *operation* was rejected, or depends on a rejected one."""
         return operation in self.operations or self.absent
 
 
 @final
-class RefusedChanges:
-    """The refused changes of all services."""
+class RejectedChanges:
+    """The rejected changes of all services."""
 
     def __init__(self) -> None:
-        self._refused: dict[ServiceKey, _Refused] = {}
-        self._reported = ReportedProblems()
+        self._rejected: dict[ServiceKey, _Rejected] = {}
+        self._reported = ReportedProblems[events.OperationRefused]()
 
     @property
     def services(self) -> AbstractSet[ServiceKey]:
-        """The services with refused changes."""
-        return self._refused.keys()
+        """The services with rejected changes."""
+        return self._rejected.keys()
 
     def covers(self, operation: Operation) -> bool:
-        """Return whether *operation* repeats a refused change."""
-        refused = self._refused.get(operation.service)
-        return refused is not None and refused.covers(operation)
+        """Return whether *operation* repeats a rejected change."""
+        rejected = self._rejected.get(operation.service)
+        return rejected is not None and rejected.covers(operation)
 
     def is_due(self, operation: Operation, now: float) -> bool:
-        """Return whether to send *operation* now: at once, unless it was refused before."""
-        refused = self._refused.get(operation.service)
-        return refused is None or now >= refused.due or not refused.covers(operation)
+        """Return whether to send *operation* now: at once, unless it was rejected before."""
+        rejected = self._rejected.get(operation.service)
+        return rejected is None or now >= rejected.due or not rejected.covers(operation)
 
     def of(self, key: ServiceKey) -> AbstractSet[Operation]:
-        """Return the refused changes of *key*."""
-        refused = self._refused.get(key)
-        return refused.operations.keys() if refused else frozenset()
+        """Return the rejected changes of *key*."""
+        rejected = self._rejected.get(key)
+        return rejected.operations.keys() if rejected else frozenset()
 
     def reasons(self, keys: Iterable[ServiceKey]) -> tuple[str, ...]:
-        """Return the refused changes of *keys* in words, each with the reason."""
+        """Return the rejected changes of *keys* in words, each with the reason."""
         return tuple(
             text
             for key in keys
-            if key in self._refused
-            for text in sorted(_in_words(*item) for item in self._refused[key].operations.items())
+            if key in self._rejected
+            for text in sorted(map(_in_words, self._rejected[key].operations.values()))
         )
 
     def absent(self, key: ServiceKey) -> str | dict[DestKey, str]:
         """Return the real servers that *key* lacks, or why it is absent itself."""
-        refused = self._refused.get(key)
+        rejected = self._rejected.get(key)
         found = {}
-        for operation, reason in refused.operations.items() if refused else ():
+        for operation, failure in rejected.operations.items() if rejected else ():
             if isinstance(operation, AddService):
-                return _in_words(operation, reason)
+                return _in_words(failure)
             if isinstance(operation, AddDest):
-                found[operation.destination.key] = _in_words(operation, reason)
+                found[operation.destination.key] = _in_words(failure)
         return found
 
     def forget(self, keys: Iterable[ServiceKey]) -> None:
-        """Forget the refused changes of *keys*."""
+        """Forget the rejected changes of *keys*."""
         for key in keys:
-            if self._refused.pop(key, None) is not None:
+            if self._rejected.pop(key, None) is not None:
                 self._reported.update(key, {})
 
     def update(
@@ -105,47 +105,50 @@ class RefusedChanges:
         failures: Sequence[Failure],
         now: float,
     ) -> list[events.OperationRefused]:
-        """Update the refused changes of *keys* after an attempt; return the events to report.
+        """Update the rejected changes of *keys* after an attempt; return the events to report.
 
-        *waiting* are missing changes that were not tried, *failures* those that the kernel refused
+        *waiting* are missing changes that were not tried, *failures* those that the kernel rejected
         now.
         """
-        old = {key: self._refused.pop(key) for key in self._refused.keys() & keys}
+        old = {key: self._rejected.pop(key) for key in self._rejected.keys() & keys}
         for operation in waiting:
-            refused = old.get(operation.service)
-            if refused is not None and operation in refused.operations:
-                again = self._refused.setdefault(operation.service, replace(refused, operations={}))
-                again.operations[operation] = refused.operations[operation]
+            rejected = old.get(operation.service)
+            if rejected is not None and operation in rejected.operations:
+                again = self._rejected.setdefault(
+                    operation.service, replace(rejected, operations={})
+                )
+                again.operations[operation] = rejected.operations[operation]
         for key, operations in _causes(failures).items():
-            refused = self._refused.get(key) or replace(old.get(key) or _Refused(), operations={})
-            refused.operations |= operations
-            refused.due = now + refused.backoff.next(0)
-            self._refused[key] = refused
+            rejected = self._rejected.get(key) or replace(
+                old.get(key) or _Rejected(), operations={}
+            )
+            rejected.operations |= operations
+            rejected.due = now + rejected.backoff.next(0)
+            self._rejected[key] = rejected
         return [
             report
-            for key in old.keys() | (self._refused.keys() & keys)
+            for key in old.keys() | (self._rejected.keys() & keys)
             for report in self._reported.update(key, self._reports(key))
         ]
 
     def _reports(self, key: ServiceKey) -> dict[str, events.OperationRefused]:
-        refused = self._refused.get(key)
+        rejected = self._rejected.get(key)
         return {
-            str(operation): events.OperationRefused(str(operation), reason)
-            for operation, reason in (refused.operations if refused else {}).items()
+            str(operation): events.OperationRefused(str(operation), failure.message)
+            for operation, failure in (rejected.operations if rejected else {}).items()
         }
 
 
-def _in_words(operation: Operation, reason: str) -> str:
-    why = reason.removeprefix(f"cannot {operation}: ")
-    return f"{operation}: {why}"
+def _in_words(failure: Failure) -> str:
+    return f"{failure.operation}: {failure.reason}"
 
 
-def _causes(failures: Iterable[Failure]) -> dict[ServiceKey, dict[Operation, str]]:
-    """Return the refused operations by service, without the real servers of a refused service."""
+def _causes(failures: Iterable[Failure]) -> dict[ServiceKey, dict[Operation, Failure]]:
+    """Return the rejected operations by service, without the real servers of a rejected service."""
     absent = {each.operation.service for each in failures if isinstance(each.operation, AddService)}
-    causes: dict[ServiceKey, dict[Operation, str]] = {}
+    causes: dict[ServiceKey, dict[Operation, Failure]] = {}
     for failure in failures:
         key = failure.operation.service
         if failure.errno != errno.ESRCH or key not in absent:
-            causes.setdefault(key, {})[failure.operation] = failure.message
+            causes.setdefault(key, {})[failure.operation] = failure
     return causes

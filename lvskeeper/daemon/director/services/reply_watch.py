@@ -11,7 +11,7 @@ from typing import Final, TypeAlias, final
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.ipvs.decode_traffic import Traffic, TrafficReader, read_name
 from lvskeeper.ipvs.silence import Found, Judge
-from lvskeeper.ipvs.types import DestKey, Forward, Protocol, ServiceKey
+from lvskeeper.ipvs.types import TRANSLATING, DestKey, Protocol, ServiceKey
 from lvskeeper.kernel.ipvs.proc import has_several_clients
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.logs.render import Emit
@@ -26,7 +26,6 @@ LONGEST: Final = 2.5
 silence must be noticed within 10 s."""
 
 _OUT: Final = Traffic._fields.index("packets_out")
-_TRANSLATING: Final = frozenset({Forward.NAT, Forward.FULLNAT})
 
 Server: TypeAlias = tuple[ServiceKey, DestKey]
 
@@ -58,10 +57,10 @@ class ReplyWatch:
             if _replies_here(virtual, spec)
             for key in virtual.keys
         }
-        self._known = {key: one for key, one in self._known.items() if key in self._names}
+        self._known = {key: counters for key, counters in self._known.items() if key in self._names}
         self._due = {key: due for key, due in self._due.items() if key in self._names}
         self._silent = {
-            place: one for place, one in self._silent.items() if place[0] in self._names
+            place: found for place, found in self._silent.items() if place[0] in self._names
         }
 
     def wants(self, key: ServiceKey) -> bool:
@@ -83,7 +82,7 @@ class ReplyWatch:
             if new[_OUT] > old[_OUT] and (active or not streams) and (key, name) not in suspects:
                 replied = True  # the usual case; the other way takes ten times as long
                 continue
-            if read_name(name, key.family)[1] in _TRANSLATING:
+            if read_name(name, key.family)[1] in TRANSLATING:
                 replied |= self._judge.on_change(
                     (key, name),
                     Traffic(*old),
@@ -98,7 +97,7 @@ class ReplyWatch:
         now = time.monotonic()
         self._due[key] = started + min(max(INTERVAL, (now - started) / SHARE), LONGEST)
 
-    async def look(self) -> None:
+    async def judge_servers(self) -> None:
         """Decide which real servers leave clients without a reply, and report changes."""
         now = time.monotonic()
         for doubt in list(self._judge.doubts(now)):
@@ -149,7 +148,7 @@ class ReplyWatch:
             DestKey(server.address, server.port): found.trouble.value
             for server in virtual.servers
             for key in virtual.keys
-            if (found := self._silent.get((key, DestKey(server.address, server.port or key.port))))
+            if (found := self._silent.get((key, server.key_in(key))))
         }
 
 
@@ -160,4 +159,4 @@ def _replies_here(virtual: VirtualServerSpec, spec: DirectorSpec) -> bool:
     another one.
     """
     shared = spec.state_sync is not None and virtual.announce
-    return not shared and any(server.forward in _TRANSLATING for server in virtual.servers)
+    return not shared and any(server.forward in TRANSLATING for server in virtual.servers)

@@ -38,5 +38,7 @@ class TrackedServices:
 
     def _pools(self, name: str) -> list[Pool[DestKey]]:
         # A reload or a stop may have removed some.
-        known = (one for one in self.tracked.get(name, ()) if one in self._virtual_servers)
-        return [self._virtual_servers.pool(one) for one in known]
+        known = (
+            service for service in self.tracked.get(name, ()) if service in self._virtual_servers
+        )
+        return [self._virtual_servers.pool(service) for service in known]

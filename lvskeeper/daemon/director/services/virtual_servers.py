@@ -70,14 +70,14 @@ class VirtualServerState(Struct, frozen=True):
         loads: dict[DestKey, Load] = {}
         for key in self.spec.keys[:MOST_MEASURED]:
             with contextlib.suppress(OperatorError):  # the service is not in the kernel yet
-                found = {one.key: one for one in client.destination_stats(key)}
+                found = {dest.key: dest for dest in client.destination_stats(key)}
                 for server, name in names_in_kernel(self.spec, key, found).items():
                     own, before = found[name], loads.get(server, Load())
                     loads[server] = Load(
                         before.active + own.active, before.inactive + own.inactive,
                         before.scheduled + own.counters.connections,
                     )  # fmt: skip
-        self.wlc.look(self.pool.serving().servers, steps, loads)
+        self.wlc.update(self.pool.serving().servers, steps, loads)
 
 
 class Adoption(NamedTuple):
@@ -257,7 +257,7 @@ class VirtualServers:
 
     def take_steps(self, now: float) -> bool:
         """Return whether any real server must take its next step of ``slow_start``."""
-        found = {name: steps for name, one in self._items.items() if (steps := one.steps(now))}
+        found = {name: steps for name, state in self._items.items() if (steps := state.steps(now))}
         moved = {
             name for name in found.keys() | self._steps.keys()
             if found.get(name) != self._steps.get(name) and name in self._items
@@ -265,7 +265,7 @@ class VirtualServers:
         for name in sorted(moved):
             self._report_steps(self._items[name], self._steps.get(name, {}), found.get(name, {}))
         self._steps = found
-        moved |= {name for name, one in self._items.items() if one.wlc and one.wlc.parts}
+        moved |= {name for name, state in self._items.items() if state.wlc and state.wlc.parts}
         if moved and not self._changed:
             self._changed_since = time.monotonic()
         self._changed |= moved

@@ -3,36 +3,31 @@
 from typing import Final, final
 
 from msgspec.structs import replace
+from typing_extensions import override
 
-from lvskeeper.daemon.specs.director import SyncSpec
+from lvskeeper.daemon.director.base.component import Component, Director
+from lvskeeper.daemon.specs.director import DirectorSpec, SyncSpec
 from lvskeeper.ipvs.kernel_info import SyncDaemon, SyncState
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events import vrrp as events
-from lvskeeper.observe.logs.render import Emit
 
 BOTH: Final = frozenset(SyncState)
 
 
 @final
-class IpvsSync:
+class IpvsSync(Component):
     """Starts and stops sync daemons; stops only those that a director of lvskeeper started.
 
     Without an instance to follow, both directions run, as in keepalived. With an instance, the
     daemon sends while that is master, and receives otherwise.
     """
 
-    def __init__(self, emit: Emit) -> None:
-        self._emit = emit
+    def __init__(self, director: Director) -> None:
+        super().__init__(director)
         self._spec: SyncSpec | None = None
-        self._master = False
+        self.master = False
+        """The state of the followed instance; :meth:`after_table` applies it."""
         self._own: set[SyncState] = set()
-        self.pending = False
-        """Whether the last :meth:`settle` failed, or another one is needed."""
-
-    @property
-    def wanted(self) -> bool:
-        """Whether any daemon is configured, or runs on behalf of the director."""
-        return self._spec is not None or bool(self._own)
 
     @property
     def running(self) -> str:
@@ -45,36 +40,28 @@ class IpvsSync:
         """Whether a configured daemon is not running."""
         return not self._directions() <= self._own
 
-    def configure(self, spec: SyncSpec | None) -> None:
-        """Use *spec* from the next :meth:`settle` on."""
-        if self._spec is not None and spec != self._spec:
+    @override
+    async def after_table(self, spec: DirectorSpec) -> None:
+        """Start and stop daemons; a daemon that runs as configured stays, whatever started it."""
+        if self._spec is not None and spec.sync != self._spec:
             # Daemons with the old settings must be stopped or replaced.
             self._own |= self._directions()
-        self._spec = spec
-        self.pending = True
+        self._spec = spec.sync
+        if self._spec is not None or self._own:
+            self._start_and_stop(self._director.client)
 
-    def follow(self, *, master: bool) -> None:
-        """Process the state of the followed instance."""
-        self._master = master
-        self.pending = True
+    @override
+    async def remove(self) -> None:
+        await self.after_table(DirectorSpec())
 
     def _directions(self) -> frozenset[SyncState]:
         if self._spec is None:
             return frozenset()
         if not self._spec.follows:
             return BOTH
-        return frozenset({SyncState.MASTER if self._master else SyncState.BACKUP})
+        return frozenset({SyncState.MASTER if self.master else SyncState.BACKUP})
 
-    def settle(self, client: IpvsClient) -> None:
-        """Start and stop daemons as configured. Raises :class:`OperatorError`.
-
-        A daemon that already runs as configured keeps running, whatever program started it.
-        """
-        if self.wanted:
-            self._settle(client)
-        self.pending = False
-
-    def _settle(self, client: IpvsClient) -> None:
+    def _start_and_stop(self, client: IpvsClient) -> None:
         wanted = {
             state: replace(self._spec.daemon, state=state)
             for state in self._directions()

@@ -32,7 +32,7 @@ class TakeoverHoldReport:
         self._seconds, self._until = seconds, now + seconds
         return format_duration(seconds)
 
-    def look(self, now: float) -> None:
+    def poll(self, now: float) -> None:
         """Read the counters, and report their growth once a hold has ended."""
         held = self._held() or NOTHING
         if self._until == inf:

@@ -283,9 +283,9 @@ async def test_a_removed_service_keeps_its_rules_while_ipvs_has_it(clients, tmp_
         (tmp_path / "new.conf").write_text(service("", port=81))
         spec = read_director(load_file(str(tmp_path / "new.conf")).spec)
         access = here.director._reconciler.access
-        await access.prepare(spec, frozenset())
+        await access.before_table(spec)
         assert clients.connect(A) == REFUSED
-        await access.settle()
+        await access.after_table(spec)
         assert clients.connect(A) == SERVED
 
 

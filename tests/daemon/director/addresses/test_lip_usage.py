@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace, run
+from support.lone_component import director_for
 
 from lvskeeper.daemon.director.addresses.lip_usage import LipUsageMonitor, wanted_entries
 from lvskeeper.daemon.director.base.desired_ipvs import entries, local_pools, make_pool
@@ -71,14 +72,15 @@ class Site:
                 table[key] = render_entry(entry, traits)
         self.kernel.load(table)
         self.events: list[Event] = []
-        self.watch = LipUsageMonitor(self.events.append)
+        self.watch = LipUsageMonitor(director_for(self.events.append))
 
     def look(self, **active: int) -> list[Event]:
         # The kernel in memory gives every destination eight that are inactive, in each service.
         self.kernel.active = {FIRST: active["first"], SECOND: active["second"]}
         self.events.clear()
-        asyncio.run(self.watch.look(self.spec, self.client))
-        self.watch.close()  # the next look opens it again
+        vars(self.watch._director).update(spec=self.spec, client=self.client)
+        asyncio.run(self.watch.poll())
+        asyncio.run(self.watch.close())  # the next look opens it again
         # conntrack does not know the connections of a kernel in memory.
         return [event for event in self.events if not isinstance(event, events.ConntrackLost)]
 
@@ -131,15 +133,15 @@ def test_ranges_of_their_own_are_judged_apart() -> None:
     site = Site(spec(virtual(80), virtual(443, ports=(6000, 6999))))
 
     assert site.look(first=792, second=10) == []
-    (use,) = site.watch.snapshot.pools
+    (use,) = site.watch._judge.snapshot.pools
     assert (use.connections, use.state) == (2 * 818, State.ROOMY)
 
 
 def test_the_snapshot_has_connection_tracking() -> None:
     site = Site(spec(virtual(80)))
     site.look(first=1, second=1)
-    assert site.watch.snapshot.conntrack is not None
-    assert site.watch.snapshot.conntrack.limit > 0
+    assert site.watch._judge.snapshot.conntrack is not None
+    assert site.watch._judge.snapshot.conntrack.limit > 0
 
 
 def test_what_was_found_is_forgotten_with_the_last_fullnat_service() -> None:
@@ -149,20 +151,20 @@ def test_what_was_found_is_forgotten_with_the_last_fullnat_service() -> None:
     site.spec = spec(virtual(80, forward=Forward.NAT))
     for _ in range(2):
         site.look(first=1, second=1)
-    assert site.watch.snapshot == Snapshot()
+    assert site.watch._judge.snapshot == Snapshot()
 
 
 def test_without_fullnat_nothing_is_looked_at() -> None:
     site = Site(spec(virtual(80, forward=Forward.NAT)))
     assert site.look(first=9_999, second=0) == []
-    assert site.watch.snapshot == Snapshot()
+    assert site.watch._judge.snapshot == Snapshot()
 
 
 def test_a_kernel_with_fullnat_is_judged_by_its_local_addresses() -> None:
     site = Site(spec(virtual(80)), FORK_V2)
     site.kernel.locals_counted = {LIPS[0]: (0, 600), LIPS[1]: (0, 200)}
     assert site.look(first=792, second=0) == []
-    (use,) = site.watch.snapshot.pools
+    (use,) = site.watch._judge.snapshot.pools
     assert use.worst.leaning == 0.75
 
     site.kernel.locals_counted = {LIPS[0]: (3 * TRIES, 600), LIPS[1]: (0, 200)}

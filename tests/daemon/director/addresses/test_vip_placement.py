@@ -5,6 +5,7 @@ import os
 import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pyroute2
 import pytest
@@ -329,9 +330,8 @@ async def test_a_director_that_needs_no_address_does_not_load_pyroute2(
     kernel: FakeIpvs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     loads: list[None] = []
-    monkeypatch.setattr(
-        "lvskeeper.kernel.network.addresses._pyroute2", lambda: loads.append(None) or pyroute2
-    )
+    importer = SimpleNamespace(import_module=lambda _: loads.append(None) or pyroute2)
+    monkeypatch.setattr("lvskeeper.kernel.network.iproute.importlib", importer)
     monkeypatch.setattr("lvskeeper.daemon.director.upkeep.SLOW_TURN", 0.02)
     async with site(kernel, tmp_path) as here, listening(PORTS[0]):
         await here.applied(configuration(PORTS[0]))

@@ -54,10 +54,10 @@ def test_a_server_by_dr_in_a_fullnat_service_is_left_alone_while_it_is_there() -
     (virtual,) = plain.virtual_servers
     near = RealServerSpec(parse_address("192.0.2.7"), 80, Forward.DR)
     mixed = replace(plain, virtual_servers=(replace(virtual, sorry_server=near),))
-    assert not ruleset_of(plain).direct
-    assert ruleset_of(mixed).direct
-    assert not ruleset_of(director(WEB, forward=Forward.DR)).direct
-    assert union(ruleset_of(mixed), ruleset_of(plain)).direct
+    assert not ruleset_of(plain).has_dr_servers
+    assert ruleset_of(mixed).has_dr_servers
+    assert not ruleset_of(director(WEB, forward=Forward.DR)).has_dr_servers
+    assert union(ruleset_of(mixed), ruleset_of(plain)).has_dr_servers
 
 
 @pytest.mark.parametrize("forward", [Forward.NAT, Forward.FULLNAT])

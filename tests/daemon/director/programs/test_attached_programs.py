@@ -5,11 +5,12 @@ from types import SimpleNamespace
 
 import pytest
 from support.fullnat_net import empty_namespace
+from support.lone_component import director_for
 
 from lvskeeper.daemon.director.programs import attached_programs
 from lvskeeper.daemon.director.programs.attached_programs import ROUTES_INTERVAL, AttachedPrograms
-from lvskeeper.kernel.bpf.fast_path import HOOK
-from lvskeeper.observe.events.programs import FastPathUnavailable
+from lvskeeper.kernel.bpf.objects import TOA
+from lvskeeper.kernel.bpf.program_set import ProgramSet
 
 pytestmark = pytest.mark.root
 
@@ -23,22 +24,24 @@ def test_only_a_slow_look_delays_the_next_one(slow, looks, tmp_path, monkeypatch
         steps.append(name)
         clock.now += 2 if name == slow else 0
 
-    def load():
-        step("load")
-        return SimpleNamespace(filters=tuple)
+    class Programs(ProgramSet):
+        OBJECT = TOA
 
-    async def find_devices(_servers):
-        step("look")
-        return frozenset()
+        def __init__(self, _run_dir):
+            step("load")
+
+    class Feature(AttachedPrograms):
+        PROGRAMS = Programs
+
+        def _find_devices(self, _servers):
+            step("look")
+            return frozenset()
 
     async def look_twice():
-        programs = AttachedPrograms(
-            HOOK, tmp_path / "marker", load, steps.append, FastPathUnavailable,
-            find_devices=find_devices,
-        )  # fmt: skip
-        await programs.want(lambda _: None, frozenset())
+        feature = Feature(director_for(steps.append, tmp_path))
+        await feature._attach(lambda _: None, frozenset())
         clock.now += ROUTES_INTERVAL
-        await programs.look()
+        await feature.check_devices()
 
     with empty_namespace():
         asyncio.run(look_twice())

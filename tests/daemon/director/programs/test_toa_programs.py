@@ -10,7 +10,7 @@ from support.fullnat_net import empty_namespace, run
 from support.toa import NEEDS_PROGRAMS
 
 from lvskeeper.daemon.compile.load import load_file
-from lvskeeper.daemon.director.programs.toa_programs import toa_tables
+from lvskeeper.daemon.director.programs.toa_programs import ToaPrograms, toa_tables
 from lvskeeper.daemon.ipc.channel import Stop, Stopped
 from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.fullnat.toa import ToaTables
@@ -71,7 +71,7 @@ async def test_programs_come_and_go_with_the_keyword_and_outlive_the_director(
             await here.applied(text())
             assert filters().count("lvskeeper_toa") == 2
             assert "reset tcp option 254" in run("nft list table inet lvskeeper")
-            assert here.director._reconciler.toa.counters() is not None
+            assert here.component(ToaPrograms).counters() is not None
             await here.director._reconciler.nft_ruleset.check_drift()
             assert not here.named("ruleset_repaired")
             await here.gone()
@@ -98,7 +98,7 @@ async def test_programs_that_another_program_removes_come_back(tmp_path: Path) -
     async with listening(PORTS[0]), site(FakeIpvs(MAINLINE), tmp_path) as here:
         await here.applied(text())
         run("tc qdisc del dev lo clsact")
-        here.director._reconciler.toa.expect_change()
+        here.component(ToaPrograms).on_network_change()
         await here.until(filters)
 
 
@@ -115,7 +115,7 @@ async def test_fullnat_works_without_the_programs(
         assert (await here.applied(text())).operations == 2
         (reported,) = here.named("toa_unavailable")
         assert "not compiled" in str(reported)
-        assert here.director._reconciler.toa.counters() is None
+        assert here.component(ToaPrograms).counters() is None
 
 
 @pytest.mark.root

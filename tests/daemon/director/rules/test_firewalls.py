@@ -11,6 +11,7 @@ from support.firewalls import FIREWALLS
 from support.fullnat_net import empty_namespace, run
 
 from lvskeeper.daemon.director.rules import firewalls
+from lvskeeper.daemon.director.rules.firewalls import Firewalls
 from lvskeeper.observe.events import fullnat as events
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock]
@@ -45,14 +46,14 @@ async def test_rules_loaded_before_and_after(tmp_path: Path) -> None:
     run("nft -f -", data=DOCKER)
     async with site(FakeIpvs(), tmp_path) as here:
         await here.applied(CONFIG)
-        (rule,) = here.director._reconciler.firewalls.blocking
+        (rule,) = here.component(Firewalls).blocking
         assert (rule.program, rule.services) == ("Docker", ("tcp 198.51.100.1:80",))
         (event,) = await seen(here, events.FirewallBlocks)
         assert event.cure == "run iptables -I DOCKER-USER -i back -j ACCEPT"
 
         run("nft 'insert rule ip filter DOCKER-USER iifname back accept'")
         await seen(here, events.FirewallPasses)
-        assert here.director._reconciler.firewalls.blocking == ()
+        assert here.component(Firewalls).blocking == ()
 
         run("nft delete table ip filter")
         run("nft -f -", data=DOCKER)
@@ -81,9 +82,9 @@ async def test_a_new_service_behind_known_rules(tmp_path: Path) -> None:
     run("nft -f -", data=FIREWALLS["ufw"])
     async with site(FakeIpvs(), tmp_path) as here:
         await here.applied(CONFIG.replace("NAT", "DR"))
-        assert here.director._reconciler.firewalls.blocking == ()
+        assert here.component(Firewalls).blocking == ()
         await here.applied(
             CONFIG.replace("NAT", "DR").replace(" 80 {\n protocol", " 443 {\n protocol")
         )
-        (rule,) = here.director._reconciler.firewalls.blocking
+        (rule,) = here.component(Firewalls).blocking
         assert rule.command == "ufw allow 443/tcp"

@@ -29,6 +29,7 @@ from support.waiting import LIMIT
 from support.xdp import receiving_xdp
 
 from lvskeeper.daemon.director.rules import service_cookies, xdp_answers
+from lvskeeper.daemon.director.rules.service_cookies import ServiceCookies
 from lvskeeper.fullnat.nft_parts import FLOOD_TIME
 from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.lab.longlived import connect_in
@@ -109,7 +110,7 @@ def flooding(lab: Laboratory, vip: str) -> Iterator[Flood]:
 
 
 async def cookies_of(here: Site, vip: str) -> CookiesView:
-    view = await here.director._look(asyncio.get_running_loop().time())
+    view = await here.director._describe(asyncio.get_running_loop().time())
     return next(one.cookies for one in view.virtual_servers if vip in one.addresses)
 
 
@@ -239,13 +240,13 @@ async def test_xdp_answers_a_flood(
         with flooding(lab, vip):
             await here.until(lambda: here.named("xdp_changed"))
         assert xdp_mode(lab) == 2
-        before = here.director._reconciler.cookies.answered_in_xdp()
+        before = here.component(ServiceCookies).answered_in_xdp()
         with connect_in(lab.client, vip, 80, 5) as client:
             assert Agreed.of(client).options == TIMESTAMPS | SACK | WSCALE
             client.sendall(b"GET / HTTP/1.0\r\n\r\n")
             assert PROXIED.encode() in client.recv(1000)
         answer = answer_to_syn(lab, vip)
-        assert here.director._reconciler.cookies.answered_in_xdp() == before + 2
+        assert here.component(ServiceCookies).answered_in_xdp() == before + 2
         again = answer.copy()
         del again[TCP].chksum, again.payload.fields["chksum" if IP in again else "plen"]
         assert bytes(again) == bytes(answer), "its checksums"
@@ -254,7 +255,7 @@ async def test_xdp_answers_a_flood(
         assert answer_to_syn(lab, vip, "02:00:00:00:00:99") is None, "a frame for the peer"
         assert (await cookies_of(here, vip)).xdp
 
-        xdp = here.director._reconciler.cookies._xdp
+        xdp = here.component(ServiceCookies)._xdp
         lab.director.ip(f"addr del {vip}/{128 if ':' in vip else 32} dev lo")
         await here.until(
             lambda: not any(vip == format_address(key.address) for key in xdp.services)
@@ -274,12 +275,12 @@ async def test_the_mode_of_xdp(
         async with running(lab, tmp_path, text(head=f"syn_proxy_xdp {mode}")) as here:
             burst(lab, VIP4)
             await here.until(lambda: here.named("syn_cookies_on"))
-            polls = here.director._reconciler.counters
+            polls = here.component(ServiceCookies)._counters
             later = polls.snapshot.at + 1.5
             await here.until(lambda: polls.snapshot.at > later)
             await here.until(lambda: xdp_mode(lab) == shown)
             assert answer_to_syn(lab, VIP4)[TCP].window == 1
-            assert here.director._reconciler.cookies.answered_in_xdp() == shown
+            assert here.component(ServiceCookies).answered_in_xdp() == shown
 
 
 @NEEDS_PROGRAMS
@@ -293,7 +294,7 @@ async def test_nftables_sees_a_flood_as_long_as_xdp_answers_it(
             await asyncio.sleep(FLOOD_TIME + 2)
             assert not here.named("syn_cookies_off")
             assert ask(lab.client, VIP4, 80).server == PROXIED
-        assert here.director._reconciler.cookies.answered_in_xdp() > 0.8 * (flood.sent - before)
+        assert here.component(ServiceCookies).answered_in_xdp() > 0.8 * (flood.sent - before)
         assert (await cookies_of(here, VIP4)).answered > 0.9 * flood.sent
         assert here.named("syn_flood_started")
     assert xdp_mode(lab) == 0, "it leaves with its process"
@@ -334,9 +335,9 @@ async def test_xdp_leaves_the_port_of_a_known_connection_to_conntrack(
         burst(lab, vip)
         await here.until(lambda: here.named("xdp_changed"))
         assert ask(lab.client, vip, 80, source_port=port).resent <= 2
-        assert here.director._reconciler.cookies.answered_in_xdp() == 0
+        assert here.component(ServiceCookies).answered_in_xdp() == 0
         assert ask(lab.client, vip, 80).server == PROXIED
-        assert here.director._reconciler.cookies.answered_in_xdp() == 1
+        assert here.component(ServiceCookies).answered_in_xdp() == 1
 
 
 @NEEDS_PROGRAMS
@@ -350,7 +351,7 @@ async def test_a_cookie_of_xdp_does_not_get_a_client_past_the_access_rules(
         await here.until(lambda: here.named("xdp_changed"))
         with pytest.raises(ConnectionResetError):
             ask(lab.client, VIP4, 80)
-        assert here.director._reconciler.cookies.answered_in_xdp() == 1
+        assert here.component(ServiceCookies).answered_in_xdp() == 1
 
 
 async def test_xdp_that_cannot_load_is_a_problem_while_the_flood_lasts(
@@ -360,7 +361,7 @@ async def test_xdp_that_cannot_load_is_a_problem_while_the_flood_lasts(
         raise PermissionError(13, "Permission denied", "/run/lvskeeper/bpf")
 
     def problems() -> list[str]:
-        return [one.text for one in here.director._reconciler.refusals if "XDP" in one.text]
+        return [one.text for one in here.director._reconciler.problems() if "XDP" in one.text]
 
     monkeypatch.setattr(service_cookies, "XDP_AFTER", 0.0)
     monkeypatch.setattr(xdp_answers, "XdpCookies", fail)

@@ -45,13 +45,13 @@ class Counted:
         self.events: list[Event] = []
         self.now = 50.0
         self.keeper = SynproxyCounters(self.events.append, lambda: dict(self.values))
-        self.keeper.look(SPEC, self.now)
+        self.keeper.poll(SPEC, self.now)
 
     def pass_second(self, syns: int, handshakes: int, spec: DirectorSpec = SPEC) -> None:
         self.now += 1.0
         self.values["syn_received"] += syns
         self.values["cookie_valid"] += handshakes
-        self.keeper.look(spec, self.now)
+        self.keeper.poll(spec, self.now)
 
 
 def test_a_flood_is_one_event_at_its_start_and_one_at_its_end() -> None:
@@ -107,7 +107,7 @@ def test_nothing_is_read_or_reported_without_syn_proxy() -> None:
     events: list[Event] = []
     keeper = SynproxyCounters(events.append, lambda: pytest.fail("it was read"))
 
-    keeper.look(OTHER, 1.0)
+    keeper.poll(OTHER, 1.0)
     keeper.report()
 
     assert events == []
@@ -153,7 +153,7 @@ def flooded() -> Iterator[socket.socket]:
 def test_a_real_flood_is_counted_and_reported(flooded: socket.socket) -> None:
     events: list[Event] = []
     keeper = SynproxyCounters(events.append)
-    keeper.look(SPEC, 0.0)
+    keeper.poll(SPEC, 0.0)
     assert keeper.snapshot is not None
     assert keeper.snapshot.syns == 0
     assert {"cookie_valid", "cookie_invalid", "cookie_retrans"} <= keeper.snapshot.values.keys()
@@ -162,12 +162,12 @@ def test_a_real_flood_is_counted_and_reported(flooded: socket.socket) -> None:
         flooded.sendto(syn(number), ("192.0.2.1", 0))
     wait_for_syns(SYNS)
     # The test sets the clock: the kernel seems to have counted them all in two seconds.
-    keeper.look(SPEC, 2.0)
+    keeper.poll(SPEC, 2.0)
     for number in range(SYNS, 2 * SYNS):
         flooded.sendto(syn(number), ("192.0.2.1", 0))
     wait_for_syns(2 * SYNS)
-    keeper.look(SPEC, 4.0)
-    keeper.look(SPEC, 4.0 + END_AFTER)
+    keeper.poll(SPEC, 4.0)
+    keeper.poll(SPEC, 4.0 + END_AFTER)
 
     assert events == [
         SynFloodStarted(2 * SYNS, 0, SYNS // 2),

@@ -4,7 +4,7 @@ import errno
 
 from support.ipvs_strategies import KEYS
 
-from lvskeeper.daemon.director.services.rejected_changes import RefusedChanges
+from lvskeeper.daemon.director.services.rejected_changes import RejectedChanges
 from lvskeeper.ipvs.operation import AddDest, AddService
 from lvskeeper.ipvs.types import Destination, DestKey, Forward, Service
 from lvskeeper.kernel.ipvs.client import Failure
@@ -17,7 +17,7 @@ REFUSED = [Failure(SERVICE, errno.ENOENT, "no mh"), Failure(SERVER, errno.ESRCH,
 
 
 def test_each_pause_is_twice_as_long_up_to_a_minute() -> None:
-    changes, now, pauses = RefusedChanges(), 100.0, []
+    changes, now, pauses = RejectedChanges(), 100.0, []
     for _ in range(9):
         changes.update({KEY}, (), REFUSED, now)
         pause = next(s for s in range(100) if changes.is_due(SERVICE, now + s))
@@ -29,7 +29,7 @@ def test_each_pause_is_twice_as_long_up_to_a_minute() -> None:
 
 
 def test_a_refusal_is_reported_once_with_its_cause_until_it_is_gone() -> None:
-    changes = RefusedChanges()
+    changes = RejectedChanges()
     (report,) = changes.update({KEY}, (), REFUSED, 0.0)
     assert (report.operation, report.reason) == (str(SERVICE), "no mh")
     assert not changes.update({KEY}, (), REFUSED, 1.0)

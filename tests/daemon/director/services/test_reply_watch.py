@@ -69,7 +69,7 @@ class Site:
         if self.watch.wants(KEY):
             self.client.destinations(KEY, self.watch.read)
         self.events.clear()
-        await self.watch.look()
+        await self.watch.judge_servers()
         return [event.NAME for event in self.events]
 
 

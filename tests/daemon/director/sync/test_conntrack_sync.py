@@ -13,6 +13,7 @@ from typing import Any, Final, TypeVar
 
 import pytest
 from msgspec.structs import replace
+from support.lone_component import director_for
 from support.sync_pair import (
     DOWNLOAD,
     ECHO,
@@ -29,9 +30,10 @@ from support.sync_pair import (
 )
 from support.waiting import LIMIT, until
 
-from lvskeeper.daemon.director.sync import conntrack_sync as state_sync
+from lvskeeper.daemon.director.sync import conntrackd_process
 from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
-from lvskeeper.daemon.specs.director import StateSyncSpec
+from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
+from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
 from lvskeeper.fullnat import conntrackd as pure
 from lvskeeper.fullnat.nft_parts import TABLE
 from lvskeeper.fullnat.sync_readiness import Doubt
@@ -72,9 +74,12 @@ class Side:
         self.folder.mkdir(exist_ok=True)
         self.events: list[Event] = []
         self._pair, self._side = pair, side
-        self.keeper = ConntrackSync(self.events.append, self.folder, self._start, held=self._held)
-        self.keeper.configure(spec(side, **more))
-        self._task = asyncio.create_task(self._look_on())
+        director = director_for(self.events.append, self.folder)
+        self.keeper = ConntrackSync(
+            director, IpvsSync(director), held=self._held, start=self._start
+        )
+        self._wanted: StateSyncSpec | None = spec(side, **more)
+        self._task = asyncio.create_task(self._poll_forever())
 
     def _start(self, config: Path, log: Path) -> int:
         with self._pair.inside(self._side):
@@ -89,9 +94,14 @@ class Side:
         """Return the events of one kind."""
         return [event for event in self.events if isinstance(event, kind)]
 
-    async def _look_on(self) -> None:
+    async def configure(self, wanted: StateSyncSpec | None) -> None:
+        self._wanted = wanted
+        await self.keeper.after_table(DirectorSpec(state_sync=wanted))
+
+    async def _poll_forever(self) -> None:
+        await self.configure(self._wanted)
         while True:
-            await self.keeper.look()
+            await self.keeper.poll()
             await asyncio.sleep(0.1)
 
     @property
@@ -114,7 +124,7 @@ class Side:
 
     async def stop(self) -> None:
         await self.leave()
-        await self.keeper.stop()
+        await self.keeper.remove()
 
 
 CONFIG: Final = f"""
@@ -174,8 +184,8 @@ def test_connections_of_all_kinds_survive_a_fail_over_and_the_fail_back(
 
     async def work() -> None:
         async with serving(pair) as servers, both(pair) as sides:
-            sides["a"].keeper.follow(active=True)
-            sides["b"].keeper.follow(active=False)
+            sides["a"].keeper.follow_role(active=True)
+            sides["b"].keeper.follow_role(active=False)
             flows: list[Flow | Datagrams] = [Datagrams(pair) for _ in range(EACH)]
             flows += [
                 Flow(pair, servers, port, number, vip)
@@ -196,7 +206,7 @@ def test_connections_of_all_kinds_survive_a_fail_over_and_the_fail_back(
             pair.cut("a")
             pair.serve_by("b")
             with pair.inside("b"):
-                sides["b"].keeper.follow(active=True)
+                sides["b"].keeper.follow_role(active=True)
             (took_over,) = sides["b"].reported(events.StateSyncTookOver)
             assert (took_over.own, took_over.hold, took_over.doubts) == (0, "3.0 s", "")
             # The connections of the sync link count too.
@@ -206,7 +216,7 @@ def test_connections_of_all_kinds_survive_a_fail_over_and_the_fail_back(
             await until(lambda: "state_sync_peer_lost" in sides["b"].names)
             pair.replace("a")
             sides["a"] = Side(pair, "a")
-            sides["a"].keeper.follow(active=False)
+            sides["a"].keeper.follow_role(active=False)
             await until(lambda: pair.known("a") == len(flows))
             pair.cut("b")
             pair.serve_by("a")
@@ -279,8 +289,8 @@ def test_a_conntrackd_that_answers_no_more_is_replaced(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(kernel, "ANSWER_TIME", 0.3)
-    monkeypatch.setattr(state_sync, "STUCK", 1.0)
-    monkeypatch.setattr(state_sync, "PAUSES", (0.1, 0.2))
+    monkeypatch.setattr(conntrackd_process, "STUCK", 1.0)
+    monkeypatch.setattr(conntrackd_process, "PAUSES", (0.1, 0.2))
 
     async def work() -> None:
         side = Side(pair, "a")
@@ -312,7 +322,7 @@ def test_a_big_table_is_taken_as_own(pair: Pair) -> None:
 
     async def work() -> None:
         side = Side(pair, "a")
-        side.keeper.follow(active=True)
+        side.keeper.follow_role(active=True)
         try:
             await until(lambda: side.keeper.view(0.0) and side.view.age is not None)
             await until(lambda: side.view.own >= 10_000)
@@ -338,9 +348,9 @@ def test_who_gives_up_forgets_and_takes_nothing_from_either_kernel(pair: Pair) -
             await flow.open()
             await until(lambda: sides["a"].view.own)
             await until(lambda: pair.entries("b") == 1)
-            sides["b"].keeper.follow(active=True)
+            sides["b"].keeper.follow_role(active=True)
             await until(lambda: sides["b"].view.own)
-            sides["a"].keeper.follow(active=False)
+            sides["a"].keeper.follow_role(active=False)
             await until(lambda: sides["a"].view.own == 0)
             assert (pair.entries("a"), pair.entries("b")) == (1, 1)
             await flow.close()
@@ -357,7 +367,7 @@ def test_a_backup_counts_as_the_peers_what_conntrackd_takes_for_its_own(
         async with serving(pair) as servers, both(pair) as sides:
             flow = Flow(pair, servers, ECHO, 0)
             await flow.open()
-            sides["b"].keeper.follow(active=False)
+            sides["b"].keeper.follow_role(active=False)
             await until(lambda: sides["b"].view.from_peer == 1)
             # As by itself after it has missed events
             await Conntrackd(sides["b"].folder / "conntrackd.ctl").ask(kernel.Request.RESYNC)
@@ -382,9 +392,9 @@ def test_an_entry_that_expires_on_a_former_master_lives_on_at_the_peer(
             pair.run("a", f"conntrack -D -p tcp --sport {ports[0]}")
             await until(lambda: pair.entries("b") == 1)
             await until(lambda: sides["a"].view.own == 1)
-            sides["a"].keeper.follow(active=False)
+            sides["a"].keeper.follow_role(active=False)
             pair.serve_by("b")
-            sides["b"].keeper.follow(active=True)
+            sides["b"].keeper.follow_role(active=True)
             await until(lambda: sides["a"].view.own == 0)
             pair.run("a", f"conntrack -D -p tcp --sport {ports[1]}")
             received = sides["b"].view.received
@@ -402,7 +412,7 @@ def test_a_connection_whose_entry_comes_late_lives_where_its_packets_are_held(
 ) -> None:
     async def work() -> None:
         async with serving(pair) as servers, both(pair, hold=1.0) as sides:
-            sides["b"].keeper.follow(active=False)
+            sides["b"].keeper.follow_role(active=False)
             os.kill(sides["b"].process(), signal.SIGSTOP)
             flows = [Flow(pair, servers, ECHO, 0, vip) for vip in (VIP, VIP6)]
             flows += [Flow(pair, servers, DOWNLOAD, 0, vip) for vip in (VIP, VIP6)] if held else []
@@ -414,7 +424,7 @@ def test_a_connection_whose_entry_comes_late_lives_where_its_packets_are_held(
                 assert switch.turn_on(60.0)
                 switch.close()
             pair.serve_by("b")
-            sides["b"].keeper.follow(active=True)
+            sides["b"].keeper.follow_role(active=True)
             alive = [asyncio.create_task(flow.alive(LIMIT)) for flow in flows]
 
             def counted() -> tuple[int, int]:
@@ -556,7 +566,7 @@ def test_a_configuration_without_it_ends_what_an_earlier_director_left(pair: Pai
         async with both(pair) as sides:
             await sides["a"].leave()
             sides["a"] = Side(pair, "a")
-            sides["a"].keeper.configure(None)
+            await sides["a"].configure(None)
             await until(lambda: sides["a"].process() == 0)
             assert sides["a"].names == ["state_sync_stopped"]
 
@@ -569,9 +579,8 @@ def test_a_missing_program_is_reported_once(pair: Pair, monkeypatch: pytest.Monk
 
     async def work() -> None:
         side = Side(pair, "a")
-        side.keeper._pause = 0.0
         await until(lambda: side.names)
-        side.keeper._next_try = 0.0
+        side.keeper._process.next_try = 0.0
         await asyncio.sleep(0.5)
         assert side.names == ["state_sync_lost", "state_sync_cuts"]
         assert "Install the package conntrackd" in str(side.events[0])
@@ -584,7 +593,7 @@ def test_a_missing_program_is_reported_once(pair: Pair, monkeypatch: pytest.Monk
 def test_the_message_of_conntrackd_about_a_wrong_interface_is_reported(pair: Pair) -> None:
     async def work() -> None:
         side = Side(pair, "a")
-        side.keeper.configure(replace(spec("a"), interface="nosuch0"))
+        await side.configure(replace(spec("a"), interface="nosuch0"))
         await until(lambda: side.names)
         assert side.names == ["state_sync_lost", "state_sync_cuts"]
         assert "nosuch0" in str(side.events[0])
@@ -599,7 +608,7 @@ def test_an_external_conntrackd_is_watched_and_left_alone(pair: Pair) -> None:
             process, path = sides["a"].process(), sides["a"].folder / "conntrackd.ctl"
             await sides["a"].leave()
             watcher = Side(pair, "a", "watcher")
-            watcher.keeper.configure(StateSyncSpec(external=True, socket=str(path)))
+            await watcher.configure(StateSyncSpec(external=True, socket=str(path)))
             await until(lambda: watcher.reported(events.StateSyncPeerFound))
             await watcher.stop()
             assert [one.how for one in watcher.reported(events.StateSyncStarted)] == ["external"]

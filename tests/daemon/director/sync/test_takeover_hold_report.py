@@ -26,14 +26,14 @@ class Stage:
 
 def test_counters_that_grew_are_reported_once_when_the_time_is_over() -> None:
     stage = Stage((5, 7))
-    stage.log.look(0.0)
+    stage.log.poll(0.0)
     stage.held = (6, 7)  # before the router's message is there
     assert stage.log.begin(3.0, 1.0) == "3.0 s"
     stage.held = (9, 8)
-    stage.log.look(3.9)
+    stage.log.poll(3.9)
     assert stage.counted() == []
-    stage.log.look(4.0)
-    stage.log.look(5.0)
+    stage.log.poll(4.0)
+    stage.log.poll(5.0)
     assert stage.counted() == [(4, 1)]
 
 
@@ -42,7 +42,7 @@ def test_each_hold_is_counted_by_itself() -> None:
     for number in (1, 2):
         stage.log.begin(1.0, 10.0 * number)
         stage.held = (2 * number, 0)
-        stage.log.look(10.0 * number + 1)
+        stage.log.poll(10.0 * number + 1)
     assert stage.counted() == [(2, 0), (2, 0)]
 
 
@@ -50,26 +50,26 @@ def test_a_second_take_over_makes_the_hold_longer() -> None:
     stage = Stage((0, 0))
     stage.log.begin(3.0, 0.0)
     stage.log.begin(3.0, 2.0)
-    stage.log.look(3.0)
+    stage.log.poll(3.0)
     assert stage.counted() == []
-    stage.log.look(5.0)
+    stage.log.poll(5.0)
     assert stage.counted() == [(0, 0)]
 
 
 def test_a_replaced_table_counts_from_zero() -> None:
     stage = Stage((5, 7))
-    stage.log.look(0.0)
+    stage.log.poll(0.0)
     stage.log.begin(3.0, 0.0)
     stage.held = (1, 9)
-    stage.log.look(3.0)
+    stage.log.poll(3.0)
     assert stage.counted() == [(1, 2)]
 
 
 def test_without_a_table_or_a_time_there_is_no_hold() -> None:
     stage = Stage(None)
     assert stage.log.begin(3.0, 0.0) == "off"
-    stage.log.look(9.0)
+    stage.log.poll(9.0)
     stage.held = (0, 0)
     assert stage.log.begin(0.0, 10.0) == "off"
-    stage.log.look(19.0)
+    stage.log.poll(19.0)
     assert stage.counted() == []

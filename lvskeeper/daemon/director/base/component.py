@@ -1,0 +1,111 @@
+"""The shape of a feature of the director: its steps in a reload, its regular work, its status."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import ExitStack
+from math import inf
+from pathlib import Path
+from typing import ClassVar, NamedTuple, Protocol
+
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.health.pool import Pool, PoolEffect
+from lvskeeper.ipvs.dialect import Traits
+from lvskeeper.ipvs.types import DestKey
+from lvskeeper.kernel.ipvs.client import IpvsClient
+from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.status.views import DirectorView, ProblemView
+
+
+class Job(NamedTuple):
+    """Work that repeats. Its failure is a problem under *name* until a later run succeeds."""
+
+    name: str
+    work: Callable[[], Awaitable[object]]
+    every: float = 0.0
+    """Seconds between two runs."""
+    share: float = inf
+    """Largest share of time: after a slow run the pause is longer."""
+    longest: float = inf
+    """Seconds. Limit of such a pause."""
+    wait: Callable[[], Awaitable[object]] | None = None
+    """What each run waits for, such as a report of the kernel."""
+    when: Callable[[], bool] = lambda: True
+    """Otherwise a run is left out."""
+
+
+class Director(Protocol):
+    """What a component may use of its director."""
+
+    emit: Emit
+    run_dir: Path
+    spec: DirectorSpec
+    changing: asyncio.Lock
+    """Held while a configuration or an order is applied."""
+
+    @property
+    def client(self) -> IpvsClient:
+        """The client of IPVS; it exists once :meth:`is_open`."""
+
+    def is_open(self) -> bool:
+        """Return whether a configuration has needed IPVS."""
+
+    def is_steady(self) -> bool:
+        """Return whether :attr:`spec` is in the kernel, and nothing changes it now."""
+
+
+class Component:
+    """A feature. Its methods do nothing unless overridden, and may raise :class:`OperatorError`.
+
+    A failure of :meth:`before_table` or :meth:`after_table` is a problem, and the step is repeated
+    until it succeeds or the next reload begins. So these two must be safe to repeat.
+    """
+
+    REQUIRED: ClassVar = False
+    """Whether a failure of :meth:`before_table` refuses the configuration instead."""
+
+    def __init__(self, director: Director) -> None:
+        self._director = director
+        self._emit = director.emit
+
+    def works_with(self, kernel: Traits | None) -> bool:
+        """Return whether it takes part in a reload; ``None`` stands for one without IPVS."""
+        return kernel is not None
+
+    async def reserve(self, spec: DirectorSpec, release: ExitStack) -> None:
+        """Get what a reload to *spec* needs, and change nothing; a failure refuses the reload."""
+
+    async def before_table(self, spec: DirectorSpec) -> None:
+        """Add what the services of *spec* need; the earlier services are still in IPVS."""
+
+    async def after_table(self, spec: DirectorSpec) -> None:
+        """Finish the change: IPVS has the services of *spec*, and no others."""
+
+    def jobs(self) -> Iterable[Job]:
+        """Return its regular work."""
+        return ()
+
+    def on_health(
+        self, name: str, pool: Pool[DestKey], effects: Sequence[PoolEffect[DestKey]]
+    ) -> None:
+        """Learn what the checks have found out about the virtual server *name*."""
+
+    def on_network_change(self) -> None:
+        """Learn that a device or an address of this machine has changed."""
+
+    def problems(self) -> Iterable[ProblemView]:
+        """Return what does not work, besides failed steps and jobs."""
+        return ()
+
+    async def describe(self, view: DirectorView) -> DirectorView:
+        """Return *view* with the fields of this feature."""
+        return view
+
+    def report(self) -> None:
+        """Log its state, because the operator asks for it."""
+
+    async def remove(self) -> None:
+        """Remove it from the kernel, even if an earlier director put it there."""
+        await self.close()
+
+    async def close(self) -> None:
+        """Close its connections; what outlives this process stays in the kernel."""

@@ -1,0 +1,214 @@
+"""Starts and stops conntrackd, or only reaches the administrator's.
+
+conntrackd ends with the director. If one is running anyway, the director finds it by its control
+socket in the runtime directory, and adopts it.
+"""
+
+import asyncio
+import contextlib
+import os
+import signal
+from collections.abc import Callable
+from enum import Enum, auto
+from pathlib import Path
+from typing import Final, TypeAlias, final
+
+from lvskeeper.daemon.runtime.backoff import Backoff
+from lvskeeper.daemon.runtime.saved_file import write_whole
+from lvskeeper.daemon.specs.director import StateSyncSpec
+from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.fullnat.conntrackd import (
+    Figures,
+    Link,
+    Paths,
+    render,
+)
+from lvskeeper.kernel.conntrack import conntrackd as kernel
+from lvskeeper.kernel.conntrack.conntrackd import Conntrackd, Request
+from lvskeeper.observe.events import state_sync as events
+from lvskeeper.observe.logs.render import Emit
+from lvskeeper.units import format_address, format_duration
+
+START_TIME: Final = 10.0
+"""Seconds that conntrackd has to answer after its start."""
+END_TIME: Final = 5.0
+"""Seconds that conntrackd has to end."""
+STUCK: Final = 120.0
+"""Seconds without an answer after which lvskeeper's conntrackd is killed and replaced.
+
+Sending a million entries takes up to a minute, and conntrackd does not answer meanwhile.
+"""
+PAUSES: Final = (1.0, 60.0)
+"""Seconds. First and longest pause before another start."""
+LOG_LIMIT: Final = 1 << 20
+POLL: Final = 0.02
+
+Starter: TypeAlias = Callable[[Path, Path], int]
+"""Starts conntrackd with a configuration and a log file; returns its process id."""
+
+
+@final
+class State(Enum):
+    """What is known of conntrackd."""
+
+    STOPPED = auto()
+    """None is configured."""
+    STARTING = auto()
+    """It has neither answered nor failed under this configuration."""
+    RUNNING = auto()
+    LOST = auto()
+    """It has failed, and no start has succeeded since."""
+
+
+@final
+class ConntrackdProcess:
+    """One conntrackd. Only one task at a time may use it."""
+
+    def __init__(self, emit: Emit, run_dir: Path, start: Starter) -> None:
+        self._emit = emit
+        self._launch = start
+        self._paths: Final = Paths(
+            str(run_dir / "conntrackd.lock"), str(run_dir / "conntrackd.ctl")
+        )
+        self._config: Final = run_dir / "conntrackd.conf"
+        self._log: Final = run_dir / "conntrackd.log"
+        self._own: Final = Conntrackd(Path(self._paths.socket))
+        self.control = self._own
+        self.state = State.STOPPED
+        self.reason = ""
+        """Why it is lost."""
+        self._since = 0.0
+        """When it began to run, or was lost."""
+        self._child = 0
+        """Process id of the conntrackd that this process started and has not reaped."""
+        self.retry_at_once()
+
+    def retry_at_once(self) -> None:
+        """Forget the pauses after earlier failures."""
+        self._backoff, self.next_try = Backoff(*PAUSES, stable_after=0.0), 0.0
+
+    async def switch_to(self, spec: StateSyncSpec | None) -> None:
+        """Prepare for :meth:`start` with *spec*; stop lvskeeper's conntrackd if it needs none."""
+        if spec is None or spec.external:
+            await self.end()
+        self.control = Conntrackd(Path(spec.socket)) if spec and spec.external else self._own
+        self.state = State.STOPPED if spec is None else State.STARTING
+
+    async def start(self, spec: StateSyncSpec) -> Figures:
+        """Start or adopt it; return its first figures. Raises :class:`OperatorError`."""
+        how = "external" if spec.external else await self._start_own(spec)
+        figures = await self.control.figures()
+        self.state, self.reason = State.RUNNING, ""
+        self._since = asyncio.get_running_loop().time()
+        self._emit(events.StateSyncStarted(how, link_text(spec)))
+        return figures
+
+    def lose(self, error: OperatorError, now: float) -> None:
+        """Note that it has failed, report that once, and set :attr:`next_try`."""
+        pause = self._backoff.next(now - self._since if self.state is State.RUNNING else 0.0)
+        self.reason, self.next_try = error.message, now + pause
+        if self.state is not State.LOST:
+            self.state, self._since = State.LOST, now
+            reason = f"{error.message}. {error.hint}" if error.hint else error.message
+            self._emit(events.StateSyncLost(reason, f"in {format_duration(pause)}"))
+
+    def shorten_log(self) -> None:
+        """Truncate the log if it exceeds its limit; conntrackd appends to it."""
+        with contextlib.suppress(OSError):
+            if self._log.stat().st_size > LOG_LIMIT:
+                self._log.write_bytes(b"")
+
+    async def _start_own(self, spec: StateSyncSpec) -> str:
+        text = render(link_of(spec), self._paths, kernel.entry_limit())
+        await self._kill_stuck()
+        if self._own.process():
+            if _read(self._config) == text:
+                return "adopted"
+            await self.end()
+        if self._child:
+            # Its queue of requests is so full that it accepts no more, and it still occupies its
+            # port.
+            reason = f"conntrackd at {self._paths.socket}: it does not answer"
+            raise OperatorError(reason, status=ExitStatus.KERNEL)
+        # A killed conntrackd leaves its lock file, and no other would start.
+        Path(self._paths.lock).unlink(missing_ok=True)  # noqa: ASYNC240 - a file in memory
+        write_whole(self._config, os.fsencode(text), mode=0o644)
+        # A vfork takes some milliseconds, so do it outside the event loop.
+        self._child = await asyncio.to_thread(self._launch, self._config, self._log)
+        await self._await_answer(self._child)
+        kernel.lower_priority(self._child)
+        return "started"
+
+    async def _kill_stuck(self) -> None:
+        """Kill a conntrackd that has not answered for too long; it would not end by itself."""
+        process = self._child or self._own.process()
+        now = asyncio.get_running_loop().time()
+        if not (process and self.state is State.LOST and now - self._since >= STUCK):
+            return
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(process, signal.SIGKILL)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(END_TIME):
+                while self._child or self._own.process():
+                    await asyncio.sleep(POLL)
+                    self.reap()
+
+    def reap(self) -> None:
+        """Collect the exit status of a conntrackd that has ended."""
+        if self._child and kernel.ended(self._child):
+            self._child = 0
+
+    async def _await_answer(self, child: int) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(START_TIME):
+                while self._child:
+                    # It listens for a moment even if it cannot start.
+                    if self._own.process() == child:
+                        with contextlib.suppress(OperatorError):
+                            await self._own.figures()
+                            return
+                    await asyncio.sleep(POLL)
+                    self.reap()
+        if self._child:
+            os.kill(child, signal.SIGKILL)
+        # The first error is the cause of the others.
+        errors = [line for line in _read(self._log).splitlines() if "[notice]" not in line]
+        reason = errors[0].rpartition("] ")[2] if errors else "it wrote no error"
+        raise OperatorError(f"conntrackd does not start: {reason}", status=ExitStatus.KERNEL)
+
+    async def end(self) -> None:
+        """Stop the conntrackd of the runtime directory, if one is running."""
+        if not self._own.process():
+            return
+        with contextlib.suppress(OperatorError):
+            await self._own.ask(Request.KILL)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(END_TIME):
+                while self._own.process():  # noqa: ASYNC110 - it may not be a child
+                    await asyncio.sleep(POLL)
+        self.reap()
+        self._emit(events.StateSyncStopped())
+
+
+def link_of(spec: StateSyncSpec) -> Link:
+    """Return the connection to the peer."""
+    assert spec.address is not None
+    return Link(spec.interface, spec.address, spec.peer, spec.group, spec.port, spec.several)
+
+
+def link_text(spec: StateSyncSpec) -> str:
+    """Return the connection to the peer in words."""
+    if spec.external:
+        return spec.socket
+    assert spec.address is not None
+    other = spec.peer or spec.group
+    assert other is not None
+    return f"{spec.interface} {format_address(spec.address)} to {format_address(other)}"
+
+
+def _read(path: Path) -> str:
+    try:
+        with path.open(encoding="utf-8", errors="replace") as file:
+            return file.read(LOG_LIMIT)
+    except OSError:
+        return ""

@@ -1,0 +1,38 @@
+"""State files that hold only for one boot and one network namespace."""
+
+from pathlib import Path
+from typing import Generic, TypeVar, final
+
+import msgspec
+
+from lvskeeper.daemon.runtime.saved_file import save_state, this_kernel
+
+
+class Saved(msgspec.Struct, frozen=True):
+    """The base of their contents."""
+
+    kernel: str
+
+
+S = TypeVar("S", bound=Saved)
+
+
+@final
+class KernelFile(Generic[S]):
+    """A JSON file in the form of *kind*."""
+
+    def __init__(self, path: Path, kind: type[S]) -> None:
+        self.path = path
+        self._kind = kind
+
+    def load(self, ignored: type[OSError] = OSError) -> S | None:
+        """Return the content; ``None`` if it is damaged or of another kernel, or for *ignored*."""
+        try:
+            saved = msgspec.json.decode(self.path.read_bytes(), type=self._kind)
+        except (ignored, msgspec.DecodeError):
+            return None
+        return saved if saved.kernel == this_kernel() else None
+
+    def save(self, *fields: object) -> None:
+        """Write the *fields* after ``kernel``, completely or not. Raises :class:`OperatorError`."""
+        save_state(self.path, msgspec.json.encode(self._kind(this_kernel(), *fields)))

@@ -1,0 +1,38 @@
+"""Runs requests of pyroute2, which is imported on first use: that takes 0.2 s and 12 MiB."""
+
+import asyncio
+import gc
+import importlib
+from collections.abc import Awaitable, Callable
+from typing import Any, TypeVar
+
+from lvskeeper.errors import ExitStatus, OperatorError
+
+T = TypeVar("T")
+
+
+def pyroute2() -> Any:
+    """Return the module."""
+    return importlib.import_module("pyroute2")
+
+
+def with_route(work: Callable[[Any], Awaitable[T]], failure: str, deadline: float | None) -> T:
+    """Do *work* with an ``AsyncIPRoute`` in the network namespace of this thread, and block.
+
+    Raises :class:`OperatorError` with the text *failure*, also after *deadline* seconds.
+    """
+    library = pyroute2()
+
+    async def run() -> T:
+        async with asyncio.timeout(deadline), library.AsyncIPRoute() as route:
+            return await work(route)
+
+    try:
+        return asyncio.run(run())
+    except (OSError, library.NetlinkError, library.NetlinkDecodeError) as error:
+        reason = str(error) or "the kernel does not answer"
+        raise OperatorError(f"{failure}: {reason}", status=ExitStatus.KERNEL) from error
+    finally:
+        # pyroute2 leaves cycles. A reload pauses the collector, and then freezes what exists.
+        if not gc.isenabled():
+            gc.collect(0)
