@@ -39,10 +39,7 @@ def run(args: argparse.Namespace) -> int:
     from lvskeeper.daemon.runtime.runtime_dir import read_namespaces
     from lvskeeper.daemon.specs.role_name import RoleName
     from lvskeeper.daemon.supervisor.cleanup import clean_up, left_behind
-    from lvskeeper.kernel.system.namespace import (
-        choose_ipvs_namespace,
-        enter_namespace,
-    )
+    from lvskeeper.kernel.system.namespace import choose_ipvs_namespace, enter_namespace
 
     roles = left_behind(args.run_dir)
     if args.vips:

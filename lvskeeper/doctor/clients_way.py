@@ -13,12 +13,7 @@ from lvskeeper.health.spec import CheckKind, CheckSpec, ClientsWay, Tunnel
 from lvskeeper.health.vip_findings import PATIENCE, VipFinding, comparisons, find_cause
 from lvskeeper.ipvs.types import Forward, Protocol, TunnelType
 from lvskeeper.kernel.bpf.device_programs import LOOPBACK, detach
-from lvskeeper.kernel.bpf.vip_check import (
-    ONCE_HOOK,
-    ONCE_MARK,
-    VipCheckPrograms,
-    give_marks,
-)
+from lvskeeper.kernel.bpf.vip_check import ONCE_HOOK, ONCE_MARK, VipCheckPrograms, give_marks
 from lvskeeper.kernel.network.addresses import Network
 from lvskeeper.kernel.network.rtnetlink import ways_out
 from lvskeeper.probes.ask import ask

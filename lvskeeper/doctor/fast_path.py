@@ -8,10 +8,7 @@ from lvskeeper.doctor.findings import Finding, Needs, ok, warning
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.types import Family
 from lvskeeper.kernel.bpf.device_programs import LOOPBACK, require_room
-from lvskeeper.kernel.bpf.fast_path import (
-    MOST_SERVERS,
-    devices_with_addresses,
-)
+from lvskeeper.kernel.bpf.fast_path import MOST_SERVERS, devices_with_addresses
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.units import Address, format_address

@@ -32,9 +32,7 @@ from lvskeeper.kernel.system.sysctls import (
     required_for_fullnat,
     required_for_replies,
 )
-from lvskeeper.kernel.system.sysctls import (
-    Finding as Sysctl,
-)
+from lvskeeper.kernel.system.sysctls import Finding as Sysctl
 
 CLOCK: Final = Path("/sys/devices/system/clocksource/clocksource0")
 SLOW_CLOCKS: Final = frozenset({"hpet", "acpi_pm", "jiffies", "pit"})

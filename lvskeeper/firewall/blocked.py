@@ -14,12 +14,7 @@ from lvskeeper.firewall.listing import FirewallTable
 from lvskeeper.firewall.match import Elements, contains, field_name
 from lvskeeper.firewall.packets import HOOKS, ServicePath, packets_of
 from lvskeeper.firewall.passage import Stop, pass_table
-from lvskeeper.firewall.programs import (
-    Direction,
-    command_for,
-    command_without_flowtable,
-    owner_of,
-)
+from lvskeeper.firewall.programs import Direction, command_for, command_without_flowtable, owner_of
 from lvskeeper.firewall.rule_text import rule_text
 from lvskeeper.ipvs.types import Family, ServiceKey
 from lvskeeper.units import format_address

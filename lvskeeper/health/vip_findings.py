@@ -5,14 +5,7 @@ from typing import Final, final
 import msgspec
 from msgspec.structs import replace
 
-from lvskeeper.health.spec import (
-    CheckKind,
-    CheckSpec,
-    ClientsWay,
-    Phase,
-    ProbeResult,
-    Tunnel,
-)
+from lvskeeper.health.spec import CheckKind, CheckSpec, ClientsWay, Phase, ProbeResult, Tunnel
 from lvskeeper.units import Address, format_address
 
 PATIENCE: Final = 1.0

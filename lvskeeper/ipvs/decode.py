@@ -23,14 +23,7 @@ from lvskeeper.ipvs.types import (
     ServiceKey,
     TunnelType,
 )
-from lvskeeper.netlink import (
-    ATTRIBUTE,
-    HEADER_SIZE,
-    PAYLOAD,
-    CodecError,
-    command_of,
-    walk,
-)
+from lvskeeper.netlink import ATTRIBUTE, HEADER_SIZE, PAYLOAD, CodecError, command_of, walk
 from lvskeeper.units import NO_ADDRESS, Address
 
 NO_PREFIX: Final = -1

@@ -23,14 +23,7 @@ from lvskeeper.ipvs.operation import (
     SetService,
 )
 from lvskeeper.ipvs.port_matching import kernel_names
-from lvskeeper.ipvs.types import (
-    Destination,
-    Entry,
-    Forward,
-    ServiceFlag,
-    ServiceKey,
-    Table,
-)
+from lvskeeper.ipvs.types import Destination, Entry, Forward, ServiceFlag, ServiceKey, Table
 from lvskeeper.units import Address
 
 

@@ -32,14 +32,7 @@ from lvskeeper.ipvs.types import (
     ServiceKey,
     TunnelType,
 )
-from lvskeeper.netlink import (
-    GENERIC,
-    NLM_F_ACK,
-    NLM_F_DUMP,
-    NLM_F_REQUEST,
-    attribute,
-    message,
-)
+from lvskeeper.netlink import GENERIC, NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, attribute, message
 from lvskeeper.units import Address
 
 

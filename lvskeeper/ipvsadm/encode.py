@@ -5,14 +5,7 @@ from typing import Final
 
 from lvskeeper.ipvs.family import FAMILY_VERSION
 from lvskeeper.ipvsadm.request import SYNPROXY, Key, Request
-from lvskeeper.netlink import (
-    GENERIC,
-    NLM_F_ACK,
-    NLM_F_DUMP,
-    NLM_F_REQUEST,
-    attribute,
-    message,
-)
+from lvskeeper.netlink import GENERIC, NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, attribute, message
 
 GET_SERVICE: Final = 4
 GET_DEST: Final = 8

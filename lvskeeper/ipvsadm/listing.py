@@ -4,12 +4,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple
 
 from lvskeeper.ipvsadm import table
-from lvskeeper.ipvsadm.description import (
-    Label,
-    flag_names,
-    mask,
-    protocol_name,
-)
+from lvskeeper.ipvsadm.description import Label, flag_names, mask, protocol_name
 from lvskeeper.ipvsadm.request import GRE, GUE, INET, INET6, ONE_PACKET, PERSISTENT, TUNNEL_TYPES
 from lvskeeper.ipvsadm.table import Counters, Row, Service
 

@@ -11,14 +11,7 @@ from sys import byteorder
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from lvskeeper.ipvsadm.request import INET, SYNPROXY, Key
-from lvskeeper.netlink import (
-    HEADER,
-    NLMSG_MIN_TYPE,
-    PAYLOAD,
-    CodecError,
-    messages,
-    walk,
-)
+from lvskeeper.netlink import HEADER, NLMSG_MIN_TYPE, PAYLOAD, CodecError, messages, walk
 
 PORT: Final = 2
 FORWARD: Final = 3

@@ -25,14 +25,7 @@ from support.keepalived_program import pid_files
 from support.waiting import wait_until
 
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.lab.netns import (
-    FOLDER,
-    Namespace,
-    delete,
-    inside,
-    laboratory_prefix,
-    run_ip,
-)
+from lvskeeper.lab.netns import FOLDER, Namespace, delete, inside, laboratory_prefix, run_ip
 
 pytestmark = [
     pytest.mark.root,

@@ -30,16 +30,7 @@ from support.toa import NEEDS_PROGRAMS, without_ipvs
 
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import inside, set_sysctls
-from lvskeeper.lab.topology import (
-    BACK,
-    CLIENT4,
-    FRONT,
-    VIPS4,
-    VIPS6,
-    Laboratory,
-    Plan,
-    real_server,
-)
+from lvskeeper.lab.topology import BACK, CLIENT4, FRONT, VIPS4, VIPS6, Laboratory, Plan, real_server
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.timeout(400), NEEDS_PROGRAMS]
 

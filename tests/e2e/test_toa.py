@@ -22,14 +22,7 @@ from lvskeeper.lab.pair import VIP4
 from lvskeeper.lab.servers import Server, nginx_server
 from lvskeeper.lab.synced import SyncedPair
 from lvskeeper.lab.toa import Place
-from lvskeeper.lab.topology import (
-    VIPS4,
-    VIPS6,
-    Laboratory,
-    Plan,
-    local_addresses,
-    real_server,
-)
+from lvskeeper.lab.topology import VIPS4, VIPS6, Laboratory, Plan, local_addresses, real_server
 from lvskeeper.lab.traffic import Counts, Traffic
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(600), NEEDS_PROGRAMS]

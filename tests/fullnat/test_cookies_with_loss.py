@@ -6,17 +6,7 @@ The director has no state before the client's ACK, so it cannot repeat its own a
 from collections.abc import Iterator
 
 import pytest
-from support.fullnat_net import (
-    CLIENT,
-    DIRECTOR,
-    LIPS4,
-    PORT,
-    SERVER4,
-    VIP4,
-    VPORT,
-    Network,
-    run,
-)
+from support.fullnat_net import CLIENT, DIRECTOR, LIPS4, PORT, SERVER4, VIP4, VPORT, Network, run
 
 from lvskeeper.fullnat.pools import Pool
 from lvskeeper.fullnat.ruleset import Ruleset, Source, render

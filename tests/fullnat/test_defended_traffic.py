@@ -41,13 +41,7 @@ from support.waiting import LIMIT, wait_until
 
 from lvskeeper.fullnat.defence import Defences
 from lvskeeper.fullnat.pools import Pool
-from lvskeeper.fullnat.ruleset import (
-    Ruleset,
-    Source,
-    expected_content,
-    render,
-    serving_changes,
-)
+from lvskeeper.fullnat.ruleset import Ruleset, Source, expected_content, render, serving_changes
 from lvskeeper.fullnat.synproxy import Cookies, SynProxy
 from lvskeeper.fullnat.table_content import differences
 from lvskeeper.ipvs.types import Protocol

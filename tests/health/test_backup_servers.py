@@ -2,14 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from lvskeeper.health.pool import (
-    BackupsRest,
-    BackupsServe,
-    Pool,
-    PoolEffect,
-    QuorumLost,
-    Server,
-)
+from lvskeeper.health.pool import BackupsRest, BackupsServe, Pool, PoolEffect, QuorumLost, Server
 from lvskeeper.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, QuorumSpec
 from lvskeeper.units import Address
 

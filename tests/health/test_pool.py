@@ -27,14 +27,7 @@ from lvskeeper.health.pool import (
     WeightChanged,
     effective_quorum,
 )
-from lvskeeper.health.spec import (
-    CheckKind,
-    CheckSpec,
-    Phase,
-    ProbeResult,
-    QuorumSpec,
-    ScriptRun,
-)
+from lvskeeper.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, QuorumSpec, ScriptRun
 from lvskeeper.units import Address
 
 OK = ProbeResult(Phase.DONE)

@@ -9,12 +9,7 @@ from support.ipvs_strategies import KEYS, entries, services
 from support.netlink_tree import Attribute, Generic, Message, format_message, parse_message
 
 from lvskeeper.ipvs import decode_dump
-from lvskeeper.ipvs.decode import (
-    NO_PREFIX,
-    prefix_of,
-    read_destination,
-    read_service,
-)
+from lvskeeper.ipvs.decode import NO_PREFIX, prefix_of, read_destination, read_service
 from lvskeeper.ipvs.decode_dump import DestinationReader
 from lvskeeper.ipvs.dialect import FORK_V2, FORK_V3, MAINLINE, Traits
 from lvskeeper.ipvs.encode import Command, DialectError, Encoder, destination_nest, netmask

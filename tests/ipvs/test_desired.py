@@ -3,14 +3,7 @@ from support.ipvs_strategies import KEYS
 
 from lvskeeper.ipvs.desired import render_entry
 from lvskeeper.ipvs.dialect import FORK_V2, FORK_V3, MAINLINE
-from lvskeeper.ipvs.types import (
-    Destination,
-    DestKey,
-    Entry,
-    Forward,
-    Service,
-    ServiceFlag,
-)
+from lvskeeper.ipvs.types import Destination, DestKey, Entry, Forward, Service, ServiceFlag
 from lvskeeper.units import parse_address
 
 KEY = DestKey(parse_address("198.51.100.1"), 80)

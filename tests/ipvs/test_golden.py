@@ -45,14 +45,7 @@ from lvskeeper.ipvs.operation import (
     SetService,
 )
 from lvskeeper.ipvs.types import HASHED, Family, ServiceFlag, ServiceKey
-from lvskeeper.netlink import (
-    NLMSG_DONE,
-    NLMSG_ERROR,
-    CodecError,
-    error_of,
-    messages,
-    walk,
-)
+from lvskeeper.netlink import NLMSG_DONE, NLMSG_ERROR, CodecError, error_of, messages, walk
 
 MESSAGES = everything()
 NAMES = pytest.mark.parametrize("name", list(CAPTURES))

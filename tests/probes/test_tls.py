@@ -12,14 +12,7 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from support.http_servers import (
-    answer,
-    blackhole,
-    certificates,
-    free_port,
-    nginx,
-    serving,
-)
+from support.http_servers import answer, blackhole, certificates, free_port, nginx, serving
 from support.probing import Prober
 from support.replacing import replace
 

@@ -9,26 +9,8 @@ from typing import Any, Final, final
 
 import pytest
 from support.vrrp_decisions import recording, view_of
-from support.vrrp_lan import (
-    OWN,
-    PROMPT,
-    THEIRS,
-    Announced,
-    Frame,
-    Keepalived,
-    Lan,
-    lan,
-    wait_until,
-)
-from support.vrrp_net import (
-    DEVICE,
-    HERE4,
-    HERE6,
-    HERE_LINK,
-    THERE4,
-    THERE6,
-    THERE_LINK,
-)
+from support.vrrp_lan import OWN, PROMPT, THEIRS, Announced, Frame, Keepalived, Lan, lan, wait_until
+from support.vrrp_net import DEVICE, HERE4, HERE6, HERE_LINK, THERE4, THERE6, THERE_LINK
 from support.vrrp_watch import check_frames
 from support.waiting import LIMIT
 

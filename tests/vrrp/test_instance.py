@@ -10,14 +10,7 @@ from lvskeeper.vrrp import effects as fx
 from lvskeeper.vrrp import events as ev
 from lvskeeper.vrrp.instance import TRANSITIONS, Instance
 from lvskeeper.vrrp.spec import Start
-from lvskeeper.vrrp.states import (
-    Cause,
-    Fault,
-    FaultKind,
-    IllegalTransitionError,
-    Occasion,
-    State,
-)
+from lvskeeper.vrrp.states import Cause, Fault, FaultKind, IllegalTransitionError, Occasion, State
 from lvskeeper.vrrp.tracking import FAILED, Track, TrackId, TrackKind, judge
 from lvskeeper.vrrp.types import InstanceKey
 

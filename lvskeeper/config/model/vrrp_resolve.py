@@ -4,13 +4,7 @@ from typing import Final, TypeVar, final
 
 from msgspec import Struct
 
-from lvskeeper.config.model.vrrp import (
-    GarpGroup,
-    Password,
-    Tracked,
-    VrrpInstance,
-    Weight,
-)
+from lvskeeper.config.model.vrrp import GarpGroup, Password, Tracked, VrrpInstance, Weight
 from lvskeeper.config.model.vrrp_config import VrrpConfig, VrrpGlobals
 from lvskeeper.config.model.vrrp_entries import AddressEntry
 from lvskeeper.units import Address

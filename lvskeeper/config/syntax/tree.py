@@ -13,12 +13,7 @@ from lvskeeper.config.diagnostics.source import NOWHERE, Files, Source, Span, Su
 from lvskeeper.config.keywords.table import ROOT
 from lvskeeper.config.syntax.definitions import Expander
 from lvskeeper.config.syntax.directive import Directive, Tree
-from lvskeeper.config.syntax.include import (
-    MAX_FILES,
-    asked,
-    open_source,
-    resolve_include,
-)
+from lvskeeper.config.syntax.include import MAX_FILES, asked, open_source, resolve_include
 from lvskeeper.config.syntax.text_source import read_text
 from lvskeeper.config.values.include_check import checks_of
 from lvskeeper.config.values.value_error import BadValueError

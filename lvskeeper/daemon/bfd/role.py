@@ -16,13 +16,7 @@ import msgspec
 
 from lvskeeper.daemon.bfd.driver import BfdDriver
 from lvskeeper.daemon.bfd.snapshot import view_bfd
-from lvskeeper.daemon.ipc.bfd import (
-    MasterChanged,
-    SessionChanged,
-    Started,
-    ToBfd,
-    VrrpSessions,
-)
+from lvskeeper.daemon.ipc.bfd import MasterChanged, SessionChanged, Started, ToBfd, VrrpSessions
 from lvskeeper.daemon.ipc.channel import Applied, Apply, Channel, Heartbeat, Report, Stop, Stopped
 from lvskeeper.daemon.ipc.event_forwarder import EventForwarder
 from lvskeeper.daemon.ipc.requests import Request, Response

@@ -102,10 +102,7 @@ class Pages:
             return _answer(503, body, "application/json")
 
     async def _metrics(self, request: web.Request) -> web.Response:
-        from lvskeeper.observe.metrics.exposition import (
-            CONTENT_TYPE,
-            expose,
-        )
+        from lvskeeper.observe.metrics.exposition import CONTENT_TYPE, expose
 
         names = [name for text in request.query.getall("names", []) for name in text.split(",")]
         if unknown := [name for name in names if name not in SUITES]:

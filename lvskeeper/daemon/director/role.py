@@ -71,11 +71,7 @@ from lvskeeper.kernel.system.heap import share_one_heap
 from lvskeeper.kernel.system.namespace import separate_ipvs
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.access_views import DenyResult
-from lvskeeper.observe.status.views import (
-    DirectorView,
-    HandoverProgressView,
-    OverridesView,
-)
+from lvskeeper.observe.status.views import DirectorView, HandoverProgressView, OverridesView
 
 SWITCH_INTERVAL: Final = 0.001
 """Seconds that a thread may compute while the event loop waits; Python's default is 5 ms."""

@@ -8,13 +8,7 @@ from typing import Final, final
 
 import msgspec
 
-from lvskeeper.daemon.ipc.bfd import (
-    FromBfd,
-    MasterChanged,
-    SessionChanged,
-    Started,
-    VrrpSessions,
-)
+from lvskeeper.daemon.ipc.bfd import FromBfd, MasterChanged, SessionChanged, Started, VrrpSessions
 from lvskeeper.daemon.ipc.state_socket import StateSocket
 
 

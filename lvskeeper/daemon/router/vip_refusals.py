@@ -9,12 +9,7 @@ from msgspec import Struct
 
 from lvskeeper.daemon.router.vip_installer import Holdings
 from lvskeeper.kernel.network.rtnetlink import Refusal
-from lvskeeper.kernel.network.rtnetlink_changes import (
-    AddAddress,
-    AddRoute,
-    AddRule,
-    Change,
-)
+from lvskeeper.kernel.network.rtnetlink_changes import AddAddress, AddRoute, AddRule, Change
 from lvskeeper.vrrp.states import Fault, FaultKind
 from lvskeeper.vrrp.virtual_resources import HeldAddress, Route, Rule
 

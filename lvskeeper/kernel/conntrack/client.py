@@ -19,13 +19,7 @@ from lvskeeper.kernel.network.netlink import (
     NetlinkLostError,
     SocketFactory,
 )
-from lvskeeper.kernel.nft.nfnetlink import (
-    FIRST,
-    NESTED,
-    attributes,
-    open_netfilter_socket,
-    request,
-)
+from lvskeeper.kernel.nft.nfnetlink import FIRST, NESTED, attributes, open_netfilter_socket, request
 from lvskeeper.netlink import (
     NLM_F_ACK,
     NLM_F_DUMP,

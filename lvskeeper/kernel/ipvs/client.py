@@ -12,12 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.ipvs.decode import (
-    EST_TIMEOUT,
-    ServiceReader,
-    has_attribute,
-    read_local_address,
-)
+from lvskeeper.ipvs.decode import EST_TIMEOUT, ServiceReader, has_attribute, read_local_address
 from lvskeeper.ipvs.decode_control import (
     read_daemon,
     read_info,

@@ -26,12 +26,7 @@ from lvskeeper.kernel.network.rtnetlink_changes import (
     hint_for,
     is_settled,
 )
-from lvskeeper.kernel.network.rtnetlink_codec import (
-    IFF_RUNNING,
-    IFF_UP,
-    Link,
-    PresentAddress,
-)
+from lvskeeper.kernel.network.rtnetlink_codec import IFF_RUNNING, IFF_UP, Link, PresentAddress
 from lvskeeper.units import Address, format_address, parse_address
 from lvskeeper.vrrp.virtual_resources import HeldAddress
 

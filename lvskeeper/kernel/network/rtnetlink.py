@@ -63,14 +63,7 @@ from lvskeeper.kernel.network.rtnetlink_encode import (
     Extra,
     encode,
 )
-from lvskeeper.netlink import (
-    HEADER,
-    NLM_F_DUMP,
-    NLM_F_REQUEST,
-    attribute,
-    message,
-    messages,
-)
+from lvskeeper.netlink import HEADER, NLM_F_DUMP, NLM_F_REQUEST, attribute, message, messages
 from lvskeeper.units import Address
 from lvskeeper.vrrp.virtual_resources import MAIN_TABLE, PROTOCOL, HeldAddress, Route, Rule
 

@@ -29,12 +29,7 @@ from lvskeeper.kernel.nft.nfnetlink import (
     attributes,
     request,
 )
-from lvskeeper.kernel.system.programs import (
-    KILL_PATIENCE,
-    SEARCH_PATH,
-    find_program,
-    run_program,
-)
+from lvskeeper.kernel.system.programs import KILL_PATIENCE, SEARCH_PATH, find_program, run_program
 from lvskeeper.netlink import NLMSG_ERROR, attribute, error_of, messages
 
 NFT_DEADLINE: Final = 60.0

@@ -9,11 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from lvskeeper.ipvs.types import Family
-from lvskeeper.kernel.conntrack.client import (
-    TUPLE_ORIGINAL,
-    TUPLE_REPLY,
-    ends_of,
-)
+from lvskeeper.kernel.conntrack.client import TUPLE_ORIGINAL, TUPLE_REPLY, ends_of
 from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError
 from lvskeeper.kernel.nft.nfnetlink import FIRST, attributes, open_netfilter_socket, request
 from lvskeeper.netlink import NLM_F_DUMP, NLMSG_DONE, NLMSG_ERROR, CodecError, messages

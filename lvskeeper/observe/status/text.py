@@ -15,13 +15,7 @@ from lvskeeper.observe.status.snapshot import DaemonView, Snapshot
 from lvskeeper.observe.status.text_access import denial_table, refused_table
 from lvskeeper.observe.status.text_bfd import bfd_section
 from lvskeeper.observe.status.text_nodes import cluster_lines
-from lvskeeper.observe.status.text_table import (
-    Rows,
-    Section,
-    format_age,
-    format_summary,
-    in_words,
-)
+from lvskeeper.observe.status.text_table import Rows, Section, format_age, format_summary, in_words
 from lvskeeper.observe.status.views import (
     CheckView,
     DirectorView,

@@ -30,12 +30,7 @@ from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.director.role import DirectorRole
 from lvskeeper.daemon.director.services.config_warnings import online_cpus
 from lvskeeper.daemon.director.services.ipvs_table import IpvsTable, Outcome
-from lvskeeper.daemon.ipc.channel import (
-    Failed,
-    Report,
-    Stop,
-    Stopped,
-)
+from lvskeeper.daemon.ipc.channel import Failed, Report, Stop, Stopped
 from lvskeeper.daemon.ipc.requests import GetSnapshot
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.ipvs.cpu_placement import uncovered

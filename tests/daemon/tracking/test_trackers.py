@@ -17,12 +17,7 @@ from support.steady_clock import loop_delays
 from support.waiting import LIMIT, until
 
 from lvskeeper.daemon.specs.common import Script
-from lvskeeper.daemon.specs.router import (
-    ArgumentMatch,
-    TrackedFile,
-    TrackedProcess,
-    TrackedScript,
-)
+from lvskeeper.daemon.specs.router import ArgumentMatch, TrackedFile, TrackedProcess, TrackedScript
 from lvskeeper.daemon.tracking.events import (
     FileChanged,
     FileUnwatched,

@@ -29,14 +29,7 @@ from lvskeeper.ipvs.operation import (
     SetDest,
     SetService,
 )
-from lvskeeper.ipvs.types import (
-    Destination,
-    DestKey,
-    Forward,
-    Service,
-    ServiceFlag,
-    TunnelType,
-)
+from lvskeeper.ipvs.types import Destination, DestKey, Forward, Service, ServiceFlag, TunnelType
 from lvskeeper.kernel.ipvs.client import Failure, IpvsClient
 from lvskeeper.kernel.ipvs.errors import explain
 from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError

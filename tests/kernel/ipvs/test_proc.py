@@ -1,12 +1,6 @@
 """The files of ``/proc/net`` as kernels write them."""
 
-from lvskeeper.kernel.ipvs.proc import (
-    Backend,
-    Totals,
-    count_packets,
-    parse_backends,
-    parse_totals,
-)
+from lvskeeper.kernel.ipvs.proc import Backend, Totals, count_packets, parse_backends, parse_totals
 
 TABLE = """\
 IP Virtual Server version 1.2.1 (size=4096)

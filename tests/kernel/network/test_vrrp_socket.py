@@ -32,15 +32,7 @@ from lvskeeper.units import Address, format_address, parse_address
 from lvskeeper.vrrp.auth import NO_AUTH, Authentication, AuthKind
 from lvskeeper.vrrp.packet import AH, GROUP4, GROUP6, encode, encode_signed
 from lvskeeper.vrrp.types import Advert
-from lvskeeper.vrrp.validate import (
-    Accepted,
-    Peer,
-    Received,
-    Reject,
-    RejectKind,
-    Rules,
-    validate,
-)
+from lvskeeper.vrrp.validate import Accepted, Peer, Received, Reject, RejectKind, Rules, validate
 
 pytestmark = pytest.mark.root
 

@@ -18,11 +18,7 @@ from lvskeeper.daemon.director.services.virtual_servers import VirtualServerStat
 from lvskeeper.daemon.specs.director import DirectorSpec, LocalAddressSpec
 from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.network.addresses import AddressRefusal, PlacedAddress
-from lvskeeper.kernel.network.late_traffic import (
-    LOOPBACK,
-    accept_late_traffic,
-    refuse_late_traffic,
-)
+from lvskeeper.kernel.network.late_traffic import LOOPBACK, accept_late_traffic, refuse_late_traffic
 from lvskeeper.kernel.system.namespace import ipvs_is_separate
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.events import vips as vip_events

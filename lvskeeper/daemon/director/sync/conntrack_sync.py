@@ -22,12 +22,7 @@ from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.takeover_hold_report import Held, TakeoverHoldReport
 from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
 from lvskeeper.errors import OperatorError, for_operator
-from lvskeeper.fullnat.conntrackd import (
-    PEER_PATIENCE,
-    Figures,
-    PeerWatch,
-    refresh_pause,
-)
+from lvskeeper.fullnat.conntrackd import PEER_PATIENCE, Figures, PeerWatch, refresh_pause
 from lvskeeper.fullnat.sync_readiness import Doubt, Facts, Outlook
 from lvskeeper.ipvs.dialect import Traits
 from lvskeeper.kernel.conntrack import conntrackd as kernel

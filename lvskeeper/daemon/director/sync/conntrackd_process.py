@@ -17,12 +17,7 @@ from lvskeeper.daemon.runtime.backoff import Backoff
 from lvskeeper.daemon.runtime.saved_file import write_whole
 from lvskeeper.daemon.specs.director import StateSyncSpec
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.fullnat.conntrackd import (
-    Figures,
-    Link,
-    Paths,
-    render,
-)
+from lvskeeper.fullnat.conntrackd import Figures, Link, Paths, render
 from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd, Request
 from lvskeeper.observe.events import state_sync as events

@@ -21,14 +21,7 @@ from lvskeeper.daemon.specs.director import (
     VirtualServerSpec,
 )
 from lvskeeper.health.pool import Pool, QuorumLost
-from lvskeeper.health.spec import (
-    CheckKind,
-    CheckSpec,
-    Phase,
-    ProbeResult,
-    QuorumSpec,
-    ScriptRun,
-)
+from lvskeeper.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, QuorumSpec, ScriptRun
 from lvskeeper.ipvs.overrides import Orders
 from lvskeeper.ipvs.types import (
     Destination,

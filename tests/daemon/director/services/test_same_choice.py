@@ -16,14 +16,7 @@ from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
 from lvskeeper.daemon.specs.director import VirtualServerSpec
 from lvskeeper.health.pool import Serving, Share
 from lvskeeper.kernel.ipvs.client import IpvsClient
-from lvskeeper.lab.netns import (
-    Namespace,
-    delete,
-    inside,
-    laboratory_prefix,
-    run_ip,
-    set_sysctls,
-)
+from lvskeeper.lab.netns import Namespace, delete, inside, laboratory_prefix, run_ip, set_sysctls
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.asyncio]
 
