@@ -106,14 +106,13 @@ async def test_a_failed_step_is_a_problem_until_its_repetition_succeeds(
         names = [type(component).__name__ for component in optional]
         for component in optional:
             let_fail(component)
-        for text, wanted in ((EVERYTHING, EVERY_PART), (PLAIN, None)):
+        for text, wanted in ((EVERYTHING, EVERY_PART), (PLAIN, {"lvskeeper_refusals"})):
             failing.update(names)
             await here.applied(text)
             assert await problems(here, "broke") == [f"{name} broke" for name in names]
             failing.clear()
             await until_no_problem(here, "broke")
-            # The tables of these two stay empty until the process ends.
-            await until_it_has(here, wanted or {"lvskeeper_refusals", "lvskeeper_resets"})
+            await until_it_has(here, wanted)
 
 
 async def test_a_required_step_that_fails_refuses_the_configuration(

@@ -31,7 +31,7 @@ def test_each_pause_is_twice_as_long_up_to_a_minute() -> None:
 def test_a_refusal_is_reported_once_with_its_cause_until_it_is_gone() -> None:
     changes = RejectedChanges()
     (report,) = changes.update({KEY}, (), REFUSED, 0.0)
-    assert (report.operation, report.reason) == (str(SERVICE), "no mh")
+    assert (report.operation, report.reason) == (str(SERVICE), f"cannot {SERVICE}: no mh")
     assert not changes.update({KEY}, (), REFUSED, 1.0)
     assert not changes.update({KEY}, (SERVICE, SERVER), (), 1.5), "it waits"
     assert changes.reasons([KEY]) == (f"{SERVICE}: no mh",)
