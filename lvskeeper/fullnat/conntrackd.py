@@ -7,12 +7,18 @@ Why this configuration (docs/performance.md has the measurements):
 - ``DisableExternalCache`` writes entries straight into the peer's kernel. So a take-over needs no
   commit, which takes 20 us per entry while clients wait, and a restarted conntrackd loses nothing.
 - Only four TCP states are sent: the steps between them cost half of the CPU on the active director.
+- A backup's conntrackd accepts no event of its kernel. Otherwise it would take a copy for its own
+  at its start, after an overrun, and with any update; the copy's end would then delete the
+  master's entry. conntrackd cannot change its filter, so it is restarted when the role changes.
+- Only a master compares its cache with the kernel's table after an overrun, because that also
+  takes the copies of other nodes for its own.
 - ``CommitTimeout`` must not be set: entries would travel without a timeout.
 
 The formats are from conntrack-tools 1.4.7: conntrackd.conf(5), and the output of ``conntrackd -s``.
 """
 
 import re
+from enum import Enum
 from typing import Final, final
 
 from msgspec import Struct
@@ -22,10 +28,11 @@ from lvskeeper.units import Address, format_address
 
 DEFAULT_PORT: Final = 3780
 RESEND_QUEUE: Final = 131_072
-"""Messages that are kept until the peer has confirmed them: conntrackd's default."""
-SOCKET_BUFFER: Final = 1_249_280
-"""Bytes. The value of the manual: some 10,000 messages."""
-NETLINK_BUFFER, NETLINK_BUFFER_LIMIT = 2_097_152, 8_388_608
+"""Fewest messages that are kept until the peer has confirmed them: conntrackd's default."""
+SOCKET_BUFFER: Final = 32 << 20
+"""Bytes. A refresh comes faster than the peer's kernel takes it; this holds 300,000 entries."""
+NETLINK_BUFFER, NETLINK_BUFFER_LIMIT = 32 << 20, 128 << 20
+"""Bytes; an event takes half a kilobyte. Like the other buffer, it takes memory only when used."""
 LEAST_ENTRIES: Final = 65_536
 BUCKETS: Final = (16_384, 2_097_152)
 """Fewest and most hash buckets; each takes 8 bytes."""
@@ -38,6 +45,18 @@ REFRESH_SHARE: Final = 0.05
 """Most of one core that refreshes may use."""
 
 _LOOPBACK: Final = {4: "127.0.0.1", 16: "::1"}
+
+
+@final
+class Part(Enum):
+    """What a director does in the exchange."""
+
+    BACKUP = "backup"
+    """It serves no address of VRRP, and only receives."""
+    MASTER = "master"
+    """All connections in its kernel are its own."""
+    NODE = "node"
+    """It serves beside others, and only the connections that pass it are its own."""
 
 
 @final
@@ -78,7 +97,7 @@ def takes_path(path: str) -> bool:
     return re.search(r'[\s"]', path) is None
 
 
-def render(link: Link, paths: Paths, limit: int) -> str:
+def render(link: Link, paths: Paths, limit: int, part: Part) -> str:
     """Return conntrackd.conf for a machine whose ``nf_conntrack_max`` is *limit*.
 
     conntrackd reports TCP connections only when they are established and when they end: the steps
@@ -88,6 +107,9 @@ def render(link: Link, paths: Paths, limit: int) -> str:
     paths = paths.for_file
     family = "IPv4" if len(link.address) == 4 else "IPv6"
     entries = max(limit, LEAST_ENTRIES)
+    queue = max(entries, RESEND_QUEUE)  # a refresh has a message for each entry
+    # The filter needs a protocol, and IPVS does not balance DCCP.
+    protocols = "DCCP" if part is Part.BACKUP else "TCP\nUDP\nSCTP"
     buckets = min(max(1 << (entries // 2).bit_length(), BUCKETS[0]), BUCKETS[1])
     ignored = [_LOOPBACK[4], _LOOPBACK[16], format_address(link.address)]
     if link.peer is not None:
@@ -96,7 +118,7 @@ def render(link: Link, paths: Paths, limit: int) -> str:
         (
             "# Written by lvskeeper: changes are lost.",
             "Sync {",
-            "Mode NOTRACK {" if link.several else f"Mode FTFW {{\nResendQueueSize {RESEND_QUEUE}",
+            "Mode NOTRACK {" if link.several else f"Mode FTFW {{\nResendQueueSize {queue}",
             "DisableExternalCache On\n}",
             *_channel(link, family),
             "}",
@@ -110,10 +132,11 @@ def render(link: Link, paths: Paths, limit: int) -> str:
             f"UNIX {{\nPath {paths.socket}\n}}",
             f"NetlinkBufferSize {NETLINK_BUFFER}",
             f"NetlinkBufferSizeMaxGrowth {NETLINK_BUFFER_LIMIT}",
+            f"NetlinkOverrunResync {'On' if part is Part.MASTER else 'Off'}",
             # conntrackd's default, 99, would have priority over VRRP.
             "Scheduler {\nType RR\nPriority 1\n}",
             "Filter From Kernelspace {",
-            "Protocol Accept {\nTCP\nUDP\nSCTP\n}",
+            f"Protocol Accept {{\n{protocols}\n}}",
             "Address Ignore {",
             *(f"{_version(text)}_address {text}" for text in ignored),
             "}",
@@ -151,6 +174,8 @@ class Figures(Struct, frozen=True):
     """This node's connections, which the peer should know."""
     injected: int = 0
     """Entries of the peer that were written into this kernel."""
+    updated: int = 0
+    """Changes of such entries; one that the kernel lacks is made."""
     removed: int = 0
     """Injected entries that were removed again on the peer's request."""
     failed: int = 0
@@ -186,6 +211,7 @@ def parse_figures(text: str) -> Figures:
     return Figures(
         own=_number(internal, r"current active connections:\s+(\d+)"),
         injected=counted[0][0],
+        updated=counted[1][0],
         removed=counted[2][0],
         failed=counted[0][1] + counted[1][1],
         received=_number(text, r"(\d+) Pckts recv"),

@@ -1,7 +1,8 @@
 """Judges from counters whether a fail-over now would keep connections."""
 
+from collections.abc import Iterator
 from enum import StrEnum
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from msgspec import Struct
 
@@ -15,6 +16,15 @@ MEMORY: Final = 60.0
 After 30 seconds conntrackd compares its table with the kernel's, and a refresh sends everything to
 the peer again.
 """
+STALL: Final = 4.0
+"""Seconds. The peer confirms nothing if the unconfirmed messages grow in two such spans."""
+WINDOW: Final = 300
+"""Messages after which a peer confirms; earlier only if it has sent nothing for a second."""
+REFRESH_TIME: Final = 5.0
+"""Seconds that a refresh may take, besides :data:`REFRESH_ENTRY` for each entry."""
+REFRESH_ENTRY: Final = 200e-6
+CALM: Final = 0.9
+"""Seconds without a fast growth of the table, after which the master has sent all it has."""
 
 
 @final
@@ -24,6 +34,8 @@ class Doubt(StrEnum):
     ABSENT = "conntrackd is not running"
     SILENT = "nothing comes from the peer's conntrackd"
     BEHIND = f"the peer is more than {BACKLOG} messages behind"
+    UNCONFIRMED = "the peer confirms no message: the link works in one direction only"
+    FLUSHED = "this kernel's connections were flushed; the master is sending them again"
     OVERRUN = "connections came faster than conntrackd could read, within the last minute"
     FAILED = "messages to or from the peer failed within the last minute"
     REFUSED = "this kernel refused entries of the peer within the last minute"
@@ -31,6 +43,7 @@ class Doubt(StrEnum):
         "IPVS's sync daemon is not running: connections through DR and TUN, persistence and "
         "connection counts are lost"
     )
+    UNREACHED = "IPVS's messages do not pass between the directors, so DR and TUN lose connections"
 
 
 @final
@@ -45,6 +58,17 @@ class Facts(Struct, frozen=True):
     """Whether IPVS's own sync daemon is configured but not running."""
     tracks: bool = True
     """Whether any service needs conntrackd."""
+    direct: bool | None = True
+    """Whether the peer's IPVS gets the connections through DR and TUN; ``None`` while unknown."""
+    entries: int = 0
+    """In the kernel's table."""
+
+
+class _Mark(NamedTuple):
+    """The size of the table at a time; ``None`` before the first poll."""
+
+    at: float
+    entries: int | None
 
 
 @final
@@ -55,20 +79,44 @@ class Outlook:
         self._before: Figures | None = None
         self._seen: dict[Doubt, float] = {}
         """Time of the last increase of each failure."""
+        self._refresh = 0, 0.0
+        self._refill: _Mark | None = None
+        self._flushed = False
+        self._span: tuple[float, Figures] | None = None
+        self._stalls = 0
+        self._known: tuple[Doubt, ...] | None = None
         self.doubts: tuple[Doubt, ...] | None = None
         """Empty if connections would survive, ``None`` while unknown."""
 
+    def on_refresh(self, entries: int, now: float) -> None:
+        """Note that *entries* are sent again; the peer has them, so they are no backlog."""
+        self._refresh = entries, now + REFRESH_TIME + entries * REFRESH_ENTRY
+
+    def on_refill(self, now: float, *, flushed: bool = False) -> None:
+        """Note that the master is about to send all its connections, which this kernel lacks."""
+        self._refill, self._flushed = _Mark(now, None), self._flushed or flushed
+
     def on_look(self, facts: Facts, now: float) -> bool:
         """Process *facts* as of *now* (seconds, monotonic); return whether the doubts changed."""
-        before, self.doubts = self.doubts, self._judge(facts, now)
-        return self.doubts is not None and self.doubts != before
+        found = set(self._doubts_of_conntrackd(facts, now)) if facts.tracks else set()
+        if facts.unsynced:
+            found.add(Doubt.UNSYNCED)
+        elif facts.direct is False:
+            found.add(Doubt.UNREACHED)
+        unknown = facts.direct is None or (
+            facts.tracks and (facts.peer is None or self._refill is not None)
+        )
+        doubts = tuple(doubt for doubt in Doubt if doubt in found)
+        self.doubts = None if unknown and not doubts else doubts
+        changed = self.doubts is not None and self.doubts != self._known
+        self._known = self._known if self.doubts is None else self.doubts
+        return changed
 
-    def _judge(self, facts: Facts, now: float) -> tuple[Doubt, ...] | None:
-        if not facts.tracks:
-            return (Doubt.UNSYNCED,) if facts.unsynced else ()
+    def _doubts_of_conntrackd(self, facts: Facts, now: float) -> Iterator[Doubt]:
         if not facts.running:
             self._before = None
-            return (Doubt.ABSENT,)
+            yield Doubt.ABSENT
+            return
         figures = facts.figures
         before, self._before = self._before or figures, figures
         for doubt, grown in (
@@ -79,16 +127,39 @@ class Outlook:
             # After a restart conntrackd's counters begin at 0.
             if grown > 0:
                 self._seen[doubt] = now
-        if facts.peer is None:
-            return None
-        present = {doubt for doubt, seen in self._seen.items() if now - seen < MEMORY}
-        present |= {
-            doubt
-            for doubt, there in (
-                (Doubt.SILENT, not facts.peer),
-                (Doubt.BEHIND, figures.unconfirmed > BACKLOG),
-                (Doubt.UNSYNCED, facts.unsynced),
-            )
-            if there
-        }
-        return tuple(doubt for doubt in Doubt if doubt in present)
+        yield from (doubt for doubt, seen in self._seen.items() if now - seen < MEMORY)
+
+        self._follow_refill(facts, now)
+        if self._flushed:
+            yield Doubt.FLUSHED
+        stalled = self._is_stalled(before, figures, now)
+        if facts.peer is False:
+            yield Doubt.SILENT
+        elif stalled:
+            yield Doubt.UNCONFIRMED
+        refreshed, until = self._refresh
+        if figures.unconfirmed > BACKLOG + (refreshed if now < until else 0):
+            yield Doubt.BEHIND
+
+    def _follow_refill(self, facts: Facts, now: float) -> None:
+        if self._refill is None:
+            return
+        since, entries = self._refill
+        # New clients let the table grow too, but far more slowly than a refill does.
+        if not facts.peer or entries is None or facts.entries - entries > max(500, entries // 20):
+            self._refill = _Mark(now, facts.entries)
+        elif now - since >= CALM:
+            self._refill, self._flushed = None, False
+
+    def _is_stalled(self, before: Figures, figures: Figures, now: float) -> bool:
+        """Return whether the unconfirmed messages have grown with the sent ones for a while."""
+        began, first = self._span or (now, figures)
+        if figures.unconfirmed < before.unconfirmed or self._span is None:
+            self._span, self._stalls = (now, figures), 0
+        elif now - began >= STALL:
+            least = max(2, (figures.sent - first.sent) // 4)
+            grown = figures.unconfirmed - first.unconfirmed >= least
+            is_busy = figures.received - first.received > now - began + 1
+            grown &= not is_busy or figures.unconfirmed > 2 * WINDOW
+            self._span, self._stalls = (now, figures), self._stalls + 1 if grown else 0
+        return self._stalls > 1

@@ -1,4 +1,4 @@
-"""Two thousand connections, a link between the directors that loses packets, and news that is late.
+"""Five thousand connections, faults of the backup, a link that loses packets, and late news.
 
 All clients are silent, so that the backup cannot learn of a connection but by state sync.
 """
@@ -13,14 +13,16 @@ from typing import Final
 import pytest
 
 from lvskeeper.lab.pair import PRIORITIES
+from lvskeeper.lab.survivors import PATIENCE
 from lvskeeper.lab.synced import COOKIES, SYNC, SyncedPair
 
 pytestmark = [
-    pytest.mark.root, pytest.mark.ipvs, pytest.mark.long, pytest.mark.timeout(600),
+    pytest.mark.root, pytest.mark.ipvs, pytest.mark.long, pytest.mark.timeout(1200),
 ]  # fmt: skip
 
-MANY: Final = 2000
-FILES: Final = 10_000
+MANY: Final = 5000
+"""A refresh of so many overruns the default buffers of conntrackd."""
+FILES: Final = 20_000
 """Descriptors of this process, which has both ends of all connections."""
 SILENT: Final = ("server speaks", "server speaks" + COOKIES)
 LOSS: Final = f"""
@@ -53,6 +55,20 @@ def lost_packets(site: SyncedPair) -> int:
     return sum(int(text.partition("packets ")[2].split()[0]) for text in listings)
 
 
+def flush(site: SyncedPair, number: int) -> None:
+    site.run(number, "conntrack", "-F")
+
+
+def restart(site: SyncedPair, number: int) -> None:
+    site.stop(number)
+    site.pair.revive(number)
+
+
+def reboot(site: SyncedPair, number: int) -> None:
+    site.destroy(number)
+    site.revive(number)
+
+
 def test_news_that_come_after_the_addresses_have_moved_are_early_enough(site: SyncedPair) -> None:
     active = site.active
     taker = 3 - active
@@ -75,7 +91,7 @@ def test_news_that_come_after_the_addresses_have_moved_are_early_enough(site: Sy
     site.pair.follows(active, mark)
 
 
-def test_two_thousand_connections_survive_with_a_link_that_loses_packets(site: SyncedPair) -> None:
+def test_all_survive_faults_of_the_backup_a_lossy_link_and_a_fail_over(site: SyncedPair) -> None:
     active = site.active
     taker = 3 - active
     for director in site.pair.lab.directors:
@@ -83,6 +99,12 @@ def test_two_thousand_connections_survive_with_a_link_that_loses_packets(site: S
     with site.open_connections(SILENT, MANY // len(SILENT)) as clients:
         site.knows(taker, clients)
         assert lost_packets(site) > 0
+        for fault in (flush, restart, reboot):
+            mark = time.monotonic()
+            fault(site, taker)
+            site.pair.daemons[taker].wait_for("state_sync_keeps", since=mark, timeout=PATIENCE)
+            site.knows(taker, clients)
+            assert site.tracked(active) == MANY, fault.__name__
         mark = time.monotonic()
         site.destroy(active)
         site.served_by(taker)

@@ -12,6 +12,7 @@ from lvskeeper.fullnat.conntrackd import (
     REFRESH_SHARE,
     Figures,
     Link,
+    Part,
     Paths,
     PeerWatch,
     parse_figures,
@@ -72,8 +73,8 @@ netlink stats:
 
 def test_the_figures_are_read_from_what_conntrackd_prints() -> None:
     assert parse_figures(STATS) == Figures(
-        own=10, injected=7, removed=5, failed=5, received=31, sent=5, errors=3, malformed=6,
-        lost=8, unconfirmed=7, overruns=9,
+        own=10, injected=7, updated=14, removed=5, failed=5, received=31, sent=5, errors=3,
+            malformed=6,        lost=8, unconfirmed=7, overruns=9,
     )  # fmt: skip
 
 
@@ -82,24 +83,33 @@ def test_missing_figures_are_zero() -> None:
 
 
 def test_unicast_names_both_ends() -> None:
-    text = render(UNICAST, PATHS, 0)
+    text = render(UNICAST, PATHS, 0, Part.MASTER)
     assert "UDP {\nIPv4_address 10.255.0.1\nIPv4_Destination_Address 10.255.0.2\nPort 3780" in text
     assert "Interface sync0" in text
 
 
 def test_multicast_names_the_group() -> None:
-    text = render(Link("sync0", OWN, group=parse_address("225.0.0.50"), port=3781), PATHS, 0)
+    text = render(
+        Link("sync0", OWN, group=parse_address("225.0.0.50"), port=3781), PATHS, 0, Part.MASTER
+    )
     assert "Multicast {\nIPv4_address 225.0.0.50\nIPv4_interface 10.255.0.1\nGroup 3781" in text
 
 
 def test_with_several_peers_no_message_is_confirmed() -> None:
     link = Link("sync0", OWN, group=parse_address("225.0.0.50"), several=True)
-    assert "Mode NOTRACK {\nDisableExternalCache On\n}" in render(link, PATHS, 0)
-    assert "Mode FTFW {\nResendQueueSize" in render(UNICAST, PATHS, 0)
+    assert "Mode NOTRACK {\nDisableExternalCache On\n}" in render(link, PATHS, 0, Part.MASTER)
+    assert "Mode FTFW {\nResendQueueSize" in render(UNICAST, PATHS, 0, Part.MASTER)
+
+
+@pytest.mark.parametrize("part", Part)
+def test_only_a_master_takes_the_kernels_table_for_its_own_after_an_overrun(part: Part) -> None:
+    assert ("NetlinkOverrunResync On" in render(UNICAST, PATHS, 0, part)) is (part is Part.MASTER)
 
 
 def test_only_loopback_and_the_link_are_left_out() -> None:
-    ignored = render(UNICAST, PATHS, 0).partition("Address Ignore {\n")[2].partition("}")[0]
+    ignored = (
+        render(UNICAST, PATHS, 0, Part.MASTER).partition("Address Ignore {\n")[2].partition("}")[0]
+    )
     assert ignored.split() == [
         "IPv4_address", "127.0.0.1", "IPv6_address", "::1",
         "IPv4_address", "10.255.0.1", "IPv4_address", "10.255.0.2",
@@ -111,7 +121,7 @@ def test_only_loopback_and_the_link_are_left_out() -> None:
     [(0, 131_072, 65_536), (1_000_000, 2_000_000, 524_288), (64_000_000, 128_000_000, 2_097_152)],
 )
 def test_sizes_follow_what_the_kernel_may_hold(limit: int, size: int, buckets: int) -> None:
-    lines = render(UNICAST, PATHS, limit).splitlines()
+    lines = render(UNICAST, PATHS, limit, Part.MASTER).splitlines()
     assert f"HashLimit {size}" in lines
     assert f"HashSize {buckets}" in lines
 

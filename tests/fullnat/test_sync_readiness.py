@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from lvskeeper.fullnat.conntrackd import Figures
-from lvskeeper.fullnat.sync_readiness import BACKLOG, MEMORY, Doubt, Facts, Outlook
+from lvskeeper.fullnat.sync_readiness import BACKLOG, MEMORY, WINDOW, Doubt, Facts, Outlook
 
 CALM: Final = Figures(own=7, received=10, sent=10)
 FINE: Final = Facts(running=True, peer=True, figures=CALM)
@@ -71,3 +71,49 @@ def test_a_failure_is_forgotten_after_a_while() -> None:
     assert not outlook.on_look(failed, MEMORY)
     assert outlook.on_look(failed, MEMORY + 1.0)
     assert outlook.doubts == ()
+
+
+def after_seconds(seconds: int, *, sent: int, received: int) -> tuple[Doubt, ...] | None:
+    """Return the doubts when nothing is confirmed, with so many packets each second."""
+    outlook = Outlook()
+    for now in range(seconds):
+        figures = Figures(sent=sent * now, unconfirmed=sent * now, received=received * now)
+        outlook.on_look(replace(FINE, figures=figures), now)
+    return outlook.doubts
+
+
+def test_a_peer_that_only_sends_signs_of_life_must_confirm() -> None:
+    assert after_seconds(5, sent=1, received=1) == ()
+    assert after_seconds(10, sent=1, received=1) == (Doubt.UNCONFIRMED,)
+
+
+def test_a_busy_peer_confirms_only_after_a_whole_window() -> None:
+    assert after_seconds(WINDOW, sent=1, received=20) == ()
+    assert after_seconds(3 * WINDOW, sent=1, received=20) == (Doubt.UNCONFIRMED,)
+
+
+def test_a_refresh_is_no_backlog_while_it_is_under_way() -> None:
+    outlook = Outlook()
+    sending = replace(FINE, figures=replace(CALM, unconfirmed=100_000))
+    outlook.on_refresh(100_000, 0.0)
+    outlook.on_look(sending, 1.0)
+    assert outlook.doubts == ()
+    outlook.on_look(sending, 60.0)
+    assert outlook.doubts == (Doubt.BEHIND,)
+
+
+def test_after_a_flush_the_answer_is_no_until_the_table_has_stopped_to_grow() -> None:
+    outlook = Outlook()
+    outlook.on_refill(0.0, flushed=True)
+    for now, entries in enumerate((0, 30_000, 60_000)):
+        outlook.on_look(replace(FINE, entries=entries), now)
+        assert outlook.doubts == (Doubt.FLUSHED,)
+    outlook.on_look(replace(FINE, entries=60_200), 3.0)
+    assert outlook.doubts == ()
+
+
+def test_direct_routing_needs_the_peers_ipvs_and_no_conntrackd() -> None:
+    direct = replace(FINE, tracks=False, peer=False)
+    assert doubts(replace(direct, direct=None)) is None
+    assert doubts(replace(direct, direct=False)) == (Doubt.UNREACHED,)
+    assert doubts(direct) == ()

@@ -1,15 +1,23 @@
 """Rules for ``state_sync``."""
 
 from collections.abc import Iterator
+from ipaddress import IPv4Address
 from typing import Final
 
 from lvskeeper.config.builder.builder import Built
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
 from lvskeeper.config.lint.context import known_names, place
-from lvskeeper.config.model.config import LocalAddressGroup, StateSync, crosses_families
+from lvskeeper.config.lint.host import Host
+from lvskeeper.config.model.config import (
+    KEEP_ADDRESS,
+    LocalAddressGroup,
+    StateSync,
+    crosses_families,
+)
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.values.numbers import expand
+from lvskeeper.ipvs.sync_messages import GROUP, PORT
 from lvskeeper.units import Address, format_address
 
 _LINK: Final = ("interface", "address", "peer", "multicast")
@@ -22,6 +30,28 @@ def lint_state_sync(built: Built) -> list[Diagnostic]:
     if given is None or at is None or at in built.origin.invalid:
         return found
     return [*found, *_unused(given, at), *_instances(built, given, at), *_pools(built)]
+
+
+def routed_link(built: Built, host: Host) -> Iterator[Diagnostic]:
+    """Find a peer behind a router, which the multicast of IPVS's sync daemon does not reach."""
+    config, given, at = built.config, built.config.state_sync, built.origin.state_sync
+    if given is None or at is None or given.external or len(given.peer or b"") != 4:
+        return
+    direct = any(not KEEP_ADDRESS.isdisjoint(server.methods) for server in config.served)
+    daemon = config.vrrp.globals.lvs_sync_daemon if config.vrrp else None
+    if not direct or (daemon and (daemon.ttl > 1 or daemon.interface != given.interface)):
+        return
+    networks = host.networks(given.interface)
+    if networks and not any(IPv4Address(given.peer) in network for network in networks):
+        message = (
+            f"the peer is in no network of {given.interface}, but IPVS sends connections through "
+            f"DR and TUN by multicast, to {format_address(GROUP)} UDP port {PORT}"
+        )
+        hint = (
+            "Connect the directors without a router, or by a tunnel that carries multicast, such "
+            "as GRE or VXLAN."
+        )
+        yield warning(Code.STATE_SYNC_LOSES, place(at, "peer"), message, hint)
 
 
 def _crossing_tunnels(built: Built) -> Iterator[Diagnostic]:

@@ -191,14 +191,23 @@ def _state_sync(config: Config) -> StateSyncSpec | None:
         return None
     cluster = any(server.announce for server in config.served)
     methods = {method for server in config.served for method in server.methods}
-    tracks = not methods or not methods <= KEEP_ADDRESS
+    common = StateSyncSpec(
+        hold=given.hold,
+        tracks=not methods or not methods <= KEEP_ADDRESS,
+        direct=not methods.isdisjoint(KEEP_ADDRESS),
+        by_vrrp=bool(config.vrrp and config.vrrp.instances) and not cluster,
+    )
     if given.external:
-        socket = given.socket or SOCKET
-        return StateSyncSpec(external=True, socket=socket, hold=given.hold, tracks=tracks)
-    return StateSyncSpec(
-        given.interface, given.address, None if given.multicast else given.peer, given.multicast,
-        cluster and given.multicast is not None, given.port, hold=given.hold, tracks=tracks,
-    )  # fmt: skip
+        return replace(common, external=True, socket=given.socket or SOCKET)
+    return replace(
+        common,
+        interface=given.interface,
+        address=given.address,
+        peer=None if given.multicast else given.peer,
+        group=given.multicast,
+        several=cluster and given.multicast is not None,
+        port=given.port,
+    )
 
 
 def _implied_sync(config: Config) -> SyncSpec | None:

@@ -49,7 +49,7 @@ from lvskeeper.daemon.director.services.virtual_servers import (
 )
 from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
-from lvskeeper.daemon.ipc.channel import Mail
+from lvskeeper.daemon.ipc.channel import Mail, SyncRole
 from lvskeeper.daemon.runtime.retry import Retrying
 from lvskeeper.daemon.runtime.saved_file import unreadable_states
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
@@ -423,10 +423,10 @@ class Reconciler:
     async def _withdraw_cookies(self, keys: AbstractSet[ServiceKey]) -> None:
         await self.retrying.guarded("SYN cookies", partial(self._cookies.withdraw, keys))
 
-    async def follow_role(self, *, master: bool) -> None:
-        """Send connections to the peer as a *master*, and receive them otherwise."""
-        self._ipvs_sync.master = master
-        self._state_sync.follow_role(active=master)
+    async def follow_role(self, role: SyncRole) -> None:
+        """Send connections to the peer as a master, and receive them otherwise."""
+        self._ipvs_sync.role = role
+        self._state_sync.follow_role(active=role.master, others=role.others)
         if self._adopted:
             await self.steps.run(self._ipvs_sync.after_table, self.spec)
 

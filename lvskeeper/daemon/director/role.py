@@ -147,8 +147,8 @@ class DirectorRole:
                     await _drop(applying)
                     await self._stop(remove=remove)
                     return
-                case SyncRole(master=master):
-                    await self._reconciler.follow_role(master=master)
+                case SyncRole():
+                    await self._reconciler.follow_role(message)
                 case CheckServices(names):
                     self._reconciler.health.check_now(
                         self._tracked_services.checked_addresses(names)

@@ -66,6 +66,8 @@ class SyncRole(msgspec.Struct, frozen=True, tag=True):
 
     master: bool
     """Send connections instead of receiving them."""
+    others: bool = False
+    """Whether this router is master of another instance."""
 
 
 @final

@@ -60,6 +60,8 @@ class VrrpNotifier:
         self._members: dict[str, tuple[str, ...]] = {}
         self._last: dict[str, tuple[str, Script | None]] = {}
         """Event name and script of the last event of each instance."""
+        self._masters: set[str] = set()
+        self._role = SyncRole(master=False)
         self._scripts = ScriptQueue(self._on_script, runner, deadline=script_deadline)
         self._pipes = Fifos(
             lambda text: emit(notify_events.NotifyTroubled(text)), runner, reader_pause=reader_pause
@@ -77,6 +79,7 @@ class VrrpNotifier:
         self._mail_settings = msgspec.Raw(msgspec.json.encode(spec.mail))
         self._groups = groups
         self._last = {name: self._last[name] for name in names.values() if name in self._last}
+        self._masters &= set(names.values())
         self._members = {
             group.spec.name: tuple(names[key] for key in group.spec.members if key in names)
             for group in spec.groups
@@ -106,9 +109,16 @@ class VrrpNotifier:
         self._mail_state("INSTANCE", name, change.new, notifies)
 
     def send_sync_state(self, name: str, state: State) -> None:
-        """Send *state* to the IPVS sync daemon if it follows the instance *name*."""
-        if name == self._spec.sync_instance:
-            self._send(SyncRole(master=state is State.MASTER))
+        """Note the *state* of the instance *name*; the director's sync must know what it serves."""
+        followed = self._spec.sync_instance
+        if state is State.MASTER:
+            self._masters.add(name)
+        else:
+            self._masters.discard(name)
+        role = SyncRole(followed in self._masters, len(self._masters) > (followed in self._masters))
+        if followed and (name == followed or role != self._role):
+            self._role = role
+            self._send(role)
 
     def on_group(self, change: fx.GroupChanged) -> None:
         """Report the transition of a sync group."""

@@ -232,6 +232,10 @@ class StateSyncSpec(Struct, frozen=True, omit_defaults=True):
     """Seconds after a take-over in which packets without a connection are queued; 0 for none."""
     tracks: bool = True
     """Whether any service needs conntrackd; those with DR and TUN need only IPVS's sync daemon."""
+    direct: bool = False
+    """Whether any service has DR or TUN."""
+    by_vrrp: bool = False
+    """Whether this director serves only while it is master of a VRRP instance."""
 
 
 @final

@@ -8,7 +8,7 @@ import errno
 from collections.abc import Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from struct import pack
-from typing import Final, NoReturn, final
+from typing import Final, NamedTuple, NoReturn, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.capacity import ConntrackStats
@@ -43,6 +43,7 @@ TUPLE_REPLY: Final = 2
 ENTRY_STATUS, STATUS_MASK = 3, 26
 SEEN_REPLY, SOURCE_NAT = 1 << 1, 1 << 4
 """``IPS_SEEN_REPLY`` and ``IPS_SRC_NAT``."""
+ENTRY_TIMEOUT: Final = 7
 ENTRY_ID: Final = 12
 ENTRY_ZONE: Final = 18
 TUPLE_IP: Final = 1
@@ -64,6 +65,16 @@ STATS_DROP: Final = 10
 STATS_EARLY_DROP: Final = 11
 STATS_ENTRIES: Final = 1
 STATS_LIMIT: Final = 2
+
+
+class Tracked(NamedTuple):
+    """An entry that leads to a server."""
+
+    protocol: int
+    asked: DestKey
+    server: DestKey
+    timeout: int
+    """Seconds until it expires."""
 
 
 @final
@@ -168,6 +179,21 @@ class ConntrackClient:
                 ends_of(found[TUPLE_ORIGINAL], family)[0]
                 for found in self._leading_to(protocol, service, server)
             ]
+        except (NetlinkError, NetlinkLostError, CodecError) as error:
+            _refuse("connections", error)
+
+    def served_by(self, address: Address) -> Iterator[Tracked]:
+        """Yield the entries whose replies come from *address*; see :meth:`count`."""
+        sequence, family = self._channel.sequence(), Family.of(address)
+        try:
+            for found in self._entries(
+                _search_source(address, family, sequence), sequence, address
+            ):
+                server, _, _ = ends_of(found.get(TUPLE_REPLY, b""), family)
+                if server.address == address:
+                    _, asked, protocol = ends_of(found.get(TUPLE_ORIGINAL, b""), family)
+                    timeout = int.from_bytes(found.get(ENTRY_TIMEOUT, b""))
+                    yield Tracked(protocol, asked, server, timeout)
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             _refuse("connections", error)
 

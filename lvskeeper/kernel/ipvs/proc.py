@@ -7,6 +7,7 @@ this namespace (``ip_vs_info_seq_next``, ``ip_vs_info_array``).
 """
 
 import contextlib
+import functools
 from collections.abc import Iterable, Iterator
 from itertools import islice
 from pathlib import Path
@@ -14,7 +15,7 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.ipvs.types import DestKey, Family, ServiceKey
+from lvskeeper.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.units import Address, format_address
 
 TABLE: Final = Path("/proc/net/ip_vs")
@@ -69,7 +70,7 @@ def has_several_clients(server: DestKey) -> bool:
     """
     place = f" {_written(server)} ".encode()
     clients = set()
-    for line in _connections():
+    for line in _connections(MAX_CONNECTIONS):
         if place in line:
             clients.add(line.split(None, 2)[1])
             if len(clients) > 1:
@@ -84,23 +85,40 @@ def clients_of(
 
     Reads at most :data:`MAX_CONNECTIONS` lines.
     """
-    places = {}
-    for service, server in wanted:
-        virtual = DestKey(service.address, service.port)
-        text = f"{service.protocol.name} {_written(virtual)} {_written(server)}"
-        places[tuple(text.encode().split())] = service, server
+    places = {
+        (service.protocol, DestKey(service.address, service.port), server): (service, server)
+        for service, server in wanted
+    }
     found: dict[tuple[ServiceKey, DestKey], list[DestKey]] = {}
-    for words in map(bytes.split, _connections() if places else ()):
-        key = places.get((*words[:1], *words[3:7]))
-        if key is not None and words[7] in {b"ESTABLISHED", b"UDP"}:
-            address = Address(bytes.fromhex(words[1].replace(b":", b"").decode()))
-            found.setdefault(key, []).append(DestKey(address, int(words[2], 16)))
+    if places:
+        for protocol, client, virtual, server in open_connections(MAX_CONNECTIONS):
+            if (key := places.get((protocol, virtual, server))) is not None:
+                found.setdefault(key, []).append(client)
     return found
 
 
-def _connections() -> Iterator[bytes]:
+def open_connections(
+    lines: int | None = None,
+) -> Iterator[tuple[Protocol, DestKey, DestKey, DestKey]]:
+    """Yield protocol, client, virtual service and real server of open connections.
+
+    Before Linux 6.14 the kernel's time grows with the square of the *lines* that are read.
+    """
+    read_end = functools.lru_cache(4096)(_read_end)  # services and servers are few
+    for words in map(bytes.split, _connections(lines)):
+        # Templates of persistence have the client's port 0.
+        if len(words) > 7 and words[7] in {b"ESTABLISHED", b"UDP"} and words[2] != b"0000":
+            ends = read_end(words[3], words[4]), read_end(words[5], words[6])
+            yield Protocol[words[0].decode()], _read_end(words[1], words[2]), *ends
+
+
+def _read_end(address: bytes, port: bytes) -> DestKey:
+    return DestKey(Address(bytes.fromhex(address.replace(b":", b"").decode())), int(port, 16))
+
+
+def _connections(most: int | None) -> Iterator[bytes]:
     with contextlib.suppress(OSError), CONNECTIONS.open("rb") as lines:
-        yield from islice(lines, MAX_CONNECTIONS)
+        yield from islice(lines, most)
 
 
 def _written(end: DestKey) -> str:

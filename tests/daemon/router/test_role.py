@@ -120,7 +120,7 @@ async def test_a_reload_sends_the_state_of_the_newly_followed_instance(
         await asyncio.wait_for(boss.masters.acquire(), LIMIT)
         await asyncio.wait_for(boss.masters.acquire(), LIMIT)
         received = await boss.apply(2, RouterSpec(instances=instances, sync_instance="VI_2"))
-        reported = SyncRole(master=True)
+        reported = SyncRole(master=True, others=True)
         assert reported in received or reported in await boss.receive(reported)
 
 
@@ -228,7 +228,7 @@ async def test_a_heartbeat_in_the_very_turn_of_the_timeout_prevents_the_fault(
             now = asyncio.get_running_loop().time()
             boss.role.on_tick(now + 61)
             boss.role.on_tick(now + 62)
-            boss.role._is_stop(DirectorHeartbeat())
+            boss.role._handle(DirectorHeartbeat())
             (reported,) = await boss.report()
             assert reported.why.startswith("MASTER")
 

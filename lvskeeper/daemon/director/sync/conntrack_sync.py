@@ -4,6 +4,7 @@ If conntrackd fails, the director continues to serve; only a fail-over would the
 """
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Iterable, Iterator
 from math import inf, isfinite
 from typing import Final, final
@@ -22,17 +23,22 @@ from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.takeover_hold_report import Held, TakeoverHoldReport
 from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
 from lvskeeper.errors import OperatorError, for_operator
-from lvskeeper.fullnat.conntrackd import PEER_PATIENCE, Figures, PeerWatch, refresh_pause
-from lvskeeper.fullnat.sync_readiness import Doubt, Facts, Outlook
+from lvskeeper.fullnat.conntrackd import PEER_PATIENCE, Figures, Part, PeerWatch, refresh_pause
+from lvskeeper.fullnat.sync_readiness import BACKLOG, Doubt, Facts, Outlook
 from lvskeeper.ipvs.dialect import Traits
 from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.conntrackd import Request
+from lvskeeper.kernel.conntrack.sentinel import Sentinel
 from lvskeeper.observe.events import state_sync as events
 from lvskeeper.observe.status.views import DirectorView, StateSyncView
 from lvskeeper.units import format_duration
 
 STATE_SYNC_INTERVAL: Final = 1.0
 """Seconds between two polls; one poll costs some milliseconds."""
+LAST_UPDATES: Final = 1.0
+"""Seconds for which a new master goes on receiving, before its conntrackd is restarted."""
+HANDOVER: Final = 10.0
+"""Seconds. Longest wait of a new role for the end of a transfer that is under way."""
 QUIET: Final = 60.0
 """Seconds between two reports of errors."""
 
@@ -60,7 +66,16 @@ class ConntrackSync(Component):
         self._must_switch = False
         """Whether the next poll switches to ``_wanted``; a reload does not wait for conntrackd."""
         self._active: bool | None = None
+        self._others = False
+        """Whether this director is master of other instances than the followed one."""
         self._role_changed = False
+        self._role_since = -inf
+        self._new_role = asyncio.Event()
+        self._sentinel = Sentinel()
+        self._received = 0
+        """Entries and their changes that have come from the peer."""
+        self._receiving = False
+        """Whether the last poll found very many."""
         self._outlook = Outlook()
         self._watch = PeerWatch()
         self._figures = self._reported = Figures()
@@ -81,10 +96,18 @@ class ConntrackSync(Component):
         self._must_switch |= spec.state_sync is None or spec.state_sync != self._wanted
         self._wanted = spec.state_sync
         self._process.retry_at_once()
+        if self._must_switch:
+            self._new_role.set()
 
     @override
     def jobs(self) -> Iterator[Job]:
-        yield Job("state sync", self.poll, STATE_SYNC_INTERVAL)
+        yield Job("state sync", self.poll, wait=self._wait_for_poll)
+
+    async def _wait_for_poll(self) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(STATE_SYNC_INTERVAL):
+                await self._new_role.wait()
+        self._new_role.clear()
 
     @override
     async def describe(self, view: DirectorView) -> DirectorView:
@@ -94,7 +117,7 @@ class ConntrackSync(Component):
         """Return the state at the time *now*; ``None`` if state sync is not configured."""
         if self._spec is None:
             return None
-        figures, doubts = self._figures, self._outlook.doubts
+        figures, doubts = self._figures, self._doubts(self._spec)
         return StateSyncView(
             link=link_text(self._spec),
             age=max(0.0, now - self._figures_at) if isfinite(self._figures_at) else None,
@@ -115,32 +138,53 @@ class ConntrackSync(Component):
             ipvs=self._ipvs.running,
         )
 
-    def _from_peer(self) -> int:
-        # conntrackd's own counters are not enough: some entries arrive as updates, and some have
-        # ended. After missed events conntrackd registers the kernel's whole table as own. So on a
-        # backup, which has next to no own entries, count all of them.
-        own = 0 if self._active is False else self._figures.own
-        return max(kernel.entries() - own, 0)
+    def _doubts(self, spec: StateSyncSpec) -> tuple[Doubt, ...] | None:
+        """Return the outlook; it is unknown while a new master does not send yet."""
+        waits = self._running and spec.tracks and self._part(spec) is not self._process.part
+        return None if waits and not self._outlook.doubts else self._outlook.doubts
 
-    def follow_role(self, *, active: bool) -> None:
-        """Process whether this director serves: its connections are then its own, else the peer's.
+    def _from_peer(self) -> int:
+        # conntrackd's counters are not enough: some entries arrive as updates, and some expire.
+        # But they are a limit, where the kernel's table has only this machine's own connections.
+        own = 0 if self._active is False else self._figures.own
+        return max(min(kernel.entries() - own - self._sentinel.placed, self._received), 0)
+
+    def follow_role(self, *, active: bool, others: bool = False) -> None:
+        """Process whether this director is master of the followed instance, and of *others*.
 
         After a take-over, the connections from the peer become own ones, so that a restarted peer
-        receives them. A director that gives up forgets its own connections: sent again, they would
-        restore entries that have ended since. Both can wait until the addresses have moved, so the
-        next poll does it.
+        receives them. A director that gives up must at once stop to send anything.
         """
         if active and self._active is False and self._spec is not None:
             self._report_take_over(self._spec)
-        self._role_changed = self._role_changed or active is not self._active
-        self._active = active
+        if (active, others) != (self._active, self._others):
+            self._role_changed |= active is not self._active
+            # The first role is no take-over: this director has served all the time.
+            self._role_since = -inf if self._active is None else asyncio.get_running_loop().time()
+            self._new_role.set()
+        self._active, self._others = active, others
+
+    def _part(self, spec: StateSyncSpec) -> Part:
+        if self._active:
+            return Part.MASTER
+        return Part.BACKUP if spec.by_vrrp and not self._others else Part.NODE
+
+    def _is_time_for(self, part: Part, now: float) -> bool:
+        """Return whether to restart conntrackd for *part*, which loses what is on its way."""
+        if part is self._process.part:
+            return False
+        if part is Part.BACKUP:
+            busy = self._figures.unconfirmed > BACKLOG and bool(self._watch.there)
+        else:
+            busy = self._receiving or now - self._role_since < LAST_UPDATES
+        return not busy or now - self._role_since >= HANDOVER
 
     @override
     def report(self) -> None:
         """Report the current state; nothing if state sync is not configured."""
         if self._spec is None:
             return
-        figures, doubts = self._figures, self._outlook.doubts
+        figures, doubts = self._figures, self._doubts(self._spec)
         self._emit(
             events.StateSyncReport(
                 keeps=_tristate(None if doubts is None else not doubts),
@@ -180,25 +224,31 @@ class ConntrackSync(Component):
                 self._must_switch, wanted = False, self._wanted
                 await self._process.switch_to(wanted)
                 self._spec, self._watch, self._outlook = wanted, PeerWatch(), Outlook()
+                self._sentinel.remove()
             if self._spec is None:
                 return
             now = asyncio.get_running_loop().time()
             self._holds.poll(now)
-            if not self._running and now < self._process.next_try:
-                return
             try:
-                if not self._running:
+                if not self._running and now >= self._process.next_try:
                     await self._come_up(self._spec)
-                await self._take_figures(now)
-                if self._role_changed:
-                    await self._register_own()
+                if self._running:
+                    await self._take_figures(now)
+                    await self._follow_part(self._spec, now)
             except (OperatorError, OSError) as error:
                 self._process.lose(for_operator(error), now)
-            self._judge(now)
+            self._judge(self._spec, now)
 
-    def _judge(self, now: float) -> None:
-        tracks = self._spec is None or self._spec.tracks
-        facts = Facts(self._running, self._watch.there, self._figures, self._ipvs.lacking, tracks)
+    def _judge(self, spec: StateSyncSpec, now: float) -> None:
+        facts = Facts(
+            running=self._running,
+            peer=self._watch.there,
+            figures=self._figures,
+            unsynced=self._ipvs.lacking,
+            tracks=spec.tracks,
+            direct=self._ipvs.reaches_peer if spec.direct else True,
+            entries=kernel.entries(),
+        )
         if not self._outlook.on_look(facts, now):
             return
         if self._outlook.doubts:
@@ -211,8 +261,10 @@ class ConntrackSync(Component):
 
     def _words(self, doubts: Iterable[Doubt]) -> Iterator[str]:
         for doubt in doubts:
-            absent = doubt is Doubt.ABSENT and self._process.reason
-            yield f"{doubt}: {self._process.reason}" if absent else str(doubt)
+            detail = {Doubt.ABSENT: self._process.reason, Doubt.UNREACHED: self._ipvs.way}.get(
+                doubt
+            )
+            yield f"{doubt}: {detail}" if detail else str(doubt)
 
     @override
     async def remove(self) -> None:
@@ -220,32 +272,72 @@ class ConntrackSync(Component):
         async with self._polling:
             await self._process.switch_to(None)
             self._spec = self._wanted = None
+            self._sentinel.remove()
+
+    @override
+    async def close(self) -> None:
+        self._sentinel.remove()
 
     async def _come_up(self, spec: StateSyncSpec) -> None:
-        self._reported = self._figures = await self._process.start(spec)
         self._watch = PeerWatch()
+        await self._start(spec)
+        if self._process.part is Part.BACKUP:
+            self._outlook.on_refill(asyncio.get_running_loop().time())
+
+    async def _start(self, spec: StateSyncSpec) -> None:
+        self._reported = self._figures = await self._process.start(spec, self._part(spec))
+        self._received += self._figures.injected + self._figures.updated
         await self._register_own()
         # Request what the peer sent while this conntrackd was not running.
         await self._process.control.ask(Request.ASK_PEER)
 
+    async def _follow_part(self, spec: StateSyncSpec, now: float) -> None:
+        part = self._part(spec)
+        if spec.external:
+            self._process.part = part
+            # Its filter is the administrator's, so it can only be made to forget.
+            if self._role_changed or (part is Part.BACKUP and self._figures.own):
+                await self._register_own()
+        elif self._is_time_for(part, now):
+            await self._start(spec)
+        elif self._role_changed and part is self._process.part:
+            await self._register_own()
+
+        if self._process.part is not Part.BACKUP:
+            self._sentinel.remove()
+        elif self._sentinel.was_flushed():
+            self._outlook.on_refill(now, flushed=True)
+            await self._process.control.ask(Request.ASK_PEER)
+
     async def _register_own(self) -> None:
+        """Make conntrackd take the right connections for its own, and send them to the peer."""
         self._role_changed = False
-        if self._active is not None:
+        part, control = self._process.part, self._process.control
+        if self._active is not None or part is Part.BACKUP:
             # conntrackd registers the kernel's whole table as own when it starts.
-            await self._process.control.ask(Request.FLUSH_OWN)
-        if self._active:
-            await self._process.control.ask(Request.RESYNC)
-        if self._active is not False:
+            await control.ask(Request.FLUSH_OWN)
+        if part is Part.MASTER:
+            await control.ask(Request.RESYNC)
+        await self._send_own()
+
+    async def _send_own(self) -> None:
+        part = self._process.part
+        if part is Part.MASTER or (part is Part.NODE and self._active is None):
             await self._process.control.ask(Request.SEND_BULK)
 
     async def _take_figures(self, now: float) -> None:
-        figures = self._figures = await self._process.control.figures()
-        self._figures_at = now
+        before, figures = self._figures, await self._process.control.figures()
+        self._figures, self._figures_at = figures, now
+        arrived = figures.injected + figures.updated - before.injected - before.updated
+        self._received += max(arrived, 0)
+        self._receiving = arrived > BACKLOG
         news = self._watch.on_figures(figures, now)
         if news is True:
             self._emit(events.StateSyncPeerFound(figures.own))
             # The peer may have restarted, or have missed more than conntrackd keeps for repetition.
             await self._register_own()
+            if self._process.part is Part.BACKUP:
+                self._outlook.on_refill(now)
         elif news is False:
             self._emit(events.StateSyncPeerLost(format_duration(PEER_PATIENCE), figures.own))
         self._report_errors(figures, now)
@@ -258,8 +350,9 @@ class ConntrackSync(Component):
 
         Packets renew them only here, and an idle peer's entries would expire before a fail-over.
         """
-        if self._next_refresh and self._watch.there and self._active is not False:
-            await self._process.control.ask(Request.SEND_BULK)
+        if self._next_refresh and self._watch.there:
+            self._outlook.on_refresh(self._figures.own, now)
+            await self._send_own()
         self._next_refresh = now + refresh_pause(self._figures.own, kernel.shortest_timeout())
 
     def _report_errors(self, figures: Figures, now: float) -> None:

@@ -17,7 +17,7 @@ from lvskeeper.daemon.runtime.backoff import Backoff
 from lvskeeper.daemon.runtime.saved_file import write_whole
 from lvskeeper.daemon.specs.director import StateSyncSpec
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.fullnat.conntrackd import Figures, Link, Paths, render
+from lvskeeper.fullnat.conntrackd import Figures, Link, Part, Paths, render
 from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd, Request
 from lvskeeper.observe.events import state_sync as events
@@ -70,6 +70,8 @@ class ConntrackdProcess:
         self._own: Final = Conntrackd(Path(self._paths.socket))
         self.control = self._own
         self.state = State.STOPPED
+        self.part: Part | None = None
+        """For which it was started."""
         self.reason = ""
         """Why it is lost."""
         self._since = 0.0
@@ -85,17 +87,21 @@ class ConntrackdProcess:
     async def switch_to(self, spec: StateSyncSpec | None) -> None:
         """Prepare for :meth:`start` with *spec*; stop lvskeeper's conntrackd if it needs none."""
         if spec is None or spec.external:
-            await self.end()
+            await self._end()
         self.control = Conntrackd(Path(spec.socket)) if spec and spec.external else self._own
         self.state = State.STOPPED if spec is None else State.STARTING
 
-    async def start(self, spec: StateSyncSpec) -> Figures:
-        """Start or adopt it; return its first figures. Raises :class:`OperatorError`."""
-        how = "external" if spec.external else await self._start_own(spec)
+    async def start(self, spec: StateSyncSpec, part: Part) -> Figures:
+        """Start it, adopt it, or give it another *part*; return its first figures.
+
+        Raises :class:`OperatorError`.
+        """
+        how = "external" if spec.external else await self._start_own(spec, part)
         figures = await self.control.figures()
-        self.state, self.reason = State.RUNNING, ""
-        self._since = asyncio.get_running_loop().time()
-        self._emit(events.StateSyncStarted(how, link_text(spec)))
+        if self.state is not State.RUNNING:
+            self._since = asyncio.get_running_loop().time()
+            self._emit(events.StateSyncStarted(how, link_text(spec)))
+        self.state, self.reason, self.part = State.RUNNING, "", part
         return figures
 
     def lose(self, error: OperatorError, now: float) -> None:
@@ -113,13 +119,13 @@ class ConntrackdProcess:
             if self._log.stat().st_size > LOG_LIMIT:
                 self._log.write_bytes(b"")
 
-    async def _start_own(self, spec: StateSyncSpec) -> str:
-        text = render(link_of(spec), self._paths, kernel.entry_limit())
+    async def _start_own(self, spec: StateSyncSpec, part: Part) -> str:
+        text = render(link_of(spec), self._paths, kernel.entry_limit(), part)
         await self._kill_stuck()
         if self._own.process():
             if _read(self._config) == text:
                 return "adopted"
-            await self.end()
+            await self._end(quiet=self.state is State.RUNNING)
         if self._child:
             # Its queue of requests is so full that it accepts no more, and it still occupies its
             # port.
@@ -171,7 +177,7 @@ class ConntrackdProcess:
         reason = errors[0].rpartition("] ")[2] if errors else "it wrote no error"
         raise OperatorError(f"conntrackd does not start: {reason}", status=ExitStatus.KERNEL)
 
-    async def end(self) -> None:
+    async def _end(self, *, quiet: bool = False) -> None:
         """Stop the conntrackd of the runtime directory, if one is running."""
         if not self._own.process():
             return
@@ -179,10 +185,11 @@ class ConntrackdProcess:
             await self._own.ask(Request.KILL)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(END_TIME):
-                while self._own.process():  # noqa: ASYNC110 - it may not be a child
+                while self._child or self._own.process():  # it may not be a child
                     await asyncio.sleep(POLL)
-        self.reap()
-        self._emit(events.StateSyncStopped())
+                    self.reap()
+        if not quiet:
+            self._emit(events.StateSyncStopped())
 
 
 def link_of(spec: StateSyncSpec) -> Link:

@@ -1,17 +1,24 @@
 """Runs the kernel's IPVS connection-sync daemons as the configuration and VRRP require."""
 
+from collections.abc import Iterator
 from typing import Final, final
 
 from msgspec.structs import replace
 from typing_extensions import override
 
-from lvskeeper.daemon.director.base.component import Component, Director
+from lvskeeper.daemon.director.base.component import Component, Director, Job
+from lvskeeper.daemon.director.sync.ipvs_link import IpvsLink
+from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec, SyncSpec
 from lvskeeper.ipvs.kernel_info import SyncDaemon, SyncState
 from lvskeeper.kernel.ipvs.client import IpvsClient
+from lvskeeper.kernel.ipvs.sync_socket import target_of
+from lvskeeper.kernel.network.rtnetlink import index_of
 from lvskeeper.observe.events import vrrp as events
 
 BOTH: Final = frozenset(SyncState)
+INTERVAL: Final = 1.0
+"""Seconds between two checks of the daemons, and between two beats."""
 
 
 @final
@@ -25,9 +32,14 @@ class IpvsSync(Component):
     def __init__(self, director: Director) -> None:
         super().__init__(director)
         self._spec: SyncSpec | None = None
-        self.master = False
-        """The state of the followed instance; :meth:`after_table` applies it."""
+        self.role = SyncRole(master=False)
+        """The state of VRRP; :meth:`after_table` applies it."""
         self._own: set[SyncState] = set()
+        self._index = 0
+        """Of the device at which they were started."""
+        self._began = False
+        """Whether they have run under this configuration."""
+        self._link: IpvsLink | None = None
 
     @property
     def running(self) -> str:
@@ -40,26 +52,78 @@ class IpvsSync(Component):
         """Whether a configured daemon is not running."""
         return not self._directions() <= self._own
 
+    @property
+    def reaches_peer(self) -> bool | None:
+        """Whether the peer gets the connections through DR and TUN; ``None`` while unknown."""
+        if self._link is None:
+            return False if self._spec is None else None
+        return self._link.works
+
+    @property
+    def way(self) -> str:
+        """What the link must carry, in words."""
+        if self._spec is None:
+            return "no sync daemon is configured"
+        group, port = target_of(self._spec.daemon)
+        return f"{self._spec.daemon.interface} must carry multicast to {group}, UDP port {port}"
+
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
         """Start and stop daemons; a daemon that runs as configured stays, whatever started it."""
         if self._spec is not None and spec.sync != self._spec:
             # Daemons with the old settings must be stopped or replaced.
             self._own |= self._directions()
-        self._spec = spec.sync
+        self._spec, self._began = spec.sync, False
         if self._spec is not None or self._own:
             self._start_and_stop(self._director.client)
+        self._began = True
 
     @override
     async def remove(self) -> None:
+        await self.close()
         await self.after_table(DirectorSpec())
+
+    @override
+    async def close(self) -> None:
+        self._drop_link()
+
+    @override
+    def jobs(self) -> Iterator[Job]:
+        yield Job("sync daemons", self._restore_daemons, INTERVAL, when=self._director.is_steady)
+        yield Job("beats of IPVS", self._exchange_beats, INTERVAL)
+        yield Job("connections of IPVS", self._fill_peers, INTERVAL)
+
+    async def _restore_daemons(self) -> None:
+        """Start daemons that another program has stopped, or whose device was created again."""
+        if self._spec is not None and self._began:  # after_table() repeats a first start
+            self._start_and_stop(self._director.client)
+
+    async def _exchange_beats(self) -> None:
+        sync = self._director.spec.state_sync
+        daemon = self._spec.daemon if self._spec and sync and sync.direct and self._own else None
+        if self._link is not None and self._link.daemon != daemon:
+            self._drop_link()
+        if daemon is not None:
+            self._link = self._link or IpvsLink(daemon)
+            self._link.exchange_beats(ready=not self.lacking)
+
+    async def _fill_peers(self) -> None:
+        spec = self._director.spec
+        if self._link is not None and spec.state_sync is not None:
+            serving = self.role.master or self.role.others or not spec.state_sync.by_vrrp
+            await self._link.fill_peers(spec, serving=serving)
+
+    def _drop_link(self) -> None:
+        if self._link is not None:
+            self._link.close()
+            self._link = None
 
     def _directions(self) -> frozenset[SyncState]:
         if self._spec is None:
             return frozenset()
         if not self._spec.follows:
             return BOTH
-        return frozenset({SyncState.MASTER if self.master else SyncState.BACKUP})
+        return frozenset({SyncState.MASTER if self.role.master else SyncState.BACKUP})
 
     def _start_and_stop(self, client: IpvsClient) -> None:
         wanted = {
@@ -67,19 +131,25 @@ class IpvsSync(Component):
             for state in self._directions()
             if self._spec is not None
         }
+        # The kernel's threads keep a device that is gone, and go on without a sign.
+        index = index_of(self._spec.daemon.interface) if self._spec else 0
+        moved, self._index = self._index not in {0, index}, index
         # An unknown daemon on the configured interface belongs to an earlier director.
         present = {daemon.state: daemon for daemon in client.daemons()}
         for state, daemon in present.items():
             own = state in self._own or (
                 self._spec is not None and daemon.interface == self._spec.daemon.interface
             )
-            if state in wanted and _is_like(daemon, wanted[state]):
+            if state in wanted and _is_like(daemon, wanted[state]) and not moved:
                 self._own.add(state)
             elif own:
                 client.stop_daemon(state)
                 self._own.discard(state)
                 self._report(state, "stopped", daemon.interface)
         running = {daemon.state for daemon in client.daemons()}
+        if moved or not self._own <= running:
+            self._own &= running
+            self._drop_link()  # a new one makes the peer send what was missed
         for state, daemon in sorted(wanted.items()):
             if state not in running:
                 client.start_daemon(daemon)

@@ -56,6 +56,8 @@ pytestmark = [
 
 PATIENCE: Final = 15.0
 EACH: Final = 2
+MANY: Final = 10_000
+"""Entries. A refresh of half as many overruns the default buffers of conntrackd."""
 SILENCE: Final = 2.5
 """Seconds after which a peer that says something each second is lost."""
 
@@ -309,26 +311,54 @@ def test_a_conntrackd_that_answers_no_more_is_replaced(
     run(work())
 
 
-def test_a_big_table_is_taken_as_own(pair: Pair) -> None:
+def add_entries(pair: Pair, side: str, count: int) -> None:
     file = pair.folder / "entries"
     file.write_text(
         "".join(
             f"-I -p tcp -s 10.99.{number >> 8}.{number & 255} -d {VIP} --sport 4000 --dport 80"
             " -t 300 --state ESTABLISHED -u ASSURED,SEEN_REPLY\n"
-            for number in range(10_000)
+            for number in range(count)
         )
     )
-    pair.run("a", f"conntrack -R {file} >/dev/null")
+    pair.run(side, f"conntrack -R {file} >/dev/null")
+
+
+def test_a_big_table_is_taken_as_own(pair: Pair) -> None:
+    add_entries(pair, "a", MANY)
 
     async def work() -> None:
         side = Side(pair, "a")
         side.keeper.follow_role(active=True)
         try:
             await until(lambda: side.keeper.view(0.0) and side.view.age is not None)
-            await until(lambda: side.view.own >= 10_000)
+            await until(lambda: side.view.own >= MANY)
             assert side.reported(events.StateSyncStarted)
         finally:
             await side.stop()
+
+    run(work())
+
+
+@pytest.mark.parametrize("fault", ["flush", "deletions", "updates", "restart", "resync"])
+def test_nothing_on_a_backup_changes_the_masters_connections(pair: Pair, fault: str) -> None:
+    async def work() -> None:
+        async with both(pair, by_vrrp=True) as sides:
+            master, backup = sides.values()
+            master.keeper.follow_role(active=True)
+            add_entries(pair, "a", MANY)
+            await until(lambda: pair.entries("b") == MANY)
+            if fault == "restart":
+                os.kill(backup.process(), signal.SIGKILL)
+                await until(lambda: len(backup.reported(events.StateSyncPeerFound)) == 2)
+            elif fault == "updates":
+                pair.run("b", "conntrack -U -p tcp -s 10.99.0.1 -t 5 >/dev/null")
+            elif fault == "resync":  # as after an overrun, with the default settings
+                await Conntrackd(backup.folder / "conntrackd.ctl").ask(kernel.Request.RESYNC)
+            deletion = "-F" if fault == "flush" else "-D -s 10.99.0.0/24"
+            pair.run("b", f"conntrack {deletion} >/dev/null 2>&1")
+            received = master.view.received
+            await until(lambda: master.view.received > received + 1)
+            assert pair.entries("a") == MANY
 
     run(work())
 

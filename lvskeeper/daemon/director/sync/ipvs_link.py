@@ -1,0 +1,84 @@
+"""Proves that IPVS's sync messages reach the peer, and sends a new peer the open connections."""
+
+import asyncio
+import contextlib
+import secrets
+from collections.abc import Iterator
+from typing import final
+
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.ipvs.kernel_info import SyncDaemon
+from lvskeeper.ipvs.sync_messages import (
+    OpenConnection,
+    decode_beat,
+    encode_beat,
+    encode_connections,
+)
+from lvskeeper.ipvs.sync_peers import SyncPeers
+from lvskeeper.ipvs.types import TRANSLATING, Family, Forward, ServiceKey
+from lvskeeper.kernel.ipvs.proc import open_connections
+from lvskeeper.kernel.ipvs.sync_socket import SyncSocket
+
+
+@final
+class IpvsLink:
+    """The link of one sync daemon. Raises ``OSError`` if its interface is missing."""
+
+    def __init__(self, daemon: SyncDaemon) -> None:
+        self.daemon = daemon
+        self._socket = SyncSocket(daemon)
+        self._peers = SyncPeers(secrets.randbits(64), _now())
+
+    @property
+    def works(self) -> bool | None:
+        """Whether a peer and this director have each other's connections; ``None``: not yet."""
+        return self._peers.are_in_step(_now())
+
+    def exchange_beats(self, *, ready: bool) -> None:
+        """Read the peers' beats, and send one; *ready* is whether the sync daemons run."""
+        sync_id = self.daemon.sync_id
+        beats = (decode_beat(sync_id, data) for data in self._socket.receive())
+        self._peers.on_beats(filter(None, beats), _now())
+        with contextlib.suppress(OSError):  # the link is down, or a firewall refuses; beats show it
+            self._socket.send(encode_beat(sync_id, self._peers.beat(ready=ready)))
+
+    async def fill_peers(self, spec: DirectorSpec, *, serving: bool) -> None:
+        """Send the connections to the peers that lack them; a backup has only copies."""
+        if not (nodes := self._peers.unfilled()):
+            return
+        if serving:
+            found = await asyncio.to_thread(lambda: list(_direct_connections(spec)))
+            messages = encode_connections(self.daemon.sync_id, found)
+            await asyncio.to_thread(self._socket.send_slowly, messages)
+        self._peers.on_filled(nodes, _now())
+
+    def close(self) -> None:
+        """Close the socket."""
+        self._socket.close()
+
+
+def _direct_connections(spec: DirectorSpec) -> Iterator[OpenConnection]:
+    """Yield the open connections of IPVS through DR and TUN."""
+    forwards: dict[tuple[ServiceKey, bytes], Forward] = {}
+    marks: dict[bytes, ServiceKey] = {}
+    for virtual in spec.virtual_servers:
+        for server in virtual.servers:
+            for key in virtual.keys:
+                forwards[key, server.address] = server.forward
+                if key.fwmark:
+                    marks[server.address] = key
+    for protocol, client, virtual_end, server_end in open_connections():
+        family, address = Family.of(virtual_end.address), server_end.address
+        # The kernel does not list the service of a connection; it looks for one in this order.
+        keys = (
+            marks.get(address),
+            ServiceKey(family, protocol, *virtual_end),
+            ServiceKey(family, protocol, virtual_end.address, 0),
+        )
+        found = next((key for key in keys if key and (key, address) in forwards), None)
+        if found is not None and (forward := forwards[found, address]) not in TRANSLATING:
+            yield OpenConnection(protocol, client, virtual_end, server_end, forward, found.fwmark)
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()
