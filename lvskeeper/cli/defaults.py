@@ -13,7 +13,7 @@ def add_state_dir(parser: argparse.ArgumentParser) -> None:
     """Declare the directory of what survives a reboot."""
     parser.add_argument(
         "--state-dir", type=Path, metavar="DIR",
-        help="directory that keeps events and recordings over a reboot (default: "
+        help="directory that keeps orders, events and recordings over a reboot (default: "
         f"{DEFAULT_STATE_DIR} if it exists; none with another --run-dir)",
     )  # fmt: skip
 

@@ -16,8 +16,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     orders.add_daemon(parser)
     parser.epilog = (
         "It drains all real servers of the virtual server. The quorum is lost, and the sorry "
-        "server, if there is one, takes new connections. It survives reloads and restarts; enable "
-        "ends it."
+        f"server, if there is one, takes new connections, until enable. {orders.WHERE}"
     )
 
 

@@ -15,7 +15,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.epilog = (
         "New clients go to other servers; persistent ones may return while "
         "expire_quiescent_template is 0. When its connections have ended, it "
-        "leaves the kernel's table until undrain. Drains survive reloads and restarts."
+        f"leaves the kernel's table until undrain. {orders.WHERE}"
     )
 
 

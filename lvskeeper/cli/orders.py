@@ -1,19 +1,24 @@
 """Shared by the commands for overrides: options, the request, and its result in words."""
 
 import argparse
+import contextlib
 import re
 import sys
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final, final
+from typing import Final, TypeVar, final
 
 from lvskeeper.cli.client import Client, add_run_dir
 from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.observe.status.nodes import ClusterView
 from lvskeeper.observe.status.override_text import in_words
-from lvskeeper.observe.status.views import OrderView, OverridesView, VirtualView
+from lvskeeper.observe.status.snapshot import Snapshot
+from lvskeeper.observe.status.views import OrderView, OverridesView, OverrideView, VirtualView
 from lvskeeper.units import format_count
+
+T = TypeVar("T")
 
 LOOK: Final = 0.5
 """Seconds between two requests of ``drain --wait``."""
@@ -29,6 +34,13 @@ _LIFTED: Final = {"drain": "undrained", "disable": "enabled"}
 _DURATION: Final = re.compile(r"(\d+(?:\.\d+)?)(s|m|h|d)?", re.ASCII)
 _UNITS: Final = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86_400.0}
 _TOTAL: Final = re.compile(r"(?:\d+(?:\.\d+)?[smhd])+", re.ASCII)
+
+
+WHERE: Final = (
+    "It survives reloads, restarts and reboots. With `share_orders` it holds on all directors; "
+    "exit status 10 then means that one of them gets it only when it answers again."
+)
+"""The end of the help of each command that gives an order."""
 
 
 def duration(text: str) -> float:
@@ -84,7 +96,9 @@ def add_deadline(parser: argparse.ArgumentParser) -> None:
         "(default: wait until all have ended)",
     )  # fmt: skip
     parser.add_argument(
-        "--wait", action="store_true", help="return when the server has left the table"
+        "--wait",
+        action="store_true",
+        help="return when the server has left the table; with share_orders, on all nodes",
     )
 
 
@@ -103,12 +117,13 @@ def carry_out(
     before = client.get("/overrides", OverridesView).orders if lifts else ()
     given: list[OrderView] = []
     lifted: list[Lifted] = []
+    last = OverridesView(0.0, ())
     try:
         for server in servers:
             request = {"action": action, "server": server, **wanted}
-            orders = client.post("/overrides", request, OverridesView).orders
-            given += orders
-            for one in orders if text else ():
+            last = client.post("/overrides", request, OverridesView)
+            given += last.orders
+            for one in last.orders if text else ():
                 print(describe(one), flush=True)
     finally:
         if lifts:
@@ -116,16 +131,50 @@ def carry_out(
             for each in lifted if text else ():
                 print(each)
         if not text and not getattr(args, "wait", False):
-            print_json({"orders": given, "lifted": lifted})
+            print_json({"orders": given, "lifted": lifted, **_nodes(last)})
+    status = _say_where(client, last, quiet=not text)
     if not getattr(args, "wait", False):
-        return ExitStatus.OK
+        return status
     status = wait(client, given, quiet=not text)
+    if last.shared and status == ExitStatus.OK:
+        status = wait_for_nodes(client, given, quiet=not text)
     if not text:
         subjects = {(one.virtual_server, one.real_server) for one in given}
         now = client.get("/overrides", OverridesView).orders
         left = [one for one in now if (one.virtual_server, one.real_server) in subjects]
-        print_json({"orders": left, "lifted": []})
+        print_json({"orders": left, "lifted": [], **_nodes(last)})
     return status
+
+
+def _nodes(answer: OverridesView) -> dict[str, object]:
+    return {"nodes": answer.nodes} if answer.shared else {}
+
+
+def _say_where(client: Client, answer: OverridesView, *, quiet: bool) -> int:
+    """Say on which directors the orders hold; return the exit status."""
+    if not quiet and (reached := [name for name, why in answer.nodes.items() if not why]):
+        print(f"also on {', '.join(reached)}", flush=True)
+    notes = [
+        f"{name} does not have the order yet, and fetches it when it can: {why}"
+        for name, why in answer.nodes.items()
+        if why
+    ]
+    status = ExitStatus.TIMED_OUT if notes else ExitStatus.OK
+    here = "this holds on this director only"
+    if answer.shared is False:
+        notes.append(f"{here}; `share_orders` in the block `cluster` brings orders to all nodes")
+    elif answer.shared is None and _has_vrrp(client):
+        notes.append(f"{here}: repeat it on the other one, or let `lvskeeper pair` join the two")
+    for note in notes:
+        print(f"lvskeeper: {note}", file=sys.stderr)
+    return status
+
+
+def _has_vrrp(client: Client) -> bool:
+    with contextlib.suppress(OperatorError):  # the order is given, whatever happens now
+        roles = client.get("/snapshot?roles=false", Snapshot).daemon.roles
+        return any(role.name == "router" and role.needed for role in roles)
+    return False
 
 
 @final
@@ -198,7 +247,7 @@ def wait(client: Client, given: Sequence[OrderView], *, quiet: bool = False) -> 
     shown: dict[tuple[str, str], str] = {}
     lifted = False
     while subjects:
-        now = _held(client)
+        now = _ask_patiently(client, "/overrides", OverridesView)
         held = {(one.virtual_server, one.real_server): one for one in now.orders}
         for subject in sorted(subjects):
             one = held.get(subject)
@@ -221,13 +270,59 @@ def wait(client: Client, given: Sequence[OrderView], *, quiet: bool = False) -> 
     return ExitStatus.REFUSED if lifted else ExitStatus.OK
 
 
-def _held(client: Client) -> OverridesView:
-    """Return the overrides, also from a restarted daemon; raise after :data:`PATIENCE`."""
+def wait_for_nodes(client: Client, given: Sequence[OrderView], *, quiet: bool = False) -> int:
+    """Wait until the other nodes have drained *given* too; return the exit status.
+
+    A node that does not report these orders has :data:`PATIENCE` to do so.
+    """
+    subjects = {(order.virtual_server, order.real_server) for order in given}
+    shown: dict[str, str] = {}
+    until = time.monotonic() + PATIENCE
+    while True:
+        view = _ask_patiently(client, "/cluster", ClusterView)
+        others = [node.name for node in view.nodes if node.name != view.own]
+        if view.own in view.directors and len(_held_on(view, view.own, subjects)) < len(subjects):
+            print("lifted before it was drained", file=sys.stderr)
+            return ExitStatus.REFUSED
+        unknown, draining = [], False
+        for name in others:
+            held = _held_on(view, name, subjects)
+            if len(held) < len(subjects):
+                unknown.append(name)
+                continue
+            left = [override.connections or 0 for override in held if override.state == "draining"]
+            draining |= bool(left)
+            state = f"draining, {sum(left)} connections left" if left else "drained"
+            if not quiet and shown.get(name) != state:
+                print(f"on {name}: {state}", flush=True)
+            shown[name] = state
+        if not unknown:
+            until = time.monotonic() + PATIENCE
+        if not draining and (not unknown or time.monotonic() > until):
+            break
+        time.sleep(LOOK)
+    if unknown:
+        message = (
+            f"drained here, but {', '.join(unknown)} has not reported the order for {PATIENCE:g} s"
+        )
+        hint = "If it is down, it has no connections. See `lvskeeper status --cluster`."
+        raise OperatorError(message, status=ExitStatus.TIMED_OUT, hint=hint)
+    return ExitStatus.OK
+
+
+def _held_on(view: ClusterView, name: str, subjects: set[tuple[str, str]]) -> list[OverrideView]:
+    director = view.directors.get(name)
+    orders = (director.orders or ()) if director else ()
+    return [order.override for order in orders if order.override and order.subject in subjects]
+
+
+def _ask_patiently(client: Client, path: str, kind: type[T]) -> T:
+    """Return the answer, also from a restarted daemon; raise after :data:`PATIENCE`."""
     until = time.monotonic() + PATIENCE
     reported = False
     while True:
         try:
-            return client.get("/overrides", OverridesView)
+            return client.get(path, kind)
         except OperatorError as error:
             if error.status not in _PASSING:
                 raise

@@ -13,6 +13,7 @@ from msgspec.structs import asdict
 
 from lvskeeper.cli.check import add_file, add_reading, load_options
 from lvskeeper.cli.client import Client
+from lvskeeper.cli.defaults import add_state_dir, state_dir_of
 from lvskeeper.cli.service_view import host_for
 from lvskeeper.errors import ExitStatus, OperatorError
 
@@ -47,6 +48,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--run-dir", type=Path, default=Path("/run/lvskeeper"), metavar="DIR",
         help="runtime directory of the daemon, with its state files (default: %(default)s)",
     )  # fmt: skip
+    add_state_dir(parser)
     parser.add_argument(
         "--allow-empty", action="store_true", help="accept a file that serves nothing"
     )
@@ -85,7 +87,7 @@ def run(args: argparse.Namespace) -> int:
             return ExitStatus.CONFIG
         changes = _compare(before, specs)
     else:
-        changes, remarks = _of_kernel(specs, args.run_dir)
+        changes, remarks = _of_kernel(specs, args.run_dir, state_dir_of(args))
         remarks += refusals
     if not (specs[0].virtual_servers or args.allow_empty):
         count = len(before[0].virtual_servers) if before else _count_running(args.run_dir)
@@ -189,7 +191,9 @@ def _compare(before: "Specs", after: "Specs") -> "list[Change]":
     return changes
 
 
-def _of_kernel(specs: "Specs", run_dir: Path) -> "tuple[list[Change], list[str]]":
+def _of_kernel(
+    specs: "Specs", run_dir: Path, state_dir: Path | None
+) -> "tuple[list[Change], list[str]]":
     """Return the changes to this kernel, and notes about them."""
     from lvskeeper.daemon.planning.director_start import is_idle, plan
     from lvskeeper.daemon.planning.notes import notes
@@ -212,7 +216,7 @@ def _of_kernel(specs: "Specs", run_dir: Path) -> "tuple[list[Change], list[str]]
         with inside_ipvs_namespace(namespaces.ipvs):
             client = IpvsClient()
             client.open()
-            changes = plan(spec, client, run_dir, working=working)
+            changes = plan(spec, client, run_dir, working=working, state_dir=state_dir)
             held = [one.addresses for one in router.instances] if router else []
             moving = {one.address for addresses in held for one in addresses}
             remarks = notes(spec, native=client.traits.native_fullnat, moving=moving)

@@ -15,7 +15,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     orders.add_time(parser)
     orders.add_force(parser)
     orders.add_daemon(parser)
-    parser.epilog = "It survives reloads and restarts of the daemon, until a reset."
+    parser.epilog = f"The weight holds until a reset. {orders.WHERE}"
 
 
 def _weight(text: str) -> int | None:

@@ -5,11 +5,16 @@ configuration. A drain sets weight 0 until the server's connections have ended o
 passed; then the server leaves the table. The module is pure: ``now`` is the monotonic clock of one
 boot, so that orders survive a restart of the daemon. The daemon applies the result of
 :meth:`Book.orders_of`.
+
+Directors may share orders. For each subject the latest one holds, and the stamp of an ended one is
+kept for a while, so that a director that was away does not bring an older one back.
 """
 
 from collections.abc import Iterable, Mapping
 from collections.abc import Set as AbstractSet
 from enum import Enum
+from heapq import nlargest
+from operator import itemgetter
 from typing import Final, NamedTuple, TypeAlias, final
 
 from msgspec import Struct, field
@@ -28,6 +33,9 @@ LOOKS: Final = 2
 """Consecutive polls that must find no connection: one may have been scheduled before weight 0."""
 
 MAX_ORDERS: Final = 10_000
+"""Orders in force, and as many ended ones."""
+KEPT: Final = 30 * 86_400.0
+"""Seconds for which the stamp of an ended order is kept."""
 
 
 @final
@@ -52,6 +60,15 @@ class Subject(NamedTuple):
 
 
 @final
+class Stamp(NamedTuple):
+    """When and where an order was given or lifted; the greater of two is the later one."""
+
+    given: float = 0.0
+    """Seconds since 1970, because directors compare it."""
+    node: str = ""
+
+
+@final
 class Order(Struct, frozen=True):
     """An operator's order for one subject."""
 
@@ -68,6 +85,7 @@ class Order(Struct, frozen=True):
     """Servers whose drain has ended; they have left the table."""
     orphaned: float | None = None
     """Since when the configuration does not contain the subject."""
+    stamp: Stamp = Stamp()
 
     @property
     def drains(self) -> bool:
@@ -168,8 +186,14 @@ class _Look(NamedTuple):
 class Book:
     """All orders. The result of :meth:`orders_of` changes after calls that add or end orders."""
 
-    def __init__(self, entries: Mapping[Subject, Order] | None = None) -> None:
+    def __init__(
+        self,
+        entries: Mapping[Subject, Order] | None = None,
+        ended: Mapping[Subject, Stamp] | None = None,
+    ) -> None:
         self._entries = dict(entries or {})
+        self.ended = dict(ended or {})
+        """The subjects whose last order was lifted or has expired."""
         self._looks: dict[str, dict[DestKey, _Look]] = {}
         """By virtual server, the last poll of each draining server."""
 
@@ -177,6 +201,20 @@ class Book:
     def entries(self) -> Mapping[Subject, Order]:
         """The orders, for storage across restarts."""
         return self._entries
+
+    def stamp_of(self, subject: Subject) -> Stamp:
+        """Return the stamp of the last order for *subject*, or of its end."""
+        order = self._entries.get(subject)
+        return order.stamp if order else self.ended.get(subject, Stamp())
+
+    def next_stamp(self, subject: Subject, now: Stamp) -> Stamp:
+        """Return *now*, or a stamp that replaces the known one although another clock is ahead."""
+        return Stamp(max(now.given, self.stamp_of(subject).given + 0.001), now.node)
+
+    def forget_ended(self, time: float) -> None:
+        """Forget old and surplus stamps of ended orders; *time* is in seconds since 1970."""
+        recent = (item for item in self.ended.items() if item[1].given > time - KEPT)
+        self.ended = dict(nlargest(MAX_ORDERS, recent, key=itemgetter(1)))
 
     def left(self, virtual: str, server: DestKey) -> Left | None:
         """Return what the last poll of a draining server found."""
@@ -197,13 +235,16 @@ class Book:
         else:
             self._forget_looks(subject)
         self._entries[subject] = order
+        self.ended.pop(subject, None)
 
-    def restore(self, entries: Mapping[Subject, Order]) -> None:
-        """Replace all orders by *entries*; that undoes all changes since."""
-        self._entries = dict(entries)
+    def restore(self, earlier: "Book") -> None:
+        """Take the orders of *earlier*; that undoes all changes since."""
+        self._entries, self.ended = dict(earlier.entries), dict(earlier.ended)
 
-    def lift(self, subject: Subject) -> Order | None:
-        """Remove the order for *subject*, and return it."""
+    def lift(self, subject: Subject, stamp: Stamp | None = None) -> Order | None:
+        """Remove the order for *subject*, and return it; no order up to *stamp* comes back."""
+        if stamp is not None:
+            self.ended[subject] = stamp
         order = self._entries.pop(subject, None)
         if order is not None:
             self._forget_looks(subject)
@@ -250,7 +291,8 @@ class Book:
         for subject, order in [*self._entries.items()]:
             expired = order.until is not None and now >= order.until
             if expired or (order.orphaned is not None and now >= order.orphaned + ORPHAN_LIFE):
-                self.lift(subject)
+                # Another director may still have an orphan's subject, and its order holds there.
+                self.lift(subject, order.stamp if expired else None)
                 ended.append(Ended(subject, order, expired))
         return ended
 

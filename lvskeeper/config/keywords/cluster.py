@@ -38,4 +38,7 @@ KEYWORDS: Final = (
             default="in the certificate's file", origin="L"),
     k.value("ca", "FILE", "Certificates as PEM that prove who the other nodes are: of an "
             "authority, or the nodes' own.", w.file_path, origin="L"),
+    k.flag("share_orders", "`drain`, `weight` and `disable` hold on all nodes that have this "
+           "keyword, and a node that was away fetches them. `lvskeeper pair` makes the block and "
+           "its files.", "L"),
 )  # fmt: skip

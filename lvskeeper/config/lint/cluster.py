@@ -63,6 +63,12 @@ def _incomplete(built: Built, cluster: Cluster) -> Iterator[Diagnostic]:
     lacking = [name for name in _NEEDED if not getattr(cluster, name)]
     addressed = [node.address is not None for node in cluster.nodes]
     if (len(lacking) == len(_NEEDED) and not any(addressed)) or not cluster.nodes:
+        if cluster.share_orders:
+            message = "share_orders needs nodes with addresses, and token_file, certificate and ca"
+            at = place_of(built.origin.clusters, "share_orders")
+            yield error(
+                Code.CLUSTER, at, message, "`lvskeeper pair` makes the block and its files."
+            )
         return
     if lacking:
         message = f"the nodes need {' and '.join(lacking)} to ask one another"

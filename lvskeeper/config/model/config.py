@@ -380,6 +380,7 @@ class Cluster(Model, frozen=True):
     certificate: str = ""
     key: str = ""
     ca: str = ""
+    share_orders: bool = False
 
 
 @final

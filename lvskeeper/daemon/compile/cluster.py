@@ -19,5 +19,12 @@ def compile_cluster(config: Config, own: str) -> ClusterSpec | None:
         if node.address is not None
     )
     return ClusterSpec(
-        own, nodes, given.port, given.token_file, given.certificate, given.key, given.ca
+        own,
+        nodes,
+        given.port,
+        given.token_file,
+        given.certificate,
+        given.key,
+        given.ca,
+        given.share_orders,
     )

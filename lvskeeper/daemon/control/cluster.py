@@ -6,15 +6,22 @@ from collections.abc import Awaitable, Callable
 from typing import Final, TypeAlias, final
 
 import msgspec
+from msgspec.structs import replace
 
-from lvskeeper.access.denials import Denial
-from lvskeeper.daemon.control.node_changes import message_of, reports_of, view_of
+from lvskeeper.daemon.control.node_changes import (
+    later_orders,
+    message_of,
+    reports_of,
+    summary_of,
+    view_of,
+)
 from lvskeeper.daemon.control.node_client import NodeClient
 from lvskeeper.daemon.control.node_credentials import NodeCredentials, expiry_problem
 from lvskeeper.daemon.control.node_listener import open_listener, serve_nodes
 from lvskeeper.daemon.ipc.requests import (
     GetNode,
     MergeDenials,
+    MergeOverrides,
     NodesChanged,
     Question,
     RequestError,
@@ -30,6 +37,7 @@ from lvskeeper.observe.status.nodes import (
     NodeAnswer,
     NodeView,
 )
+from lvskeeper.observe.status.views import OverridesView
 
 OWN_LIMIT: Final = 4.0
 """Seconds. Time limit for the state of this node; that for its director is shorter."""
@@ -37,6 +45,9 @@ FRESH: Final = 1.0
 """Seconds. How long other nodes get the same report, so that many of them cost no more than one."""
 PERIOD: Final = 10.0
 """Seconds between two questions to all nodes, and until the next attempt to listen."""
+EARLY: Final = 0.5
+"""The same in the first period, until all have answered: this node may soon be master, and must
+have the orders that it has missed by then."""
 
 Asker: TypeAlias = Callable[[Question, float, str], Awaitable[Response]]
 Complain: TypeAlias = Callable[[str, str], Awaitable[None]]
@@ -56,8 +67,12 @@ class Cluster:
         self._send = send
         self._known = ""
         self._agreement = Agreement()
-        self._answers: dict[str, bool] | None = None
-        """Whether each other node answered when it was last asked."""
+        self._last: ClusterSummary | None = None
+        """What the nodes answered when they were last asked."""
+        self._soon = asyncio.Event()
+        """Set if orders have changed, so that the next comparison must not wait."""
+        self._complete = False
+        """Whether the directors of all nodes have ever answered together."""
         self._credentials = NodeCredentials(spec)
         self._client = NodeClient(spec, self._credentials)
         self._report: asyncio.Task[bytes] | None = None
@@ -66,6 +81,7 @@ class Cluster:
     async def run(self) -> None:
         """Answer other nodes until cancelled."""
         serving: asyncio.Task[None] | None = None
+        early_until = asyncio.get_running_loop().time() + PERIOD
         try:
             while True:
                 try:
@@ -79,7 +95,11 @@ class Cluster:
                     await self._compare()
                 except OperatorError as error:
                     await self._note(error.message, error.hint)
-                await asyncio.sleep(PERIOD)
+                early = not self._complete and asyncio.get_running_loop().time() < early_until
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(min(EARLY, PERIOD) if early else PERIOD):
+                        await self._soon.wait()
+                self._soon.clear()
         finally:
             if serving is not None:
                 serving.cancel()
@@ -109,44 +129,69 @@ class Cluster:
     async def view(self) -> ClusterView:
         """Return the state of all nodes, within a few seconds."""
         answers = await asyncio.gather(*map(self._answer, self._spec.nodes))
-        return ClusterView(self._spec.own, tuple(answers), self._differences())
+        view = ClusterView(self._spec.own, tuple(answers), self._differences())
+        self._last = summary_of(view)
+        return view
 
-    async def spread_denials(self) -> dict[str, str]:
-        """Make the other nodes fetch the orders of ``lvskeeper deny``; return their problems."""
+    async def spread(self) -> dict[str, str]:
+        """Make the other nodes fetch the orders of this one; return their problems."""
         self._report = None  # it lacks the latest order
         others = [node for node in self._spec.nodes if node.name != self._spec.own]
         problems = await asyncio.gather(*map(self._client.make_fetch, others))
         return {node.name: problem for node, problem in zip(others, problems, strict=True)}
+
+    async def spread_overrides(self, answer: bytes) -> bytes:
+        """Bring the overrides to the other nodes; add to the director's *answer* who has them."""
+        given = msgspec.json.decode(answer, type=OverridesView)
+        if not self._spec.shares_orders:
+            self._report = None
+            self._soon.set()  # so that status shows the difference
+            return msgspec.json.encode(replace(given, shared=False))
+        problems = await self.spread()
+        directors = (await self.view()).directors
+        own = directors.get(self._spec.own)
+        for name in problems.keys() & directors.keys():
+            if not directors[name].shares:
+                problems[name] = "its file lacks share_orders, or its version does"
+            elif own is not None and later_orders(own.orders or (), directors[name]):
+                problems[name] = problems[name] or "it has not taken all orders"
+        return msgspec.json.encode(replace(given, shared=True, nodes=problems))
 
     async def _fetch(self, name: str) -> None:
         node = next((one for one in self._spec.nodes if one.name == name), None)
         view = (await self._answer(node)).view if node else None
         if view is None or view.director is None:
             raise RequestError("unavailable", f"{name} does not answer")
-        await self._adopt(view.director.denials)
+        if self._spec.shares_orders and view.director.shares:
+            await self._adopt(MergeOverrides(view.director.orders or ()))
+        await self._adopt(MergeDenials(view.director.denials))
+        self._soon.set()
 
-    async def _adopt(self, denials: tuple[Denial, ...]) -> None:
-        reply = await self._ask(MergeDenials(denials), OWN_LIMIT, "")
+    async def _adopt(self, orders: MergeDenials | MergeOverrides) -> None:
+        reply = await self._ask(orders, OWN_LIMIT, "")
+        self._report = None
         if reply.problem is not None:
             raise RequestError(reply.problem.code, reply.problem.message, reply.problem.hint)
 
     async def _catch_up(self, view: ClusterView) -> None:
         """Adopt the orders that this node has missed."""
-        known = {
-            node.name: node.view.director.denials
-            for node in view.nodes
-            if node.view is not None and node.view.director is not None
-        }
-        own = set(known.get(view.own, ()))
-        if missed := {one for denials in known.values() for one in denials} - own:
-            with contextlib.suppress(RequestError):  # the next comparison tries again
-                await self._adopt(tuple(missed))
+        directors = view.directors
+        if (own := directors.get(view.own)) is None:
+            return
+        sharing = [director for director in directors.values() if director.shares]
+        offered = [order for director in sharing for order in director.orders or ()]
+        denials = {order for director in directors.values() for order in director.denials}
+        with contextlib.suppress(RequestError):  # the next comparison tries again
+            if self._spec.shares_orders and (later := later_orders(offered, own)):
+                await self._adopt(MergeOverrides(later))
+                await self.view()
+            if missed := denials - set(own.denials):
+                await self._adopt(MergeDenials(tuple(missed)))
+            self._complete |= len(directors) == len(view.nodes)
 
     def summary(self) -> ClusterSummary | None:
         """Return what the last comparison found; ``None`` before the first one."""
-        if self._answers is None:
-            return None
-        return ClusterSummary(self._answers, self._differences())
+        return self._last and replace(self._last, differences=self._differences())
 
     def _differences(self) -> tuple[DifferenceView, ...]:
         now = asyncio.get_running_loop().time()
@@ -155,9 +200,6 @@ class Cluster:
     async def _compare(self) -> None:
         """Ask all nodes, and report differences that have lasted or ended."""
         view = await self.view()
-        self._answers = {
-            node.name: node.view is not None for node in view.nodes if node.name != view.own
-        }
         now = asyncio.get_running_loop().time()
         for change in self._agreement.update(now, reports_of(view)):
             await self._send(message_of(change, now))

@@ -1,13 +1,20 @@
 """Events and texts for differences between the nodes of a cluster."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from lvskeeper.daemon.ipc.requests import NodesChanged
 from lvskeeper.health.agreement import Change, Difference, NodeReport, Server
 from lvskeeper.observe.events import cluster as events
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.status.nodes import ClusterView, DifferenceView
+from lvskeeper.observe.status.nodes import (
+    ClusterSummary,
+    ClusterView,
+    DifferenceView,
+    DirectorHealth,
+    NodeSummary,
+    SharedOrder,
+)
 from lvskeeper.units import format_duration
 
 SHOWN: Final = 3
@@ -27,6 +34,33 @@ def reports_of(view: ClusterView) -> dict[str, NodeReport]:
             }
             found[node.name] = NodeReport(node.view.configuration, servers)
     return found
+
+
+def summary_of(view: ClusterView) -> ClusterSummary:
+    """Return what a snapshot shows of *view*."""
+    nodes = []
+    for node in view.nodes:
+        if node.view is not None:
+            orders = node.view.director.orders if node.view.director else None
+            held = None if orders is None else sum(order.override is not None for order in orders)
+            nodes.append(NodeSummary(node.name, node.view.version, node.view.configuration, held))
+    return ClusterSummary(
+        answers={node.name: node.view is not None for node in view.nodes if node.name != view.own},
+        differences=view.differences,
+        own=view.own,
+        nodes=tuple(nodes),
+        orders=view.order_differences(),
+    )
+
+
+def later_orders(
+    orders: Iterable[SharedOrder], director: DirectorHealth
+) -> tuple[SharedOrder, ...]:
+    """Return the *orders* that are later than what *director* knows of their subjects."""
+    known = {order.subject: (order.given, order.node) for order in director.orders or ()}
+    return tuple(
+        order for order in orders if (order.given, order.node) > known.get(order.subject, (0.0, ""))
+    )
 
 
 def view_of(difference: Difference, now: float) -> DifferenceView:

@@ -26,6 +26,7 @@ from lvskeeper.daemon.ipc.requests import (
     Deny,
     GetSnapshot,
     NodesChanged,
+    Override,
     Question,
     RequestError,
     Response,
@@ -163,7 +164,7 @@ class ControlServer:
     async def ask(self, question: Question, limit: float, by: str) -> Response:
         """Send *question* to the supervisor and return its response.
 
-        A snapshot gets the kernel's data too, and a denial reaches the other nodes. Raises
+        A snapshot gets the kernel's data too, and an order reaches the other nodes. Raises
         :class:`RequestError`, also after *limit* seconds.
         """
         try:
@@ -180,8 +181,11 @@ class ControlServer:
             return await self._with_kernel(reply)
         if isinstance(question, Deny) and reply.problem is None and self._cluster is not None:
             here = msgspec.json.decode(reply.body, type=DenyResult)
-            result = DenyResult(here.denials, await self._cluster.spread_denials())
+            result = DenyResult(here.denials, await self._cluster.spread())
             return msgspec.structs.replace(reply, body=msgspec.Raw(msgspec.json.encode(result)))
+        if isinstance(question, Override) and reply.problem is None and self._cluster is not None:
+            body = await self._cluster.spread_overrides(bytes(reply.body))
+            return msgspec.structs.replace(reply, body=msgspec.Raw(body))
         return reply
 
     async def _with_kernel(self, reply: Response) -> Response:

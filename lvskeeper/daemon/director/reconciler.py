@@ -121,7 +121,7 @@ class Reconciler:
         self.host = HostAddresses()
         self.addresses = LocalAddresses(emit, self.host, left.addresses, self._note_addresses)
         self.vips = VipPlacement(emit, self.host, left.vips, self.health.rest, self._note_addresses)
-        self.overrides = Overrides(emit, run_dir)
+        self.overrides = Overrides(emit, run_dir, state_dir)
         self.virtual_servers = VirtualServers(emit, self._notifier, self.overrides.book)
         self.ownership = Ownership(
             state_file,

@@ -9,7 +9,7 @@ import contextlib
 import gc
 import socket
 import sys
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from functools import partial
 from pathlib import Path
 from typing import Final, assert_never, final
@@ -53,6 +53,7 @@ from lvskeeper.daemon.ipc.requests import (
     GetServed,
     ListOverrides,
     MergeDenials,
+    MergeOverrides,
     OrderHandover,
     Override,
     Request,
@@ -71,6 +72,7 @@ from lvskeeper.kernel.system.heap import share_one_heap
 from lvskeeper.kernel.system.namespace import separate_ipvs
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.access_views import DenyResult
+from lvskeeper.observe.status.nodes import DirectorHealth
 from lvskeeper.observe.status.views import DirectorView, HandoverProgressView, OverridesView
 
 SWITCH_INTERVAL: Final = 0.001
@@ -180,7 +182,7 @@ class DirectorRole:
             body = msgspec.Raw(msgspec.json.encode(view))
         await self._send(Response(asked.number, body, problem))
 
-    async def _view(self, asked: Request) -> msgspec.Struct | int:
+    async def _view(self, asked: Request) -> msgspec.Struct | int:  # noqa: C901 - a case each
         """Return the answer to a request; raise :class:`RequestError` if it is refused."""
         reconciler, now = self._reconciler, asyncio.get_running_loop().time()
         view: msgspec.Struct | int
@@ -191,13 +193,12 @@ class DirectorRole:
                 view = await reconciler.overrides.view(None, reconciler.virtual_servers, now)
             case Override():
                 view = await self._override(asked.question, asked.by)
+            case MergeOverrides():
+                view = await self._adopt_overrides(asked.question)
             case Deny() | MergeDenials():
                 view = DenyResult(await reconciler.access.execute(asked.question, asked.by))
             case GetNode():
-                view = await view_health(
-                    reconciler.virtual_servers, reconciler.vips.here, reconciler.table
-                )
-                view = replace(view, denials=tuple(reconciler.access.denials.orders.values()))
+                view = await self._describe_node(now)
             case GetServed():
                 view = await served_services(
                     reconciler.virtual_servers, reconciler.table, reconciler.problems()
@@ -212,6 +213,16 @@ class DirectorRole:
             case _:
                 view = await self._describe(now)
         return view
+
+    async def _describe_node(self, now: float) -> DirectorHealth:
+        reconciler = self._reconciler
+        virtual_servers = reconciler.virtual_servers
+        return replace(
+            await view_health(virtual_servers, reconciler.vips.here, reconciler.table),
+            denials=tuple(reconciler.access.denials.orders.values()),
+            orders=await reconciler.overrides.shared(virtual_servers, now),
+            shares=reconciler.spec.shares_orders,
+        )
 
     async def _describe(self, now: float) -> DirectorView:
         reconciler = self._reconciler
@@ -239,26 +250,41 @@ class DirectorRole:
 
     async def _override(self, asked: Override, by: str) -> OverridesView:
         """Execute *asked*; return when the kernel has it. Raises :class:`RequestError`."""
+        overrides, virtual_servers = self._reconciler.overrides, self._reconciler.virtual_servers
+        async with self._changing_orders() as changed:
+            now = asyncio.get_running_loop().time()
+            subjects = overrides.order(asked, list(virtual_servers), now, by)
+            changed.update(subject.virtual for subject in subjects)
+        return await overrides.view(subjects, virtual_servers, now)
+
+    async def _adopt_overrides(self, asked: MergeOverrides) -> int:
+        """Return how many virtual servers have changed. Raises :class:`RequestError`."""
+        reconciler = self._reconciler
+        async with self._changing_orders() as changed:
+            now = asyncio.get_running_loop().time()
+            changed.update(reconciler.overrides.adopt(asked.orders, now))
+            if changed and reconciler.virtual_servers:  # else the first configuration does it
+                reconciler.overrides.follow(reconciler.spec, now)
+        return len(changed)
+
+    @contextlib.asynccontextmanager
+    async def _changing_orders(self) -> AsyncIterator[set[str]]:
+        """Let the block change orders and name their virtual servers; then store and apply them."""
+        reconciler = self._reconciler
         try:
             async with asyncio.timeout(ORDER_PATIENCE):
-                await self._reconciler.changing.acquire()
+                await reconciler.changing.acquire()
         except TimeoutError:
             hint = "Try again when it has finished."
             raise RequestError("unavailable", "a reload is in progress", hint) from None
         try:
-            now = asyncio.get_running_loop().time()
-            subjects = self._reconciler.overrides.order(
-                asked, list(self._reconciler.virtual_servers), now, by
-            )
-            await self._reconciler.virtual_servers.reorder(
-                {subject.virtual for subject in subjects}
-            )
-            await self._reconciler.flush()
+            changed: set[str] = set()
+            yield changed
+            await reconciler.retrying.guarded("overrides", reconciler.overrides.save)
+            await reconciler.virtual_servers.reorder(changed)
+            await reconciler.flush()
         finally:
-            self._reconciler.changing.release()
-        return await self._reconciler.overrides.view(
-            subjects, self._reconciler.virtual_servers, now
-        )
+            reconciler.changing.release()
 
     async def _apply_in_turn(self, message: Apply, *, after: "asyncio.Task[None] | None") -> None:
         if after is not None:

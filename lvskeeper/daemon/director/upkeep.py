@@ -28,6 +28,9 @@ pause for a stuck director.
 SLOW_TURN: Final = 2.0
 """Seconds between two checks of addresses and sysctls, and two attempts at what has failed."""
 
+DRAIN_SHARE: Final = 0.5
+"""Largest share of time for counting the connections of draining servers."""
+
 STEP_INTERVAL: Final = 0.5
 """Seconds between two new weights of real servers in a ``slow_start``."""
 
@@ -64,7 +67,14 @@ class Upkeep:
         yield Job("ruleset", ruleset.check_drift, RULESET_PAUSE, wait=changed)
         yield Job("addresses", self._follow_network, wait=reconciler.host.changed)
         yield Job("slow start", self._raise_weights, STEP_INTERVAL)
-        yield Job("drains", self._poll_overrides, OVERRIDE_INTERVAL, when=is_steady)
+        yield Job(
+            "drains",
+            self._poll_overrides,
+            OVERRIDE_INTERVAL,
+            share=DRAIN_SHARE,
+            longest=DRIFT_MOST,
+            when=is_steady,
+        )
         yield Job("failed steps", self._repeat_steps, SLOW_TURN)
         yield Job("unused LIPs", self._remove_unused_lips, SLOW_TURN)
         for name, work in (
@@ -151,8 +161,11 @@ class Upkeep:
 
     async def _poll_overrides(self) -> None:
         reconciler = self._reconciler
-        overrides, now = reconciler.overrides, asyncio.get_running_loop().time()
+        overrides = reconciler.overrides
+        count = partial(overrides.count_peer_connections, reconciler.spec, reconciler.client)
+        await reconciler.retrying.guarded("connections from the peer", count)
         async with reconciler.changing:
+            now = asyncio.get_running_loop().time()
             changed = await overrides.poll(reconciler.virtual_servers, reconciler.client, now)
             await reconciler.virtual_servers.reorder(changed)
             await reconciler.retrying.guarded("overrides", overrides.save)

@@ -11,7 +11,7 @@ import msgspec
 
 from lvskeeper.access.denials import Denial
 from lvskeeper.daemon.specs.cluster import ClusterSpec
-from lvskeeper.observe.status.nodes import DifferenceView
+from lvskeeper.observe.status.nodes import DifferenceView, SharedOrder
 from lvskeeper.observe.status.snapshot import Problem
 
 NOTHING: Final = msgspec.Raw(b"null")
@@ -98,6 +98,13 @@ class MergeDenials(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=
 
 
 @final
+class MergeOverrides(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
+    """Director: the same for the overrides of other nodes."""
+
+    orders: tuple[SharedOrder, ...]
+
+
+@final
 class GetHandover(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
     """Director: return the progress of a handover."""
 
@@ -146,6 +153,7 @@ RoleQuestion: TypeAlias = (
     | Override
     | Deny
     | MergeDenials
+    | MergeOverrides
     | GetHandover
     | OrderHandover
     | Withdraw

@@ -61,6 +61,8 @@ def plan(
     run_dir: Path,
     health: Health | None = None,
     working: Working | None = None,
+    *,
+    state_dir: Path | None = None,
 ) -> list[Change]:
     """Return what a daemon with *spec* would do to this kernel, in the order of the daemon.
 
@@ -68,7 +70,7 @@ def plan(
     the daemon that runs.
     """
     owned = StateFile(run_dir).load()
-    book = OverrideFile(run_dir).load()
+    book = OverrideFile(run_dir, state_dir).load()
 
     def orders(virtual: VirtualServerSpec) -> Orders:
         return book.orders_of(virtual.name, map(server_key, virtual.real_servers))

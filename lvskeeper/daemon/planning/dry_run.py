@@ -47,6 +47,7 @@ from lvskeeper.daemon.ipc.requests import (
     GetServed,
     ListOverrides,
     MergeDenials,
+    MergeOverrides,
     Override,
     Request,
     Response,
@@ -293,7 +294,7 @@ class DryRun:
             case GetServed():
                 served = await served_services(self._virtual_servers, self._table, ())
                 body = msgspec.Raw(msgspec.json.encode(served))
-            case Override() | Deny() | MergeDenials():
+            case Override() | Deny() | MergeDenials() | MergeOverrides():
                 problem = Problem(
                     "refused", "a dry run changes nothing", "Send the request to the real daemon."
                 )

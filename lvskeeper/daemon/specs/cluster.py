@@ -25,3 +25,4 @@ class ClusterSpec(msgspec.Struct, frozen=True):
     key: str
     """Empty: it is in the file of the certificate."""
     ca: str
+    shares_orders: bool = False

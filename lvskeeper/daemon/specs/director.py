@@ -256,6 +256,7 @@ class DirectorSpec(Struct, frozen=True, omit_defaults=True):
     syn_proxy_xdp: XdpMode = XdpMode.GENERIC
     sync: SyncSpec | None = None
     state_sync: StateSyncSpec | None = None
+    shares_orders: bool = False
     keep_on_stop: bool = False
     """Leave services, LIPs, VIPs and rulesets in the kernel at a clean stop."""
     fifos: tuple[Fifo, ...] = ()

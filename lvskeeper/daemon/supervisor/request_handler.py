@@ -20,6 +20,7 @@ from lvskeeper.daemon.ipc.requests import (
     GetSnapshot,
     ListOverrides,
     MergeDenials,
+    MergeOverrides,
     OrderHandover,
     Override,
     ReadEvents,
@@ -133,6 +134,7 @@ class RequestHandler:
                     | Override()
                     | Deny()
                     | MergeDenials()
+                    | MergeOverrides()
                     | GetHandover()
                     | OrderHandover()
                 ):
@@ -291,7 +293,7 @@ def _view_of_idle(question: RoleQuestion) -> msgspec.Struct | None:
         case GetSnapshot():
             return DirectorView(now)
         case GetNode():
-            return DirectorHealth({}, ())
+            return DirectorHealth({}, (), orders=())
         case ListOverrides():
             return OverridesView(now, ())
         case GetHandover():

@@ -8,9 +8,10 @@ from xml.etree.ElementTree import Element
 
 from lvskeeper.observe.page.markup import state, tag
 from lvskeeper.observe.status.causes import causes
+from lvskeeper.observe.status.nodes import ClusterSummary
 from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.text import why_down, why_instance
-from lvskeeper.observe.status.text_nodes import cluster_lines
+from lvskeeper.observe.status.text_nodes import cluster_lines, difference_lines, node_text
 from lvskeeper.observe.status.text_table import count, format_age, in_words
 from lvskeeper.observe.status.views import DirectorView, InstanceView, VirtualView
 
@@ -66,12 +67,16 @@ def directors(snapshot: Snapshot) -> Element:
             masters.setdefault(one.master, []).append(one)
     own = [_role(name, group, since=True) for name, group in roles.items()]
     alone = "role unknown" if snapshot.problem_of("router") else "no VRRP"
-    cards = [_card(f"{snapshot.daemon.host} (this director)", own or [tag("p", alone)])]
+    cluster = snapshot.cluster or ClusterSummary({}, ())
+    nodes = {node.name: [tag("p", node_text(node))] for node in cluster.nodes}
+    own = [*(own or [tag("p", alone)]), *nodes.get(cluster.own, ())]
+    cards = [_card(f"{snapshot.daemon.host} (this director)", own)]
     cards += (_card(name, [_role("MASTER", group)]) for name, group in masters.items())
-    for name, answers in snapshot.cluster.answers.items() if snapshot.cluster else ():
-        cards.append(
-            _card(name, [tag("p", state("up" if answers else "SILENT"), " in the cluster")])
-        )
+    for name, answers in cluster.answers.items():
+        heading = tag("p", state("up" if answers else "SILENT"), " in the cluster")
+        cards.append(_card(name, [heading, *nodes.get(name, ())]))
+    if differences := [tag("p", line) for line in difference_lines(cluster)]:
+        cards.append(_card("Differences", differences))
     return tag("ul", *cards, kind="directors", aria_label="Directors")
 
 

@@ -5,6 +5,7 @@ from typing import final
 import msgspec
 
 from lvskeeper.access.denials import Denial
+from lvskeeper.observe.status.views import OverrideView
 
 
 @final
@@ -18,6 +19,26 @@ class ServiceHealth(msgspec.Struct, frozen=True):
 
 
 @final
+class SharedOrder(msgspec.Struct, frozen=True):
+    """The last ``drain``, ``weight`` or ``disable`` of a subject on one node."""
+
+    virtual_server: str
+    real_server: str
+    """Empty for all of the virtual server."""
+    given: float
+    """When it was given or lifted, in seconds since 1970."""
+    node: str
+    """The machine on which that happened."""
+    override: OverrideView | None = None
+    """``None`` if it has ended."""
+
+    @property
+    def subject(self) -> tuple[str, str]:
+        """Both names."""
+        return self.virtual_server, self.real_server
+
+
+@final
 class DirectorHealth(msgspec.Struct, frozen=True):
     """The virtual servers of a node by their names."""
 
@@ -26,6 +47,10 @@ class DirectorHealth(msgspec.Struct, frozen=True):
     """Virtual addresses that the node has on a device, where a routing daemon finds them."""
     denials: tuple[Denial, ...] = ()
     """The orders of ``lvskeeper deny`` that it knows, also ended ones."""
+    orders: tuple[SharedOrder, ...] | None = None
+    """The same for ``drain``, ``weight`` and ``disable``; ``None`` from an older version."""
+    shares: bool = False
+    """Whether its file has ``share_orders``."""
 
 
 @final
@@ -67,12 +92,37 @@ class DifferenceView(msgspec.Struct, frozen=True):
 
 
 @final
+class NodeSummary(msgspec.Struct, frozen=True):
+    """A node that has answered."""
+
+    name: str
+    version: str
+    configuration: str
+    orders: int | None
+    """How many are in force; ``None`` if it does not say."""
+
+
+@final
+class OrderDifference(msgspec.Struct, frozen=True):
+    """A subject for which the nodes have different orders."""
+
+    virtual_server: str
+    real_server: str
+    nodes: dict[str, tuple[str, ...]]
+    """Nodes by their order: ``drain``, ``weight 5``, ``disable`` or ``none``."""
+
+
+@final
 class ClusterSummary(msgspec.Struct, frozen=True):
     """What a node found when it last asked the others, as a part of its snapshot."""
 
     answers: dict[str, bool]
     """Whether each other node answered."""
     differences: tuple[DifferenceView, ...]
+    own: str = ""
+    """Name of this node."""
+    nodes: tuple[NodeSummary, ...] = ()
+    orders: tuple[OrderDifference, ...] = ()
 
 
 @final
@@ -83,3 +133,33 @@ class ClusterView(msgspec.Struct, frozen=True):
     """Name of the node that collected the answers."""
     nodes: tuple[NodeAnswer, ...]
     differences: tuple[DifferenceView, ...] = ()
+
+    @property
+    def directors(self) -> dict[str, DirectorHealth]:
+        """What the nodes whose director has answered report, by their names."""
+        return {
+            node.name: node.view.director for node in self.nodes if node.view and node.view.director
+        }
+
+    def order_differences(self) -> tuple[OrderDifference, ...]:
+        """Return where the orders in force differ, among the nodes that report them."""
+        held = {
+            name: {
+                order.subject: _kind(order.override) for order in director.orders if order.override
+            }
+            for name, director in self.directors.items()
+            if director.orders is not None
+        }
+        found = []
+        for subject in sorted(set().union(*held.values())):
+            nodes: dict[str, tuple[str, ...]] = {}
+            for name, orders in held.items():
+                kind = orders.get(subject, "none")
+                nodes[kind] = (*nodes.get(kind, ()), name)
+            if len(nodes) > 1:
+                found.append(OrderDifference(*subject, nodes))
+        return tuple(found)
+
+
+def _kind(override: OverrideView) -> str:
+    return f"weight {override.weight}" if override.kind == "weight" else override.kind

@@ -14,7 +14,7 @@ from lvskeeper.observe.status.override_text import state_of
 from lvskeeper.observe.status.snapshot import DaemonView, Snapshot
 from lvskeeper.observe.status.text_access import denial_table, refused_table
 from lvskeeper.observe.status.text_bfd import bfd_section
-from lvskeeper.observe.status.text_nodes import cluster_lines
+from lvskeeper.observe.status.text_nodes import cluster_lines, director_lines
 from lvskeeper.observe.status.text_table import Rows, Section, format_age, format_summary, in_words
 from lvskeeper.observe.status.views import (
     CheckView,
@@ -89,6 +89,7 @@ def render_daemon(snapshot: Snapshot, now: float) -> str:
         ago = format_age(order.age + max(0.0, now - snapshot.director.taken))
         why = f" ({order.reason})" if order.reason else ""
         lines.append(f"handed over {ago} ago by {order.by}{why}: announces no address")
+    lines += director_lines(snapshot.cluster)
     lines += [f"PROBLEM: {problem.message}" for problem in snapshot.problems]
     lines += [f"PROBLEM: {text}" for text in snapshot.mismatches]
     lines += [f"PROBLEM: the kernel refuses: {one}" for one in snapshot.refusals]

@@ -1,6 +1,6 @@
 """Tables of the nodes of a cluster, side by side."""
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from lvskeeper.observe.status.nodes import (
@@ -9,11 +9,15 @@ from lvskeeper.observe.status.nodes import (
     DifferenceView,
     DirectorHealth,
     NodeAnswer,
+    NodeSummary,
+    OrderDifference,
 )
-from lvskeeper.observe.status.text_table import format_age, in_words, render_table
+from lvskeeper.observe.status.text_table import count, format_age, in_words, render_table
 
 UNKNOWN: Final = "?"
 """Shown for a node that does not answer."""
+MOST_ORDERS: Final = 5
+"""Differences of orders in the overview of one node."""
 
 
 def render_cluster(cluster: ClusterView, *, wide: bool = False) -> str:
@@ -35,6 +39,7 @@ def render_cluster(cluster: ClusterView, *, wide: bool = False) -> str:
         if (problem := node.problem or (node.view.problem if node.view else ""))
     ]
     parts += [f"PROBLEM: {describe(one)}\n" for one in cluster.differences]
+    parts += [f"{line}\n" for line in order_lines(cluster.order_differences())]
     names = _in_order(cluster, lambda one: one.virtual_servers)
     if names:
         table = _side_by_side(cluster, "VIRTUAL SERVER", names, _health)
@@ -58,13 +63,48 @@ def cluster_lines(cluster: ClusterSummary | None) -> Iterator[str]:
     yield from (f"PROBLEM: {describe(one)}" for one in cluster.differences)
 
 
+def director_lines(cluster: ClusterSummary | None) -> Iterator[str]:
+    """Yield a line for each node that has answered, and for what differs between them."""
+    if cluster is None:
+        return
+    for node in cluster.nodes:
+        own = " (this one)" if node.name == cluster.own else ""
+        yield f"director {node.name}{own}: {node_text(node)}"
+    yield from difference_lines(cluster)
+
+
+def node_text(node: NodeSummary) -> str:
+    """Return the version, the file and the orders of *node*."""
+    orders = "" if node.orders is None else f", {count(node.orders, 'order')}"
+    return f"lvskeeper {node.version}, file {node.configuration}{orders}"
+
+
+def difference_lines(cluster: ClusterSummary) -> Iterator[str]:
+    """Yield where files and orders differ now; only a file that differs for long is a problem."""
+    reported = any(not difference.servers for difference in cluster.differences)
+    if not reported and len({node.configuration for node in cluster.nodes}) > 1:
+        files = ", ".join(f"{node.configuration} on {node.name}" for node in cluster.nodes)
+        yield f"files differ: {files}"
+    yield from order_lines(cluster.orders, MOST_ORDERS)
+
+
+def order_lines(differences: Sequence[OrderDifference], most: int | None = None) -> Iterator[str]:
+    """Yield a line for each of the first *most* differences."""
+    for difference in differences[:most]:
+        subject = " of ".join(filter(None, (difference.real_server, difference.virtual_server)))
+        yield f"orders differ: {subject}: {_by_value(difference.nodes)}"
+    if most is not None and len(differences) > most:
+        yield f"orders differ: {len(differences) - most} more; see `lvskeeper status --cluster`"
+
+
+def _by_value(nodes: Mapping[str, Sequence[str]]) -> str:
+    return ", ".join(f"{value} on {' and '.join(names)}" for value, names in nodes.items())
+
+
 def describe(difference: DifferenceView) -> str:
     """Return a difference between nodes as a sentence."""
-    nodes = ", ".join(
-        f"{value} on {' and '.join(names)}" for value, names in difference.nodes.items()
-    )
     what = difference.names or "the configurations differ"
-    return f"{what}: {nodes}, for {format_age(difference.for_seconds)}"
+    return f"{what}: {_by_value(difference.nodes)}, for {format_age(difference.for_seconds)}"
 
 
 def _node_row(node: NodeAnswer, own: str) -> Sequence[str]:

@@ -75,6 +75,10 @@ class OverridesView(Struct, frozen=True):
     taken: float
     """Monotonic time of the view, in seconds."""
     orders: tuple[OrderView, ...]
+    shared: bool | None = None
+    """After an order: whether the file has ``share_orders``; ``None`` without other nodes."""
+    nodes: dict[str, str] = {}
+    """With ``share_orders``, by name of each other node: why it lacks the order, or nothing."""
 
 
 @final

@@ -1,9 +1,10 @@
 """``state_sync``: what it compiles to, and when it fits."""
 
+from ipaddress import IPv4Network
 from typing import Final
 
 import pytest
-from support.memfiles import MemoryFiles
+from support.memfiles import MemoryFiles, MemoryHost
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.keywords.state_sync import SOCKET
@@ -145,3 +146,26 @@ def test_a_pool_that_stays_with_its_node_is_reported() -> None:
 def test_a_pool_that_moves_with_the_vips_is_fine() -> None:
     text = block(LINK + PEER) + instance("A", "10.9.0.10", "10.9.0.11") + SERVED
     assert diagnose(text) == []
+
+
+class LinkedHost(MemoryHost):
+    def networks(self, _interface):
+        return [IPv4Network("10.255.0.0/24")]
+
+
+@pytest.mark.parametrize(
+    ("peer", "kind", "warned"),
+    [("10.254.0.2", "DR", True), ("10.255.0.2", "DR", False), ("10.254.0.2", "NAT", False)],
+)
+def test_a_peer_behind_a_router_is_reported_where_ipvs_must_reach_it(peer, kind, warned) -> None:
+    text = instance("A") + block(f"{LINK}peer {peer}") + SERVED.replace("FNAT", kind)
+    loaded = load(
+        "a.conf", MemoryFiles({"a.conf": text}), host=LinkedHost(["lo", "eth0", "eth2"], {})
+    )
+    found = [one for one in loaded.diagnostics if "224.0.0.81 UDP port 8848" in one.message]
+    assert bool(found) is warned
+
+
+def test_shared_orders_need_nodes_that_reach_one_another() -> None:
+    errors = read("cluster {\nnode lb1 1\nnode lb2 2\nshare_orders\n}\n").errors
+    assert any("share_orders needs nodes with addresses" in one.message for one in errors)

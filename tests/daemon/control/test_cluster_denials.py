@@ -47,7 +47,7 @@ async def test_an_order_reaches_all_nodes(tmp_path):
         one = await start("one")
         await start("two")
         nodes["one"].denials = Denials().merged([ORDER], 2.0)
-        assert await one.spread_denials() == {"two": "", "three": "Connection refused"}
+        assert await one.spread() == {"two": "", "three": "Connection refused"}
         assert nodes["two"].denials.holding(2.0) == [ORDER]
         await start("three")
         await until(lambda: nodes["three"].denials.holding(2.0) == [ORDER])

@@ -7,9 +7,11 @@ from lvskeeper.daemon.director.base.desired_ipvs import server_key
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServerState
 from lvskeeper.daemon.ipc.requests import Override, RequestError
 from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec
-from lvskeeper.ipvs.overrides import Subject
+from lvskeeper.ipvs.overrides import Kind, Order, Stamp, Subject
+from lvskeeper.ipvs.types import DestKey
+from lvskeeper.observe.status.nodes import SharedOrder
 from lvskeeper.observe.status.virtual_names import first_unknown, names_of
-from lvskeeper.units import Address, format_address, parse_address
+from lvskeeper.units import Address, escape_controls, format_address, parse_address
 
 MAX_WEIGHT: Final = 2**31 - 1
 MAX_SECONDS: Final = 366 * 86_400.0
@@ -52,6 +54,39 @@ def select(
         where = ", ".join(asked.virtual_servers) or "any virtual server"
         raise RequestError("not_found", f"{asked.server} is not a real server of {where}")
     return found
+
+
+def read_shared(shared: SharedOrder, now: float) -> tuple[Subject, Stamp, Order | None] | None:
+    """Return an order of another node, or its end; ``None`` if no command could have given it."""
+    stamp, view = Stamp(shared.given, _plain(shared.node)), shared.override
+    try:
+        server = None
+        if shared.real_server:
+            address, port = parse_server(shared.real_server)
+            server = DestKey(address, port or 0)
+        subject = Subject(escape_controls(shared.virtual_server), server)
+        if view is None:
+            return subject, stamp, None
+        kind = Kind(view.kind)
+    except (RequestError, ValueError):
+        return None
+    if not 0 <= view.weight <= MAX_WEIGHT or (server is None) is not (kind is Kind.DISABLE):
+        return None
+    order = Order(
+        kind=kind,
+        since=now - view.age,
+        weight=view.weight if kind is Kind.WEIGHT else 0,
+        until=None if view.expires_in is None else now + view.expires_in,
+        deadline=None if view.deadline_in is None else now + view.deadline_in,
+        by=_plain(view.by),
+        reason=_plain(view.reason),
+        stamp=stamp,
+    )
+    return subject, stamp, order
+
+
+def _plain(text: str) -> str:
+    return escape_controls(text)[:MAX_REASON]
 
 
 def is_named(names: Collection[str], wanted: Iterable[str]) -> bool:

@@ -1,20 +1,26 @@
 """Executes operators' orders at runtime: finds the servers, saves the orders, follows drains."""
 
 import asyncio
+import contextlib
 import errno
+import os
 import time
 from collections import Counter, deque
 from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 from typing import Final, assert_never, final
 
+from msgspec.structs import replace
+
 from lvskeeper.daemon.director.base.desired_ipvs import names_in_kernel, server_key
+from lvskeeper.daemon.director.base.peer_connections import count_tracked
 from lvskeeper.daemon.director.services.ipvs_table import EXPIRE_NODEST
 from lvskeeper.daemon.director.services.override_file import OverrideFile
 from lvskeeper.daemon.director.services.override_selection import (
     check,
     is_named,
     parse_server,
+    read_shared,
     select,
     spec_names,
 )
@@ -23,15 +29,27 @@ from lvskeeper.daemon.ipc.requests import Override, RequestError
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.ipvs.overrides import Drained, Ended, Kind, Left, Order, Service, Subject
+from lvskeeper.ipvs.overrides import (
+    Book,
+    Drained,
+    Ended,
+    Kind,
+    Left,
+    Order,
+    Service,
+    Stamp,
+    Subject,
+)
 from lvskeeper.ipvs.types import DestKey, Protocol
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.network.netlink import NetlinkError
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.observe.events import operator as events
+from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.status.nodes import SharedOrder
 from lvskeeper.observe.status.views import OrderView, OverridesView, OverrideView
 from lvskeeper.observe.status.virtual_names import first_unknown, names_of
 from lvskeeper.units import escape_controls, format_count, format_duration
@@ -49,11 +67,17 @@ _TEMPLATES: Final = "net/ipv4/vs/expire_quiescent_template"
 class Overrides:
     """All orders of one director, and their progress."""
 
-    def __init__(self, emit: Emit, run_dir: Path) -> None:
+    def __init__(self, emit: Emit, run_dir: Path, state_dir: Path | None = None) -> None:
         self._emit = emit
-        self._file = OverrideFile(run_dir)
+        self._file = OverrideFile(run_dir, state_dir)
         self.book: Final = self._file.load()
-        self._unsaved = False
+        if (damage := self._file.damage) is not None:
+            emit(UpkeepFailed(damage.message, damage.hint))
+        # The state directory may lack what an earlier version or a full disk has left out.
+        self._unsaved = bool(self.book.entries or self.book.ended)
+        self._node = os.uname().nodename
+        self._tracked: Mapping[Subject, int] = {}
+        """The connections of draining servers in connection tracking."""
         self._over: deque[tuple[VirtualServerSpec, Drained, float]] = deque()
         self._conntrack = ConntrackClient()
 
@@ -66,18 +90,19 @@ class Overrides:
     ) -> list[Subject]:
         """Add or lift the order in *asked*, and save it; return its subjects.
 
-        The kernel does not have it yet. Raises :class:`RequestError` if a subject does not exist,
-        or if no server would be left to serve. Raises :class:`OperatorError` if saving fails. In
-        both cases nothing has changed.
+        The kernel does not have it yet, nor the state directory: call :meth:`save`. Raises
+        :class:`RequestError` if a subject does not exist, or if no server would be left to serve.
+        Raises :class:`OperatorError` if saving fails. In both cases nothing has changed.
         """
         check(asked)
-        before = dict(self.book.entries)
+        before = Book(self.book.entries, self.book.ended)
         try:
             subjects, reported = self._do(asked, virtual_servers, now, by)
-            self._save()
+            self._file.save(self.book)
         except (RequestError, OperatorError):
             self.book.restore(before)
             raise
+        self._unsaved = True
         for event in reported:
             self._emit(event)
         return subjects
@@ -102,14 +127,66 @@ class Overrides:
                     by,
                     escape_controls(asked.reason),
                 )
-                return subjects, self._give(subjects, order, asked)
+                return subjects, self._give(subjects, order)
             case "undrain" | "enable":
                 subjects = self._ordered(asked, virtual_servers, whole=asked.action == "enable")
                 why = f"lifted by {by}" if by else "lifted"
-                lifted = [(subject, self.book.lift(subject)) for subject in subjects]
+                lifted = [(each, self.book.lift(each, self._stamp(each))) for each in subjects]
                 return subjects, [_ended(of, held, why) for of, held in lifted if held]
             case _:
                 assert_never(asked.action)
+
+    def _stamp(self, subject: Subject) -> Stamp:
+        return self.book.next_stamp(subject, Stamp(time.time(), self._node))
+
+    async def shared(
+        self, virtual_servers: Iterable[VirtualServerState], now: float
+    ) -> tuple[SharedOrder, ...]:
+        """Return the orders for the other nodes, without those whose subject is not configured."""
+        ended = [SharedOrder(*_words(each), *stamp) for each, stamp in self.book.ended.items()]
+        orders = {_words(subject): order for subject, order in self.book.entries.items()}
+        held = [
+            SharedOrder(*words, *order.stamp, replace(view.override, by=order.by))
+            for view in (await self.view(None, virtual_servers, now)).orders
+            if (order := orders.get(words := (view.virtual_server, view.real_server)))
+            and not view.orphaned
+        ]
+        return (*held, *ended)
+
+    def adopt(self, orders: Iterable[SharedOrder], now: float) -> set[str]:
+        """Take the *orders* of other nodes that are later than the known ones.
+
+        Returns the names of the virtual servers that change; :meth:`save` stores them.
+        """
+        changed = set()
+        for shared in orders:
+            if (found := read_shared(shared, now)) is None:
+                continue
+            subject, stamp, order = found
+            if stamp <= self.book.stamp_of(subject):
+                continue
+            self._unsaved = True
+            if order is not None:
+                with contextlib.suppress(ValueError):  # too many; status shows the difference
+                    self.book.give(subject, order)
+                    self._emit(self._given(subject, order, now))
+            elif (held := self.book.lift(subject, stamp)) is not None:
+                self._emit(_ended(subject, held, f"it has ended on {stamp.node}"))
+            changed.add(subject.virtual)
+        return changed
+
+    async def count_peer_connections(self, spec: DirectorSpec, client: IpvsClient) -> None:
+        """Count for :meth:`poll` what IPVS does not know. Raises :class:`OperatorError`."""
+        if not (self.book.entries and spec.state_sync and spec.state_sync.tracks):
+            self._tracked = {}
+            return
+        draining = [
+            (virtual, servers)
+            for virtual in spec.virtual_servers
+            if (servers := self.book.draining(virtual.name, map(server_key, virtual.real_servers)))
+        ]
+        if draining:
+            self._tracked = await asyncio.to_thread(count_tracked, draining, client.timeouts().tcp)
 
     def follow(self, spec: DirectorSpec, now: float) -> None:
         """Process the virtual servers of *spec*, which now applies; see :meth:`save`."""
@@ -146,7 +223,15 @@ class Overrides:
             servers = virtual.spec.real_servers
             draining = self.book.draining(virtual.spec.name, map(server_key, servers))
             if draining:
-                found = _left(virtual.spec, draining, client)
+                # Connection tracking also has most of the connections of IPVS.
+                name = virtual.spec.name
+                found = {
+                    server: Left(
+                        max(left.connections, self._tracked.get(Subject(name, server), 0)),
+                        left.templates,
+                    )
+                    for server, left in _left(virtual.spec, draining, client).items()
+                }
                 service = service_of(virtual.spec, kernel)
                 for effect in self.book.on_left(virtual.spec.name, service, found, now):
                     assert isinstance(effect, Drained)
@@ -170,7 +255,10 @@ class Overrides:
     async def save(self) -> None:
         """Write the orders if they have changed. Raises :class:`OperatorError`."""
         if self._unsaved:
-            self._save()
+            self.book.forget_ended(time.time())
+            self._file.save(self.book)
+            self._file.save_for_reboot(self.book)
+            self._unsaved = False
 
     async def view(
         self,
@@ -239,31 +327,35 @@ class Overrides:
             service_of(virtual, kernel or _Kernel()).note(left if seen else None)
             if virtual and waits
             else "",
-            order.by,
+            self._author(order),
             order.reason,
         )
 
-    def _give(self, subjects: list[Subject], order: Order, asked: Override) -> list[Event]:
+    def _author(self, order: Order) -> str:
+        node = order.stamp.node
+        return order.by if node == self._node else f"{order.by or 'an unknown user'} on {node}"
+
+    def _give(self, subjects: list[Subject], order: Order) -> list[Event]:
         """Add *order* for *subjects*; return the events to report."""
-        lasts, deadline = asked.for_seconds, asked.deadline_seconds
-        reported: list[Event] = []
+        reported = []
         for subject in subjects:
+            stamped = replace(order, stamp=self._stamp(subject))
             try:
-                self.book.give(subject, order)
+                self.book.give(subject, stamped)
             except ValueError as error:
                 raise RequestError("refused", str(error), "Lift some orders first.") from None
-            reported.append(
-                events.OverrideGiven(
-                    *_words(subject),
-                    order.kind.value,
-                    order.weight,
-                    "" if lasts is None else format_duration(lasts),
-                    "" if deadline is None else format_duration(deadline),
-                    order.by,
-                    order.reason,
-                )
-            )
+            reported.append(self._given(subject, stamped, order.since))
         return reported
+
+    def _given(self, subject: Subject, order: Order, now: float) -> Event:
+        lasts, deadline = (
+            "" if end is None else format_duration(round(end - now, 6))
+            for end in (order.until, order.deadline)
+        )
+        kind, by = order.kind.value, self._author(order)
+        return events.OverrideGiven(
+            *_words(subject), kind, order.weight, lasts, deadline, by, order.reason
+        )
 
     def _ordered(
         self, asked: Override, virtual_servers: Iterable[VirtualServerState], *, whole: bool
@@ -364,10 +456,6 @@ class Overrides:
                 format_duration(now - effect.order.since),
             )
         )
-
-    def _save(self) -> None:
-        self._file.save(self.book)
-        self._unsaved = False
 
 
 @final

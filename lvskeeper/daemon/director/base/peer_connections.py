@@ -1,0 +1,58 @@
+"""Counts the connections of draining servers in connection tracking.
+
+A connection that came from the peer by ``state_sync`` has no entry in IPVS, which would take its
+server for drained.
+"""
+
+import contextlib
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from lvskeeper.daemon.specs.director import VirtualServerSpec
+from lvskeeper.ipvs.overrides import Subject
+from lvskeeper.ipvs.types import DestKey, Protocol, ServiceKey
+from lvskeeper.kernel.conntrack.client import ConntrackClient, Tracked
+from lvskeeper.kernel.system.sysctls import read_number
+
+_ESTABLISHED: Final = "net/netfilter/nf_conntrack_tcp_timeout_established"
+
+
+def count_tracked(
+    draining: Iterable[tuple[VirtualServerSpec, Iterable[DestKey]]], idle_limit: int
+) -> Mapping[Subject, int]:
+    """Return the connections of each draining server. It blocks, and raises ``OperatorError``.
+
+    TCP connections that were silent for *idle_limit* seconds do not count, as in IPVS. Most of
+    them are copies whose end this director has missed, and they would stay for days.
+    """
+    silent = range(idle_limit + 1, (read_number(_ESTABLISHED) or 0) - idle_limit)
+    entries: dict[bytes, Counter[tuple[int, DestKey, int]]] = {}
+    found: Counter[Subject] = Counter()
+    with contextlib.closing(ConntrackClient()) as conntrack:
+        for virtual, servers in draining:
+            for server in servers:
+                if server.address not in entries:
+                    entries[server.address] = _tally(conntrack.served_by(server.address), silent)
+                found[Subject(virtual.name, server)] = sum(
+                    number
+                    for (protocol, asked, port), number in entries[server.address].items()
+                    if port == (server.port or asked.port)
+                    and any(_belongs_to(key, protocol, asked) for key in virtual.keys)
+                )
+    return found
+
+
+def _tally(entries: Iterable[Tracked], silent: range) -> Counter[tuple[int, DestKey, int]]:
+    return Counter(
+        (entry.protocol, entry.asked, entry.server.port)
+        for entry in entries
+        if entry.asked.address != entry.server.address  # not a check
+        and not (entry.protocol == Protocol.TCP and entry.timeout in silent)
+    )
+
+
+def _belongs_to(key: ServiceKey, protocol: int, asked: DestKey) -> bool:
+    if key.fwmark:
+        return True  # the entry does not show the mark of its packets
+    return (key.protocol, key.address) == (protocol, asked.address) and key.port in {0, asked.port}
