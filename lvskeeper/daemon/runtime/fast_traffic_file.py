@@ -5,9 +5,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, Literal, final
 
+from msgspec import Struct
 from msgspec.structs import astuple, replace
 
-from lvskeeper.daemon.runtime.kernel_file import KernelFile, Saved
+from lvskeeper.daemon.runtime.kernel_file import KernelFile
 from lvskeeper.ipvs.fast_traffic import Counts, Subject, Tally
 from lvskeeper.ipvs.kernel_info import Counters, DestinationStats
 from lvskeeper.ipvs.types import ServiceKey
@@ -18,8 +19,9 @@ RATES_LAST: Final = 30.0
 
 
 @final
-class _Saved(Saved, frozen=True):
+class _Saved(Struct, frozen=True):
     format: Literal[1]
+    kernel: str
     tallies: list[tuple[Subject, Tally]]
 
 
@@ -39,7 +41,7 @@ def read_tallies(run_dir: Path) -> dict[Subject, Tally]:
 def save_tallies(run_dir: Path, tallies: Mapping[Subject, Tally]) -> None:
     """Replace the file, or remove it without *tallies*. Raises :class:`OperatorError`."""
     if tallies:
-        KernelFile(run_dir / FILE, _Saved).save(1, list(tallies.items()))
+        KernelFile(run_dir / FILE, _Saved).save(format=1, tallies=list(tallies.items()))
     else:
         (run_dir / FILE).unlink(missing_ok=True)
 

@@ -1,17 +1,19 @@
 """State files that hold only for one boot and one network namespace."""
 
 from pathlib import Path
-from typing import Generic, TypeVar, final
+from typing import Generic, Protocol, TypeVar, final
 
 import msgspec
 
 from lvskeeper.daemon.runtime.saved_file import save_state, this_kernel
 
 
-class Saved(msgspec.Struct, frozen=True):
-    """The base of their contents."""
+class Saved(Protocol):
+    """The content of such a file."""
 
-    kernel: str
+    @property
+    def kernel(self) -> str:
+        """The boot and the network namespace in which it was written."""
 
 
 S = TypeVar("S", bound=Saved)
@@ -33,6 +35,7 @@ class KernelFile(Generic[S]):
             return None
         return saved if saved.kernel == this_kernel() else None
 
-    def save(self, *fields: object) -> None:
-        """Write the *fields* after ``kernel``, completely or not. Raises :class:`OperatorError`."""
-        save_state(self.path, msgspec.json.encode(self._kind(this_kernel(), *fields)))
+    def save(self, **fields: object) -> None:
+        """Write the *fields* and ``kernel``, completely or not. Raises :class:`OperatorError`."""
+        fields["kernel"] = this_kernel()
+        save_state(self.path, msgspec.json.encode(self._kind(**fields)))

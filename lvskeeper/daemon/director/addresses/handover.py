@@ -16,7 +16,7 @@ from lvskeeper.daemon.director.addresses.vip_placement import VipPlacement
 from lvskeeper.daemon.director.base.component import Component, Director
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServers, VirtualServerState
 from lvskeeper.daemon.ipc.requests import RequestError
-from lvskeeper.daemon.runtime.kernel_file import KernelFile, Saved
+from lvskeeper.daemon.runtime.kernel_file import KernelFile
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
@@ -41,7 +41,8 @@ class HandoverOrder(Struct, frozen=True):
 
 
 @final
-class _Saved(Saved, frozen=True):
+class _Saved(Struct, frozen=True):
+    kernel: str
     order: HandoverOrder | None
 
 
@@ -108,7 +109,7 @@ class Handover(Component):
         return [virtual for virtual in self._virtual_servers if virtual.spec.vip_device]
 
     def _save(self, order: HandoverOrder | None) -> None:
-        self._file.save(order)
+        self._file.save(order=order)
         self._order = order
 
     def _view(self, now: float) -> HandoverView | None:

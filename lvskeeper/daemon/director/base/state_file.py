@@ -8,7 +8,7 @@ from typing import Final, final
 
 from msgspec import Struct, field
 
-from lvskeeper.daemon.runtime.kernel_file import KernelFile, Saved
+from lvskeeper.daemon.runtime.kernel_file import KernelFile
 from lvskeeper.daemon.specs.director import LocalAddressSpec
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.ipvs.types import DestKey, ServiceKey
@@ -39,7 +39,8 @@ class OwnedState(Struct, frozen=True):
 
 
 @final
-class _Saved(Saved, frozen=True):
+class _Saved(Struct, frozen=True):
+    kernel: str
     state: OwnedState
 
 
@@ -81,5 +82,5 @@ class StateFile:
         Raises :class:`OperatorError` if it cannot be written.
         """
         if state != self._saved:
-            self._file.save(state)
+            self._file.save(state=state)
         self._saved = state
