@@ -82,7 +82,7 @@ class Pair:
             results &= bfd is not None and any(
                 one.state == "UP" and (one.detection or inf) < INTERVAL for one in bfd.sessions
             )
-        return view.state == "BACKUP" and bool(view.peers) and results and view.fast is not False
+        return view.state == "BACKUP" and bool(view.master) and results and view.fast is not False
 
     def settle(self, nodes) -> None:
         """Wait until *nodes* have the address, and then for longer than any take-over needs."""
