@@ -30,7 +30,7 @@ Architecture: $architecture
 Maintainer: the authors of lvskeeper <lvskeeper@localhost>
 Installed-Size: $size
 Depends: python3 (>= $this), python3 (<< $next), iproute2, kmod, nftables, libbpf1, libpcre2-8-0, systemd | systemd-standalone-sysusers
-Recommends: ipvsadm, libnftables1
+Recommends: ipvsadm, libnftables1, openssl
 Suggests: conntrackd, keepalived
 Section: net
 Priority: optional

@@ -13,7 +13,7 @@ Summary: High availability for Linux Virtual Server
 License: Apache-2.0
 Requires: python(abi) = %(/usr/bin/python3 -c 'import sys; print(*sys.version_info[:2], sep=".")'), iproute, kmod, nftables, pcre2, systemd
 Requires(pre): systemd
-Recommends: conntrack-tools, ipvsadm, libbpf, logrotate
+Recommends: conntrack-tools, ipvsadm, libbpf, logrotate, openssl
 
 %description
 A daemon in the style of keepalived: it reads keepalived.conf, checks the real

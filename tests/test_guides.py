@@ -26,9 +26,11 @@ ALL = "\n".join(TEXTS.values())
 BLOCKS = re.findall(r"^```\n(.*?)^```", TEXTS["operate.md"], re.DOTALL | re.MULTILINE)
 
 
-@pytest.mark.parametrize("number", range(5), ids=["service", "fast", "group", "fullnat", "cookies"])
+@pytest.mark.parametrize(
+    "number", range(1, 6), ids=["service", "fast", "group", "fullnat", "cookies"]
+)
 def test_the_configurations_are_right(tmp_path: Path, number: int) -> None:
-    assert len(BLOCKS) == 5
+    assert len(BLOCKS) == 6  # a pair runs with the first one: support/joined_pair.py
     file = tmp_path / "guide.conf"
     file.write_text(BLOCKS[number])
     loaded = load(str(file), LocalFiles(), local_surroundings(""), allow_empty=True)

@@ -74,7 +74,7 @@ def send(args: argparse.Namespace, **fields: object) -> int:
     if not result.nodes and client.snapshot().router is not None:
         notes.append(
             "repeat the command on the other director: orders reach it only through a block "
-            "`cluster` with token_file, certificate and ca"
+            "`cluster` with token_file, certificate and ca, which `lvskeeper pair` makes"
         )
     for note in notes:
         print(f"lvskeeper: {note}", file=sys.stderr)

@@ -41,6 +41,7 @@ COMMANDS: Final = {
     "doctor": "check whether this machine is ready, and say how to fix what is not",
     "cleanup": "remove what a dead daemon left in the kernel",
     "setup": "install the systemd service, after an installation with pip or pipx",
+    "pair": "make the files with which two directors share their state and their orders",
     "toa": "on a real server: let applications see the client behind FULLNAT",
     "ipvs": "manage the kernel's IPVS table with the commands of ipvsadm",
     "demo": "watch lvskeeper work in a laboratory that leaves no trace",

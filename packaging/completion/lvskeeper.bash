@@ -28,7 +28,7 @@ _lvskeeper() {
     [[ $prev == : ]] && prev=${COMP_WORDS[COMP_CWORD - 3]}
     for word in "${COMP_WORDS[@]:1:COMP_CWORD-1}"; do
         case "${path:+$path }$word" in
-            run | check | rehearse | convert | schema | status | events | top | metrics | dump | replay | reload | confirm | drain | undrain | weight | disable | enable | deny | undeny | handover | explain | plan | trace | doctor | cleanup | setup | toa | ipvs | demo) path=${path:+$path }$word ;;
+            run | check | rehearse | convert | schema | status | events | top | metrics | dump | replay | reload | confirm | drain | undrain | weight | disable | enable | deny | undeny | handover | explain | plan | trace | doctor | cleanup | setup | pair | toa | ipvs | demo) path=${path:+$path }$word ;;
         esac
     done
     case "$path:$prev" in
@@ -133,6 +133,7 @@ _lvskeeper() {
         'plan:--against') :; return ;;
         'plan:--peer') _lvskeeper_files -f; return ;;
         'plan:--run-dir') _lvskeeper_files -d; return ;;
+        'plan:--state-dir') _lvskeeper_files -d; return ;;
         'plan:-i' | 'plan:--config-id') :; return ;;
         'plan:--off') COMPREPLY=($(compgen -W "$codes" -- "$cur")); return ;;
         'plan:--compat') COMPREPLY=($(compgen -W 'keepalived' -- "$cur")); return ;;
@@ -152,6 +153,7 @@ _lvskeeper() {
         'cleanup:--run-dir') _lvskeeper_files -d; return ;;
         'cleanup:-o' | 'cleanup:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'setup:-o' | 'setup:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
+        'pair:--into') _lvskeeper_files -f; return ;;
         'toa:--trust') :; return ;;
         'toa:--cgroup') _lvskeeper_files -d; return ;;
         'toa:--pins') _lvskeeper_files -d; return ;;
@@ -193,7 +195,7 @@ _lvskeeper() {
             if [[ $cur == -* ]]; then
                 COMPREPLY=($(compgen -W '-h --help --signum -V --version' -- "$cur"))
             else
-                COMPREPLY=($(compgen -W 'run check rehearse convert schema status events top metrics dump replay reload confirm drain undrain weight disable enable deny undeny handover explain plan trace doctor cleanup setup toa ipvs demo' -- "$cur"))
+                COMPREPLY=($(compgen -W 'run check rehearse convert schema status events top metrics dump replay reload confirm drain undrain weight disable enable deny undeny handover explain plan trace doctor cleanup setup pair toa ipvs demo' -- "$cur"))
             fi
             ;;
         'run')
@@ -352,7 +354,7 @@ _lvskeeper() {
             ;;
         'plan')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --against --peer --run-dir --allow-empty -i --config-id --off --compat -o --output --format' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --against --peer --run-dir --state-dir --allow-empty -i --config-id --off --compat -o --output --format' -- "$cur"))
             else
                 _lvskeeper_files -f
             fi
@@ -381,6 +383,13 @@ _lvskeeper() {
         'setup')
             if [[ $cur == -* ]]; then
                 COMPREPLY=($(compgen -W '-h --help --remove -o --output' -- "$cur"))
+            else
+                :
+            fi
+            ;;
+        'pair')
+            if [[ $cur == -* ]]; then
+                COMPREPLY=($(compgen -W '-h --help --into' -- "$cur"))
             else
                 :
             fi

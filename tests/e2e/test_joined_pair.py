@@ -1,0 +1,106 @@
+"""The manual's pair on a real IPVS: "yes" is true for DR, and a drain holds on both directors."""
+
+import contextlib
+import time
+
+import pytest
+from support.forwarding_net import answers, ask
+from support.joined_pair import SERVERS, STATE_SYNC, TEXT, VIP, joined_pair
+from support.waiting import LIMIT, wait_until
+
+from lvskeeper.fullnat.sync_readiness import Doubt
+from lvskeeper.lab.netns import set_sysctls
+from lvskeeper.lab.servers import Server, start_servers
+from lvskeeper.lab.survivors import Idle
+from lvskeeper.lab.synced import OpenConnections
+
+pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(600)]
+
+IDLE = 40
+"""Connections; their copies take more than one message."""
+NO_MULTICAST = (
+    "table ip wall { chain in { type filter hook input priority 0; udp dport 8848 drop; }; }"
+)
+
+
+@pytest.fixture
+def pair(tmp_path):
+    with joined_pair(tmp_path, STATE_SYNC + TEXT) as (hosts, one, two):
+        for name in SERVERS:
+            set_sysctls(hosts[name].name, {"ipv4/conf/all/arp_ignore": "1"})
+            set_sysctls(hosts[name].name, {"ipv4/conf/all/arp_announce": "2"})
+            hosts[name].ip(f"address add {VIP}/32 dev lo")
+        start_servers([Server(hosts[name], name, http=[80]) for name in SERVERS])
+        yield hosts, one, two
+
+
+@contextlib.contextmanager
+def idle_connections(client):
+    with contextlib.ExitStack() as stack:
+        members = [
+            stack.enter_context(contextlib.closing(Idle(client, VIP, 80))) for _ in range(IDLE)
+        ]
+        connections = OpenConnections([("idle", member) for member in members], ())
+        assert connections.survivors() == {"idle": IDLE}
+        yield connections
+
+
+def fail_over(master, backup):
+    mark = time.monotonic()
+    master.shut_down()
+    backup.daemon.wait_for("vrrp_state_changed", new="MASTER", since=mark, timeout=LIMIT)
+
+
+def served_by(client):
+    wait_until(lambda: ask(client, VIP))
+    return {ask(client, VIP).server for _ in range(6)}
+
+
+def test_a_late_backup_keeps_silent_connections_and_a_drained_server_stays_out(pair):
+    hosts, one, two = pair
+    client = hosts["client"]
+    one.start(master=True)
+    assert Doubt.UNREACHED in one.wait_for_outlook(keeps=False)
+    assert one.snapshot().director.state_sync.from_peer == 0
+    answers(client, VIP, SERVERS)
+    with idle_connections(client) as connections:
+        assert one.command("drain", SERVERS["near1"]).returncode == 10
+        two.start(master=False)
+        for director in (one, two):
+            director.wait_for_outlook(keeps=True)
+        fail_over(one, two)
+        assert connections.survivors() == {"idle": IDLE}
+        assert served_by(client) == {"near2"}
+    two.shut_down()
+    two.start(master=True)
+    assert served_by(client) == {"near2"}
+
+
+@pytest.mark.long
+def test_the_answer_follows_a_firewall_and_a_link_that_is_created_again(pair):
+    hosts, one, two = pair
+    one.start(master=True)
+    two.start(master=False)
+    one.wait_for_outlook(keeps=True)
+    two.host.run(["nft", NO_MULTICAST])
+    for director in (one, two):
+        assert (
+            "eth1 must carry multicast to 224.0.0.81, UDP port 8848"
+            in director.wait_for_outlook(keeps=False)
+        )
+    two.host.run(["nft", "delete table ip wall"])
+    one.wait_for_outlook(keeps=True)
+
+    two.host.ip("link del eth1")
+    one.wait_for_outlook(keeps=False)
+    hosts["switch"].ip(
+        f"link add two-eth1 type veth peer name eth1 netns {two.host.name}",
+        "link set two-eth1 master far up",
+    )
+    two.host.ip("address add 198.51.100.3/24 dev eth1", "link set eth1 up")
+    for director in (one, two):
+        director.wait_for_outlook(keeps=True)
+    with idle_connections(hosts["client"]) as connections:
+        wait_until(lambda: two.host.run(["ipvsadm", "-Lnc"]).stdout.count("ESTABLISHED") >= IDLE)
+        fail_over(one, two)
+        assert connections.survivors() == {"idle": IDLE}

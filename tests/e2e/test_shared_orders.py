@@ -1,0 +1,125 @@
+"""Orders of an operator on a pair: two real daemons, each with an IPVS table in memory."""
+
+import subprocess
+
+import pytest
+from support.joined_pair import SERVERS, joined_pair
+from support.paths import ROOT
+from support.waiting import wait_until
+
+from lvskeeper.ipvs.types import DestKey
+from lvskeeper.units import parse_address
+
+pytestmark = pytest.mark.root
+
+FIRST, SECOND = SERVERS.values()
+BOTH = {21: 1, 22: 1}
+"""Weights by the last number of the address."""
+
+
+@pytest.fixture
+def pair(tmp_path, monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", f"{ROOT / 'tests'}:{ROOT}")
+    with joined_pair(tmp_path, in_memory=True) as (_, *directors):
+        yield directors
+
+
+def start(*directors):
+    for director in directors:
+        director.daemon.start()
+    for director in directors:
+        wait_until(lambda each=director: len(each.snapshot().cluster.nodes) == len(directors))
+
+
+def test_an_order_and_its_end_hold_on_both_when_the_command_returns(pair):
+    one, two = pair
+    start(one, two)
+    done = one.command("weight", FIRST, "5", "--for", "1h", "--reason", "new disks")
+    assert (done.returncode, done.stderr) == (0, "")
+    assert "also on lb2" in done.stdout
+    assert one.weights() == two.weights() == {21: 5, 22: 1}
+    order = two.snapshot().director.virtual_servers[0].servers[0].override
+    assert order.reason == "new disks"
+    assert 3000 < order.expires_in < 3600
+
+    assert two.command("weight", FIRST, "reset").returncode == 0
+    assert one.weights() == two.weights() == BOTH
+    assert two.command("disable", "192.0.2.10:80").returncode == 0
+    assert one.weights() == two.weights() == {}
+    assert one.command("enable", "192.0.2.10:80").returncode == 0
+    assert one.weights() == two.weights() == BOTH
+
+    shown = two.command("status").stdout
+    assert "director lb1: lvskeeper " in shown
+    assert "director lb2 (this one): lvskeeper " in shown
+    assert "orders differ" not in shown
+
+
+def end_connections(director):
+    kernel = director.table.kernel
+    kernel.active[DestKey(parse_address(SECOND), 80)] = kernel.idle = 0
+
+
+def test_a_drain_waits_for_the_connections_of_both(pair):
+    one, two = pair
+    start(one, two)
+    end_connections(one)
+    command = one.command_line("drain", SECOND, "--wait")
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as waiting:
+        assert any(line.startswith("on lb2: draining") for line in waiting.stdout)
+        assert one.daemon.events("drain_ended")
+        assert waiting.poll() is None
+        end_connections(two)
+        assert waiting.stdout.read().endswith("on lb2: drained\n")
+    assert waiting.returncode == 0
+
+
+def test_a_director_that_was_away_fetches_orders_and_does_not_revive_ended_ones(pair):
+    one, two = pair
+    start(one, two)
+    assert one.command("drain", FIRST).returncode == 0
+    two.shut_down()
+    done = one.command("undrain", FIRST)
+    assert done.returncode == 10
+    assert "lb2 does not have the order yet, and fetches it when it can" in done.stderr
+    assert one.command("weight", SECOND, "7").returncode == 10
+    one.shut_down()
+
+    two.daemon.start()
+    assert two.weights() == {22: 1}
+    one.daemon.start()
+    wait_until(lambda: two.weights() == {21: 1, 22: 7}, lambda: str(two.weights()))
+    assert one.weights() == {21: 1, 22: 7}
+
+
+def test_without_the_keyword_an_order_stays_on_its_director_and_all_say_so(pair):
+    one, two = pair
+    for director in pair:
+        director.block.write_text(director.block.read_text().replace("share_orders", ""))
+    start(one, two)
+    done = one.command("drain", FIRST)
+    assert done.returncode == 0
+    assert "this holds on this director only; `share_orders` in the block" in done.stderr
+    line = f"orders differ: {FIRST}:80 of tcp 192.0.2.10:80: drain on lb1, none on lb2"
+    assert line in two.command("status", "--cluster").stdout
+    wait_until(lambda: line in one.command("status").stdout)
+    assert (one.weights(), two.weights()) == ({22: 1}, BOTH)
+
+    one.block.write_text(one.block.read_text().replace("}", "share_orders\n}"))
+    assert one.command("reload").returncode == 0
+    done = one.command("weight", SECOND, "3")
+    assert done.returncode == 10
+    assert "its file lacks share_orders" in done.stderr
+    assert two.weights() == BOTH
+
+
+def test_without_the_block_it_names_the_command_and_the_order_outlives_a_reboot(pair):
+    one, _ = pair
+    one.block.write_text("")
+    one.daemon.start()
+    done = one.command("drain", FIRST)
+    assert done.returncode == 0
+    assert "this holds on this director only: repeat it on the other one" in done.stderr
+    one.shut_down()
+    one.daemon.start()
+    assert one.weights() == {22: 1}
