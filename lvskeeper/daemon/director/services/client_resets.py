@@ -98,6 +98,12 @@ class ClientResets(Component):
                 await self._reject(self._failed.intersection(self._find_failed()))
 
     @override
+    async def remove(self) -> None:
+        self._names = frozenset()
+        async with self._lock:
+            await self.close()
+
+    @override
     async def close(self) -> None:
         """Remove the rules."""
         for task in self._ending:
