@@ -61,7 +61,7 @@ exit status:
   7   no daemon is running
   8   the daemon refuses what was asked
   9   there is nothing of this name
-  10  the daemon, or a part of it, did not answer in time; trace: no packet came
+  10  the daemon, a part of it or another node did not answer in time; trace: no packet came
   11  the reload is in force, but something that was served before no longer is
   70  a bug in lvskeeper
   130 Ctrl-C ended the command

@@ -12,6 +12,7 @@ from shlex import quote
 from typing import Final, NamedTuple
 
 from lvskeeper.cli.defaults import DEFAULT_FILE
+from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.errors import ExitStatus, OperatorError
 
 HOME: Final = Path(DEFAULT_FILE).parent / "cluster"
@@ -46,6 +47,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="FOLDER",
         help="new folder for the files (default: %(default)s)",
     )
+    add_output(parser)
     parser.epilog = (
         "It makes a token, a key and a certificate for each director, and the block `cluster`. It "
         "needs the program openssl, and changes nothing but the new folder."
@@ -90,7 +92,13 @@ def run(args: argparse.Namespace) -> int:
     except OSError as error:
         message, hint = f"cannot make {folder}: {error.strerror}", "Name another one with --into."
         raise OperatorError(message, status=ExitStatus.CONFIG, hint=hint) from error
-    print(_instructions(folder, directors), end="")
+    if args.output == "json":
+        folders = {name: str(folder / name) for name, _ in directors}
+        print_json(
+            {"folders": folders, "install_into": str(HOME), "include": f"{HOME}/cluster.conf"}
+        )
+    else:
+        print(_instructions(folder, directors), end="")
     return ExitStatus.OK
 
 

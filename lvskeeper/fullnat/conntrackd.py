@@ -175,7 +175,7 @@ class Figures(Struct, frozen=True):
     injected: int = 0
     """Entries of the peer that were written into this kernel."""
     updated: int = 0
-    """Changes of such entries; one that the kernel lacks is made."""
+    """Changes of such entries; a missing entry is created."""
     removed: int = 0
     """Injected entries that were removed again on the peer's request."""
     failed: int = 0

@@ -154,6 +154,7 @@ _lvskeeper() {
         'cleanup:-o' | 'cleanup:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'setup:-o' | 'setup:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'pair:--into') _lvskeeper_files -f; return ;;
+        'pair:-o' | 'pair:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'toa:--trust') :; return ;;
         'toa:--cgroup') _lvskeeper_files -d; return ;;
         'toa:--pins') _lvskeeper_files -d; return ;;
@@ -389,7 +390,7 @@ _lvskeeper() {
             ;;
         'pair')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --into' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --into -o --output' -- "$cur"))
             else
                 :
             fi

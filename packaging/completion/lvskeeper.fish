@@ -232,6 +232,7 @@ complete -c lvskeeper -n '__fish_seen_subcommand_from setup' -l remove -d 'stop 
 complete -c lvskeeper -n '__fish_seen_subcommand_from setup' -s o -l output -x -a 'text json' -d 'form of the output'
 complete -c lvskeeper -n '__fish_seen_subcommand_from pair' -s h -l help -d 'show this help message and exit'
 complete -c lvskeeper -n '__fish_seen_subcommand_from pair' -l into -r -F -d 'new folder for the files'
+complete -c lvskeeper -n '__fish_seen_subcommand_from pair' -s o -l output -x -a 'text json' -d 'form of the output'
 complete -c lvskeeper -n '__fish_seen_subcommand_from toa' -s h -l help -d 'show this help message and exit'
 complete -c lvskeeper -n '__fish_seen_subcommand_from toa' -l trust -x -d 'enable: local addresses (LIPs) of the directors, or networks of them'
 complete -c lvskeeper -n '__fish_seen_subcommand_from toa' -l cgroup -x -a '(__fish_complete_directories)' -d 'enable: only for applications below this cgroup'

@@ -1,5 +1,6 @@
 """``lvskeeper pair``; tests/e2e/test_shared_orders.py runs two daemons with its files."""
 
+import json
 import stat
 
 import pytest
@@ -22,6 +23,11 @@ def test_each_director_gets_its_own_key_and_all_else_is_shared(tmp_path, capsys)
     assert "node lb2 2 2001:db8::3\n" in one["cluster.conf"]
     for path in (folder, folder / "lb1/token", folder / "lb1/node.key"):
         assert not stat.S_IMODE(path.stat().st_mode) & 0o077
+
+
+def test_json_names_the_folder_of_each_director(tmp_path, capsys):
+    assert main(["pair", *DIRECTORS, "--into", str(tmp_path / "pair"), "-o", "json"]) == 0
+    assert json.loads(capsys.readouterr().out)["folders"]["lb2"] == str(tmp_path / "pair/lb2")
 
 
 @pytest.mark.parametrize(

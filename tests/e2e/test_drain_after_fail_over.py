@@ -12,10 +12,9 @@ from lvskeeper.lab.synced import SyncedPair
 from lvskeeper.lab.topology import real_server
 from lvskeeper.observe.status.views import OverridesView
 
-pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.long]
 
-CLOSING = 120
-"""Seconds for which the kernel keeps a closed connection."""
+CLOSED_STATES = ("fin_wait", "close_wait", "last_ack", "time_wait")
 EACH = 4
 """Connections of each of the three servers."""
 
@@ -25,6 +24,8 @@ def test_a_drain_waits_for_the_connections_that_came_from_the_peer(tmp_path):
         for number in PRIORITIES:
             file = tmp_path / f"director{number}.conf"
             file.write_text(re.sub(r" *lvs_sync_daemon .*\n", "", file.read_text()))
+            short = [f"net.netfilter.nf_conntrack_tcp_timeout_{name}=5" for name in CLOSED_STATES]
+            site.run(number, "sysctl", "-qw", *short)
         site.start()
         with site.open_connections(["idle"], 3 * EACH) as clients:
             site.knows(3 - site.active, clients)
@@ -42,4 +43,4 @@ def test_a_drain_waits_for_the_connections_that_came_from_the_peer(tmp_path):
             assert (override().state, override().connections) == ("draining", EACH)
             assert clients.survivors() == {"idle": 3 * EACH}
             assert not daemon.events("drain_ended")
-        daemon.wait_for("drain_ended", timeout=PATIENCE + CLOSING)
+        daemon.wait_for("drain_ended", timeout=PATIENCE)

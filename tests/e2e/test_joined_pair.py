@@ -14,7 +14,7 @@ from lvskeeper.lab.servers import Server, start_servers
 from lvskeeper.lab.survivors import Idle
 from lvskeeper.lab.synced import OpenConnections
 
-pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.root, pytest.mark.ipvs]
 
 IDLE = 40
 """Connections; their copies take more than one message."""

@@ -162,6 +162,7 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         ("certificate", "/etc/c.pem", "/etc/c.pem"),
         ("key", "/etc/c.key", "/etc/c.key"),
         ("ca", "/etc/a.pem", "/etc/a.pem"),
+        ("share_orders", "", True),
     ],
     "virtual_server": [
         ("protocol", "udp", "UDP"),
@@ -380,6 +381,8 @@ def test_values(block: str, name: str, good: str, value: object) -> None:
     found = loaded(block, f"{name} {good}")
     if name == "laddr_group_name":  # the group does not exist, and that is all
         assert [one.code for one in found.errors] == [Code.POOL_UNKNOWN]
+    elif name == "share_orders":  # there is no node to share them with
+        assert [one.code for one in found.errors] == [Code.CLUSTER]
     elif name.endswith("addr_group_name"):
         assert [one.code for one in found.errors] == [Code.ADDRESS_LIST]
     else:

@@ -32,7 +32,7 @@ def folders(tmp_path):
 
 
 def reboot(run_dir, state_dir, *, after=0.0):
-    """Make the stored orders those of a boot that began *after* seconds before this one."""
+    """Date the stored orders to a boot that began *after* seconds before this one."""
     (run_dir / FILE).unlink(missing_ok=True)
     saved = json.loads((state_dir / FILE).read_text())
     saved |= {"kernel": "an earlier one", "boot": saved["boot"] - after}

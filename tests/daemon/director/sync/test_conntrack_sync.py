@@ -198,6 +198,7 @@ def test_connections_of_all_kinds_survive_a_fail_over_and_the_fail_back(
             for flow in flows:
                 await flow.open()
             await until(lambda: pair.known("b") == len(flows))
+            await sides["b"].keeper.poll()
 
             async def survivors() -> int:
                 servers.greet_again()
