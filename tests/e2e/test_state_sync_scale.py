@@ -3,6 +3,7 @@
 All clients are silent, so that the backup cannot learn of a connection but by state sync.
 """
 
+import contextlib
 import os
 import resource
 import signal
@@ -14,7 +15,7 @@ import pytest
 
 from lvskeeper.lab.pair import PRIORITIES
 from lvskeeper.lab.survivors import PATIENCE
-from lvskeeper.lab.synced import COOKIES, SYNC, SyncedPair
+from lvskeeper.lab.synced import COOKIES, OVER6, SYNC, SyncedPair
 
 pytestmark = [
     pytest.mark.root, pytest.mark.ipvs, pytest.mark.long, pytest.mark.timeout(1200),
@@ -24,7 +25,8 @@ MANY: Final = 5000
 """A refresh of so many overruns the default buffers of conntrackd."""
 FILES: Final = 20_000
 """Descriptors of this process, which has both ends of all connections."""
-SILENT: Final = ("server speaks", "server speaks" + COOKIES)
+SILENT: Final = ("server speaks", "server speaks" + COOKIES + OVER6)
+"""In two families: a client's port cannot reach one server port through two services at once."""
 LOSS: Final = f"""
 table inet loss {{
   chain lose {{
@@ -85,7 +87,8 @@ def test_news_that_come_after_the_addresses_have_moved_are_early_enough(site: Sy
             os.kill(conntrackd, signal.SIGCONT)
             assert clients.survivors() == dict.fromkeys(SILENT, 10)
     finally:
-        os.kill(conntrackd, signal.SIGCONT)
+        with contextlib.suppress(ProcessLookupError):  # a new master has replaced it
+            os.kill(conntrackd, signal.SIGCONT)
     mark = time.monotonic()
     site.pair.lab.mend(active)
     site.pair.follows(active, mark)
