@@ -112,6 +112,8 @@ class Left(Struct, frozen=True):
     """Active and inactive ones: closing connections need the server as well."""
     templates: int = 0
     """Persistence templates, which bring clients back to the server."""
+    complete: bool = True
+    """Otherwise there may be more, and only a deadline ends the drain."""
 
 
 @final
@@ -310,7 +312,7 @@ class Book:
                 continue
             looks = self._looks.setdefault(virtual, {})
             holds = left.templates if service.persistent and service.templates_hold else 0
-            empty = not left.connections and not holds
+            empty = left.complete and not left.connections and not holds
             before = looks[server].empty if server in looks else 0
             looks[server] = _Look(left, before + 1 if empty else 0)
             deadlines = [order.deadline for _, order in drains if order.deadline is not None]

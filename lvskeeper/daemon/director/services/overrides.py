@@ -76,8 +76,8 @@ class Overrides:
         # The state directory may lack what an earlier version or a full disk has left out.
         self._unsaved = bool(self.book.entries or self.book.ended)
         self._node = os.uname().nodename
-        self._tracked: Mapping[Subject, int] = {}
-        """The connections of draining servers in connection tracking."""
+        self._tracked: Mapping[Subject, int] | None = None
+        """Connections of draining servers in connection tracking; ``None`` if IPVS has all."""
         self._over: deque[tuple[VirtualServerSpec, Drained, float]] = deque()
         self._conntrack = ConntrackClient()
 
@@ -177,8 +177,8 @@ class Overrides:
 
     async def count_peer_connections(self, spec: DirectorSpec, client: IpvsClient) -> None:
         """Count for :meth:`poll` what IPVS does not know. Raises :class:`OperatorError`."""
-        if not (self.book.entries and spec.state_sync and spec.state_sync.tracks):
-            self._tracked = {}
+        self._tracked = {} if spec.state_sync and spec.state_sync.tracks else None
+        if self._tracked is None or not self.book.entries:
             return
         draining = [
             (virtual, servers)
@@ -187,6 +187,13 @@ class Overrides:
         ]
         if draining:
             self._tracked = await asyncio.to_thread(count_tracked, draining, client.timeouts().tcp)
+
+    def _with_tracked(self, subject: Subject, left: Left) -> Left:
+        if self._tracked is None:
+            return left
+        # Connection tracking also has most of the connections of IPVS.
+        connections = max(left.connections, self._tracked.get(subject, 0))
+        return Left(connections, left.templates, complete=subject in self._tracked)
 
     def follow(self, spec: DirectorSpec, now: float) -> None:
         """Process the virtual servers of *spec*, which now applies; see :meth:`save`."""
@@ -223,13 +230,8 @@ class Overrides:
             servers = virtual.spec.real_servers
             draining = self.book.draining(virtual.spec.name, map(server_key, servers))
             if draining:
-                # Connection tracking also has most of the connections of IPVS.
-                name = virtual.spec.name
                 found = {
-                    server: Left(
-                        max(left.connections, self._tracked.get(Subject(name, server), 0)),
-                        left.templates,
-                    )
+                    server: self._with_tracked(Subject(virtual.spec.name, server), left)
                     for server, left in _left(virtual.spec, draining, client).items()
                 }
                 service = service_of(virtual.spec, kernel)

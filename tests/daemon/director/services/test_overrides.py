@@ -20,7 +20,9 @@ from support.waiting import LIMIT
 from lvskeeper.daemon.director.services import overrides
 from lvskeeper.daemon.director.services.override_file import OverrideFile
 from lvskeeper.daemon.ipc.requests import GetSnapshot, ListOverrides, Override
+from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.ipvs.dialect import MAINLINE
+from lvskeeper.ipvs.overrides import LOOKS
 from lvskeeper.ipvs.types import DestKey, Protocol, ServiceFlag
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.observe.status.views import DirectorView, OverridesView
@@ -398,3 +400,22 @@ async def test_what_is_ordered_is_listed_and_saved_before_it_is_done(
     assert one.override.deadline_in is not None
     assert 50 < one.override.deadline_in <= 60
     assert len(OverrideFile(tmp_path).load().entries) == 1
+
+
+async def test_a_drain_does_not_end_while_the_peers_connections_cannot_be_counted(
+    here: Site, kernel: FakeIpvs, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_):
+        raise OperatorError("connection tracking does not answer", status=ExitStatus.KERNEL)
+
+    instance = "vrrp_instance A {\ninterface lo\nvirtual_router_id 3\n}\n"
+    sync = f"state_sync {{\nexternal\nsocket {here.folder}/none\n}}\n"
+    await here.applied(instance + sync + configuration(*PORTS, kind="NAT"))
+    kernel.active[DestKey(LOCAL, 8091)] = kernel.idle = 0
+    looks = record_looks(monkeypatch)
+    with monkeypatch.context() as broken:
+        broken.setattr(ConntrackClient, "served_by", refuse)
+        await order(here, "drain", 8091)
+        await here.until(lambda: len(looks) > LOOKS + 1 or here.named("drain_ended"))
+        assert not here.named("drain_ended")
+    await here.until(lambda: here.named("drain_ended"))
