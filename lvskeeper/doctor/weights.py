@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from lvskeeper.doctor.findings import Finding, ok, warning
-from lvskeeper.observe.status.views import InstanceView, TrackView
+from lvskeeper.observe.status.router_views import InstanceView, TrackView
 from lvskeeper.vrrp.timers import LOWEST, OWNER
 
 TOPIC: Final = "fail-over"

@@ -7,7 +7,7 @@ from support.commands import output
 from lvskeeper.cli.client import Client
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.observe.status.recording import read_flight
-from lvskeeper.observe.status.views import InstanceView
+from lvskeeper.observe.status.router_views import InstanceView
 from lvskeeper.vrrp.recording import Segment
 
 

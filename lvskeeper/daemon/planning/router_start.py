@@ -17,7 +17,7 @@ from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.kernel.network.addresses import PlacedAddress, read_network
 from lvskeeper.kernel.network.rtnetlink import RouteClient, index_of
 from lvskeeper.kernel.network.rtnetlink_codec import comparable
-from lvskeeper.observe.status.views import InstanceView
+from lvskeeper.observe.status.router_views import InstanceView
 from lvskeeper.vrrp.virtual_resources import HeldAddress, Route, Rule
 
 

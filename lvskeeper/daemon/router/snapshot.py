@@ -12,7 +12,7 @@ from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.events import address_text
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.observe.status.problems import ProblemEvent, view_problem
-from lvskeeper.observe.status.views import (
+from lvskeeper.observe.status.router_views import (
     CountersView,
     GroupView,
     InstanceView,

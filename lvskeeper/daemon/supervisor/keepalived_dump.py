@@ -22,7 +22,7 @@ from lvskeeper.daemon.supervisor.request_handler import RequestHandler
 from lvskeeper.daemon.supervisor.role_manager import RoleSlot
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.views import InstanceView, RouterView
+from lvskeeper.observe.status.router_views import InstanceView, RouterView
 from lvskeeper.vrrp.packet_verdict import RejectKind
 from lvskeeper.vrrp.tracking import TrackKind
 from lvskeeper.vrrp.virtual_resources import HeldAddress

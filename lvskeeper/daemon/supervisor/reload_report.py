@@ -14,6 +14,7 @@ from lvskeeper.daemon.supervisor.reloads import APPLIED, APPLIED_IN_PART
 from lvskeeper.daemon.supervisor.request_handler import RequestHandler
 from lvskeeper.daemon.supervisor.role_manager import RoleSlot
 from lvskeeper.ipvs.types import DestKey
+from lvskeeper.observe.status.router_views import RouterView
 from lvskeeper.observe.status.served import (
     Served,
     ServedView,
@@ -22,7 +23,6 @@ from lvskeeper.observe.status.served import (
     time_to_decide,
 )
 from lvskeeper.observe.status.snapshot import MAX_LINES, ReloadView, ServedChange
-from lvskeeper.observe.status.views import RouterView
 
 LONGEST: Final = 30.0
 """Seconds. The result of a reload is reported no later than this."""

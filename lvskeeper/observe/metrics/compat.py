@@ -12,7 +12,7 @@ from typing import Final
 
 from lvskeeper.kernel.ipvs.proc import Backend, Totals
 from lvskeeper.observe.metrics.metric import Facts, Kind, Metric, Sample, Suite, one
-from lvskeeper.observe.status.views import InstanceView
+from lvskeeper.observe.status.router_views import InstanceView
 from lvskeeper.vrrp.packet_verdict import RejectKind
 
 _NUMBERS: Final = {"INIT": 0, "BACKUP": 1, "MASTER": 2, "FAULT": 3}

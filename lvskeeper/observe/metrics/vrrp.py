@@ -5,7 +5,7 @@ from typing import Final
 
 from lvskeeper.observe.metrics.metric import Facts, Kind, Metric, Sample
 from lvskeeper.observe.status.kernel_state import placed_addresses
-from lvskeeper.observe.status.views import InstanceView
+from lvskeeper.observe.status.router_views import InstanceView
 from lvskeeper.vrrp.states import State
 
 # Not "instance": that is Prometheus's own label of what is scraped.

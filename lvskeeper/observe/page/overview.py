@@ -9,11 +9,12 @@ from xml.etree.ElementTree import Element
 from lvskeeper.observe.page.markup import state, tag
 from lvskeeper.observe.status.causes import causes
 from lvskeeper.observe.status.nodes import ClusterSummary
+from lvskeeper.observe.status.router_views import InstanceView
 from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.text import why_down, why_instance
 from lvskeeper.observe.status.text_nodes import cluster_lines, difference_lines, node_text
 from lvskeeper.observe.status.text_table import count, format_age, in_words
-from lvskeeper.observe.status.views import DirectorView, InstanceView, VirtualView
+from lvskeeper.observe.status.views import DirectorView, VirtualView
 
 MAX_PROBLEMS: Final = 12
 

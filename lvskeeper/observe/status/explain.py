@@ -12,6 +12,7 @@ from lvskeeper.health.spec import Phase
 from lvskeeper.observe.status.causes import causes
 from lvskeeper.observe.status.kernel_state import missing_addresses, placement
 from lvskeeper.observe.status.override_text import in_words
+from lvskeeper.observe.status.router_views import RouterView
 from lvskeeper.observe.status.text_access import explain_access
 from lvskeeper.observe.status.text_table import count, format_age
 from lvskeeper.observe.status.text_table import in_words as in_names
@@ -19,7 +20,6 @@ from lvskeeper.observe.status.views import (
     CheckView,
     DirectorView,
     ProblemView,
-    RouterView,
     ServerView,
     TrafficView,
     VirtualView,

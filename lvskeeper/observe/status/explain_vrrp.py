@@ -5,8 +5,8 @@ from typing import Final
 
 from lvskeeper.observe.status.explain import Explanation, Reason
 from lvskeeper.observe.status.kernel_state import missing_addresses, placement
+from lvskeeper.observe.status.router_views import InstanceView, RouterView, TrackView
 from lvskeeper.observe.status.text_table import count, format_age, in_words
-from lvskeeper.observe.status.views import InstanceView, RouterView, TrackView
 from lvskeeper.vrrp.states import FaultKind
 from lvskeeper.vrrp.timers import OWNER
 

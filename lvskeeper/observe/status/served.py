@@ -7,8 +7,9 @@ from typing import Final, final
 import msgspec
 
 from lvskeeper.ipvs.types import DestKey
+from lvskeeper.observe.status.router_views import InstanceView, RouterView
 from lvskeeper.observe.status.snapshot import ServedChange
-from lvskeeper.observe.status.views import InstanceView, ProblemView, RouterView
+from lvskeeper.observe.status.views import ProblemView
 
 MARGIN: Final = 1.5
 """Seconds that an election may take in addition to its timer."""

@@ -1,6 +1,6 @@
 """State of the whole daemon at one moment, as the control socket returns it.
 
-The response is JSON of the types here and in :mod:`lvskeeper.observe.status.views`. Field names are
+The response is JSON of the types here and in the modules ``*views`` beside it. Field names are
 stable as long as the version in the path is the same.
 """
 
@@ -9,7 +9,8 @@ from typing import Final, final
 import msgspec
 
 from lvskeeper.observe.status.nodes import ClusterSummary
-from lvskeeper.observe.status.views import BfdView, DirectorView, ProblemView, RouterView
+from lvskeeper.observe.status.router_views import BfdView, RouterView
+from lvskeeper.observe.status.views import DirectorView, ProblemView
 
 API_VERSION: Final = 1
 """Version in the paths of the control socket; it increases when a field changes its meaning."""

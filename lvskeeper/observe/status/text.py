@@ -11,6 +11,7 @@ from lvskeeper.observe.status.causes import causes
 from lvskeeper.observe.status.explain_vrrp import priority_text
 from lvskeeper.observe.status.kernel_state import missing_addresses
 from lvskeeper.observe.status.override_text import state_of
+from lvskeeper.observe.status.router_views import InstanceView, RouterView
 from lvskeeper.observe.status.snapshot import DaemonView, Snapshot
 from lvskeeper.observe.status.text_access import denial_table, refused_table
 from lvskeeper.observe.status.text_bfd import bfd_section
@@ -19,9 +20,7 @@ from lvskeeper.observe.status.text_table import Rows, Section, format_age, forma
 from lvskeeper.observe.status.views import (
     CheckView,
     DirectorView,
-    InstanceView,
     OverrideView,
-    RouterView,
     ServerView,
     TrafficView,
     VirtualView,

@@ -1,0 +1,204 @@
+"""State of VRRP and BFD, with the conventions of :mod:`lvskeeper.observe.status.views`."""
+
+from typing import final
+
+from msgspec import Struct
+
+from lvskeeper.observe.status.views import ProblemView
+
+
+@final
+class PeerView(Struct, frozen=True):
+    """Another router whose adverts this router received."""
+
+    address: str
+    priority: int
+    adverts: int
+    age: float
+    """Seconds since its last advert."""
+
+
+@final
+class TermView(Struct, frozen=True):
+    """Change of the priority by a tracked item."""
+
+    name: str
+    value: int
+
+
+@final
+class TrackView(Struct, frozen=True):
+    """A tracked item."""
+
+    name: str
+    well: bool | None
+    """Whether it succeeds; None before its first result."""
+    weight: int
+    """Change of the priority; 0: a failure puts the instance into FAULT."""
+    reverse: bool = False
+    value: int = 0
+    """Number in the file, for tracked files."""
+    decision: str = ""
+    """Which directors can serve it, for tracked virtual servers."""
+
+
+@final
+class CountersView(Struct, frozen=True):
+    """Counters of an instance and its addresses."""
+
+    sent: int = 0
+    received: int = 0
+    zero_sent: int = 0
+    zero_received: int = 0
+    became_master: int = 0
+    released_master: int = 0
+    late: int = 0
+    lost: int = 0
+    rejected: dict[str, int] | None = None
+    """Rejected adverts, by reason."""
+
+
+@final
+class InstanceView(Struct, frozen=True):
+    """One VRRP instance."""
+
+    name: str
+    key: str
+    interface: str
+    family: int
+    vrid: int
+    version: int
+    state: str
+    """``MASTER``, ``BACKUP``, ``FAULT`` or ``INIT``."""
+    for_seconds: float | None
+    """Seconds in this state; None before the start."""
+    cause: str
+    """Reason for the last change of the state."""
+    before: str
+    """The previous state."""
+    source: str
+    """This router's address in adverts."""
+    priority: int
+    """Effective priority."""
+    base: int
+    """Configured priority."""
+    terms: tuple[TermView, ...]
+    interval: float
+    """Current advert interval."""
+    master_down: float
+    """Seconds without an advert after which a backup takes over."""
+    preempt: bool
+    preempt_left: float | None
+    """Remaining seconds of the preempt delay."""
+    due: float | None
+    """Seconds until the timer fires; a backup then takes over."""
+    faults: tuple[str, ...]
+    pending: tuple[str, ...]
+    """Tracked items without a first result."""
+    master: str
+    """The master that a backup follows."""
+    master_priority: int
+    master_age: float | None
+    """Seconds since its last advert."""
+    contention: str
+    """Description of two masters that advertise at the same time; empty if there is only one."""
+    contention_for: float | None
+    group: str
+    """Its sync group."""
+    waits: bool
+    """Whether it could take over, but waits for the other members of its group."""
+    addresses: tuple[str, ...]
+    held: bool
+    """Whether this router must have the addresses now."""
+    announced: float | None
+    """Seconds since one of the addresses was last announced to the neighbours."""
+    tracks: tuple[TrackView, ...]
+    peers: tuple[PeerView, ...]
+    counters: CountersView
+    devices: dict[str, str] | None = None
+    """As in ``VirtualView``."""
+    networks: tuple[str, ...] = ()
+    """``addresses`` with their prefix lengths, where these are not the whole address."""
+    accepts: bool = True
+    """Whether a master responds at its addresses; if not, only its virtual services respond."""
+    impairments: tuple[str, ...] = ()
+    """Faults with which it serves only while no healthy director does; ``faults`` has the others.
+    """
+    fast: bool | None = None
+    """Whether ``fast_failover`` works; ``None`` unless it is a backup with that keyword."""
+    ended_sessions: tuple[str, ...] = ()
+    """Tracked BFD sessions that are down because the neighbour has ended them."""
+    moving: str = ""
+    """Addresses that it waits for or keeps, because the directors have different files."""
+    interfaces: tuple[str, ...] = ()
+    """The configured interface of each of ``addresses``."""
+    excluded: tuple[str, ...] = ()
+    """The ``networks`` that are in no advert."""
+
+
+@final
+class GroupView(Struct, frozen=True):
+    """One sync group."""
+
+    name: str
+    state: str
+    members: tuple[str, ...]
+
+
+@final
+class RouterView(Struct, frozen=True):
+    """State of the router role."""
+
+    taken: float
+    """Monotonic time of the view, in seconds."""
+    instances: tuple[InstanceView, ...] = ()
+    groups: tuple[GroupView, ...] = ()
+    director_silent: bool = False
+    refusals: tuple[ProblemView, ...] = ()
+    """What the kernel refuses to the router."""
+
+
+@final
+class BfdSessionView(Struct, frozen=True):
+    """One BFD session."""
+
+    name: str
+    neighbour: str
+    source: str
+    """This machine's address; empty if the kernel chooses it."""
+    interface: str
+    """The only interface for its packets; empty for any."""
+    purpose: str
+    """``configured``, ``watches master`` or ``watched by backup``."""
+    multihop: bool
+    state: str
+    """``UP``, ``DOWN`` or ``INIT``: packets arrive here, but the neighbour has confirmed none."""
+    for_seconds: float
+    """Seconds in this state."""
+    reason: str
+    """Why it is not up; empty if it is."""
+    flaps: int
+    """How often it went down."""
+    interval: float | None
+    """Seconds between two sent packets; None if none is sent."""
+    detection: float | None
+    """Seconds without a packet after which it goes down; None before it was up."""
+    multiplier: int
+    """After this many missing packets the neighbour takes it down."""
+    remote_state: str
+    """State of the neighbour's side; empty while no packets arrive."""
+    age: float | None
+    """Seconds since the last packet of the neighbour."""
+    received: int
+    """Packets of the neighbour."""
+
+
+@final
+class BfdView(Struct, frozen=True):
+    """State of the bfd role."""
+
+    taken: float
+    """Monotonic time of the view, in seconds."""
+    sessions: tuple[BfdSessionView, ...] = ()
+    dropped: dict[str, int] | None = None
+    """Dropped packets, by reason."""
