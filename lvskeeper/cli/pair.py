@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from lvskeeper.cli.defaults import DEFAULT_FILE
 from lvskeeper.cli.output import add_output, print_json
+from lvskeeper.config.model.config import Cluster
 from lvskeeper.errors import ExitStatus, OperatorError
 
 HOME: Final = Path(DEFAULT_FILE).parent / "cluster"
@@ -145,13 +146,13 @@ def _instructions(folder: Path, directors: list[Director]) -> str:
     return "".join(
         (
             f"Made {folder}, with a folder for each director.\n\n",
-            "1. Copy each director its own folder:\n",
+            "1. Copy each folder to its director:\n",
             *(f"     scp -r {quote(str(folder / name))} {name}:\n" for name, _ in directors),
             f"2. Put its five files into {HOME}, as root:\n",
             *(f"     on {name + ':':<{width + 1}} {install} {name}/*\n" for name, _ in directors),
             f"3. On each, add this line at the top of {DEFAULT_FILE}:\n",
             f"     include {HOME}/cluster.conf\n",
-            "4. Let the directors reach each other at TCP port 7443, and run `lvskeeper reload`.\n",
+            f"4. Open TCP port {Cluster().port} between them, and run `lvskeeper reload` on each.\n",
             "   `lvskeeper status` then shows all directors.\n",
             f"5. Delete {folder} and the copies, because they hold the keys.\n",
         )
