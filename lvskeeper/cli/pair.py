@@ -152,7 +152,7 @@ def _instructions(folder: Path, directors: list[Director]) -> str:
             *(f"     on {name + ':':<{width + 1}} {install} {name}/*\n" for name, _ in directors),
             f"3. On each, add this line at the top of {DEFAULT_FILE}:\n",
             f"     include {HOME}/cluster.conf\n",
-            f"4. Open TCP port {Cluster().port} between them, and run `lvskeeper reload` on each.\n",
+            f"4. Open TCP port {Cluster().port} between them, and run `lvskeeper reload`.\n",
             "   `lvskeeper status` then shows all directors.\n",
             f"5. Delete {folder} and the copies, because they hold the keys.\n",
         )
