@@ -8,6 +8,7 @@ from support.paths import ROOT
 from support.waiting import wait_until
 
 from lvskeeper.ipvs.types import DestKey
+from lvskeeper.observe.page import overview
 from lvskeeper.units import parse_address
 
 pytestmark = pytest.mark.root
@@ -104,6 +105,9 @@ def test_without_the_keyword_an_order_stays_on_its_director_and_all_say_so(pair)
     assert line in two.command("status", "--cluster").stdout
     wait_until(lambda: line in one.command("status").stdout)
     assert (one.weights(), two.weights()) == ({22: 1}, BOTH)
+    cards = "".join(overview.directors(one.snapshot()).itertext())
+    assert cards.count("lvskeeper ") == len(pair)
+    assert line in cards
 
     one.block.write_text(one.block.read_text().replace("}", "share_orders\n}"))
     assert one.command("reload").returncode == 0
@@ -123,3 +127,24 @@ def test_without_the_block_it_names_the_command_and_the_order_outlives_a_reboot(
     one.shut_down()
     one.daemon.start()
     assert one.weights() == {22: 1}
+
+
+def test_drains_of_two_directors_that_were_apart_add_up_even_to_no_server(pair):
+    one, two = pair
+    one.daemon.start()
+    assert one.command("drain", FIRST).returncode == 10
+    one.shut_down()
+    two.daemon.start()
+    assert two.command("drain", SECOND).returncode == 10
+    one.daemon.start()
+    wait_until(lambda: one.weights() == two.weights() == {})
+    assert one.command("status", "--is-serving", "192.0.2.10:80").returncode == 1
+    assert one.command("undrain", SECOND).returncode == 0
+    assert one.weights() == two.weights() == {22: 1}
+
+
+def test_both_serve_when_their_token_is_gone(pair):
+    for director in pair:
+        (director.block.parent / "token").unlink()
+        director.daemon.start()
+        assert director.weights() == BOTH

@@ -59,6 +59,8 @@ def test_it_sends_as_long_as_its_instance_is_master(lab: Laboratory, tmp_path: P
             if event.name == "sync_daemon_changed"
         ]
         assert reported == [("backup", "started"), ("backup", "stopped"), ("master", "started")]
+        lab.director.run(["ipvsadm", "--stop-daemon", "master"])
+        until_daemons(lab, ["master sync daemon 51"])
 
         for text, expected in (
             (ALONE + ROUTER, ["backup sync daemon 7", "master sync daemon 7"]),

@@ -3,6 +3,7 @@
 import pytest
 
 from lvskeeper.ipvs.overrides import (
+    KEPT,
     LOOKS,
     NO_ORDERS,
     ORPHAN_LIFE,
@@ -14,6 +15,7 @@ from lvskeeper.ipvs.overrides import (
     Order,
     Orders,
     Service,
+    Stamp,
     Subject,
 )
 from lvskeeper.ipvs.types import DestKey
@@ -146,3 +148,12 @@ def test_a_drain_that_follows_another_order_looks_twice_again() -> None:
     it.give(Subject(VS, A), DRAIN)
     assert look(it, Left(0)) == []
     assert len(look(it, Left(0))) == 1
+
+
+def test_the_end_of_an_order_is_remembered_for_a_limited_time() -> None:
+    it = book((Subject(VS, A), DRAIN))
+    it.lift(Subject(VS, A), Stamp(5.0, "lb1"))
+    it.forget_ended(KEPT)
+    assert it.stamp_of(Subject(VS, A)) == Stamp(5.0, "lb1")
+    it.forget_ended(KEPT + 6.0)
+    assert not it.ended

@@ -664,6 +664,7 @@ def test_the_daemon_runs_it_and_a_killed_director_takes_it_along(pair: Pair) -> 
         await until(lambda: log.read_text().count("state_sync_started") == 1)
         daemon.send_signal(signal.SIGUSR1)
         await until(lambda: "state_sync_report" in log.read_text())
+        await until((run_dir / "control.sock").exists)
         shown = [*command[:3], "status", "sync", "--run-dir", str(run_dir)]
         text = (await asyncio.to_thread(subprocess.check_output, shown)).decode()
         assert "State sync (as of" in text
