@@ -67,12 +67,18 @@ def _errors_elsewhere(own: Loaded, every: Mapping[str, Loaded]) -> Iterator[Diag
 
 
 def _shared_addresses(every: Mapping[str, Loaded]) -> Iterator[Diagnostic]:
-    """Yield an error for each entry with a local address that another node has, too."""
+    """Yield an error for each entry with a local address that another node has, too.
+
+    An address that VRRP moves between them is on one of them at a time.
+    """
+    moving = {name: each.config.moving_addresses for name, each in every.items() if each.config}
     owners: dict[Address, tuple[str, Span]] = {}
     reported: set[tuple[str, str]] = set()
     for name, loaded in every.items():
         for address, at in _local_addresses(loaded):
             owner, first = owners.setdefault(address, (name, at))
+            if address in moving[owner] and address in moving[name]:
+                continue
             if owner == name or (str(first), str(at)) in reported:
                 continue
             reported.add((str(first), str(at)))

@@ -4,6 +4,7 @@ import json
 import stat
 
 import pytest
+from support.joined_pair import FIRST_CONFIGURATION, PAIR_COMMAND, STATE_SYNC
 
 from lvskeeper.cli.main import main
 
@@ -23,6 +24,15 @@ def test_each_director_gets_its_own_key_and_all_else_is_shared(tmp_path, capsys)
     assert "node lb2 2 2001:db8::3\n" in one["cluster.conf"]
     for path in (folder, folder / "lb1/token", folder / "lb1/node.key"):
         assert not stat.S_IMODE(path.stat().st_mode) & 0o077
+
+
+def test_the_manuals_pair_passes_check_and_rehearse(tmp_path, capsys):
+    assert main([*PAIR_COMMAND, "--into", str(tmp_path / "pair")]) == 0
+    file = tmp_path / "lvskeeper.conf"
+    file.write_text(f"include pair/lb1/cluster.conf\n{STATE_SYNC}{FIRST_CONFIGURATION}")
+    assert main(["check", "--elsewhere", str(file)]) == 0
+    assert main(["rehearse", str(file)]) == 0
+    assert "lb2" in capsys.readouterr().out
 
 
 def test_json_names_the_folder_of_each_director(tmp_path, capsys):

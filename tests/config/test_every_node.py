@@ -154,3 +154,14 @@ def test_a_hash_that_leads_elsewhere_on_another_node_is_a_warning() -> None:
         lambda node, _: read_as(node, NODES + server % ("mh", both)), "a", off=["LK0358"]
     )
     assert (quiet.warnings, quiet.switched_off) == ((), 1)
+
+
+@pytest.mark.parametrize(("only", "refused"), [("", False), ("@a ", True), ("@^c ", True)])
+def test_nodes_may_share_a_local_address_that_vrrp_moves_on_all_of_them(only, refused) -> None:
+    instance = (
+        "vrrp_instance web {\ninterface eth0\nvirtual_router_id 51\n"
+        "virtual_ipaddress {\n192.0.2.10\n}\n"
+        f"virtual_ipaddress_excluded {{\n{only}10.0.0.10\n}}\n}}\n"
+    )
+    errors = everywhere(NODES + POOL % "10.0.0.10" + instance).errors
+    assert [one.code for one in errors] == [Code.LIP_SHARED] * refused

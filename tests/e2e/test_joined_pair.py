@@ -1,11 +1,11 @@
-"""The manual's pair on a real IPVS: "yes" is true for DR, and a drain holds on both directors."""
+"""The manual's pair on a real IPVS: "yes" is true, and a drain holds on both directors."""
 
 import contextlib
 import time
 
 import pytest
 from support.forwarding_net import answers, ask
-from support.joined_pair import SERVERS, STATE_SYNC, TEXT, VIP, joined_pair
+from support.joined_pair import FIRST_CONFIGURATION, SERVERS, STATE_SYNC, TEXT, VIP, joined_pair
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.fullnat.sync_readiness import Doubt
@@ -24,8 +24,8 @@ NO_MULTICAST = (
 
 
 @pytest.fixture
-def pair(tmp_path):
-    with joined_pair(tmp_path, STATE_SYNC + TEXT) as (hosts, one, two):
+def pair(tmp_path, request):
+    with joined_pair(tmp_path, STATE_SYNC + getattr(request, "param", TEXT)) as (hosts, one, two):
         for name in SERVERS:
             set_sysctls(hosts[name].name, {"ipv4/conf/all/arp_ignore": "1"})
             set_sysctls(hosts[name].name, {"ipv4/conf/all/arp_announce": "2"})
@@ -56,11 +56,20 @@ def served_by(client):
     return {ask(client, VIP).server for _ in range(6)}
 
 
-def test_a_late_backup_keeps_silent_connections_and_a_drained_server_stays_out(pair):
+@pytest.mark.parametrize(
+    ("pair", "doubt"),
+    [
+        (TEXT, Doubt.UNREACHED),
+        pytest.param(FIRST_CONFIGURATION, Doubt.SILENT, marks=pytest.mark.long),
+    ],
+    ids=["DR", "FULLNAT"],
+    indirect=["pair"],
+)
+def test_a_late_backup_keeps_silent_connections_and_a_drained_server_stays_out(pair, doubt):
     hosts, one, two = pair
     client = hosts["client"]
     one.start(master=True)
-    assert Doubt.UNREACHED in one.wait_for_outlook(keeps=False)
+    assert doubt in one.wait_for_outlook(keeps=False)
     assert one.snapshot().director.state_sync.from_peer == 0
     answers(client, VIP, SERVERS)
     with idle_connections(client) as connections:

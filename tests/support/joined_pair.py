@@ -23,6 +23,10 @@ from lvskeeper.lab.daemon import Daemon
 PAGE = (ROOT / "docs/operate.md").read_text()
 STATE_SYNC = re.search(r"^state_sync \{.*?^\}\n", PAGE, re.DOTALL | re.MULTILINE)[0]
 PAIR_COMMAND = shlex.split(re.search(r"^ +lvskeeper (pair .*)", PAGE, re.MULTILINE)[1])
+README = (ROOT / "README.md").read_text()
+FIRST_CONFIGURATION = re.search(r"^```\n(vrrp_instance.*?)^```", README, re.DOTALL | re.MULTILINE)[
+    1
+]
 VIP = "192.0.2.10"
 SERVERS = {"near1": "192.0.2.21", "near2": "192.0.2.22"}
 HOSTS = {"lb1": "one", "lb2": "two"}

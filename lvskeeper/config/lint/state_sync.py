@@ -92,9 +92,7 @@ def _instances(built: Built, given: StateSync, at: Directive) -> Iterator[Diagno
         hint = known_names("instances", names)
         yield error(Code.MEMBER_UNKNOWN, place(at, "follows"), message, hint)
     carrying = {one.interface for one in instances} | {
-        entry.dev
-        for one in instances
-        for entry in (*one.virtual_ipaddress, *one.virtual_ipaddress_excluded)
+        entry.dev for one in instances for entry in one.held
     }
     if given.interface and given.interface in carrying:
         message = f"{given.interface} also carries VIPs or adverts"
@@ -108,11 +106,7 @@ def _instances(built: Built, given: StateSync, at: Directive) -> Iterator[Diagno
 def _pools(built: Built) -> Iterator[Diagnostic]:
     """Find used pools with addresses that do not move to the peer with a VRRP instance."""
     config, origin = built.config, built.origin
-    moving = {
-        entry.address
-        for one in (config.vrrp.instances if config.vrrp else ())
-        for entry in (*one.virtual_ipaddress, *one.virtual_ipaddress_excluded)
-    }
+    moving = config.moving_addresses
     # With announce, several nodes are active, and each keeps its own.
     used = {one.laddr_group_name for one in config.virtual_servers if not one.announce}
     for pool, at in zip(config.local_address_groups, origin.local_address_groups, strict=True):

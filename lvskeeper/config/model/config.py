@@ -415,6 +415,12 @@ class Config(Model, frozen=True):
         return tuple(one for one in self.virtual_servers if one.real_servers or one.sorry_server)
 
     @property
+    def moving_addresses(self) -> set[Address]:
+        """The addresses that a director has only while it is master of their VRRP instance."""
+        instances = self.vrrp.instances if self.vrrp else ()
+        return {entry.address for instance in instances for entry in instance.held}
+
+    @property
     def empty(self) -> bool:
         """Whether there is nothing to serve; a daemon would then remove all its services."""
         return not self.virtual_servers and (
