@@ -340,9 +340,10 @@ class SyncedPair:
 
     def stop(self, number: int) -> None:
         """Stop a director with SIGTERM; its conntrackd ends too."""
-        status = self.pair.daemons[number].stop()
-        if status:
-            raise RuntimeError(f"director {number} ended with status {status}")
+        daemon, mark = self.pair.daemons[number], time.monotonic()
+        if status := daemon.stop():
+            log = "".join(f"\n{event.name} {event.fields}" for event in daemon.events(since=mark))
+            raise RuntimeError(f"director {number} ended with status {status}{log}")
         wait_until(lambda: not self.conntrackd(number), "its conntrackd ends")
 
     def destroy(self, number: int) -> None:
