@@ -75,6 +75,7 @@ def test_a_late_backup_keeps_silent_connections_and_a_drained_server_stays_out(p
     with idle_connections(client) as connections:
         assert one.command("drain", SERVERS["near1"]).returncode == 10
         two.start(master=False)
+        two.daemon.wait_for("override_given", timeout=LIMIT)  # it has fetched the drain
         for director in (one, two):
             director.wait_for_outlook(keeps=True)
         fail_over(one, two)
