@@ -64,12 +64,12 @@ def values_change_in_place(folder: Path) -> None:
         assert held.fields["instance"] == "uno"
         assert 0 not in it.priorities(since=now)
         it.let_run(0, OWN)
-        # After each reload the next advert is due one interval after the last one, at the latest
+        # After each reload the next advert is due at once
         first, second = recording(it.daemon)
         for segment in (first, second):
             (state,) = segment.start.instances
             assert state.spec.name == "uno"
-            assert state.deadline - state.sent < 0.1 + 0.001
+            assert state.deadline <= segment.start.at
 
 
 def instances_come_and_go(folder: Path) -> None:

@@ -268,7 +268,7 @@ async def test_scripts_of_a_real_time_role_are_in_the_usual_class(
         "async def main():\n"
         f"    os.sched_setscheduler(0, {kind}, os.sched_param(5))\n"
         "    w = t.World()\n"
-        f"    s = t.sh('cut -d\" \" -f19,41 /proc/$$/stat > {log}')\n"
+        f"    s = t.sh('cut -d\" \" -f19,41 /proc/$$/stat >> {log}')\n"
         "    await w.trackers.replace([s], [], [])\n"
         "    await w.until(lambda: w.script() == t.WELL)\n"
         "    host = w.trackers._scripts._host._child.pid\n"
@@ -278,7 +278,7 @@ async def test_scripts_of_a_real_time_role_are_in_the_usual_class(
         "asyncio.run(main())\n"
     )
     await asyncio.to_thread(subprocess.run, [sys.executable, "-c", program], check=True, cwd=ROOT)
-    assert lines(log) == ["0", "0"]
+    assert set(log.read_text().splitlines()) == {"0 0"}
 
 
 async def test_a_reload_keeps_the_row_of_what_did_not_change(world: World, tmp_path: Path) -> None:

@@ -598,8 +598,9 @@ def test_a_configuration_without_it_ends_what_an_earlier_director_left(pair: Pai
             await sides["a"].leave()
             sides["a"] = Side(pair, "a")
             await sides["a"].configure(None)
-            await until(lambda: sides["a"].process() == 0)
+            await until(lambda: sides["a"].names)
             assert sides["a"].names == ["state_sync_stopped"]
+            assert sides["a"].process() == 0
 
     run(work())
 
