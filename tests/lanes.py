@@ -1,8 +1,9 @@
 """A pytest plugin: ``--lanes N`` collects once, and runs each file in a fork of its own.
 
-N files that wait for timers run side by side, and two that only compute. A failure counts at once,
-unless the machine stalled during a test on the real clock: real VRRP routers then act as if their
-peer were dead. Such a test runs once more, alone, and the summary shows its first failure.
+N files that wait for timers run side by side. Files that only compute come last: they fill the
+processor that the first VM to end leaves. A failure counts at once, unless the machine stalled
+during a test on the real clock: real VRRP routers then act as if their peer were dead. Such a test
+runs once more, alone, and the summary shows its first failure.
 """
 
 import contextlib
@@ -51,17 +52,18 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
     if not lanes or config.option.collectonly or session.testsfailed:
         return None
     files = sorted(_by_file(session.items), key=_length, reverse=True)
-    timed = deque(one for one in files if is_timed(one[0].path) or lanes == 1)
-    computing = deque(one for one in files if not is_timed(one[0].path) and lanes > 1)
+    timed = [one for one in files if is_timed(one[0].path) or lanes == 1]
+    computing = [one for one in files if not is_timed(one[0].path) and lanes > 1]
     config._tmp_path_factory.getbasetemp()
     gc.collect()
     # The clock of the VM counts instructions, so it never stalls
     with Stalls(TIMED_NICENESS, watch=not inside_vm()) as stalls:
         first = Lanes(session, stalls)
-        first.run((timed, lanes), (computing, COMPUTING_LANES))
+        first.run(timed, lanes)
     config.stash[REPEATED] = list(first.doubtful.values())
     again = [item for item in session.items if item in first.doubtful]
-    Lanes(session, None).run((deque(_by_file(again)), 1))
+    Lanes(session, None).run(_by_file(again), 1)
+    Lanes(session, None).run(computing, COMPUTING_LANES)
     return True
 
 
@@ -90,8 +92,6 @@ def _length(items: list[pytest.Item]) -> tuple[bool, bool]:
 @dataclass
 class Lane:
     pid: int
-    queue: deque[list[pytest.Item]]
-    """Where its file came from."""
     left: deque[pytest.Item]
     began: float
 
@@ -104,27 +104,26 @@ class Lanes:
         self.doubtful: dict[pytest.Item, pytest.TestReport] = {}
         self._session, self._config, self._stalls = session, session.config, stalls
         self._running: dict[multiprocessing.connection.Connection, Lane] = {}
+        self._waiting: deque[list[pytest.Item]] = deque()
 
-    def run(self, *queues: tuple[deque[list[pytest.Item]], int]) -> None:
-        """Run the files of each queue, as many at once as its number says."""
+    def run(self, files: Iterable[list[pytest.Item]], at_once: int) -> None:
+        self._waiting.extend(files)
         while True:
-            for queue, room in queues:
-                busy = sum(lane.queue is queue for lane in self._running.values())
-                for _ in range(0 if self._session.shouldfail else min(room - busy, len(queue))):
-                    self._start(queue)
+            while self._waiting and len(self._running) < at_once and not self._session.shouldfail:
+                self._start(self._waiting.popleft())
             if not self._running:
                 return
             for pipe in multiprocessing.connection.wait(self._running):
                 self._receive(pipe)
 
-    def _start(self, queue: deque[list[pytest.Item]]) -> None:
-        items, (reader, writer) = queue.popleft(), multiprocessing.Pipe(duplex=False)
+    def _start(self, items: list[pytest.Item]) -> None:
+        reader, writer = multiprocessing.Pipe(duplex=False)
         folder = self._config._tmp_path_factory.mktemp("f")
         gc.freeze()
         if (pid := os.fork()) == 0:
             self._work(items, folder, writer)
         writer.close()
-        self._running[reader] = Lane(pid, queue, deque(items), time.monotonic())
+        self._running[reader] = Lane(pid, deque(items), time.monotonic())
 
     def _receive(self, pipe: multiprocessing.connection.Connection) -> None:
         lane, hook = self._running[pipe], self._config.hook
@@ -138,7 +137,7 @@ class Lanes:
             text = "the process of its file has ended"
             reports = [pytest.TestReport(item.nodeid, item.location, {}, "failed", text, "call")]
             if lane.left:
-                lane.queue.appendleft(list(lane.left))
+                self._waiting.appendleft(list(lane.left))
                 lane.left.clear()
         else:
             failure = next((report for report in reports if report.failed), None)
