@@ -25,6 +25,11 @@ EMULATED_OPTIONS: Final = (
 )
 """They leave out self-tests and hardening, which take half of the boot and a fifth of each start
 of a program."""
+IMAGE_OPTIONS: Final = (
+    "transparent_hugepage=never cgroup_disable=memory psi=0 apparmor=0 hardened_usercopy=off"
+    " randomize_kstack_offset=off rodata=off"
+)
+"""They save a tenth of the time of ``make test``'s VMs. All other VMs keep Debian's defaults."""
 ROOT_TAG: Final = "lvskeeper.root"
 """9p mount tag of the host's root file system."""
 MIB: Final = 1 << 20
@@ -128,6 +133,8 @@ def qemu_command(machine: Machine, image: Path, accelerator: Accelerator, port: 
     else:
         words += ["-accel", "tcg", "-cpu", EMULATED_CPU if x86 else "max"]
         options += f" {EMULATED_OPTIONS}"
+    if machine.root_image is not None:
+        options += f" {IMAGE_OPTIONS}"
     if machine.counts_instructions:
         words += ["-icount", f"shift={0 if machine.icount else 1},sleep=off"]
     initramfs = port.with_name("initramfs")

@@ -23,6 +23,8 @@ PREFIX: Final = "lvsk"
 FOLDER: Final = Path("/run/netns")
 NETWORK_VARIABLES: Final = ("http_proxy", "https_proxy", "all_proxy", "no_proxy")
 """Environment variables that a laboratory must not inherit, because it cannot reach a proxy."""
+NETLINK_TOOLS: Final = frozenset({"conntrack", "ip", "ipvsadm", "nft"})
+"""They need no mounts of their own. ``ip netns exec`` would take longer than they do."""
 _numbers = itertools.count(1)
 
 Result = TypeVar("Result")
@@ -157,10 +159,9 @@ class Namespace:
 
         With *check*, raise ``CalledProcessError`` if it fails, after printing its stderr.
         """
-        with warm.start(
-            self.name,
+        with self._start(
             argv,
-            _environment(env),
+            env,
             stdin=subprocess.DEVNULL if input_text is None else subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
@@ -189,11 +190,17 @@ class Namespace:
 
         ``ip netns exec`` replaces itself with the command, so the returned process is the command.
         """
-        child = warm.start(
-            self.name, argv, _environment(env), stdin=stdin, stdout=stdout, stderr=stderr
-        )
+        child = self._start(argv, env, stdin=stdin, stdout=stdout, stderr=stderr)
         self._children.append(child)
         return child
+
+    def _start(
+        self, argv: Sequence[str], extra: Mapping[str, str] | None, **streams: Any
+    ) -> subprocess.Popen[str]:
+        env = _environment(extra)
+        if argv[0] in NETLINK_TOOLS:
+            return inside(self.name, lambda: subprocess.Popen(argv, env=env, text=True, **streams))
+        return warm.start(self.name, argv, env, **streams)
 
     def python(
         self,

@@ -195,7 +195,7 @@ class Idle:
         while not self.works():
             if time.monotonic() > deadline:
                 raise TimeoutError("no first answer")
-            time.sleep(POLL)
+            time.sleep(POLL / 10)
 
     def close(self) -> None:
         """Close the connection."""
@@ -328,4 +328,4 @@ def _listen(port: int) -> socket.socket:
 
 
 def _pattern(start: int, size: int) -> bytes:
-    return _PATTERN[start % 251 :][:size]
+    return _PATTERN[start % 251 : start % 251 + size]

@@ -248,8 +248,8 @@ class SyncedPair:
         )
 
     def _holder(self) -> int:
-        four, six = self.pair.holders(VIP4), self.pair.holders(VIP6)
-        return four[0] if four == six and len(four) == 1 else 0
+        four = self.pair.holders(VIP4)
+        return four[0] if len(four) == 1 and four == self.pair.holders(VIP6) else 0
 
     def run(self, number: int, *command: str) -> str:
         """Run a command in the namespace of a director, and return its output."""

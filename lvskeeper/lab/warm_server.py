@@ -48,9 +48,11 @@ STREAMS: Final = 3
 @contextlib.contextmanager
 def serving() -> Iterator[None]:
     """Start programs warm in this block."""
-    # With more processors, the server imports while MODULE begins
+    # With more processors, the server imports while MODULE begins. With one, they share the work.
     if len(os.sched_getaffinity(0)) == 1:
         _preload()
+        for name in LOADED_WHEN_IDLE:
+            _load(name)
     # A TemporaryDirectory would also be removed at the end of each fork
     path = Path(tempfile.mkdtemp(prefix="lvskeeper-warm-"), "socket")
     try:
@@ -75,7 +77,11 @@ def _preload() -> None:
 
 def _load(name: str) -> None:
     gc.disable()
-    importlib.import_module(f"lvskeeper.{name}")
+    module = importlib.import_module(f"lvskeeper.{name}")
+    if name == "config.builder.vrrp":
+        # pydantic would build its validators again in each fork
+        for model in module.MODELS.values():
+            model.model_rebuild()
     # Collections in a fork would copy every page that has an object
     gc.freeze()
     gc.enable()
