@@ -55,7 +55,7 @@ def to_a_new_instance(folder: Path, *, backup_first: bool = True) -> None:
     before, after = one(VIP, MOVING), one(VIP) + one(MOVING, vrid=6)
     with running(folder, before, before) as it:
         (folder / "new.conf").write_text(PROMPT + after)
-        plan = output("plan", "--against", it.daemon.file, folder / "new.conf")
+        plan = output(it.daemon, "plan", "--against", it.daemon.file, folder / "new.conf")
         assert f"address {MOVING}/32 dev eth0 moves from i5 to i6" in plan
         assert "interrupts" not in plan
         watch = it.lan.own.popen(["ip", "monitor", "address"], stdout=subprocess.PIPE)
@@ -77,7 +77,7 @@ def to_another_vrid(folder: Path) -> None:
     with running(folder, one(MOVING), one(MOVING)) as it:
         reload(it.peer, one(MOVING, vrid=6))
         assert holders(it) == [OWN]
-        explained = output("explain", "instance", "i6", "--run-dir", it.peer.run_dir)
+        explained = output(it.peer, "explain", "instance", "i6")
         assert f"it waits for {MOVING}" in explained
         assert it.daemon.stop() == 0
         it.wait_for_holders(THEIRS, vip=MOVING)

@@ -202,7 +202,7 @@ def test_servers_see_the_client_and_pass_their_checks(site: Site) -> None:
     # A busy machine sends packets again, and only those may repeat a header.
     assert counters.pop("repeated") <= site.retransmissions()
     assert counters == {"sent": 8, "missing": 0}
-    assert "PROXY headers" in output("status", "--run-dir", site.daemon.run_dir)
+    assert "PROXY headers" in output(site.daemon, "status")
     with connect_in(site.lab.client, VIPS[0], rs.PLAIN, PATIENCE) as client:
         client.sendall(b"GET / HTTP/1.0\r\n\r\n")
         assert client.recv(100).startswith(b"HTTP/1.1 200")

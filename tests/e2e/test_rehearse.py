@@ -8,7 +8,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from math import inf
 from pathlib import Path
-from subprocess import run
 
 import pytest
 from support.commands import output
@@ -155,7 +154,7 @@ def pair(folder: Path, weight: int, *more: str, priority=150, vrid=5) -> Iterato
     ]
     with site(folder, *texts) as it:
         words = [sys.executable, "-m", "lvskeeper", "rehearse", "-o", "json"]
-        said = run([*words, it.daemon.file, it.peer.file], capture_output=True, check=True).stdout
+        said = it.lan.own.run([*words, it.daemon.file, it.peer.file]).stdout
         it.daemon.start()
         it.wait("MASTER")
         it.peer.start()
@@ -165,7 +164,7 @@ def pair(folder: Path, weight: int, *more: str, priority=150, vrid=5) -> Iterato
 
 def doctor_on_the_backup(it: Pair) -> str:
     peer = it.site.peer
-    return output("doctor", "--listen", "0", "--run-dir", peer.run_dir, "-f", peer.file)
+    return output(peer, "doctor", "--listen", "0", "-f", peer.file)
 
 
 def a_good_pair(folder: Path) -> None:

@@ -84,7 +84,7 @@ class Site(NamedTuple):
             for one in SERVICES:
                 flood = Flood(self.lab.client, one.vip, one.port, count=5000, rate=3 * LOW)
                 stack.callback(stack.enter_context(flood).stop)
-            wait_until(lambda: all(one.xdp for one in self.cookies()), limit=90, pause=2)
+            wait_until(lambda: all(one and one.xdp for one in self.cookies()), limit=90, pause=2)
             yield
 
 

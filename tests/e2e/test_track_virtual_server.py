@@ -102,7 +102,7 @@ def start_peer(it: Site) -> float:
 
 
 def explanation(daemon: Daemon) -> str:
-    return output("explain", "instance", "one", "--run-dir", daemon.run_dir)
+    return output(daemon, "explain", "instance", "one")
 
 
 def cut_from_the_servers(folder: Path, weight: str = "weight -50", *more: str) -> None:

@@ -42,7 +42,7 @@ def files(*more: str) -> list[str]:
 
 
 def status(daemon: Daemon) -> str:
-    return output("explain", "instance", "one", "--run-dir", daemon.run_dir)
+    return output(daemon, "explain", "instance", "one")
 
 
 def deaf_backup(folder: Path, more: str = "") -> None:
@@ -63,7 +63,7 @@ def deaf_backup(folder: Path, more: str = "") -> None:
         assert "but does not receive the adverts" in status(it.daemon)
         assert "its own adverts do not arrive here" in status(it.peer)
         for daemon in (it.daemon, it.peer):
-            metrics = output("metrics", "--run-dir", daemon.run_dir)
+            metrics = output(daemon, "metrics")
             (lasted,) = re.findall(r"contention_seconds\{\S+ (\S+)", metrics)
             assert float(lasted) > 5  # the limit of the alert
         since = time.monotonic()

@@ -78,7 +78,7 @@ class Node:
     def able(self) -> bool:
         """Whether the node could hold addresses."""
         states = [instance.state for instance in self.router.instances.values()] if self.on else []
-        some = not self.refuses.issuperset(spec.key for spec in self.specs)
+        some = not self.refuses or not self.refuses.issuperset(spec.key for spec in self.specs)
         return self.on and some and State.FAULT not in states
 
     @property

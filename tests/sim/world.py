@@ -45,6 +45,9 @@ MAX_STEPS = 200_000
 MAINTENANCE = Fault(FaultKind.MAINTENANCE)
 STRANGER = "stranger"
 
+Part = tuple[InstanceKey, tuple[Node, ...]]
+"""An instance, and the nodes that reach each other on its link."""
+
 
 class World:
     """The link, the clock, the nodes, and what must always hold."""
@@ -68,9 +71,9 @@ class World:
         self.moves = 0
         """How often the neighbour has turned to another machine."""
         self.undisturbed = self.now
-        self._wrong: dict[tuple[InstanceKey, str], float] = {}
+        self._wrong: dict[Part, float] = {}
         """Since when there is none, or more than one, by instance and part of the link."""
-        self._weak: dict[tuple[InstanceKey, str], float] = {}
+        self._weak: dict[Part, float] = {}
         """Since when an impaired node has the addresses although a healthy one could."""
         self._stale: dict[InstanceKey, float] = {}
         """Since when the neighbour is wrong."""
@@ -300,6 +303,8 @@ class World:
             self.apply(node, node.router.on(*news, self.now))
 
     def apply(self, node: Node, effects: list[fx.Effect]) -> None:
+        if not effects:
+            return
         for effect in effects:
             node.emitted.append((self.now, effect))
             match effect:
@@ -433,12 +438,14 @@ class World:
 
     def _is_strained(self, node: Node) -> bool:
         """Whether *node* stands still, or receives adverts on only some of its interfaces."""
+        if not self.closed:
+            return node.frozen
         receives = {(node.name, key.interface) not in self.closed for key in self.keys}
         return node.frozen or len(receives) > 1
 
     def watch(self, now: float) -> None:
         for node in self.nodes:
-            if node.on:
+            if node.on and node.groups:
                 self._watch_groups(node)
         if self.disturbed:
             self.undisturbed = now
@@ -447,37 +454,42 @@ class World:
             self._weak.clear()
             self._stale.clear()
             return
+        able = [node for node in self.nodes if node.able]
         for key in self.keys:
+            if not self.closed:
+                self._watch_link(key, self.nodes, able, now)
+                continue
             closed = {name for name, interface in self.closed if interface == key.interface}
-            self._watch_link(key, [node for node in self.nodes if node.name not in closed], now)
+            linked = tuple(node for node in self.nodes if node.name not in closed)
+            self._watch_link(key, linked, able, now)
             for node in self.nodes:
                 if node.name in closed:
-                    self._watch_link(key, [node], now)
+                    self._watch_link(key, (node,), able, now)
 
-    def _watch_link(self, key: InstanceKey, nodes: list[Node], now: float) -> None:
+    def _watch_link(
+        self, key: InstanceKey, nodes: tuple[Node, ...], able: list[Node], now: float
+    ) -> None:
         """Check that one of *nodes*, which reach each other, has the addresses."""
         holders = [node.name for node in nodes if key in node.holds]
-        able = [n.name for n in nodes if n.able and key in n.router.instances]
-        part = key, " ".join(node.name for node in nodes)
+        able = [node for node in able if node in nodes and key in node.router.instances]
+        part = key, nodes
         if len(holders) != min(1, len(able)):
             lasted = now - self._wrong.setdefault(part, now)
             assert lasted <= OVERLAP, f"{now - 1000:.3f}: {key} held by {holders}"
             return
         self._wrong.pop(part, None)
-        self._watch_health(part, holders, nodes, now)
+        self._watch_health(part, holders, able, now)
         if holders and (holders[0], key.interface) not in self.closed:
             self._watch_cache(key, holders[0], now)
 
-    def _watch_health(
-        self, part: tuple[InstanceKey, str], holders: list[str], nodes: list[Node], now: float
-    ) -> None:
+    def _watch_health(self, part: Part, holders: list[str], able: list[Node], now: float) -> None:
         """Hold that an impaired node leaves the addresses to a healthy one."""
-        healthy = {node.name for node in nodes if node.able and not node.impaired}
+        healthy = {node.name for node in able if not node.impaired}
         if not healthy or healthy.intersection(holders):
             self._weak.pop(part, None)
             return
         lasted = now - self._weak.setdefault(part, now)
-        assert lasted <= OFFER_PAUSE + self.bound, f"{now - 1000:.3f}: {part} held by {holders}"
+        assert lasted <= OFFER_PAUSE + self.bound, f"{now - 1000:.3f}: {part[0]} held by {holders}"
 
     def _watch_groups(self, node: Node) -> None:
         for group in node.router.groups.values():

@@ -1,12 +1,12 @@
 """Commands of lvskeeper, run in this process: the same as in another one, without its start."""
 
-import subprocess
 import sys
 from contextlib import redirect_stderr, redirect_stdout
 from dataclasses import dataclass
 from io import StringIO
 
 from lvskeeper.cli.main import main
+from lvskeeper.lab.daemon import Daemon
 
 
 @dataclass(frozen=True)
@@ -24,9 +24,9 @@ def command(*arguments: object) -> Done:
     return Done(int(status), out.getvalue(), err.getvalue())
 
 
-def output(*arguments: object) -> str:
-    """Return what a command writes, as one line. It has a process of its own, for threads."""
+def output(daemon: Daemon, *arguments: object) -> str:
+    """Return what a command writes on the host of *daemon*, as one line. Threads may call it."""
     words = [sys.executable, "-m", "lvskeeper", *map(str, arguments)]
-    done = subprocess.run(words, capture_output=True, text=True, check=False)
+    done = daemon.namespace.run([*words, "--run-dir", str(daemon.run_dir)], check=False)
     assert done.stdout, done.stderr
     return " ".join(done.stdout.split())

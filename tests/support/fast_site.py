@@ -57,7 +57,7 @@ def tallies_of(daemon):
 def fast_packets(daemon, name):
     """Return the packets of the service *name* that took the fast path, in and out."""
     tallies = tallies_of(daemon)
-    found = [one for (key, server), one in tallies.items() if str(key) == name and not server]
+    found = [one for (key, server), one in tallies.items() if not server and str(key) == name]
     return found[0].totals[:2] if found else (0, 0)
 
 

@@ -15,7 +15,7 @@ import time
 from collections.abc import Iterator
 from enum import Enum
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface, ip_network
-from itertools import islice
+from itertools import chain, islice
 from struct import Struct
 from typing import Final, Self, TypeAlias, final
 
@@ -27,7 +27,9 @@ from lvskeeper.lab.topology import CLIENT4, CLIENT6, VIP_NETWORKS
 Address: TypeAlias = IPv4Address | IPv6Address
 
 COUNT_LIMIT: Final = 100_000
-"""Packets of one flood at most; they are all made before the first is sent."""
+"""Packets of one flood at most."""
+SLOW_RATE: Final = 100
+"""Packets a second. A faster flood makes all its packets before it sends the first."""
 SOURCES: Final = 200
 """Forged sources; few enough for the director's table of neighbours."""
 FIRST_SOURCE: Final = 32
@@ -122,7 +124,10 @@ class Flood:
         if not namespace.name.startswith(f"{PREFIX}-"):
             raise ValueError(f"{namespace.name} is not a laboratory's namespace")
         sources = forged_sources(ip_address(address).version)
-        self._packets = list(islice(packets(kind, address, port, sources), count))
+        made = packets(kind, address, port, sources)
+        # The first packet checks the target
+        self._packets = chain([next(made)], islice(made, count - 1))
+        self._count = count
         self._namespace = namespace
         self._address = address
         self._rate = rate
@@ -136,10 +141,12 @@ class Flood:
     def __enter__(self) -> Self:
         if ":" in self._address:
             device, ends = _way(self._namespace, self._address)
-            self._packets = [frame(ends, packet) for packet in self._packets]
+            self._packets = (frame(ends, packet) for packet in self._packets)
             self._socket = inside(self._namespace.name, lambda: _packet_socket(device))
         else:
             self._socket = inside(self._namespace.name, lambda: _raw_socket(self._address))
+        if self._rate > SLOW_RATE:
+            self._packets = list(self._packets)
         self._thread.start()
         return self
 
@@ -157,11 +164,11 @@ class Flood:
 
     def wait(self) -> None:
         """Wait until all packets have left; raise ``OSError`` where one could not, or not yet."""
-        self._thread.join(len(self._packets) / self._rate + JOIN_DEADLINE)
+        self._thread.join(self._count / self._rate + JOIN_DEADLINE)
         if self.error:
             raise OSError(self.error)
         if self._thread.is_alive():
-            raise TimeoutError(f"{self.sent} of {len(self._packets)} packets have left")
+            raise TimeoutError(f"{self.sent} of {self._count} packets have left")
 
     def _send(self) -> None:
         started = time.monotonic()

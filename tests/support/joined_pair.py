@@ -4,7 +4,6 @@ import contextlib
 import re
 import shlex
 import shutil
-import subprocess
 import sys
 import time
 
@@ -24,9 +23,7 @@ PAGE = (ROOT / "docs/operate.md").read_text()
 STATE_SYNC = re.search(r"^state_sync \{.*?^\}\n", PAGE, re.DOTALL | re.MULTILINE)[0]
 PAIR_COMMAND = shlex.split(re.search(r"^ +lvskeeper (pair .*)", PAGE, re.MULTILINE)[1])
 README = (ROOT / "README.md").read_text()
-FIRST_CONFIGURATION = re.search(r"^```\n(vrrp_instance.*?)^```", README, re.DOTALL | re.MULTILINE)[
-    1
-]
+FIRST_CONFIGURATION = re.search(r"(?ms)^```\n(vrrp_instance.*?)^```", README)[1]
 VIP = "192.0.2.10"
 SERVERS = {"near1": "192.0.2.21", "near2": "192.0.2.22"}
 HOSTS = {"lb1": "one", "lb2": "two"}
@@ -69,8 +66,7 @@ class JoinedDirector:
 
     def command(self, *words):
         """Run lvskeeper as an operator on this director."""
-        command = self.command_line(*words)
-        return subprocess.run(command, capture_output=True, text=True, timeout=LIMIT, check=False)
+        return self.host.run(self.command_line(*words), timeout=LIMIT, check=False)
 
     def snapshot(self):
         return Client(self.daemon.run_dir).snapshot()

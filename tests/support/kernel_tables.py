@@ -4,6 +4,7 @@ It shares no code with the product, whose work it judges.
 """
 
 import socket
+import sys
 from collections.abc import Iterator
 from struct import Struct
 from typing import Final
@@ -22,24 +23,35 @@ _NDA_DST, _NDA_LLADDR = 1, 2
 
 def addresses(host: Namespace) -> set[bytes]:
     """Return the addresses of all devices of *host*."""
-    return {one.get(_IFA_LOCAL) or one[_IFA_ADDRESS] for one in _dump(host, _GET_ADDRESSES, 8)}
+    with namespace(host.name):
+        return {one.get(_IFA_LOCAL) or one[_IFA_ADDRESS] for _, one in _dump(_GET_ADDRESSES, 8)}
+
+
+def addresses_of_device(device: str) -> list[tuple[bytes, int]]:
+    """Return the addresses of *device* in this namespace, with the lengths of their prefixes."""
+    index = socket.if_nametoindex(device).to_bytes(4, sys.byteorder)
+    found = _dump(_GET_ADDRESSES, 8)
+    return [(one[_IFA_ADDRESS], head[1]) for head, one in found if head[4:] == index]
 
 
 def neighbours(host: Namespace) -> dict[bytes, str]:
     """Return the MAC of each neighbour that *host* has resolved."""
-    found = _dump(host, _GET_NEIGHBOURS, 12)
-    return {one[_NDA_DST]: one[_NDA_LLADDR].hex(":") for one in found if _NDA_LLADDR in one}
+    with namespace(host.name):
+        found = _dump(_GET_NEIGHBOURS, 12)
+    return {one[_NDA_DST]: one[_NDA_LLADDR].hex(":") for _, one in found if _NDA_LLADDR in one}
 
 
-def _dump(host: Namespace, request: int, fixed: int) -> list[dict[int, bytes]]:
-    """Return the attributes of each entry; they follow *fixed* bytes."""
-    with namespace(host.name), socket.socket(socket.AF_NETLINK, socket.SOCK_RAW) as sock:
+def _dump(request: int, fixed: int) -> list[tuple[bytes, dict[int, bytes]]]:
+    """Return the first *fixed* bytes of each entry, and the attributes that follow."""
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW) as sock:
         while True:
             sock.send(_HEADER.pack(_HEADER.size + fixed, request, _DUMP, 0, 0) + bytes(fixed))
             messages = [*_messages(sock)]
             # A change during the dump may hide an entry
             if not any(flags & _INTERRUPTED for flags, _ in messages):
-                return [dict(_attributes(body[fixed:])) for _, body in messages[:-1]]
+                return [
+                    (body[:fixed], dict(_attributes(body[fixed:]))) for _, body in messages[:-1]
+                ]
 
 
 def _messages(sock: socket.socket) -> Iterator[tuple[int, bytes]]:

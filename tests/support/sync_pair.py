@@ -13,7 +13,7 @@ import os
 import signal
 import socket
 import subprocess
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Iterable
 from pathlib import Path
 from typing import Any, Final, Self
 
@@ -25,6 +25,7 @@ from lvskeeper.fullnat.ruleset import Ruleset, Source, render
 from lvskeeper.fullnat.synproxy import Cookies, SynProxy
 from lvskeeper.fullnat.takeover_hold import Hold
 from lvskeeper.ipvs.types import Protocol
+from lvskeeper.lab.netns import run_ip
 from lvskeeper.units import parse_address
 
 CLIENT, SERVER, WIRE = "client", "server", "wire"
@@ -125,42 +126,38 @@ class Pair:
         name = self.name(who)
         run(f"ip netns add {name}")
         self._stack.callback(run, f"ip netns del {name}", check=False)
-        run(f"ip -n {name} link set lo up; ip -n {name} link add br0 type bridge mcast_snooping 0")
-        run(f"ip -n {name} link set br0 up")
-        for address in addresses:
-            run(f"ip -n {name} addr add {address} dev br0 {nodad(address)}")
+        bridge = "link add br0 up type bridge mcast_snooping 0"
+        self._ip(who, "link set lo up", bridge, *_adding(addresses, "br0"))
+
+    def _ip(self, who: str, *commands: str) -> None:
+        run_ip("-n", self.name(who), batch=commands)
 
     def make(self, side: str) -> None:
         """Create the director *side*, empty."""
         name = self.name(side)
-        run(f"ip netns add {name}; ip -n {name} link set lo up")
+        run_ip("netns", "add", name)
+        commands = ["link set lo up", *_adding((VIP, *LIPS, VIP6, *LIPS6), "lo")]
         for device, peer, *addresses in (
             ("front", CLIENT, f"{FRONT[side]}/24", f"{FRONT6[side]}/64"),
             ("back", SERVER, f"{BACK[side]}/24", f"{BACK6[side]}/64"),
             (SYNC_DEVICE, WIRE, f"{SYNC[side]}/24"),
         ):
-            there = self.name(peer)
-            run(f"ip -n {name} link add {device} type veth peer name {device}-{side} netns {there}")
-            run(f"ip -n {there} link set {device}-{side} master br0 up")
-            for address in addresses:
-                run(f"ip -n {name} addr add {address} dev {device} {nodad(address)}")
-            run(f"ip -n {name} link set {device} up")
-        for address in (VIP, *LIPS, VIP6, *LIPS6):
-            run(f"ip -n {name} addr add {address} dev lo {nodad(address)}")
+            port = f"{device}-{side} up master br0"
+            self._ip(peer, f"link add {port} type veth peer name {device} netns {name}")
+            commands += [*_adding(addresses, device), f"link set {device} up"]
+        self._ip(side, *commands)
         forwarding = "net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1"
         self.run(side, f"sysctl -qw {forwarding} net.netfilter.nf_conntrack_tcp_loose=1")
         self.run(side, "nft -f -", data=render(ruleset()) + STAND_IN)
 
     def serve_by(self, side: str) -> None:
         """Let the client and the server send to the director *side*."""
-        client, server = self.name(CLIENT), self.name(SERVER)
-        run(f"ip -n {client} route replace 198.51.100.0/24 via {FRONT[side]}")
-        run(f"ip -n {server} route replace 10.9.0.0/24 via {BACK[side]}")
-        run(f"ip -n {client} -6 route replace 2001:db8:f::/64 via {FRONT6[side]}")
-        run(f"ip -n {server} -6 route replace fd09::/64 via {BACK6[side]}")
-        # A new director has other link addresses, which a real one would announce
-        for name in (client, server):
-            run(f"ip -n {name} neigh flush dev br0")
+        for who, routes in (
+            (CLIENT, (f"198.51.100.0/24 via {FRONT[side]}", f"2001:db8:f::/64 via {FRONT6[side]}")),
+            (SERVER, (f"10.9.0.0/24 via {BACK[side]}", f"fd09::/64 via {BACK6[side]}")),
+        ):
+            # A new director has other link addresses, which a real one would announce
+            self._ip(who, *(f"route replace {route}" for route in routes), "neigh flush dev br0")
 
     def cut(self, side: str) -> None:
         """Take the director *side* off all its links, and kill its conntrackd."""
@@ -219,14 +216,16 @@ class Pair:
             run(f"ip netns del {self.name(side)}", check=False)
 
 
-def nodad(address: str) -> str:
-    """Return the word that lets an IPv6 address be used at once."""
-    return "nodad" if ":" in address else ""
+def _adding(addresses: Iterable[str], device: str) -> list[str]:
+    """Return the commands of ip after which *addresses* can be used at once."""
+    return [
+        f"addr add {address} dev {device}{' nodad' * (':' in address)}" for address in addresses
+    ]
 
 
 def pattern(start: int, size: int) -> bytes:
     """Return the bytes *start* to *start* + *size* of every stream."""
-    return bytes((start + index) % 251 for index in range(size))
+    return (bytes(range(251)) * (size // 251 + 2))[start % 251 :][:size]
 
 
 class Servers:

@@ -3,6 +3,7 @@
 import contextlib
 import os
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -12,17 +13,21 @@ from support.table_server import TableServer
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.ipvs.dialect import MAINLINE
-from lvskeeper.kernel.bpf.libbpf import Programs
+from lvskeeper.kernel.bpf.libbpf import Programs, require_installed
 from lvskeeper.lab.daemon import Daemon
+from lvskeeper.lab.kernels import inside_vm
 from lvskeeper.lab.toa import Place, toa_place
 
 
+@cache
 def why_not() -> str:
     """Return what this machine lacks for the programs, or nothing; a refused program is a fault."""
     if os.geteuid():
         return ""  # such tests are marked
     try:
-        Programs("toa_server").close()
+        require_installed("toa_server")
+        if not inside_vm():  # there a load takes seconds, and root has every privilege
+            Programs("toa_server").close()
     except OperatorError as error:
         if error.status is not ExitStatus.KERNEL:
             return error.message

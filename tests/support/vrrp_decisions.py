@@ -21,6 +21,6 @@ def view_of(daemon: Daemon, name: str) -> InstanceView:
 
 def recording(daemon: Daemon) -> tuple[Segment, ...]:
     """Return the last two segments of the flight recording; each reload begins a segment."""
-    router = read_flight(Path(output("dump", "--run-dir", daemon.run_dir).strip())).router
+    router = read_flight(Path(output(daemon, "dump").strip())).router
     assert router is not None
     return router.segments

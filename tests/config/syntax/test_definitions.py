@@ -204,6 +204,7 @@ SPREADS = "$A0=a\\\nb\n" + "".join(f"$A{i + 1}=${{A{i}}}\\\n${{A{i}}}\n" for i i
         ("a\n" * 2_000_000, "more than 1500000 lines"),
         ("frobnicate\n" * 2000, "more than 1000 errors"),
     ],
+    ids=lambda text: text[:30],
 )  # fmt: skip
 def test_an_exceeded_limit_is_reported_and_ends_the_expansion(text: str, message: str) -> None:
     started = time.process_time()

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 import pytest
+from support import kernel_tables
 from support.director_site import PORTS, Site, configuration, listening, site
 from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace, run
@@ -44,8 +45,8 @@ def namespace() -> Iterator[None]:
 
 def state(here: Site) -> tuple[Any, ...]:
     """Return all that the director keeps in the kernel."""
-    rules = run("nft -s -nn list table inet lvskeeper", check=False)
-    addresses = run("ip -brief address show dev back0")
+    rules = run("exec nft -s -nn list table inet lvskeeper", check=False)
+    addresses = kernel_tables.addresses_of_device("back0")
     return dict(here.kernel.table), sorted(here.kernel.daemons), sorted(rules.split()), addresses
 
 
@@ -132,7 +133,7 @@ async def test_a_lost_answer_changes_nothing_in_the_end(
             for step, wanted in zip(steps, expected, strict=False):
                 answers.lose(first, lost)
                 await step()
-                # The table is in memory, and the rest takes two programs for each look
+                # The table is in memory, and the rest takes a program for each look
                 await until(lambda table=wanted[0]: dict(here.kernel.table) == table)
                 await until(lambda wanted=wanted: state(here) == wanted)
         assert not here.named("drift_repaired")
