@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from lvskeeper.daemon.router.link_table import LinkTable
 from lvskeeper.daemon.runtime.saved_file import this_kernel, write_whole
 from lvskeeper.errors import OperatorError
-from lvskeeper.kernel.network.rtnetlink import Refusal, RouteClient
+from lvskeeper.kernel.network.rtnetlink import Refusal, RouteClient, index_of
 from lvskeeper.kernel.network.rtnetlink_changes import (
     AddAddress,
     AddRoute,
@@ -83,6 +83,8 @@ class VipInstaller:
         """
         self._absent: set[AddressName | Route | Rule] = set()
         """Addresses, routes and rules that the kernel refused."""
+        self._indices: dict[AddressName, int] = {}
+        """The device that got each address. It may be renamed before the address is removed."""
         self.fence = 0.0
         self.unsure = False
         """Whether the kernel did not respond to additions; :meth:`.VipManager.retry` then repeats
@@ -235,6 +237,10 @@ class VipInstaller:
 
     def _additions(self, wanted: Holdings) -> list[Change]:
         lifetime = self.fence or None
+        indices = {name: index_of(name) for name in {each.device for each in wanted.addresses}}
+        for each in wanted.addresses:
+            if index := indices[each.device]:
+                self._indices[each.name] = index
         return [
             *(
                 AddAddress(each, lifetime)
@@ -256,13 +262,18 @@ class VipInstaller:
         gone = [each for each in before.addresses if each.name not in addresses]
         names = {each.name for each in gone}
         kept, self._foreign = self._foreign, self._foreign - names
+        indices = {name: self._indices.pop(name, 0) for name in names}
         self._absent -= names
         self._absent -= {route for route in before.routes if route not in routes}
         self._absent -= {rule for rule in before.rules if rule not in rules}
         return [
             *(DeleteRule(rule) for rule in reversed(before.rules) if rule not in rules),
             *(DeleteRoute(route) for route in reversed(before.routes) if route not in routes),
-            *(DeleteAddress(each) for each in reversed(gone) if each.name not in kept),
+            *(
+                DeleteAddress(each, indices[each.name])
+                for each in reversed(gone)
+                if each.name not in kept
+            ),
         ]
 
     def _apply(self, changes: Iterable[Change]) -> Result:
@@ -282,7 +293,7 @@ class VipInstaller:
     def _endangered(self, changes: Iterable[Change]) -> set[str]:
         """Return the devices where *changes* may remove an address that others depend on."""
         devices = {
-            change.held.device
+            self._links.name(change.index) or change.held.device
             for change in changes
             if isinstance(change, DeleteAddress) and len(change.held.address) == 4
         }

@@ -34,6 +34,8 @@ class DeleteAddress(Struct, frozen=True):
     """
 
     held: HeldAddress
+    index: int = 0
+    """Of its device, whatever name that has by now; with 0, the name in *held* counts."""
 
     def __str__(self) -> str:
         return f"delete address {self.held}"
@@ -171,8 +173,10 @@ Change: TypeAlias = (
 def device_of(change: Change) -> str:
     """Return the name of the interface whose index the request needs, or an empty string."""
     match change:
-        case AddAddress(held=held) | DeleteAddress(held=held):
+        case AddAddress(held=held):
             return held.device
+        case DeleteAddress(held=held):
+            return "" if change.index else held.device
         case AddRoute(route=route) | DeleteRoute(route=route):
             return route.device
         case AddMacvlan() | AddIpvlan():

@@ -98,7 +98,7 @@ def encode(
             kind, flags = RTM_NEWADDR, NLM_F_CREATE | (NLM_F_EXCL if change.new else NLM_F_REPLACE)
             payload = _address(change.held, index, change.lifetime, without)
         case DeleteAddress():
-            kind, flags, payload = RTM_DELADDR, 0, _address_name(change.held, index)
+            kind, flags, payload = RTM_DELADDR, 0, _address_name(change.held, change.index or index)
         case AddRoute():
             # Without EXCL and REPLACE the kernel keeps another program's route to the same
             # destination. With IPv6 it would merge the two routes, so only a route that merges goes

@@ -10,6 +10,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
+from support import kernel_tables
 from support.fullnat_net import namespace
 from support.vrrp_net import DEVICE, HERE4, two_hosts
 from support.waiting import until
@@ -252,3 +254,16 @@ async def test_a_flapping_link_counts_as_up_when_its_wait_is_over(
                 began = await reported("held down", flaps)
                 assert await reported("up", flaps) - began == pytest.approx(hold, abs=0.2)
             await reported("up", flaps)
+
+
+async def test_an_address_leaves_a_device_whose_new_name_is_not_known_yet(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with router(tmp_path, monkeypatch) as it:
+        it.begin(replace(config(), addresses=(HeldAddress(VIP, 32, DEVICE),), vmac=None))
+        await until(lambda: VIP in kernel_tables.addresses(it.host))
+        # The loop does not run, so the router has read no notification when it gives up
+        it.host.ip(f"link set {DEVICE} down", f"link set {DEVICE} name other")
+        it.driver.stop()
+        assert VIP not in kernel_tables.addresses(it.host)
+        assert HERE4 in kernel_tables.addresses(it.host)
