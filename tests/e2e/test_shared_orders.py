@@ -107,6 +107,7 @@ def test_without_the_keyword_an_order_stays_on_its_director_and_all_say_so(pair)
     assert (one.weights(), two.weights()) == ({22: 1}, BOTH)
     cards = "".join(overview.directors(one.snapshot()).itertext())
     assert cards.count("lvskeeper ") == len(pair)
+    assert "lb1 (this director)" in cards
     assert line in cards
 
     one.block.write_text(one.block.read_text().replace("}", "share_orders\n}"))

@@ -71,7 +71,7 @@ def directors(snapshot: Snapshot) -> Element:
     cluster = snapshot.cluster or ClusterSummary({}, ())
     nodes = {node.name: [tag("p", node_text(node))] for node in cluster.nodes}
     own = [*(own or [tag("p", alone)]), *nodes.get(cluster.own, ())]
-    cards = [_card(f"{snapshot.daemon.host} (this director)", own)]
+    cards = [_card(f"{cluster.own or snapshot.daemon.host} (this director)", own)]
     cards += (_card(name, [_role("MASTER", group)]) for name, group in masters.items())
     for name, answers in cluster.answers.items():
         heading = tag("p", state("up" if answers else "SILENT"), " in the cluster")
