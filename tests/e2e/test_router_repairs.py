@@ -11,7 +11,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
-from itertools import groupby
+from itertools import groupby, pairwise
 from pathlib import Path
 from typing import Final
 
@@ -342,8 +342,14 @@ def there_with_another_prefix(folder: Path) -> None:
         """Whether VIP is not announced while the other address is looked after again and again."""
         mark = len(it.wire.frames) + 24 * UPKEEP_INTERVAL
         wait_until(lambda: len(it.wire.frames) > mark + 12 * UPKEEP_INTERVAL, "it is silent")
-        received = (frame.what for frame in it.wire.settled()[int(mark) :])
-        return not any(isinstance(what, Announced) and what.address == vip for what in received)
+        frames = it.wire.settled()
+        announced = [
+            frame.at for frame in frames[int(mark) :]
+            if isinstance(frame.what, Announced) and frame.what.address == vip
+        ]  # fmt: skip
+        # A master that has missed an advert rightly announces again
+        adverts = [frame.at for frame in frames if isinstance(frame.what, Received)]
+        return len(announced) <= sum(later - earlier > 0.19 for earlier, later in pairwise(adverts))
 
     with machine(folder, instance("idle", 9, ())) as it:
         it.host.ip(f"addr add {there}/128 dev {DEVICE} nodad")
