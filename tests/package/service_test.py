@@ -19,7 +19,7 @@ from support import ebpf_site
 from support.conf_sites import CONF, SITES, service_files, site_of
 from support.debian_builds import package_of
 from support.debian_disk import Disk, disk_with
-from support.debian_vm import booted_once
+from support.debian_vm import TEST_SECONDS, booted_once
 from support.ebpf_site import (
     KEYWORDS,
     MOVING,
@@ -35,7 +35,7 @@ from support.paths import ROOT
 
 pytestmark = [
     pytest.mark.root,
-    pytest.mark.timeout(3600),
+    pytest.mark.timeout(TEST_SECONDS),
     pytest.mark.skipif(platform.machine() != "x86_64", reason="needs an x86-64 host"),
 ]
 

@@ -26,6 +26,8 @@ from lvskeeper.lab.netns import Namespace, delete, laboratory_prefix, run_ip, se
 BRIDGES: Final = ("front", "back")
 """The networks of eth0 and eth1."""
 LIMIT_SECONDS: Final = 600.0
+TEST_SECONDS: Final = 3600.0
+"""For a whole test; the first one also builds the package and the disk."""
 TRANSFER_BYTES: Final = 1 << 30
 OPTIONS: Final = (
     f"console=ttyS0 {KERNEL_OPTIONS} {EMULATED_OPTIONS} systemd.show_status=0"
@@ -36,8 +38,11 @@ OPTIONS: Final = (
 class DebianVm:
     """A context manager that boots the machine, and leaves nothing behind."""
 
-    def __init__(self, disk: Disk, *, writable: bool = False) -> None:
+    def __init__(self, disk: Disk, *, writable: bool = False, beside: Self | None = None) -> None:
+        """With *beside*, its cards are on the bridges of that machine."""
         self._disk = disk
+        self._beside = beside
+        self._number = beside._number + 1 if beside else 0
         self._writable = writable
         self._prefix = laboratory_prefix()
         self._stack = contextlib.ExitStack()
@@ -46,14 +51,10 @@ class DebianVm:
         with self._stack as stack:
             made = tempfile.TemporaryDirectory(prefix="lvskeeper-service-")
             self.folder = Path(stack.enter_context(made))
-            self._switch = self._namespace("switch")
-            set_sysctls(self._switch.name, {"ipv6/conf/default/disable_ipv6": "1"})
+            self._switch = self._beside._switch if self._beside else self._make_switch()
             for name in BRIDGES:
-                self._switch.ip(
-                    f"link add {name} up type bridge mcast_snooping 0",
-                    f"tuntap add tap-{name} mode tap",
-                    f"link set tap-{name} master {name} up",
-                )
+                tap = self._tap(name)
+                self._switch.ip(f"tuntap add {tap} mode tap", f"link set {tap} master {name} up")
             with (self.folder / "transfer").open("wb") as transfer:
                 transfer.truncate(TRANSFER_BYTES)
             with socket.socket(socket.AF_UNIX) as listener:
@@ -62,6 +63,7 @@ class DebianVm:
                 listener.settimeout(60)
                 with (self.folder / "console").open("w") as console:
                     self._process = self._switch.popen(self._qemu(), stdout=console, stderr=console)
+                stack.callback(self._process.kill)
                 try:
                     self._shell = stack.enter_context(listener.accept()[0])
                 except TimeoutError:
@@ -141,6 +143,15 @@ class DebianVm:
         self._stack.callback(made.reap)
         return made
 
+    def _make_switch(self) -> Namespace:
+        switch = self._namespace("switch")
+        set_sysctls(switch.name, {"ipv6/conf/default/disable_ipv6": "1"})
+        switch.ip(*(f"link add {name} up type bridge mcast_snooping 0" for name in BRIDGES))
+        return switch
+
+    def _tap(self, bridge: str) -> str:
+        return f"tap{self._number}-{bridge}"
+
     def _qemu(self) -> list[str]:
         changes = "cache=unsafe" if self._writable else "snapshot=on"
         # Always emulation: on some hosts /dev/kvm exists, and a machine that uses it hangs
@@ -158,8 +169,10 @@ class DebianVm:
             words += ["-incoming", f"exec:cat {shlex.quote(str(self._disk.memory))}"]
         for number, name in enumerate(BRIDGES):
             # Without the header of virtio, all packets are whole and have checksums, as on a wire
-            tap = f"tap,id={name},ifname=tap-{name},script=no,downscript=no,vnet_hdr=off"
-            card = f"virtio-net-pci,netdev={name},romfile=,mac=52:54:00:00:00:0{number}"
+            tap = f"tap,id={name},ifname={self._tap(name)},script=no,downscript=no,vnet_hdr=off"
+            card = (
+                f"virtio-net-pci,netdev={name},romfile=,mac=52:54:00:00:0{self._number}:0{number}"
+            )
             words += ["-netdev", tap, "-device", card]
         return words
 

@@ -39,6 +39,14 @@ def who(connection: socket.socket) -> dict[str, Any]:
     return json.loads(answer) | {"client": list(connection.getsockname()[:2])}
 
 
+def set_up_machine(vm: DebianVm, site: Site) -> None:
+    """Give *vm* the name, addresses and scripts of the director of *site*, also after a reboot."""
+    network = "\n".join(["ip -batch - <<END", *ip_commands(site.director), "END\n"])
+    files = {"/etc/network.sh": network, "/etc/hostname": f"{site.host_name}\n", **site.scripts}
+    vm.write(files, 0o755)
+    vm.run(f"hostname {site.host_name}; sh -e /etc/network.sh; {site.commands}")
+
+
 class InstalledDirector:
     """What an administrator and a client do, and see."""
 
@@ -56,12 +64,8 @@ class InstalledDirector:
         set_sysctls(host.name, SERVER_SYSCTLS)
         host.ip(*ip_commands((" ".join((site.server_device, *site.real_servers)), *site.servers)))
         self.servers: Final = SiteServers(host, self.certificate)
-        network = "\n".join(["ip -batch - <<END", *ip_commands(site.director), "END\n"])
-        vm.write({
-            "/etc/network.sh": network, "/etc/hostname": f"{site.host_name}\n",
-            "/etc/ssl/certs/our-ca.pem": authority, **site.scripts,
-        }, 0o755)  # fmt: skip
-        vm.run(f"hostname {site.host_name}; sh -e /etc/network.sh; {site.commands}")
+        vm.write({"/etc/ssl/certs/our-ca.pem": authority})
+        set_up_machine(vm, site)
 
     def connect(self, service: str, seconds: float = REQUEST_SECONDS) -> socket.socket:
         """Return the client's connection to *service*, which is ``tcp ADDRESS PORT``."""

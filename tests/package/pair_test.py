@@ -1,0 +1,112 @@
+"""The manual's pair on two clean machines, with its own commands. ``make package-test``."""
+
+import contextlib
+import platform
+import re
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+
+import pytest
+from support.conf_sites import SITES
+from support.debian_disk import disk_with
+from support.debian_vm import TEST_SECONDS, DebianVm
+from support.installed_director import installed_director, set_up_machine, who
+from support.joined_pair import FIRST_CONFIGURATION, PAGE, SERVERS, STATE_SYNC, VIP
+
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.timeout(TEST_SECONDS),
+    pytest.mark.skipif(platform.machine() != "x86_64", reason="needs an x86-64 host"),
+]
+
+SECTION = PAGE.partition("\n## A pair\n")[2].partition("\n#")[0]
+CONNTRACKD = "apt-get install -y conntrackd && systemctl disable conntrackd"
+SERVICE = f"tcp {VIP} 80"
+DRAINED, OTHER = SERVERS.values()
+CONNECTIONS = 200
+
+
+def site(number):
+    addresses = (f"eth0 192.0.2.{number + 1}/24", f"eth1 198.51.100.{number + 1}/24")
+    return replace(SITES["first"], director=addresses, host_name=f"lb{number}")
+
+
+def commands(text):
+    """Return the manual's commands in *text*, except those that copy and install the package."""
+    return "\n".join(re.findall(r"^    ((?:lvskeeper|install) .*)", text, re.MULTILINE))
+
+
+@pytest.fixture
+def pair(release_package, release):
+    """Yield the network with its client, and both machines, set up and not started."""
+    disk = disk_with(release_package, release, CONNTRACKD)
+    with installed_director(disk, site(1)) as network, DebianVm(disk, beside=network.vm) as two:
+        one = network.vm
+        set_up_machine(two, site(2))
+        on_one, _, on_two = SECTION.partition("On lb2")
+        include = re.search(r"`(include .*?)`", SECTION)[1]
+        text = f"{FIRST_CONFIGURATION}{include}\n{STATE_SYNC}"
+        one.write({"/etc/lvskeeper/lvskeeper.conf": text})
+        one.run(f"cd /root; {commands(on_one)}")
+        packed = one.run("tar -cz -C /root/lvskeeper-pair lb2 | base64")
+        two.write({"/root/lvskeeper.conf": text, "/root/packed": packed})
+        two.run(f"cd /root; base64 -d packed | tar -xz; {commands(on_two)}")
+        yield network, one, two
+        sys.stdout.write(two.run("journalctl -b -u lvskeeper -o cat"))
+
+
+def on_both(machines, work):
+    with ThreadPoolExecutor() as pool:
+        return list(pool.map(work, machines))
+
+
+def start(machine):
+    machine.run("lvskeeper rehearse")
+    assert ", 0 problems" in machine.call("lvskeeper doctor")[1]
+    machine.run("systemctl enable --now lvskeeper")
+
+
+def is_master(machine):
+    return f" {VIP}/" in machine.run("ip address")
+
+
+def keeps(machine):
+    return bool(re.search(r"^yes ", machine.run("lvskeeper status sync"), re.MULTILINE))
+
+
+def serving(network):
+    network.serves()
+    with contextlib.ExitStack() as stack:  # open connections make wlc use every server
+        return {who(stack.enter_context(network.connect(SERVICE)))["server"] for _ in range(10)}
+
+
+def test_connections_and_a_drain_outlive_a_fail_over_and_the_drain_two_reboots(pair):
+    network, *machines = pair
+    on_both(machines, start)
+    network.wait(lambda: sum(map(is_master, machines)) == 1, "not one master")
+    assert serving(network) == {DRAINED, OTHER}
+
+    with contextlib.ExitStack() as stack:
+        connections = [stack.enter_context(network.connect(SERVICE)) for _ in range(CONNECTIONS)]
+        servers = [who(connection)["server"] for connection in connections]
+        network.wait(lambda: all(on_both(machines, keeps)), "a fail-over would cut connections")
+        backup, master = sorted(machines, key=is_master)
+        assert "also on lb" in master.run(f"lvskeeper drain {DRAINED}")
+        for status in on_both(machines, lambda machine: machine.run("lvskeeper status")):
+            assert re.findall(r"director (lb\d).*: lvskeeper \d", status) == ["lb1", "lb2"]
+            assert not re.search("PROBLEM|differ", status), status
+
+        master.run("systemctl stop lvskeeper")
+        assert [who(connection)["server"] for connection in connections] == servers
+        assert serving(network) == {OTHER}
+        orders = backup.run("lvskeeper status overrides")
+        # Connections that have just ended count too, as they do in IPVS
+        assert int(re.search(r"draining +(\d+)", orders)[1]) >= servers.count(DRAINED) > 0, orders
+
+    on_both(machines, DebianVm.reboot)
+    on_both(machines, lambda machine: machine.run("systemctl is-system-running --wait"))
+    assert serving(network) == {OTHER}
+    network.is_well()
+    max(machines, key=is_master).run("systemctl stop lvskeeper")
+    assert serving(network) == {OTHER}
