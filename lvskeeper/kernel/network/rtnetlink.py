@@ -41,6 +41,7 @@ from lvskeeper.kernel.network.rtnetlink_codec import (
     IFADDR,
     IFINFO,
     METRIC6_BEFORE,
+    NDTMSG,
     NUMBER,
     RTA_DST,
     RTA_TABLE,
@@ -51,6 +52,7 @@ from lvskeeper.kernel.network.rtnetlink_codec import (
     PresentRoute,
     decode_address,
     decode_link,
+    decode_neighbour_overflows,
     decode_route,
     decode_rule,
     route_interface,
@@ -76,6 +78,8 @@ _RTM_GETLINK: Final = 18
 _RTM_GETADDR: Final = 22
 _RTM_GETROUTE: Final = 26
 _RTM_GETRULE: Final = 34
+_RTM_NEWNEIGHTBL: Final = 64
+_RTM_GETNEIGHTBL: Final = 66
 _NLM_F_DUMP_INTR: Final = 0x10
 _IFLA_EXT_MASK: Final = 29
 _SKIP_STATISTICS: Final = NUMBER.pack(8)
@@ -200,6 +204,12 @@ class RouteClient:
             payload = RULE.pack(family, 0, 0, 0, 0, 0, 0)
             found += self._dump(_RTM_GETRULE, payload, RTM_NEWRULE, decode_rule)
         return tuple(dict.fromkeys(found))
+
+    def neighbour_overflows(self) -> tuple[tuple[int, int], ...]:
+        """Return how often each neighbour table was full, after the length of its addresses."""
+        return self._dump(
+            _RTM_GETNEIGHTBL, NDTMSG.pack(0), _RTM_NEWNEIGHTBL, decode_neighbour_overflows
+        )
 
     def apply(self, changes: Sequence[Change]) -> tuple[Refusal, ...]:
         """Make *changes* in order with one send; return the refused ones.

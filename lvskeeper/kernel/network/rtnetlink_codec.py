@@ -34,6 +34,12 @@ IFLA_INFO_KIND: Final = 1
 IFLA_INFO_DATA: Final = 2
 IFLA_INFO_SLAVE_KIND: Final = 4
 
+NDTMSG: Final = Struct("=B3x")
+"""``struct ndtmsg`` of ``linux/neighbour.h``: family."""
+NDTA_STATS: Final = 7
+TABLE_FULLS: Final = Struct("=80xQ")
+"""That field of ``struct ndt_stats``; old kernels lack it."""
+
 IFADDR: Final = Struct("=BBBBI")
 """``struct ifaddrmsg``: family, prefix, flags, scope, index."""
 IFA_ADDRESS: Final = 1
@@ -217,6 +223,15 @@ def decode_link(data: bytes, start: int, end: int) -> Link | None:
         _number(found, IFLA_MASTER) if in_vrf else 0,
         _number(found, IFLA_GROUP),
     )
+
+
+def decode_neighbour_overflows(data: bytes, start: int, end: int) -> tuple[int, int] | None:
+    """Return the length of a neighbour table's addresses, and how often the table was full."""
+    (family,) = _header(NDTMSG, data, start, end)
+    stats = attributes(data, start + HEADER_SIZE + NDTMSG.size, end).get(NDTA_STATS, b"")
+    if family not in _SIZE or len(stats) < TABLE_FULLS.size:
+        return None
+    return _SIZE[family], TABLE_FULLS.unpack_from(stats)[0]
 
 
 def decode_address(data: bytes, start: int, end: int) -> PresentAddress | None:

@@ -20,6 +20,7 @@ import msgspec
 from lvskeeper.daemon.director.checks.agent_check import AgentProber
 from lvskeeper.daemon.director.checks.bfd_check import BfdProber
 from lvskeeper.daemon.director.checks.certificate_expiry import CertificateExpiry
+from lvskeeper.daemon.director.checks.full_tables import FullTables
 from lvskeeper.daemon.director.checks.incomplete_pages import IncompletePages
 from lvskeeper.daemon.director.checks.script_check import ScriptProber
 from lvskeeper.daemon.ipc.bfd import SessionChanged
@@ -127,6 +128,7 @@ class HealthLoop:
         self._agents = AgentProber()
         self._expiry = CertificateExpiry(emit)
         self._incomplete = IncompletePages(emit)
+        self._full_tables = FullTables()
         self._runner: ProbeRunner[Probe] = ProbeRunner(
             self._on_result,
             limit=room_for_probes(),
@@ -391,6 +393,8 @@ class HealthLoop:
         now = monotonic()
         target = probe.target
         target.probe = None
+        if result.phase not in GOOD:
+            result = self._full_tables.judge(target.spec, result, now)
         self.tally.note(target.spec.kind, result)
         note = (now, target.spec, result)
         self._latest.append(note)

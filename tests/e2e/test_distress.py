@@ -1,0 +1,123 @@
+"""A director whose kernel or processes are in trouble, on a real IPVS."""
+
+import contextlib
+import json
+import select
+import socket
+import time
+from pathlib import Path
+
+import pytest
+from support.asking import ask
+from support.commands import command
+from support.flat_network import LIPS, flat_network, real_servers, server_address
+from support.waiting import LIMIT, wait_until
+
+from lvskeeper.lab.daemon import Daemon
+from lvskeeper.lab.kernels import inside_vm
+from lvskeeper.lab.netns import inside
+from lvskeeper.lab.servers import Server, start_servers
+from lvskeeper.lab.survivors import Idle
+from lvskeeper.lab.topology import BACK, VIPS4
+
+pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.first_namespaces]
+
+VIP = VIPS4[0]
+FULLNAT = "lb_kind FNAT\nladdr_group_name lips"
+TEXT = f"""{LIPS}
+virtual_server {VIP} 80 {{
+    protocol TCP
+    {FULLNAT}
+    delay_loop 0.5
+    connect_timeout 0.5
+    retry 0
+    on_server_down reset
+    real_server {server_address(1)} 80 {{
+        TCP_CHECK {{
+        }}
+    }}
+}}
+"""
+CONNTRACK_LIMIT = "net.netfilter.nf_conntrack_max"
+NEIGHBOUR_LIMIT = "net.ipv4.neigh.default.gc_thresh3"
+SILENT = "table ip silent { chain in { type filter hook input priority 0; tcp dport 80 drop; }; }"
+
+
+@pytest.fixture(scope="module")
+def lab():
+    with flat_network(1) as made:
+        start_servers([Server(real_servers(made)[0], "rs1", http=[80], udp=[53])])
+        yield made
+
+
+@pytest.fixture(scope="module")
+def daemon(lab, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("distress")
+    with Daemon(lab.director, folder / "lvskeeper.conf", folder / "run") as made:
+        made.file.write_text(TEXT)
+        made.start()
+        yield made
+
+
+@contextlib.contextmanager
+def lowered(sysctl, value):
+    path = Path("/proc/sys", sysctl.replace(".", "/"))
+    before = path.read_text()
+    path.write_text(value)
+    try:
+        yield
+    finally:
+        path.write_text(before)
+
+
+def without_conntrack(_lab):
+    return lowered(CONNTRACK_LIMIT, "1")
+
+
+@contextlib.contextmanager
+def without_neighbours(lab):
+    # The kernel gives up any old entry for a new one, also of another namespace: leave none
+    entry = f"10.0.0.200 dev {BACK} lladdr 02:00:00:00:00:01 nud reachable"
+    with lowered(NEIGHBOUR_LIMIT, "0"):
+        for host in (lab.client, *lab.directors):
+            host.ip("neighbour flush to 0.0.0.0/0")
+        using_up = f"neighbour add {entry}\nneighbour delete {entry}\n" * 50
+        lab.director.run(["ip", "-batch", "-"], input_text=using_up, check=False)
+        for host in lab.directors:
+            host.ip("neighbour flush to 0.0.0.0/0")
+        yield
+
+
+def wait_for_probes(daemon, result, number):
+    """Wait for *number* more probes with *result*."""
+
+    def count():
+        lines = command("metrics", "--run-dir", daemon.run_dir).out.splitlines()
+        found = [line for line in lines if line.startswith("lvskeeper_probes_total")]
+        return sum(float(line.split()[-1]) for line in found if f'"{result}"' in line)
+
+    goal = count() + number
+    wait_until(lambda: count() >= goal, lambda: str(daemon.logged), pause=1)
+
+
+@pytest.mark.skipif(not inside_vm(), reason="it lowers limits of the whole machine: only in a VM")
+@pytest.mark.parametrize(
+    ("trouble", "limit"),
+    [(without_conntrack, CONNTRACK_LIMIT), (without_neighbours, NEIGHBOUR_LIMIT)],
+)
+def test_a_full_table_takes_no_server_out_and_hides_no_later_failure(lab, daemon, trouble, limit):
+    (server,), since = real_servers(lab), time.monotonic()
+    with contextlib.closing(Idle(lab.client, VIP, 80)) as connection:
+        with trouble(lab):
+            wait_for_probes(daemon, "broken", 2)
+            assert limit in command("explain", "vs", f"{VIP}:80", "--run-dir", daemon.run_dir).out
+        connection.begin()
+        wait_until(connection.works)
+    assert ask(lab.client, VIP, 80).server == "rs1"
+    assert not daemon.events("real_server_down", since=since)
+
+    server.run(["nft", SILENT])
+    daemon.wait_for("real_server_down", since=since)
+    server.run(["nft", "delete table ip silent"])
+    back = daemon.wait_for("real_server_up", since=since)
+    daemon.wait_for("health_applied", since=back.seen)
