@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from support.commands import output
 
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.topology import FRONT, Laboratory, Plan
@@ -72,4 +73,13 @@ def test_it_sends_as_long_as_its_instance_is_master(lab: Laboratory, tmp_path: P
             daemon.wait_for("reload_applied", since=mark)
             assert sorted(daemons(lab)) == expected
         assert daemon.stop() == 0
+    assert daemons(lab) == []
+
+
+def test_cleanup_stops_the_daemons_of_a_killed_director(lab: Laboratory, tmp_path: Path) -> None:
+    with Daemon(lab.director, tmp_path / "sync.conf", tmp_path / "run") as daemon:
+        daemon.file.write_text(ALONE + ROUTER)
+        daemon.start()
+    assert len(daemons(lab)) == 2
+    assert "director" in output(daemon, "cleanup", "-o", "json")
     assert daemons(lab) == []

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import msgspec
 
-from lvskeeper.daemon.ipc.channel import Channel
+from lvskeeper.daemon.ipc.channel import Channel, Heartbeat
 from lvskeeper.daemon.ipc.pending_requests import PendingRequests
 from lvskeeper.daemon.ipc.requests import (
     AccessRules,
@@ -48,6 +48,8 @@ BACKLOG: Final = 32
 """Connections that may wait while aiohttp is imported."""
 MAX_FILES: Final = 256
 """Files that this process may open: for the connections of both listeners, and some more."""
+BEAT_INTERVAL: Final = 5.0
+"""Seconds between two heartbeats to the supervisor."""
 NICE: Final = 5
 """Nice value: importing aiohttp takes up to a second of a core, and the roles come first."""
 
@@ -260,6 +262,13 @@ async def _first_connection(listener: socket.socket) -> None:
         loop.remove_reader(listener)
 
 
+async def _beat(channel: Channel) -> None:
+    with contextlib.suppress(ConnectionError):
+        while True:
+            await asyncio.sleep(BEAT_INTERVAL)
+            await channel.send(Heartbeat())
+
+
 def control_main(
     sock: socket.socket,
     run_dir: Path,
@@ -274,7 +283,10 @@ def control_main(
     separate_ipvs()
 
     async def main() -> None:
-        await ControlServer(await Channel.connect(sock), run_dir, web, listener).run()
+        channel = await Channel.connect(sock)
+        beating = asyncio.create_task(_beat(channel))
+        await ControlServer(channel, run_dir, web, listener).run()
+        beating.cancel()
 
     with contextlib.suppress(OSError, ValueError):
         os.nice(NICE)

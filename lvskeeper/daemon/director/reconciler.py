@@ -350,7 +350,7 @@ class Reconciler:
     def _has_entries(self, spec: DirectorSpec) -> bool:
         """Return whether *spec* has entries for the kernel, or earlier ones are still there."""
         left = self.ownership.state
-        owned = left.services or left.addresses or left.vips
+        owned = left.services or left.addresses or left.vips or self._ipvs_sync.has_daemons
         return bool(spec.virtual_servers or spec.pools or spec.sync or owned)
 
     def is_idle(self, spec: DirectorSpec) -> bool:

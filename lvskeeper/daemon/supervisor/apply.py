@@ -145,12 +145,8 @@ class ConfigApplier:
 
     async def _stop_role(self, slot: RoleSlot) -> None:
         """Stop a role, which removes its entries from the kernel; report what is left there."""
-        role = await self._role_manager.detach(slot)
-        slot.spec = NOTHING
-        if role is not None:
-            _kept, left = await self._role_manager.end(role, remove=True)
-            for reason in left:
-                self._emit(events.StopIncomplete(reason))
+        for reason in (await self._role_manager.stop(slot, remove=True)).left:
+            self._emit(events.StopIncomplete(reason))
 
 
 def _sum(total: Applied, answer: Applied) -> Applied:

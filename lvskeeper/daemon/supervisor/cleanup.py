@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final, TypeAlias
 
 from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile
+from lvskeeper.daemon.director.base.sync_file import SyncFile
 from lvskeeper.daemon.ipc.channel import Channel, Stop, Stopped
 from lvskeeper.daemon.router.vip_installer import STATE_FILE
 from lvskeeper.daemon.runtime.fork import fork_child
@@ -31,7 +32,9 @@ def left_behind(run_dir: Path) -> tuple[RoleName, ...]:
     Raises :class:`~lvskeeper.errors.OperatorError` if a file cannot be read.
     """
     found = [RoleName.ROUTER] if (run_dir / STATE_FILE).exists() else []
-    if run_dir.exists() and StateFile(run_dir).load() != OwnedState():
+    if run_dir.exists() and (
+        StateFile(run_dir).load() != OwnedState() or SyncFile(run_dir).interface
+    ):
         found.append(RoleName.DIRECTOR)
     return tuple(found)
 

@@ -1,8 +1,8 @@
 """The supervisor's side of the control socket: runs the control process and answers its requests.
 
 The control socket opens after the first configuration is applied. Its process starts with the first
-client, because many daemons never have one, and again whenever it ends. No other process depends on
-it.
+client, because many daemons never have one, and again whenever it ends or is stuck. No other
+process depends on it.
 """
 
 import asyncio
@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Final, final
 import msgspec
 
 from lvskeeper.daemon.control.listen import open_web
-from lvskeeper.daemon.control.process import control_main, listen
-from lvskeeper.daemon.ipc.channel import Channel
+from lvskeeper.daemon.control.process import BEAT_INTERVAL, control_main, listen
+from lvskeeper.daemon.ipc.channel import Channel, Heartbeat
 from lvskeeper.daemon.ipc.requests import (
     AccessRules,
     ControlProblem,
@@ -44,6 +44,8 @@ from lvskeeper.units import format_duration
 if TYPE_CHECKING:
     import socket
 
+MISSED_BEATS: Final = 6
+"""Then the process is stuck. It has a low priority, and a large answer takes it seconds."""
 END_LIMIT: Final = 2.0
 """Seconds. How long the process may take to exit after its channel was closed."""
 
@@ -74,6 +76,7 @@ class ControlProcess:
         self._needed = asyncio.Event()
         """The first process must start."""
         self._channel: Channel | None = None
+        self._missed_beats = 0
         self._running: asyncio.Task[None] | None = None
 
     async def apply_access_rules(self, serve: AccessRules, tasks: asyncio.TaskGroup) -> None:
@@ -141,15 +144,20 @@ class ControlProcess:
 
     async def _live(self, child: ForkedChild, tasks: asyncio.TaskGroup) -> int:
         """Answer the requests of one process until it ends; return its status."""
+        watching = tasks.create_task(self._kill_when_stuck(child))
         try:
             channel = self._channel = await Channel.connect(child.sock)
-            decoder: msgspec.json.Decoder[FromControl] = msgspec.json.Decoder(FromControl)
+            decoder: msgspec.json.Decoder[FromControl | Heartbeat] = msgspec.json.Decoder(
+                FromControl | Heartbeat
+            )
             # An invalid message ends the process too; a new one starts after a pause.
             with contextlib.suppress(ConnectionError, ValueError):
                 assert self._serve is not None
                 await channel.send(self._serve)
                 while (message := await channel.receive(decoder)) is not None:
                     match message:
+                        case Heartbeat():
+                            self._missed_beats = 0
                         case Request():
                             tasks.create_task(self._reply(channel, message))
                         case ControlProblem(message=reason, hint=hint):
@@ -159,12 +167,22 @@ class ControlProcess:
 
                             self._emit(event_of(message))
         finally:
+            watching.cancel()
             if self._channel is not None:
                 self._channel.close()
                 self._channel = None
             child.release()
             status = await _ended(child)
         return status
+
+    async def _kill_when_stuck(self, child: ForkedChild) -> None:
+        # It counts pauses, not time: a stall of the supervisor is no fault of the process.
+        self._missed_beats = 0
+        while self._missed_beats < MISSED_BEATS:
+            await asyncio.sleep(BEAT_INTERVAL)
+            self._missed_beats += 1
+        self._emit(events.RoleStuck("control", format_duration(MISSED_BEATS * BEAT_INTERVAL)))
+        os.kill(child.pid, signal.SIGKILL)
 
     async def _reply(self, channel: Channel, asked: Request) -> None:
         reply = await self._answer(asked)

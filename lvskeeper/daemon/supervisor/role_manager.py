@@ -31,6 +31,11 @@ SHARED: Final = (
 MOST_DEATHS: Final = 100
 """Deaths of a role that are remembered."""
 
+CRASH_LOOP: Final = (3, 120.0)
+"""So many deaths within so many seconds are a loop of crashes."""
+PROBATION: Final = 10.0
+"""Seconds that a process must live to end such a loop."""
+
 STOP_LIMIT: Final = 20.0
 """Seconds. How long a role may take to remove lvskeeper's entries from the kernel."""
 
@@ -54,6 +59,12 @@ class RoleSlot(Struct):
     """When its last processes died, in monotonic seconds."""
     starting: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Held while the process is being started."""
+
+    def keeps_dying(self, now: float) -> bool:
+        """Return whether its processes die before they get their work done."""
+        count, span = CRASH_LOOP
+        often = len(self.deaths) >= count and now - self.deaths[-count] < span
+        return often and (self.role is None or now - self.role.born < PROBATION)
 
 
 @final
@@ -98,36 +109,43 @@ class RoleManager:
         async with slot.starting:
             return slot.role or await self._spawn(slot)
 
-    async def detach(self, slot: RoleSlot) -> RoleProcess | None:
-        """Take the role out of *slot* and return it; it will not be started again.
-
-        If the router has died, a new one is started first. It must remove the addresses that the
-        dead one left, because the peer has them by now.
-        """
-        if slot is self.router and slot.spec != NOTHING:
-            with contextlib.suppress(OSError):
-                await self.ensure_running(slot)
-        role, slot.role = slot.role, None
-        return role
-
     def discard(self, slot: RoleSlot) -> None:
-        """Kill the role of *slot*, which has no configuration yet; a new one starts when needed."""
+        """Kill the role of *slot* and leave its entries; a new one starts only when needed."""
         role, slot.role = slot.role, None
         if role is not None:
             role.kill()
 
-    async def end(self, role: RoleProcess, *, remove: bool) -> tuple[bool, tuple[str, ...]]:
-        """Stop *role*; return whether it kept its kernel entries, and what it could not remove.
+    async def stop(self, slot: RoleSlot, *, remove: bool) -> Stopped:
+        """Stop the role of *slot* for good; with *remove* it takes its entries out of the kernel.
 
-        With *remove* it removes all of them.
+        If it is dead or stuck, a new process does that.
         """
+        spec, slot.spec = slot.spec, NOTHING
+        has_entries = spec != NOTHING and (remove or slot is self.router)
+        if slot.role is None and not has_entries:
+            return Stopped(kept=spec != NOTHING)
+        reason = ""
+        for _ in range(2 if has_entries else 1):
+            try:
+                return await self._stop_once(slot, spec, remove=remove)
+            except OSError as error:  # also its end, and the time limit
+                reason = f"the {slot.name} role did not stop: {str(error) or 'no answer'}"
+        return Stopped(kept=False, left=(reason,))
+
+    async def _stop_once(self, slot: RoleSlot, spec: msgspec.Raw, *, remove: bool) -> Stopped:
+        role = await self.ensure_running(slot)
+        slot.role = None
         try:
+            if slot is self.director and remove and spec != NOTHING and not role.configured:
+                # Only the configuration says whether to keep the entries, and state files may lack
+                # some of them.
+                await role.ask(Apply(0, spec), STOP_LIMIT)
             answer = await role.ask(Stop(remove), STOP_LIMIT)
-            assert isinstance(answer, Stopped)
-        except (ConnectionError, TimeoutError) as error:
+        except OSError:
             role.kill()
-            return False, (f"the {role.name} role did not stop: {str(error) or 'no answer'}",)
-        return answer.kept, answer.left
+            raise
+        assert isinstance(answer, Stopped)
+        return answer
 
     async def _spawn(self, slot: RoleSlot) -> RoleProcess:
         if slot is not self.director:

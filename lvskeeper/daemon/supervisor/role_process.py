@@ -53,6 +53,8 @@ class RoleProcess:
     ) -> None:
         self.name: Final = name
         self.born: Final = time.monotonic()
+        self.configured = False
+        """Whether it has applied a configuration."""
         self._child = child
         self._channel = channel
         self._on_news = on_news
@@ -170,6 +172,7 @@ class RoleProcess:
                     case SyncRole() | ServiceStates() | CheckServices() | Mail() | EventBatch():
                         self._on_news(message)
                     case Applied() | Failed() | Stopped():
+                        self.configured |= isinstance(message, Applied)
                         self._take(message)
                     case Response():
                         self._requests.resolve(message)

@@ -446,7 +446,7 @@ class Supervisor:
                     one.name for one in self._role_manager.slots.values() if one.spec != NOTHING
                 ]
                 self._systemd_status.on_beat(slot.name, news, wanted)
-                if slot is self._role_manager.director:
+                if slot is self._role_manager.director and not slot.keeps_dying(time.monotonic()):
                     self._role_manager.send(self._role_manager.router, DirectorHeartbeat())
             case SyncRole():
                 self._config_applier.forward_sync(news)
@@ -504,18 +504,14 @@ class Supervisor:
         left: list[str] = []
         kept = False
         for slot in reversed(self._role_manager.slots.values()):
-            role = await self._role_manager.detach(slot)
-            if role is None:
-                if slot.spec != NOTHING:
-                    left.append(f"the {slot.name} role is not running and removed nothing")
-                continue
             if slot is self._role_manager.router and remove and self._settings.keep_vips:
-                role.kill()  # its addresses stay, and its peers get no advert, as with keepalived
+                # Its addresses stay, and its peers get no advert, as with keepalived
+                self._role_manager.discard(slot)
                 continue
             stays = slot is self._role_manager.director and keep_services
-            ended = await self._role_manager.end(role, remove=remove and not stays)
-            kept = kept or ended[0]
-            left += ended[1]
+            stopped = await self._role_manager.stop(slot, remove=remove and not stays)
+            kept = kept or stopped.kept
+            left += stopped.left
         if self._mails is not None:
             await self._mails.close(MAIL_PATIENCE)
         if not remove:

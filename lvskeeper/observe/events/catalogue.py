@@ -242,7 +242,7 @@ class RoleStuck(Event, frozen=True):
     CURE: ClassVar = (
         "Check whether the machine is overloaded: a role sends a heartbeat every second."
     )
-    process: Annotated[str, "director or router"]
+    process: Annotated[str, "director, router, bfd or control"]
     silent: Annotated[str, "time since the last heartbeat"]
 
 

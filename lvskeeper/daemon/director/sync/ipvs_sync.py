@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from typing_extensions import override
 
 from lvskeeper.daemon.director.base.component import Component, Director, Job
+from lvskeeper.daemon.director.base.sync_file import SyncFile
 from lvskeeper.daemon.director.sync.ipvs_link import IpvsLink
 from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec, SyncSpec
@@ -40,6 +41,12 @@ class IpvsSync(Component):
         self._began = False
         """Whether they have run under this configuration."""
         self._link: IpvsLink | None = None
+        self._file = SyncFile(director.run_dir)
+
+    @property
+    def has_daemons(self) -> bool:
+        """Whether this director or an earlier one has started daemons that may still run."""
+        return bool(self._own or self._file.interface)
 
     @property
     def running(self) -> str:
@@ -74,7 +81,8 @@ class IpvsSync(Component):
             # Daemons with the old settings must be stopped or replaced.
             self._own |= self._directions()
         self._spec, self._began = spec.sync, False
-        if self._spec is not None or self._own:
+        # A stop goes on if IPVS cannot be opened
+        if (self._spec is not None or self.has_daemons) and self._director.is_open():
             self._start_and_stop(self._director.client)
         self._began = True
 
@@ -132,20 +140,20 @@ class IpvsSync(Component):
             if self._spec is not None
         }
         # The kernel's threads keep a device that is gone, and go on without a sign.
-        index = index_of(self._spec.daemon.interface) if self._spec else 0
+        interface = self._spec.daemon.interface if self._spec else ""
+        index = index_of(interface) if interface else 0
         moved, self._index = self._index not in {0, index}, index
-        # An unknown daemon on the configured interface belongs to an earlier director.
+        # An unknown daemon on the configured or the noted interface belongs to an earlier director.
         present = {daemon.state: daemon for daemon in client.daemons()}
         for state, daemon in present.items():
-            own = state in self._own or (
-                self._spec is not None and daemon.interface == self._spec.daemon.interface
-            )
+            own = state in self._own or daemon.interface in {interface, self._file.interface}
             if state in wanted and _is_like(daemon, wanted[state]) and not moved:
                 self._own.add(state)
             elif own:
                 client.stop_daemon(state)
                 self._own.discard(state)
                 self._report(state, "stopped", daemon.interface)
+        self._file.save(interface)
         running = {daemon.state for daemon in client.daemons()}
         if moved or not self._own <= running:
             self._own &= running

@@ -1,0 +1,40 @@
+"""Notes in ``sync_daemons.json`` where a director runs IPVS's sync daemons, which outlive it."""
+
+import contextlib
+from pathlib import Path
+from typing import Final, Literal, final
+
+from msgspec import Struct
+
+from lvskeeper.daemon.runtime.kernel_file import KernelFile
+from lvskeeper.errors import OperatorError
+
+_FILE: Final = "sync_daemons.json"
+
+
+@final
+class _Saved(Struct, frozen=True):
+    kernel: str
+    interface: str
+    format: Literal[1] = 1
+
+
+@final
+class SyncFile:
+    """The note in one runtime directory."""
+
+    def __init__(self, run_dir: Path) -> None:
+        self._file = KernelFile(run_dir / _FILE, _Saved)
+        saved = self._file.load()
+        self.interface = saved.interface if saved else ""
+        """Empty if no daemon runs."""
+
+    def save(self, interface: str) -> None:
+        """Note *interface*, if the directory takes it; ``director.json`` reports a full one."""
+        if interface != self.interface:
+            with contextlib.suppress(OperatorError, OSError):
+                if interface:
+                    self._file.save(interface=interface)
+                else:
+                    self._file.path.unlink(missing_ok=True)
+                self.interface = interface
