@@ -71,6 +71,8 @@ def send(args: argparse.Namespace, **fields: object) -> int:
         if problem
     ]
     status = ExitStatus.TIMED_OUT if notes else ExitStatus.OK
+    if result.not_stored:
+        notes.append(f"the order holds, but is not stored: {result.not_stored}")
     if not result.nodes and client.snapshot().router is not None:
         notes.append(
             "repeat the command on the other director: orders reach it only through a block "

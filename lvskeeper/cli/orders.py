@@ -160,6 +160,8 @@ def _say_where(client: Client, answer: OverridesView, *, quiet: bool) -> int:
         if why
     ]
     status = ExitStatus.TIMED_OUT if notes else ExitStatus.OK
+    if answer.not_stored:
+        notes.append(f"the order holds, but is not stored: {answer.not_stored}")
     here = "this holds on this director only"
     if answer.shared is False:
         notes.append(f"{here}; `share_orders` in the block `cluster` brings orders to all nodes")

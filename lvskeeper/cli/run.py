@@ -116,9 +116,10 @@ def run(args: argparse.Namespace) -> int:
             stack.callback(os.close, writer)
             return writer
 
-        log = pipe_to(LogFile(args.log_file)) if args.log_file else -1
+        file = LogFile(args.log_file) if args.log_file else None
+        log = pipe_to(file) if file else -1
         store = None if args.dry_run else _event_store(args)
-        return _serve(args, log, pipe_to(store) if store else -1)
+        return _serve(args, log, pipe_to(store) if store else -1, file.trouble if file else None)
 
 
 def _event_store(args: argparse.Namespace) -> "Writable | None":
@@ -133,8 +134,11 @@ def _event_store(args: argparse.Namespace) -> "Writable | None":
 def _state_dir(args: argparse.Namespace) -> Path | None:
     """Return the state directory; the default one is used only if it can be."""
     folder = state_dir_of(args)
-    if folder is not None and folder.is_dir() and os.access(folder, os.W_OK | os.X_OK):
-        return folder
+    if folder is not None and folder.is_dir():
+        # A disk that has become read-only still has the stored orders
+        needed = os.R_OK if _is_read_only(folder) else os.W_OK
+        if os.access(folder, needed | os.X_OK):
+            return folder
     if args.state_dir is not None:
         raise OperatorError(
             f"cannot write to the state directory {folder}",
@@ -144,7 +148,13 @@ def _state_dir(args: argparse.Namespace) -> Path | None:
     return None
 
 
-def _serve(args: argparse.Namespace, writer: int, event_pipe: int) -> int:
+def _is_read_only(folder: Path) -> bool:
+    return bool(os.statvfs(folder).f_flag & os.ST_RDONLY)
+
+
+def _serve(
+    args: argparse.Namespace, writer: int, event_pipe: int, log_trouble: OperatorError | None
+) -> int:
     from lvskeeper.daemon.runtime.gc_pause import GC
 
     with GC.paused():  # modules stay
@@ -153,6 +163,7 @@ def _serve(args: argparse.Namespace, writer: int, event_pipe: int) -> int:
         from lvskeeper.daemon.specs.role_name import RoleName
         from lvskeeper.daemon.supervisor.supervisor import Settings, Supervisor
         from lvskeeper.kernel.system.heap import return_large_blocks
+        from lvskeeper.observe.events.catalogue import UpkeepFailed
         from lvskeeper.observe.logs.setup import Log
 
     return_large_blocks()
@@ -196,6 +207,11 @@ def _serve(args: argparse.Namespace, writer: int, event_pipe: int) -> int:
         no_bfd=args.no_bfd or args.dry_run,  # a daemon beside it may use the ports
     )
     log = Log("supervisor", settings)
+    if log_trouble is not None:
+        log.emit(UpkeepFailed(log_trouble.message, log_trouble.hint))
+    if state_dir is not None and _is_read_only(state_dir):
+        message = f"the state directory {state_dir} is read-only, so it keeps no events or orders"
+        log.emit(UpkeepFailed(message, "Make its file system writable, and restart the service."))
     supervisor = Supervisor(
         Settings(
             args.file, run_dir, options,

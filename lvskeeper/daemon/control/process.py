@@ -183,7 +183,7 @@ class ControlServer:
             return await self._with_kernel(reply)
         if isinstance(question, Deny) and reply.problem is None and self._cluster is not None:
             here = msgspec.json.decode(reply.body, type=DenyResult)
-            result = DenyResult(here.denials, await self._cluster.spread())
+            result = msgspec.structs.replace(here, nodes=await self._cluster.spread())
             return msgspec.structs.replace(reply, body=msgspec.Raw(msgspec.json.encode(result)))
         if isinstance(question, Override) and reply.problem is None and self._cluster is not None:
             body = await self._cluster.spread_overrides(bytes(reply.body))

@@ -38,7 +38,7 @@ class Ownership:
         self._virtual_servers = virtual_servers
         self._retrying = retrying
 
-    async def save(self, table: IpvsTable) -> None:
+    async def _save(self, table: IpvsTable) -> None:
         """Save the whole state. Raises :class:`OperatorError`."""
         self.state = OwnedState(
             tuple(sorted(table.owned)),
@@ -50,7 +50,7 @@ class Ownership:
 
     async def note(self, table: IpvsTable) -> None:
         """Save the whole state. If that fails, the director serves anyway, and soon tries again."""
-        await self._retrying.guarded("state", partial(self.save, table))
+        await self._retrying.guarded("state", partial(self._save, table))
 
     async def note_changes(self, table: IpvsTable) -> None:
         """:meth:`note` the state if it has changed under the same configuration.

@@ -475,7 +475,7 @@ class Reconciler:
         table = await self.open_table()
         table.forget(table.owned | set(self.ownership.state.services))
         await table.sync()
-        await self.ownership.save(table)
+        await self.ownership.note(table)
 
     async def _remove_leftovers(self) -> None:
         # The router removes its own table, and may belong to another daemon.
@@ -485,7 +485,7 @@ class Reconciler:
     async def _remove_addresses(self) -> None:
         await self.addresses.remove_all()
         if self.table is not None:
-            await self.ownership.save(self.table)
+            await self.ownership.note(self.table)
 
     async def close(self) -> None:
         """Close all connections, and leave the kernel as it is."""

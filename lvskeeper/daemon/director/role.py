@@ -196,7 +196,8 @@ class DirectorRole:
             case MergeOverrides():
                 view = await self._adopt_overrides(asked.question)
             case Deny() | MergeDenials():
-                view = DenyResult(await reconciler.access.execute(asked.question, asked.by))
+                denials = await reconciler.access.execute(asked.question, asked.by)
+                view = DenyResult(denials, not_stored=reconciler.access.not_stored)
             case GetNode():
                 view = await self._describe_node(now)
             case GetServed():

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import errno
 import fcntl
 import os
 import shlex
@@ -48,7 +49,8 @@ def write_namespaces(run_dir: Path, names: Namespaces) -> None:
     """Store the network namespaces of this daemon for ``lvskeeper cleanup`` and the next start."""
     if names != Namespaces():
         text = "\n".join(name for name in names if name is not None)
-        (run_dir / NAMESPACE_FILE).write_text(text, encoding="utf-8")
+        with contextlib.suppress(OSError):  # the roles report a full directory
+            (run_dir / NAMESPACE_FILE).write_text(text, encoding="utf-8")
     else:
         (run_dir / NAMESPACE_FILE).unlink(missing_ok=True)
 
@@ -71,14 +73,14 @@ async def take_run_dir(run_dir: Path) -> TextIO:
             if time.monotonic() > deadline or _runs(owner):
                 file.close()
                 raise OperatorError(
-                    f"another lvskeeper (pid {owner}) uses {run_dir}",
+                    f"another lvskeeper (pid {owner or 'unknown'}) uses {run_dir}",
                     status=ExitStatus.BUSY,
                     hint="Stop it first, or name another directory with --run-dir.",
                 ) from None
             await asyncio.sleep(0.05)
     file.truncate(0)
-    file.write(f"{os.getpid()}\n")
-    file.flush()
+    with contextlib.suppress(OSError):  # the lock needs no free space
+        os.write(file.fileno(), b"%d\n" % os.getpid())
     return file
 
 
@@ -102,6 +104,8 @@ def write_pid_file(path: Path | None) -> None:
         with open(path, "w", encoding="ascii", opener=_open_narrow) as file:
             file.write(f"{os.getpid()}\n")
     except OSError as error:
+        if error.errno == errno.ENOSPC:
+            return  # no reason not to serve
         raise OperatorError(
             f"pid file {path}: {error.strerror}",
             status=ExitStatus.PERMISSION,

@@ -47,7 +47,7 @@ def save_state(path: Path, content: bytes) -> None:
         raise OperatorError(
             f"{path}: {error.strerror}",
             status=ExitStatus.KERNEL,
-            hint="The runtime directory must be writable and have free space; /run is usual.",
+            hint=f"{path.parent} must be writable and have free space.",
         ) from error
 
 

@@ -5,6 +5,7 @@ logrotate needs no signal, with ``create``, ``copytruncate`` or neither.
 """
 
 import contextlib
+import errno
 import os
 import select
 import signal
@@ -23,6 +24,8 @@ MAX_KEPT: Final = 1 << 20
 """Bytes kept while the file cannot be written, for example on a full disk. Older ones are lost."""
 
 MODE: Final = 0o640
+DISK_TROUBLE: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EIO})
+"""Errors that are no mistake in the options, and may end."""
 
 
 class Writable(Protocol):
@@ -40,7 +43,9 @@ class LogFile:
     """A file to append to, which is reopened after it was renamed or deleted."""
 
     def __init__(self, path: Path) -> None:
-        """Open *path*; raise :class:`OperatorError` if that fails."""
+        """Open *path*; raise :class:`OperatorError` if that fails on a sound disk."""
+        self.trouble: OperatorError | None = None
+        """Why it could not be opened at first; each write tries again."""
         self._path = path
         self._number = -1
         self._looked = 0.0
@@ -48,8 +53,13 @@ class LogFile:
         try:
             self._open()
         except OSError as error:
+            message = f"cannot open the log file {path}: {error.strerror}"
+            if error.errno in DISK_TROUBLE:
+                hint = f"{path.parent} must be writable and have free space."
+                self.trouble = OperatorError(message, status=ExitStatus.KERNEL, hint=hint)
+                return
             raise OperatorError(
-                f"cannot open the log file {path}: {error.strerror}",
+                message,
                 status=ExitStatus.PERMISSION,
                 hint="Create its directory, and let the daemon's user write to it.",
             ) from error

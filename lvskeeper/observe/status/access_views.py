@@ -47,3 +47,5 @@ class DenyResult(Struct, frozen=True):
     denials: tuple[DenialView, ...]
     nodes: dict[str, str] = {}
     """The other nodes, each with the reason why it lacks the order; empty if it has it."""
+    not_stored: str = ""
+    """Why the orders, which hold, could not be stored."""

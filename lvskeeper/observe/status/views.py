@@ -79,6 +79,8 @@ class OverridesView(Struct, frozen=True):
     """After an order: whether the file has ``share_orders``; ``None`` without other nodes."""
     nodes: dict[str, str] = {}
     """With ``share_orders``, by name of each other node: why it lacks the order, or nothing."""
+    not_stored: str = ""
+    """Why the orders, which hold, could not be stored."""
 
 
 @final

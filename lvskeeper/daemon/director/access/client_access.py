@@ -1,6 +1,7 @@
 """Denies clients by the lists and limits of the configuration, and by ``lvskeeper deny``."""
 
 import asyncio
+import contextlib
 import os
 import time
 from collections.abc import Callable, Iterable, Iterator
@@ -61,6 +62,8 @@ class ClientAccess(Component):
         self._lock = asyncio.Lock()
         self._wanted = Policy()
         self._configured = False
+        self.not_stored = ""
+        """Why the file lacks the latest orders."""
         self.denials = Denials()
         try:
             self.denials = load_denials(folder, time.time())
@@ -73,6 +76,7 @@ class ClientAccess(Component):
     def jobs(self) -> Iterator[Job]:
         yield Job("table of access rules", self._table.check_drift, wait=self._table.changed)
         yield Job("denied clients", self._poll_denials, POLL_INTERVAL)
+        yield Job("file of denials", self._save_again, POLL_INTERVAL)
         yield Job(
             "connections of clients",
             self._count_connections,
@@ -150,19 +154,28 @@ class ClientAccess(Component):
         return name
 
     async def _adopt(self, orders: Iterable[Denial], now: float) -> None:
-        before = self.denials
-        merged = await asyncio.to_thread(before.merged, orders, now)
-        if merged == before:
+        merged = await asyncio.to_thread(self.denials.merged, orders, now)
+        if merged == self.denials:
             return
         try:
-            await asyncio.to_thread(save_denials, self._folder, merged)
-            try:
-                await self._enforce(merged, now)
-            except OperatorError:
-                await asyncio.to_thread(save_denials, self._folder, before)
-                raise
+            await self._enforce(merged, now)
         except OperatorError as error:
             raise RequestError("internal", error.message, error.hint) from error
+        with contextlib.suppress(OperatorError):  # _save_again() reports it
+            await self._save()
+
+    async def _save(self) -> None:
+        try:
+            await asyncio.to_thread(save_denials, self._folder, self.denials)
+        except OperatorError as error:
+            self.not_stored = f"{error.message}; a restart would undo the latest deny or undeny"
+            raise OperatorError(self.not_stored, status=error.status, hint=error.hint) from error
+        self.not_stored = ""
+
+    async def _save_again(self) -> None:
+        if self.not_stored:
+            async with self._lock:
+                await self._save()
 
     async def _enforce(self, denials: Denials, now: float) -> None:
         holding = {order.network: order for order in denials.holding(now)}

@@ -5,6 +5,7 @@ its boot lasts: ``plan`` and dry runs read it, and the state directory may be fu
 only that copy, and neither stamps nor ended orders.
 """
 
+import contextlib
 import os
 import time
 from pathlib import Path
@@ -64,19 +65,19 @@ class OverrideFile:
         return Book(orders, dict(saved.ended))
 
     def save(self, book: Book) -> None:
-        """Write the orders for this boot. Raises :class:`OperatorError`."""
-        save_state(self._running, _encode(book))
-
-    def save_for_reboot(self, book: Book) -> None:
-        """Write the orders to the state directory, if there is one; raises as :meth:`save` does."""
-        if self._lasting is None:
-            return
-        try:
-            save_state(self._lasting, _encode(book))
-        except OperatorError as error:
-            message = f"{error.message}; a reboot would undo the latest drain, weight or disable"
-            hint = "The state directory must be writable and have free space."
-            raise OperatorError(message, status=error.status, hint=hint) from error
+        """Write each copy that can be written. Raises :class:`OperatorError` if one cannot."""
+        content = _encode(book)
+        running = _try_to_save(self._running, content)
+        lasting = running if self._lasting is None else _try_to_save(self._lasting, content)
+        if running is not None and lasting is None:
+            # The next director would prefer the outdated copy
+            with contextlib.suppress(OSError):
+                self._running.unlink(missing_ok=True)
+                raise _with_consequence(running, "`plan` does not see")
+        if running is not None:
+            raise _with_consequence(running, "a restart would undo")
+        if lasting is not None:
+            raise _with_consequence(lasting, "a reboot would undo")
 
     def _read(self, path: Path) -> _Saved | None:
         try:
@@ -89,6 +90,19 @@ class OverrideFile:
                 hint = "Give each drain, weight and disable again."
                 self.damage = OperatorError(message, status=ExitStatus.KERNEL, hint=hint)
             return None
+
+
+def _try_to_save(path: Path, content: bytes) -> OperatorError | None:
+    try:
+        save_state(path, content)
+    except OperatorError as error:
+        return error
+    return None
+
+
+def _with_consequence(error: OperatorError, consequence: str) -> OperatorError:
+    message = f"{error.message}; {consequence} the latest drain, weight or disable"
+    return OperatorError(message, status=error.status, hint=error.hint)
 
 
 def _boot() -> float:

@@ -75,6 +75,7 @@ class Overrides:
             emit(UpkeepFailed(damage.message, damage.hint))
         # The state directory may lack what an earlier version or a full disk has left out.
         self._unsaved = bool(self.book.entries or self.book.ended)
+        self._not_stored = ""
         self._node = os.uname().nodename
         self._tracked: Mapping[Subject, int] | None = None
         """Connections of draining servers in connection tracking; ``None`` if IPVS has all."""
@@ -88,18 +89,17 @@ class Overrides:
     def order(
         self, asked: Override, virtual_servers: Collection[VirtualServerState], now: float, by: str
     ) -> list[Subject]:
-        """Add or lift the order in *asked*, and save it; return its subjects.
+        """Add or lift the order in *asked*; return its subjects.
 
-        The kernel does not have it yet, nor the state directory: call :meth:`save`. Raises
+        The kernel does not have it yet, nor do the files: call :meth:`save`. Raises
         :class:`RequestError` if a subject does not exist, or if no server would be left to serve.
-        Raises :class:`OperatorError` if saving fails. In both cases nothing has changed.
+        Nothing has changed then.
         """
         check(asked)
         before = Book(self.book.entries, self.book.ended)
         try:
             subjects, reported = self._do(asked, virtual_servers, now, by)
-            self._file.save(self.book)
-        except (RequestError, OperatorError):
+        except RequestError:
             self.book.restore(before)
             raise
         self._unsaved = True
@@ -258,9 +258,12 @@ class Overrides:
         """Write the orders if they have changed. Raises :class:`OperatorError`."""
         if self._unsaved:
             self.book.forget_ended(time.time())
-            self._file.save(self.book)
-            self._file.save_for_reboot(self.book)
-            self._unsaved = False
+            try:
+                self._file.save(self.book)
+            except OperatorError as error:
+                self._not_stored = error.message
+                raise
+            self._unsaved, self._not_stored = False, ""
 
     async def view(
         self,
@@ -279,7 +282,7 @@ class Overrides:
                 view = self._view(subject, order, specs.get(subject.virtual), now, kernel)
                 found.append(OrderView(*_words(subject), view, order.orphaned is not None))
             await time_slice.yield_if_used()
-        return OverridesView(now, tuple(found))
+        return OverridesView(now, tuple(found), not_stored=self._not_stored)
 
     def view_of(self, virtual: VirtualServerSpec, now: float) -> OverrideView | None:
         """Return the order for *virtual* as a whole."""

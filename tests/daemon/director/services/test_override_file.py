@@ -1,6 +1,7 @@
 """``overrides.json`` over upgrades and reboots."""
 
 import json
+import os
 import time
 
 import pytest
@@ -59,7 +60,7 @@ def test_the_time_of_an_order_runs_on_while_the_machine_is_off(folders):
     now = time.monotonic()
     ended = {Subject("web"): Stamp(7.0, "lb2")}
     book = Book({SUBJECT: Order(Kind.DRAIN, now, until=now + 3600)}, ended)
-    OverrideFile(*folders).save_for_reboot(book)
+    OverrideFile(*folders).save(book)
     reboot(*folders, after=1000.0)
     loaded = OverrideFile(*folders).load()
     assert loaded.entries[SUBJECT].until == pytest.approx(now + 2600, abs=10)
@@ -76,4 +77,12 @@ def test_a_damaged_copy_in_the_state_directory_is_reported(folders):
 def test_a_state_directory_that_takes_nothing_is_named_with_the_consequence(folders):
     (folders[1] / FILE).mkdir()
     with pytest.raises(OperatorError, match="a reboot would undo the latest drain"):
-        OverrideFile(*folders).save_for_reboot(Book())
+        OverrideFile(*folders).save(Book())
+
+
+def test_an_outdated_copy_in_the_runtime_directory_does_not_win(folders):
+    OverrideFile(*folders).save(Book())
+    (folders[0] / f".{FILE}.{os.getpid()}").mkdir()  # where the draft would be
+    with pytest.raises(OperatorError, match="`plan` does not see the latest drain"):
+        OverrideFile(*folders).save(Book({SUBJECT: Order(Kind.DRAIN, time.monotonic())}))
+    assert SUBJECT in OverrideFile(*folders).load().entries

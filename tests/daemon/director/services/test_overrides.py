@@ -352,20 +352,17 @@ async def test_who_is_out_of_use_with_another_stays_so_where_one_name_is_wrong(h
     assert len((await listed(here)).orders) == 1
 
 
-async def test_an_order_that_cannot_be_saved_is_refused_and_does_not_hold(
+async def test_an_order_that_cannot_be_saved_holds_and_is_saved_later(
     here: Site, tmp_path: Path
 ) -> None:
-    await order(here, "weight", 8092, weight=5)
     stays = tmp_path / f".overrides.json.{os.getpid()}"
     stays.mkdir()
-    assert (await refused(here, "drain", server="127.0.0.1:8091")).startswith("internal: ")
-    assert (await refused(here, "undrain", server="127.0.0.1:8092")).startswith("internal: ")
-    assert [one.real_server for one in (await listed(here)).orders] == ["127.0.0.1:8092"]
-    assert len(here.named("override_given")) == 1
+    await order(here, "weight", 8092, weight=5)
     assert weights(here) == {8091: 1, 8092: 5, 8093: 1}
+    assert "a restart would undo" in (await listed(here)).not_stored
     stays.rmdir()
-    await order(here, "undrain", 8092)
-    assert OverrideFile(tmp_path).load().entries == {}
+    await here.until(lambda: OverrideFile(tmp_path).load().entries)
+    assert (await listed(here)).not_stored == ""
 
 
 async def test_an_override_ends_in_time_even_where_that_cannot_be_saved(
