@@ -11,7 +11,7 @@ import pytest
 from support.asking import ask
 from support.commands import command
 from support.flat_network import LIPS, flat_network, real_servers, server_address
-from support.waiting import LIMIT, wait_until
+from support.waiting import wait_until
 
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.kernels import inside_vm
@@ -121,3 +121,34 @@ def test_a_full_table_takes_no_server_out_and_hides_no_later_failure(lab, daemon
     server.run(["nft", "delete table ip silent"])
     back = daemon.wait_for("real_server_up", since=since)
     daemon.wait_for("health_applied", since=back.seen)
+
+
+@contextlib.contextmanager
+def early_flow(lab):
+    """Send a datagram before the block; after it, the same port must be served through a LIP."""
+
+    def has_lip():
+        flow.sendto(b"?", (VIP, 53))
+        if not select.select([flow], [], [], 0)[0]:
+            return False
+        return json.loads(flow.recv(2000).partition(b"\n")[0])["peer"].startswith("10.0.0.1")
+
+    with inside(lab.client.name, lambda: socket.socket(type=socket.SOCK_DGRAM)) as flow:
+        flow.sendto(b"?", (VIP, 53))
+        listing = ["conntrack", "-L", "-p", "udp", "--sport", str(flow.getsockname()[1])]
+        wait_until(lambda: lab.director.run(listing).stdout)
+        yield
+        wait_until(has_lip, lambda: lab.director.run(listing).stdout, pause=0.2)
+
+
+def test_a_udp_flow_that_began_before_its_service_gets_a_local_address(lab, daemon):
+    server = f"real_server {server_address(1)} 53 {{\n}}"
+    service = f"virtual_server {VIP} 53 {{\nprotocol UDP\n{FULLNAT}\n{server}\n}}\n"
+    daemon.file.write_text(TEXT + service)
+    with early_flow(lab):
+        daemon.wait_for("reload_applied", since=daemon.reload())
+
+    frozen = daemon.freeze(daemon.role("director"))
+    lab.director.run(["ipvsadm", "-C"])
+    with early_flow(lab):
+        daemon.thaw(frozen)

@@ -369,6 +369,7 @@ class Reconciler:
             self.table = IpvsTable(client, self.emit, RejectFilter())
             self.table.replies = self.replies
             self.table.on_change = self._fast_path.invalidate
+            self.table.on_added = self.nft_ruleset.on_services_added
             fullnat = "native" if client.traits.native_fullnat else "nftables"
             self.emit(events.KernelReady(client.traits.dialect.value, fullnat))
         return self.table

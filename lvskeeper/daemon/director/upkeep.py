@@ -65,6 +65,7 @@ class Upkeep:
         yield Job("table", self._check_table, DRIFT_INTERVAL, share=DRIFT_SHARE, longest=DRIFT_MOST)
         changed = partial(ruleset.changed, DRIFT_INTERVAL)
         yield Job("ruleset", ruleset.check_drift, RULESET_PAUSE, wait=changed)
+        yield Job("flows without LIP", ruleset.forget_untranslated, wait=ruleset.gap_ended.wait)
         yield Job("addresses", self._follow_network, wait=reconciler.host.changed)
         yield Job("slow start", self._raise_weights, STEP_INTERVAL)
         yield Job(

@@ -164,7 +164,7 @@ class ConntrackClient:
                     request(CT_GET, NLM_F_DUMP, sequence, family, only), sequence
                 ):
                     status = int.from_bytes(found.get(ENTRY_STATUS, b""))
-                    if not status & unset and _is_forwarded(found, family, services):
+                    if not status & unset and _needs_translation(found, family, services):
                         stale.append(_identity_of(found))
                 deleted += sum(self._delete(body, family) for body in stale)
         except (NetlinkError, NetlinkLostError, CodecError) as error:
@@ -249,12 +249,16 @@ def _leads_to(
     )
 
 
-def _is_forwarded(
+def _needs_translation(
     found: Mapping[int, bytes], family: Family, services: AbstractSet[ServiceKey]
 ) -> bool:
-    """Return whether an entry belongs to one of *services*, and has the address of a server."""
+    """Return whether an entry belongs to one of *services*, and leads to a server.
+
+    A UDP flow that began before its service existed does that without the server's address.
+    """
     _, asked, number = ends_of(found.get(TUPLE_ORIGINAL, b""), family)
-    if number not in set(Protocol) or ends_of(found.get(TUPLE_REPLY, b""), family)[0] == asked:
+    local = ends_of(found.get(TUPLE_REPLY, b""), family)[0] == asked
+    if number not in set(Protocol) or (local and number != Protocol.UDP):
         return False
     keys = (ServiceKey(family, Protocol(number), asked.address, port) for port in (asked.port, 0))
     return not services.isdisjoint(keys)

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import time
 from collections import Counter
+from collections.abc import Iterable
 from collections.abc import Set as AbstractSet
 from heapq import nsmallest
 from typing import Final, final
@@ -33,7 +34,7 @@ from lvskeeper.fullnat.ruleset import (
 )
 from lvskeeper.fullnat.synproxy import Cookies, Floods
 from lvskeeper.fullnat.table_content import Content
-from lvskeeper.ipvs.types import ServiceKey
+from lvskeeper.ipvs.types import Protocol, ServiceKey
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.nft.client import Nft, NftTimeoutError
 from lvskeeper.kernel.nft.cookie_sets import read_answered, read_floods
@@ -84,6 +85,9 @@ class NftRuleset:
         """As last read, for the case that another program deletes the table."""
         self._answered: Counter[ServiceKey] = Counter()
         """SYNs that got a cookie from earlier tables."""
+        self._gaps: set[ServiceKey] = set()
+        """FULLNAT services that this table or IPVS lacked for a while."""
+        self.gap_ended: Final = asyncio.Event()
 
     @property
     def cookies(self) -> Cookies:
@@ -270,9 +274,25 @@ class NftRuleset:
             self._known_generation = await self._apply(nft, text, self._current)
         took = format_duration(time.monotonic() - started)
         self._emit(events.RulesetRepaired("; ".join(found[:SHOWN]), makers, took))
-        if translated := {key for key, source in self._current.services.items() if source != KEEP}:
-            # It takes a second for a million connections, and nothing needs to wait for it.
-            _ = asyncio.get_running_loop().run_in_executor(None, _forget, translated)
+        self._note_gap(self._current.services)
+
+    def on_services_added(self, keys: Iterable[ServiceKey]) -> None:
+        """Learn that IPVS lacked *keys*. Their TCP clients were refused, but UDP clients go on."""
+        self._note_gap(key for key in keys if key.protocol is Protocol.UDP)
+
+    def _note_gap(self, keys: Iterable[ServiceKey]) -> None:
+        self._gaps.update(key for key in keys if self._current.services.get(key, KEEP) != KEEP)
+        if self._gaps:
+            self.gap_ended.set()
+
+    async def forget_untranslated(self) -> None:
+        """Let connections that began in a gap get their LIP with their next packet.
+
+        Only a first packet is translated, so they would otherwise fail until they pause.
+        """
+        self.gap_ended.clear()
+        gaps, self._gaps = self._gaps, set()
+        await asyncio.to_thread(_forget, gaps)
 
     async def guard(self) -> None:
         """Retry a refused guard; an earlier director may have owned it until now."""
@@ -371,7 +391,9 @@ class NftRuleset:
             return
         if text:
             generation = await self._apply(nft, text, wanted)
-        self._known_generation, self._current = generation, wanted
+        before, self._known_generation, self._current = self._current, generation, wanted
+        if not before.services:  # IPVS may have served without the table while no director ran
+            self._note_gap(wanted.services)
         self._emit(
             events.FullnatApplied(
                 len(wanted.services), len(wanted.pools), len(wanted.cookies.proxied)
@@ -440,10 +462,6 @@ class NftRuleset:
 
 
 def _forget(services: AbstractSet[ServiceKey]) -> None:
-    """Let connections that began without the table get their LIP with their next packet.
-
-    Only a first packet is translated, so they would otherwise fail for two minutes.
-    """
     with contextlib.suppress(OperatorError), contextlib.closing(ConntrackClient()) as conntrack:
         conntrack.forget_untranslated(services)
 

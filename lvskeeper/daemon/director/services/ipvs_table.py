@@ -125,6 +125,8 @@ class IpvsTable:
         """Reads the counters in the dumps of :meth:`check_drift`."""
         self.on_change: Callable[[], None] = lambda: None
         """Is called after changes were sent to the kernel."""
+        self.on_added: Callable[[Iterable[ServiceKey]], None] = lambda _: None
+        """Is called with the services that were added, also in a repair."""
         self.repairs = 0
         """Total of operations that repaired changes by other programs."""
 
@@ -496,6 +498,7 @@ class IpvsTable:
         self.on_change()
         # Destinations change with health, which has its own events.
         reported = [item for item in part if isinstance(item, _OF_SERVICES)]
+        self.on_added(item.service for item in reported if isinstance(item, AddService))
         failed = {failure.operation for failure in failures}
         self._report(item for item in reported if item not in failed and item not in quiet)
         await asyncio.sleep(0)
