@@ -19,6 +19,7 @@ from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
 from lvskeeper.lab.daemon import Daemon
+from lvskeeper.lab.kernels import inside_vm
 from lvskeeper.lab.netns import Namespace, inside
 from lvskeeper.lab.servers import Server, start_servers
 from lvskeeper.lab.topology import VIPS4, VIPS6
@@ -142,3 +143,32 @@ def test_clients_of_a_failed_server_reach_a_living_one(tmp_path: Path) -> None:
                 daemon.wait_for("real_server_up", since=since, virtual_server=name)
                 assert server_of(clients[service], service) == "rs1", service
         assert not daemon.events("drift_repaired", "upkeep_failed")
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not inside_vm(), reason="it judges a duration: only in a VM")
+def test_a_large_table_of_connections_delays_no_reset(tmp_path: Path) -> None:
+    translated, direct, padding = STREAMS[1], FLOWS[1], f"{VIPS4[2]}:0"
+    file = tmp_path / "lvskeeper.conf"
+    file.write_text(LIPS + translated.text() + direct.text())
+    with contextlib.ExitStack() as stack:
+        lab = stack.enter_context(flat_network(2))
+        daemon = stack.enter_context(Daemon(lab.director, file, tmp_path / "run"))
+        start_servers([
+            Server(space, f"rs{number}", http=[81], udp=[53])
+            for number, space in enumerate(real_servers(lab), 1)
+        ])  # fmt: skip
+        rules = f"-A -u {padding} -p 300\n-a -u {padding} -r {server_address(2)} -g\n"
+        lab.director.run(["ipvsadm", "-R"], input_text=rules)
+        with connect(lab.client, direct) as filler:
+            for port in range(1000, 65_000):
+                filler.sendto(b"", (VIPS4[2], port))
+        with healthy(lab.director):
+            daemon.start()
+            stream = stack.enter_context(connect(lab.client, translated))
+            flow = stack.enter_context(connect(lab.client, direct))
+            assert server_of(stream, translated) == server_of(flow, direct) == "rs1"
+        with pytest.raises(ConnectionResetError):
+            stream.recv(1)
+        wait_until(lambda: answers(flow, direct, "rs2"))
+        assert time.monotonic() - daemon.events("real_server_down")[-1].seen < 4

@@ -63,6 +63,14 @@ class Upkeep:
         ruleset, is_steady = reconciler.nft_ruleset, reconciler.is_steady
         yield Job("health", reconciler.flush, wait=self._wait_for_health)
         yield Job("table", self._check_table, DRIFT_INTERVAL, share=DRIFT_SHARE, longest=DRIFT_MOST)
+        yield Job(
+            "replies",
+            reconciler.replies.judge_servers,
+            DRIFT_INTERVAL,
+            share=DRIFT_SHARE,
+            longest=DRIFT_MOST,
+            when=is_steady,
+        )
         changed = partial(ruleset.changed, DRIFT_INTERVAL)
         yield Job("ruleset", ruleset.check_drift, RULESET_PAUSE, wait=changed)
         yield Job("flows without LIP", ruleset.forget_untranslated, wait=ruleset.gap_ended.wait)
@@ -109,7 +117,6 @@ class Upkeep:
                     for virtual in reconciler.virtual_servers
                     if not accepted.isdisjoint(virtual.spec.keys)
                 )
-            await reconciler.replies.judge_servers()
         finally:
             self.rounds += 1
 

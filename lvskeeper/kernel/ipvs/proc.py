@@ -8,8 +8,10 @@ this namespace (``ip_vs_info_seq_next``, ``ip_vs_info_array``).
 
 import contextlib
 import functools
+import time
 from collections.abc import Iterable, Iterator
-from itertools import islice
+from itertools import takewhile
+from math import inf
 from pathlib import Path
 from typing import Final, final
 
@@ -23,7 +25,9 @@ STATS: Final = Path("/proc/net/ip_vs_stats")
 PER_CPU: Final = Path("/proc/thread-self/net/ip_vs_stats_percpu")
 """The only counters that also advance while `run_estimation` is 0."""
 CONNECTIONS: Final = Path("/proc/thread-self/net/ip_vs_conn")
-MAX_CONNECTIONS: Final = 200_000
+LISTING_TIME: Final = 1.0
+"""Seconds for one search in that file. Before Linux 6.14 the kernel's time grows with the square of
+the lines: 35,000 take a second, and 140,000 a minute."""
 
 
 @final
@@ -66,11 +70,11 @@ class IpvsTraffic(Struct, frozen=True):
 def has_several_clients(server: DestKey) -> bool:
     """Return whether more than one client has connections to *server*.
 
-    Reads at most :data:`MAX_CONNECTIONS` lines, which takes a tenth of a second.
+    It reads for :data:`LISTING_TIME` at most.
     """
     place = f" {_written(server)} ".encode()
     clients = set()
-    for line in _connections(MAX_CONNECTIONS):
+    for line in _connections(LISTING_TIME):
         if place in line:
             clients.add(line.split(None, 2)[1])
             if len(clients) > 1:
@@ -83,7 +87,7 @@ def clients_of(
 ) -> dict[tuple[ServiceKey, DestKey], list[DestKey]]:
     """Return the clients that have open connections to each *wanted* server of a service.
 
-    Reads at most :data:`MAX_CONNECTIONS` lines.
+    It reads for :data:`LISTING_TIME` at most.
     """
     places = {
         (service.protocol, DestKey(service.address, service.port), server): (service, server)
@@ -91,21 +95,21 @@ def clients_of(
     }
     found: dict[tuple[ServiceKey, DestKey], list[DestKey]] = {}
     if places:
-        for protocol, client, virtual, server in open_connections(MAX_CONNECTIONS):
+        for protocol, client, virtual, server in open_connections(LISTING_TIME):
             if (key := places.get((protocol, virtual, server))) is not None:
                 found.setdefault(key, []).append(client)
     return found
 
 
 def open_connections(
-    lines: int | None = None,
+    seconds: float = inf,
 ) -> Iterator[tuple[Protocol, DestKey, DestKey, DestKey]]:
     """Yield protocol, client, virtual service and real server of open connections.
 
-    Before Linux 6.14 the kernel's time grows with the square of the *lines* that are read.
+    It ends after *seconds*; see :data:`LISTING_TIME`.
     """
     read_end = functools.lru_cache(4096)(_read_end)  # services and servers are few
-    for words in map(bytes.split, _connections(lines)):
+    for words in map(bytes.split, _connections(seconds)):
         # Templates of persistence have the client's port 0.
         if len(words) > 7 and words[7] in {b"ESTABLISHED", b"UDP"} and words[2] != b"0000":
             ends = read_end(words[3], words[4]), read_end(words[5], words[6])
@@ -116,9 +120,10 @@ def _read_end(address: bytes, port: bytes) -> DestKey:
     return DestKey(Address(bytes.fromhex(address.replace(b":", b"").decode())), int(port, 16))
 
 
-def _connections(most: int | None) -> Iterator[bytes]:
+def _connections(seconds: float) -> Iterator[bytes]:
+    deadline = time.monotonic() + seconds
     with contextlib.suppress(OSError), CONNECTIONS.open("rb") as lines:
-        yield from islice(lines, most)
+        yield from takewhile(lambda _: time.monotonic() < deadline, lines)
 
 
 def _written(end: DestKey) -> str:

@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import time
+from collections import ChainMap
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
 from typing import Final, final
 
@@ -19,7 +21,7 @@ from lvskeeper.fullnat.client_resets import FailedServer
 from lvskeeper.ipvs.types import DestKey, Entry, Protocol, ServiceKey
 from lvskeeper.kernel.bpf.device_programs import LOOPBACK
 from lvskeeper.kernel.conntrack.client import ConntrackClient
-from lvskeeper.kernel.ipvs.proc import clients_of
+from lvskeeper.kernel.ipvs.proc import LISTING_TIME, clients_of
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.nft.client_resets import ResetTable, nudge
 from lvskeeper.observe.events import health as events
@@ -132,12 +134,10 @@ class ClientResets(Component):
             self._failed = failed
 
     async def _end_connections(self, failed: frozenset[FailedServer]) -> None:
-        clients = await self._list_clients(failed)
-        if await self._wake(clients):
-            await asyncio.sleep(ANSWER_TIME)
-        # The kernel's lists skip entries while others come and go.
-        for failure, found in (await self._list_clients(failed)).items():
-            clients[failure] = list({*found, *clients.get(failure, ())})
+        # They come from two lists of the kernel, and IPVS's is slow.
+        translated = frozenset(failure for failure in failed if failure.translated)
+        groups = filter(None, (translated, failed - translated))
+        clients = dict(ChainMap(*await asyncio.gather(*map(self._find_and_wake, groups))))
         for failure, found in sorted(clients.items()):
             self._total += len(found)
             self._emit(events.ClientsReset(str(failure.service), str(failure.server), len(found)))
@@ -148,6 +148,21 @@ class ClientResets(Component):
         for pause in AGAIN:
             await asyncio.sleep(pause)
             await self._wake(clients)
+
+    async def _find_and_wake(
+        self, failed: frozenset[FailedServer]
+    ) -> dict[FailedServer, list[DestKey]]:
+        began = time.monotonic()
+        clients = await self._list_clients(failed)
+        was_quick = time.monotonic() - began < LISTING_TIME / 2
+        if await self._wake(clients):
+            await asyncio.sleep(ANSWER_TIME)
+        # The lists skip entries while others come and go. But until the end of this, no client of
+        # UDP or DR reaches another server.
+        if was_quick:
+            for failure, found in (await self._list_clients(failed)).items():
+                clients[failure] = list({*found, *clients.get(failure, ())})
+        return clients
 
     async def _list_clients(
         self, failed: frozenset[FailedServer]
