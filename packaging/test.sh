@@ -13,6 +13,8 @@ options=(-p no:cacheprovider --durations 20 --durations-min 5)
 pytest=("$python" -m lvskeeper.lab.warm_server pytest "${options[@]}")
 host_lanes=6
 machines=2
+# The VMs get the files in turn. These take a third of the time, so they come first, in even pairs.
+slowest=(tests/e2e/test_{pair,state_sync,fast_path,director,unit,joined_pair}.py)
 vm_limit=7200 # seconds, also on a machine that has other work
 work=$(mktemp -d)
 
@@ -75,7 +77,8 @@ ipvs_files() {
     "${pytest[@]}" --collect-only -q -m "$1" \
         $(grep -rl --include='test_*.py' 'mark\.ipvs' tests | sort) >"$work/collected" ||
         { cat "$work/collected" >&2 && exit 1; }
-    mapfile -t files < <(grep :: "$work/collected" | cut -d: -f1 | awk '!seen[$0]++')
+    grep :: "$work/collected" | cut -d: -f1 >"$work/files"
+    mapfile -t files < <(printf '%s\n' "${slowest[@]}" | grep -Fxf "$work/files" | awk '!seen[$0]++' - "$work/files")
 }
 
 # in_lab LAB-OPTION... -- PYTEST-ARGUMENT...

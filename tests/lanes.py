@@ -32,6 +32,10 @@ from lvskeeper.lab.kernels import inside_vm
 COMPUTING_LANES: Final = 2
 TIMED_NICENESS: Final = -10
 """Files that wait for timers get a processor before lint, the VMs and other programs."""
+COMPUTING_NICENESS: Final = 5
+"""Behind the VMs, which cannot share their work."""
+COMPUTING_GC: Final = 50000
+"""New objects between two searches for garbage, instead of 700."""
 REPEATED: Final = pytest.StashKey[list[pytest.TestReport]]()
 
 
@@ -166,9 +170,13 @@ class Lanes:
         self, items: list[pytest.Item], folder: Path, pipe: multiprocessing.connection.Connection
     ) -> NoReturn:
         try:
-            if is_timed(items[0].path) and not inside_vm():
+            timed = is_timed(items[0].path)
+            if not inside_vm():
                 with contextlib.suppress(PermissionError):
-                    os.setpriority(os.PRIO_PROCESS, 0, TIMED_NICENESS)
+                    niceness = TIMED_NICENESS if timed else COMPUTING_NICENESS
+                    os.setpriority(os.PRIO_PROCESS, 0, niceness)
+            if not timed:
+                gc.set_threshold(COMPUTING_GC)
             if not why_no_namespaces():
                 isolate_files()
                 if items[0].get_closest_marker("first_namespaces") is None:
