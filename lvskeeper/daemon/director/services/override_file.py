@@ -48,6 +48,8 @@ class OverrideFile:
     def __init__(self, run_dir: Path, state_dir: Path | None = None) -> None:
         self._running = run_dir / _FILE
         self._lasting = None if state_dir is None or state_dir == run_dir else state_dir / _FILE
+        self._written: dict[Path, object] = {}
+        """What each copy has, so that the retries for one copy leave the other alone."""
         self.damage: OperatorError | None = None
         """Why :meth:`load` could not use the copy in the state directory."""
 
@@ -66,9 +68,8 @@ class OverrideFile:
 
     def save(self, book: Book) -> None:
         """Write each copy that can be written. Raises :class:`OperatorError` if one cannot."""
-        content = _encode(book)
-        running = _try_to_save(self._running, content)
-        lasting = running if self._lasting is None else _try_to_save(self._lasting, content)
+        running = self._write(self._running, book)
+        lasting = running if self._lasting is None else self._write(self._lasting, book)
         if running is not None and lasting is None:
             # The next director would prefer the outdated copy
             with contextlib.suppress(OSError):
@@ -78,6 +79,16 @@ class OverrideFile:
             raise _with_consequence(running, "a restart would undo")
         if lasting is not None:
             raise _with_consequence(lasting, "a reboot would undo")
+
+    def _write(self, path: Path, book: Book) -> OperatorError | None:
+        orders = dict(book.entries), dict(book.ended)
+        if self._written.pop(path, None) != orders:
+            try:
+                save_state(path, _encode(book))
+            except OperatorError as error:
+                return error
+        self._written[path] = orders
+        return None
 
     def _read(self, path: Path) -> _Saved | None:
         try:
@@ -90,14 +101,6 @@ class OverrideFile:
                 hint = "Give each drain, weight and disable again."
                 self.damage = OperatorError(message, status=ExitStatus.KERNEL, hint=hint)
             return None
-
-
-def _try_to_save(path: Path, content: bytes) -> OperatorError | None:
-    try:
-        save_state(path, content)
-    except OperatorError as error:
-        return error
-    return None
 
 
 def _with_consequence(error: OperatorError, consequence: str) -> OperatorError:

@@ -86,3 +86,13 @@ def test_an_outdated_copy_in_the_runtime_directory_does_not_win(folders):
     with pytest.raises(OperatorError, match="`plan` does not see the latest drain"):
         OverrideFile(*folders).save(Book({SUBJECT: Order(Kind.DRAIN, time.monotonic())}))
     assert SUBJECT in OverrideFile(*folders).load().entries
+
+
+def test_a_retry_writes_only_the_copy_that_has_failed(folders):
+    (folders[0] / f".{FILE}.{os.getpid()}").mkdir()
+    file, inodes = OverrideFile(*folders), set()
+    for _ in range(2):
+        with pytest.raises(OperatorError):
+            file.save(Book())
+        inodes.add((folders[1] / FILE).stat().st_ino)
+    assert len(inodes) == 1
