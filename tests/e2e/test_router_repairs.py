@@ -349,7 +349,9 @@ def there_with_another_prefix(folder: Path) -> None:
         ]  # fmt: skip
         # A master that has missed an advert rightly announces again
         adverts = [frame.at for frame in frames if isinstance(frame.what, Received)]
-        return len(announced) <= sum(later - earlier > 0.19 for earlier, later in pairwise(adverts))
+        since = frames[int(mark) - 2].at  # the late advert comes just before its announcement
+        pauses = (later - earlier for earlier, later in pairwise(adverts) if later >= since)
+        return len(announced) <= sum(pause > 0.19 for pause in pauses)
 
     with machine(folder, instance("idle", 9, ())) as it:
         it.host.ip(f"addr add {there}/128 dev {DEVICE} nodad")
