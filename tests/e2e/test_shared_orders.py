@@ -29,6 +29,7 @@ def start(*directors):
     for director in directors:
         director.daemon.start()
     for director in directors:
+        wait_until(lambda each=director: each.snapshot().cluster)  # the socket opens earlier
         wait_until(lambda each=director: len(each.snapshot().cluster.nodes) == len(directors))
 
 
