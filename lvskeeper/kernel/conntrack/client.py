@@ -254,7 +254,7 @@ def _needs_translation(
 ) -> bool:
     """Return whether an entry belongs to one of *services*, and leads to a server.
 
-    A UDP flow that began before its service existed does that without the server's address.
+    All UDP entries count: if a flow is older than its service, its entry names no server.
     """
     _, asked, number = ends_of(found.get(TUPLE_ORIGINAL, b""), family)
     local = ends_of(found.get(TUPLE_REPLY, b""), family)[0] == asked

@@ -206,7 +206,7 @@ class RouteClient:
         return tuple(dict.fromkeys(found))
 
     def neighbour_overflows(self) -> tuple[tuple[int, int], ...]:
-        """Return how often each neighbour table was full, after the length of its addresses."""
+        """Return for each neighbour table its address length, and how often it was full."""
         return self._dump(
             _RTM_GETNEIGHTBL, NDTMSG.pack(0), _RTM_NEWNEIGHTBL, decode_neighbour_overflows
         )

@@ -27,7 +27,7 @@ NEARLY_FULL: Final = 0.9
 
 @final
 class FullTables:
-    """Reads the kernel's counters only after a failure, so an old overflow costs one more probe."""
+    """Reads the counters at the start and after failures; an old overflow costs one more probe."""
 
     def __init__(self) -> None:
         self._read_at = -inf

@@ -157,8 +157,8 @@ class ClientResets(Component):
         was_quick = time.monotonic() - began < LISTING_TIME / 2
         if await self._wake(clients):
             await asyncio.sleep(ANSWER_TIME)
-        # The lists skip entries while others come and go. But until the end of this, no client of
-        # UDP or DR reaches another server.
+        # The lists skip entries while others come and go, so read a quick one twice. Clients of
+        # UDP and DR wait meanwhile.
         if was_quick:
             for failure, found in (await self._list_clients(failed)).items():
                 clients[failure] = list({*found, *clients.get(failure, ())})
