@@ -17,10 +17,10 @@ from msgspec import Struct
 from lvskeeper.access.policy import FAMILIES, OTHERS, Family, Gate, Policy, size_of
 from lvskeeper.access.spec import Cause, Networks, Prefixes
 from lvskeeper.ipvs.types import ServiceKey
+from lvskeeper.kernel_names import numbered
 from lvskeeper.units import Address, format_address
 
 TABLE: Final = "lvskeeper_access"
-REMOVAL: Final = f"add table inet {TABLE}\ndelete table inet {TABLE}\n"
 
 PRIORITY: Final = 15
 """After firewalls (0 to 10), and before SYN cookies (20) and IPVS (98)."""
@@ -74,7 +74,7 @@ class Table:
 
     def transaction(self, present: Present) -> str:
         """Return the text that turns the table with the names *present* into this one."""
-        here = f"inet {TABLE}"
+        here = f"inet {numbered(TABLE)}"
         lines = [f"add table {here}", f"flush table {here}"]
         lines += [f"flush map {here} {name}" for name in _MAPS if name in present.sets]
         lines += [f"add counter {here} {one}" for one in self._counters]
@@ -183,10 +183,12 @@ class Table:
             yield f"ct state new add {counts} {{ {client} ct count over {most} }} {refusing}"
         if _remembers(gate):
             known, key = self._open(gate, family)
+            # A saved ruleset does not load if an element has more time left than it was added with
+            adding = f"add {known} {{ {key} {_IDLE} }} update {known}"
             if _has(gate, tcp=False):
-                yield f"meta l4proto != tcp add {known} {{ {key} {_FLOW} }}"
+                yield f"meta l4proto != tcp {adding} {{ {key} {_FLOW} }}"
             if _has(gate, tcp=True) and gate.polled:
-                yield f"meta l4proto tcp add {known} {{ {key} {_HANDSHAKE} }}"
+                yield f"meta l4proto tcp {adding} {{ {key} {_HANDSHAKE} }}"
 
     def _add_refusal(self, gate: Gate, cause: Cause) -> None:
         name = gate.counter(cause)
@@ -264,7 +266,7 @@ def full_clients(gate: Gate, clients: Iterable[Address]) -> str:
         sets[len(client)].append(f"{format_address(client)} timeout {FULL_TIME}s")
     text = ""
     for size, elements in sets.items():
-        place = f"inet {TABLE} {gate.full(FAMILIES[size])}"
+        place = f"inet {numbered(TABLE)} {gate.full(FAMILIES[size])}"
         text += f"flush set {place}\n"
         text += f"add element {place} {{ {', '.join(elements)} }}\n" if elements else ""
     return text

@@ -109,6 +109,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if unknown:
         args.refuse(f"unknown arguments: {' '.join(unknown)}")
     try:
+        if "run_dir" in args:
+            _choose_daemon(args)
         status: int = args.run(args)
         print(end="", flush=True)
     except OperatorError as error:
@@ -124,6 +126,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except Exception as error:  # noqa: BLE001 - the last frame: a bug gets its own exit status
         return _report(args.command, error)
     return status
+
+
+def _choose_daemon(args: argparse.Namespace) -> None:
+    """Let the command use the names that the daemon of its ``--run-dir`` has in the kernel."""
+    from lvskeeper.daemon.runtime.daemon_number import stored_number
+    from lvskeeper.kernel_names import choose_number
+
+    choose_number(stored_number(args.run_dir))
 
 
 def _report(command: str, error: Exception) -> ExitStatus:

@@ -15,6 +15,7 @@ from lvskeeper.kernel.network.addresses import Network
 from lvskeeper.kernel.network.rtnetlink import ways_out
 from lvskeeper.kernel.nft.vip_firewall import FAMILY, TABLE
 from lvskeeper.kernel.system.programs import find_program
+from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.units import Address, format_address
 
@@ -104,7 +105,7 @@ def _blocked() -> frozenset[str]:
     if program is None:
         return frozenset()
     done = subprocess.run(  # noqa: S603 - fixed arguments, no shell
-        [program, "-j", "list", "table", FAMILY, TABLE],
+        [program, "-j", "list", "table", FAMILY, numbered(TABLE)],
         check=False, capture_output=True, text=True, timeout=NFT_PATIENCE,
     )  # fmt: skip
     if done.returncode:

@@ -7,11 +7,10 @@ from typing import Any, Final, final
 import msgspec
 from msgspec import Struct, field
 
+from lvskeeper.kernel_names import PREFIX
+
 FAMILIES: Final = frozenset({"ip", "ip6", "inet"})
 """Families of tables that see the packets of IPVS."""
-
-OWN: Final = "lvskeeper"
-"""How the names of lvskeeper's own tables begin."""
 
 
 @final
@@ -78,7 +77,7 @@ def _tables(items: Iterable[Mapping[str, Any]]) -> Iterable[FirewallTable]:
         rules[one["family"], one["table"], one["chain"]].append(rule)
     for table in bodies["table"]:
         family, name = place = table["family"], table["name"]
-        if family not in FAMILIES or name.startswith(OWN):
+        if family not in FAMILIES or name.startswith(PREFIX):
             continue
 
         def inside(*kinds: str, place: tuple[str, str] = place) -> Iterable[dict[str, Any]]:

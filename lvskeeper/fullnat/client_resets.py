@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from lvskeeper.checksum import internet_sum
 from lvskeeper.ipvs.types import TRANSLATING, DestKey, Family, Forward, Protocol, ServiceKey
+from lvskeeper.kernel_names import numbered
 from lvskeeper.units import Address, format_address
 
 TABLE: Final = "lvskeeper_resets"
@@ -69,7 +70,7 @@ def resets_text(failed: Collection[FailedServer]) -> str:
             f"ct reply proto-src @failed{digit} reject with tcp reset\n"
         )
     return (
-        f"table inet {TABLE} {{\n\tflags owner;\n{sets}"
+        f"table inet {numbered(TABLE)} {{\n{sets}"
         "\tchain nudges {\n\t\ttype filter hook output priority -300; policy accept;\n"
         f"\t\tmeta mark {MARK:#x} notrack\n\t}}\n"
         f"\tchain clients {{\n{rules}\t}}\n"

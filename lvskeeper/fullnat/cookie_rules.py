@@ -34,7 +34,7 @@ def answering(name: str, statement: Rule, family: Family, *, every_port: bool) -
     sent, count, devices = f"@syn_sent_{suffix}", f"@syn_count_{suffix}", f"@{SYN_DEVICES}"
     noting = (
         f"{_FLAGS} == syn update {sent} {{ {key} }} add {count} {{ {key} counter }} "
-        f"update {devices} {{ meta iif }}"
+        f"update {devices} {{ meta iifname }}"
     )
     return Chain(name, (Rule(noting, (sent, count, devices)), statement))
 

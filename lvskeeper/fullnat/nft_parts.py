@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, TypeAlias, final
 from msgspec import Struct
 
 from lvskeeper.ipvs.types import Family, Protocol, ServiceKey
+from lvskeeper.kernel_names import numbered
 from lvskeeper.units import format_address
 
 FAMILY: Final = "inet"
@@ -63,7 +64,8 @@ class Shape(Enum):
     ADDRESS = "{address}"
     FAMILY = "nf_proto"
     MAC = "ether_addr"
-    DEVICE = "iface_index"
+    DEVICE = "ifname"
+    """Not its index: a saved ruleset would not load while the device is missing."""
     CONNECTION = "{address} . inet_service . {address} . inet_service"
 
 
@@ -194,6 +196,11 @@ CONTAINERS: Final = {
 ``mark``, ``port`` and ``any`` contain the FULLNAT services. The rules search them in this order, as
 IPVS does (``ip_vs_service_find``).
 """
+
+
+def removal(table: str = TABLE) -> str:
+    """Return the commands that remove this daemon's *table*, whether it exists or not."""
+    return "".join(f"{verb} table {FAMILY} {numbered(table)}\n" for verb in ("add", "delete"))
 
 
 def is_tcp(key: ServiceKey) -> bool:

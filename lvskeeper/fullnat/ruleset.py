@@ -31,6 +31,7 @@ from lvskeeper.fullnat.nft_parts import (
     Rule,
     Slot,
     family_digit,
+    removal,
 )
 from lvskeeper.fullnat.one_way import OneWay
 from lvskeeper.fullnat.pools import LAST_PORT, Pool
@@ -40,9 +41,8 @@ from lvskeeper.fullnat.table_content import DIGEST_PREFIX, Content, slot_of
 from lvskeeper.fullnat.takeover_hold import Hold
 from lvskeeper.fullnat.toa import FORK, USUAL
 from lvskeeper.ipvs.types import Family, ServiceKey
+from lvskeeper.kernel_names import numbered
 from lvskeeper.units import format_address
-
-GUARD_TABLE: Final = "lvskeeper_guard"
 
 HASH_SEED: Final = 0x5EED0001
 """Seed of the hash that selects a LIP; the same for all directors and versions.
@@ -60,8 +60,6 @@ The LIP must win over a masquerade rule of the machine's own firewall at the usu
 MAPS: Final = ("mark4", "port4", "any4", "mark6", "port6", "any6")
 """FULLNAT's maps in lookup order."""
 
-REPLACING: Final = f"add table {FAMILY} {TABLE}\ndelete table {FAMILY} {TABLE}\n"
-"""Begin of each transaction that replaces the whole table."""
 
 _BASE_CHAIN: Final = "post"
 _TRANSPORT: Final = "meta l4proto { tcp, udp, sctp }"
@@ -213,14 +211,14 @@ def render(ruleset: Ruleset) -> str:
     translated sequence numbers. If no table is needed, the text removes it.
     """
     if not ruleset.used:
-        return REPLACING
+        return removal()
     lines = _structure(ruleset)
     comment = f'comment "{DIGEST_PREFIX}{_digest(ruleset)}"'
     # nft 1.0.6 omits a table's comment from its JSON listing, but not a rule's.
     marked = [f"{line} {comment}" if line == _MARKED_LINE else line for line in lines]
     body = "".join(f"\t{line}\n" for line in (comment, *marked))
-    table = f"table {FAMILY} {TABLE} {{\n{body}}}\n"
-    return REPLACING + table + _elements("add", ruleset.elements())
+    table = f"table {FAMILY} {numbered(TABLE)} {{\n{body}}}\n"
+    return removal() + table + _elements("add", ruleset.elements())
 
 
 def changes(old: Ruleset, new: Ruleset) -> str:
@@ -252,10 +250,12 @@ def flood_changes(old: Cookies, new: Cookies) -> str:
     before, after = old.chains(), new.chains()
     gone = [chain.name for chain in reversed(before) if chain not in after]
     text = "".join(
-        f"{verb} chain {FAMILY} {TABLE} {name}\n" for name in gone for verb in ("flush", "delete")
+        f"{verb} chain {FAMILY} {numbered(TABLE)} {name}\n"
+        for name in gone
+        for verb in ("flush", "delete")
     )
     if added := [line for chain in after if chain not in before for line in chain.lines()]:
-        text += "\n".join((f"table {FAMILY} {TABLE} {{", *added, "}\n"))
+        text += "\n".join((f"table {FAMILY} {numbered(TABLE)} {{", *added, "}\n"))
     return text
 
 
@@ -287,34 +287,6 @@ def adopting(wanted: Ruleset, found: Content | None) -> Ruleset:
         return wanted
     in_flood = RAW_CHAIN in found.chains
     return replace(wanted, cookies=replace(wanted.cookies, hooked=True, in_flood=in_flood))
-
-
-def guard_text() -> str:
-    """Return the table that keeps the nat and conntrack hooks during a flush of the ruleset.
-
-    ``flags owner`` (kernel 5.12) binds it to the netlink socket that sends it. ``flush ruleset`` of
-    other programs skips it, and the kernel removes it when that socket closes. As long as any nat
-    chain with a conntrack expression exists, established connections stay translated.
-    """
-    return (
-        f"table {FAMILY} {GUARD_TABLE} {{\n"
-        "\tflags owner;\n"
-        "\tchain keep {\n"
-        "\t\ttype nat hook postrouting priority 110; policy accept;\n"
-        "\t\tct state invalid counter\n"
-        "\t}\n"
-        "}\n"
-    )
-
-
-def guard_cookies_text() -> str:
-    """Return the addition to the guard table for SYN cookies.
-
-    A ``synproxy`` statement keeps the hooks that translate sequence numbers and timestamps, even in
-    a chain that no packet passes. Send it through the socket that owns the table.
-    """
-    chain = f"{FAMILY} {GUARD_TABLE} cookies"
-    return f"add chain {chain}\nadd rule {chain} synproxy mss 1460 wscale 7\n"
 
 
 def _base_rules(family: str, daddr: str, digit: str) -> tuple[Rule, Rule, Rule]:
@@ -409,7 +381,7 @@ def _elements(verb: str, elements: Mapping[Slot, str]) -> str:
     for item in elements.items():
         grouped.setdefault(item[0].container, []).append(item)
     return "".join(
-        f"{verb} element {FAMILY} {TABLE} {name} {{\n"
+        f"{verb} element {FAMILY} {numbered(TABLE)} {name} {{\n"
         f"{''.join(_lines(verb, container, sorted(grouped[name], key=_order)))}}}\n"
         for name, container in CONTAINERS.items()
         if name in grouped

@@ -17,7 +17,9 @@ from msgspec import Struct, field
 from lvskeeper.fullnat import cookie_rules
 from lvskeeper.fullnat.nft_parts import (
     CONTAINERS,
+    COOKIE_LIFE,
     FAMILY,
+    FLOOD_TIME,
     MEMBER,
     TABLE,
     Chain,
@@ -28,6 +30,7 @@ from lvskeeper.fullnat.nft_parts import (
     family_digit,
 )
 from lvskeeper.ipvs.types import Family, Protocol, ServiceKey
+from lvskeeper.kernel_names import numbered
 
 MSS: Final = {Family.INET: 1460, Family.INET6: 1440}
 """Bytes. Segment size that clients are offered if the server's is unknown: an Ethernet's."""
@@ -115,11 +118,14 @@ class Floods(Struct, frozen=True):
     def commands(self) -> str:
         """Return what a new table needs, so that cookies go on and stay valid."""
         lines = []
-        for prefix, services in (("syn_flood", self.flooded), ("syn_sent", self.sent)):
+        sets = ("syn_flood", self.flooded, FLOOD_TIME), ("syn_sent", self.sent, COOKIE_LIFE)
+        for prefix, services, life in sets:
             for key, seconds in services.items():
                 name = f"{prefix}_{'port' if key.port else 'any'}{family_digit(key.family)}"
-                element = f"{CONTAINERS[name].element(key)} timeout {int(seconds) + 1}s"
-                lines.append(f"add element {FAMILY} {TABLE} {name} {{ {element} }}\n")
+                # Rules renew it for the whole life; with less, a saved ruleset would not load
+                times = f"timeout {life}s expires {min(int(seconds) + 1, life)}s"
+                element = f"{CONTAINERS[name].element(key)} {times}"
+                lines.append(f"add element {FAMILY} {numbered(TABLE)} {name} {{ {element} }}\n")
         return "".join(lines)
 
 

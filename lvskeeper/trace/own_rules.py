@@ -24,12 +24,12 @@ _REASONS: Final = (
     ("held_", _HOLD, "(wait some seconds)"),
     ("synproxy", "`syn_proxy` accepts only the answer to its SYN cookie",
      "sysctl -w net.netfilter.nf_conntrack_tcp_loose=1"),
-    ("lvskeeper_resets", "`on_server_down reset` disconnects the clients of a failed real server",
+    ("_resets ", "`on_server_down reset` disconnects the clients of a failed real server",
      "(let the client connect again; `lvskeeper status rs` shows why the server is down)"),
-    ("lvskeeper_vrrp", "`no_accept` or `vrrp_strict` closes all ports without a service",
+    ("_vrrp ", "`no_accept` or `vrrp_strict` closes all ports without a service",
      "(remove the keyword, or add a virtual server for this port)"),
 )  # fmt: skip
-"""A part of the rule or the name of its table, the reason, and the remedy."""
+"""A part of the rule or of the name of its table, the reason, and the remedy."""
 
 
 def explain_own_rule(verdict: Verdict) -> tuple[str, str]:

@@ -24,7 +24,7 @@ from lvskeeper.access.policy import Gate, Policy
 from lvskeeper.access.rules import Present, Table
 from lvskeeper.access.spec import Access, Networks, Rate
 from lvskeeper.fullnat.pools import Pool
-from lvskeeper.fullnat.ruleset import Ruleset, Source, guard_text, render
+from lvskeeper.fullnat.ruleset import Ruleset, Source, render
 from lvskeeper.fullnat.synproxy import Cookies, SynProxy
 from lvskeeper.fullnat.toa import USUAL, ToaTables
 from lvskeeper.health.spec import ClientsWay
@@ -86,7 +86,10 @@ table inet bench {
 }
 """
 """What any firewall with connection tracking brings along."""
-NAT_HOOK = guard_text().replace("flags owner;", "")
+NAT_HOOK = """table inet hooks {
+    chain keep { type nat hook postrouting priority 110; ct state invalid counter; }
+}
+"""
 """Connection tracking and a nat chain without a rule that translates."""
 
 

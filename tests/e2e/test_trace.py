@@ -17,8 +17,9 @@ from support.tracing import NEEDS_PROGRAM, Sentence, Trace, connection
 from support.waiting import wait_until
 
 from lvskeeper.access.policy import Gate, Policy
-from lvskeeper.access.rules import REMOVAL, Present, Table
+from lvskeeper.access.rules import TABLE, Present, Table
 from lvskeeper.access.spec import Access, Networks
+from lvskeeper.fullnat.nft_parts import removal
 from lvskeeper.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.lab.daemon import START_DEADLINE, Daemon
 from lvskeeper.lab.netns import Namespace, inside, set_sysctls
@@ -487,4 +488,4 @@ def test_an_access_rule(site: Site, access: Access, reason: str, silent: bool) -
     try:
         assert reason in site.ask(FULLNAT, IDLE).text
     finally:
-        site.director.run(["nft", "-f", "-"], input_text=REMOVAL)
+        site.director.run(["nft", "-f", "-"], input_text=removal(TABLE))

@@ -17,8 +17,6 @@ from lvskeeper.fullnat.ruleset import (
     changes,
     covering,
     expected_content,
-    guard_cookies_text,
-    guard_text,
     render,
 )
 from lvskeeper.fullnat.synproxy import Cookies, SynProxy
@@ -103,7 +101,6 @@ DEFENCES = Defences.of(
         ("cookies", render(Ruleset(cookies=COOKIES))),
         ("hooks", render(Ruleset(cookies=Cookies(hooked=True, strip=False)))),
         ("defences", render(Ruleset(defences=DEFENCES))),
-        ("guard", guard_text() + guard_cookies_text()),
     ],
 )
 def test_golden(name: str, text: str) -> None:

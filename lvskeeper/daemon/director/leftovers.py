@@ -11,13 +11,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from lvskeeper.errors import OperatorError
-from lvskeeper.firewall.listing import OWN
 from lvskeeper.fullnat.nft_parts import FAMILY
 from lvskeeper.kernel.bpf.device_programs import detach, own_hooks
 from lvskeeper.kernel.bpf.libbpf import is_bpf_file_system
 from lvskeeper.kernel.bpf.objects import Hook
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.kernel.nft.dumps import lasting_tables
+from lvskeeper.kernel_names import PREFIX, numbered
 
 
 class Leftovers(NamedTuple):
@@ -41,7 +41,7 @@ def find_leftovers(spared: Collection[str] = ()) -> Leftovers:
         tables = [
             name
             for name in lasting_tables()
-            if re.fullmatch(rf"{OWN}(_\w+)?", name, re.ASCII) and name not in spared
+            if re.fullmatch(rf"{numbered(PREFIX)}(_\w+)?", name, re.ASCII) and name not in spared
         ]
     return Leftovers(tuple(sorted(tables)), own_hooks())
 

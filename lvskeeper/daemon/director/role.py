@@ -130,6 +130,7 @@ class DirectorRole:
                 task.cancel()
         if self._bfd is not None:
             self._bfd.close()
+        self._upkeep.close()
         await self._reconciler.close()
         self._channel.close()
 

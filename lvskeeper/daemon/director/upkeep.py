@@ -9,6 +9,7 @@ from typing import Final, final
 from lvskeeper.daemon.director.base.component import Job
 from lvskeeper.daemon.director.reconciler import Reconciler
 from lvskeeper.daemon.director.services.overrides import OVERRIDE_INTERVAL
+from lvskeeper.kernel.nft.watch import RulesetWatch
 
 RULESET_PAUSE: Final = 0.01
 """Seconds between two checks of a ruleset that changes constantly."""
@@ -41,12 +42,18 @@ class Upkeep:
 
     def __init__(self, reconciler: Reconciler) -> None:
         self._reconciler = reconciler
+        self._ruleset_watch = RulesetWatch()
+        self._tables_checked = False
         self.rounds = 0
         """Number of completed table checks, for the watchdog."""
 
     def tasks(self) -> Iterator[Coroutine[object, object, None]]:
         """Return the tasks that run all the time."""
         return map(self._run, self._jobs())
+
+    def close(self) -> None:
+        """Close its socket."""
+        self._ruleset_watch.stop()
 
     async def _run(self, job: Job) -> None:
         while True:
@@ -73,6 +80,15 @@ class Upkeep:
         )
         changed = partial(ruleset.changed, DRIFT_INTERVAL)
         yield Job("ruleset", ruleset.check_drift, RULESET_PAUSE, wait=changed)
+        yield Job(
+            "other tables",
+            self._check_other_tables,
+            RULESET_PAUSE,
+            share=DRIFT_SHARE,
+            longest=SLOW_TURN,
+            wait=self._wait_for_ruleset,
+            when=lambda: is_steady() and not self._tables_checked,
+        )
         yield Job("flows without LIP", ruleset.forget_untranslated, wait=ruleset.gap_ended.wait)
         yield Job("addresses", self._follow_network, wait=reconciler.host.changed)
         yield Job("slow start", self._raise_weights, STEP_INTERVAL)
@@ -119,6 +135,17 @@ class Upkeep:
                 )
         finally:
             self.rounds += 1
+
+    async def _wait_for_ruleset(self) -> None:
+        if await self._ruleset_watch.changed(SLOW_TURN if self._tables_checked else DRIFT_INTERVAL):
+            self._tables_checked = False
+
+    async def _check_other_tables(self) -> None:
+        self._ruleset_watch.start()
+        for component in self._reconciler.components:
+            await component.check_tables()
+        await self._reconciler.nft_ruleset.remove_stale_copy()
+        self._tables_checked = True
 
     async def _follow_network(self) -> None:
         reconciler = self._reconciler

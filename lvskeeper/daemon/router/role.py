@@ -225,9 +225,7 @@ class RouterRole:
         self._schedule(spec)
         # All that waits comes first, so that the instances then change in one turn of the loop.
         await self._tracking.replace(spec.scripts, spec.files, spec.processes)
-        await self._vip_firewall.configure(
-            spec, sweep=self._spec is None and self._interface_monitor.left_behind
-        )
+        await self._vip_firewall.configure(spec)
         self._takeover_hold.set_duration(spec.hold)
         before, self._spec = self._spec, spec
         if self._silent and not spec.director_timeout:
@@ -418,12 +416,11 @@ class RouterRole:
         self._bfd.close()
         self._claim_listener.close()
         self._address_moves.close()
-        left = self._spec is None and self._interface_monitor.left_behind
-        if left:
+        if self._spec is None and self._interface_monitor.left_behind:
             self._interface_monitor.sweep()
         self._interface_monitor.close()
         await self._tracking.close()
-        await self._vip_firewall.close(TABLE_PATIENCE, sweep=left)
+        await self._vip_firewall.close(TABLE_PATIENCE)
         await self._notifier.close(SCRIPT_PATIENCE)
         await self._script_runner.close()
         self._driver.close()

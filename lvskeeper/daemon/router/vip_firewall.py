@@ -7,9 +7,10 @@ from typing import Final, final
 from lvskeeper.daemon.runtime.retry import Retrying
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.router import RouterSpec, VmacKind
-from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.nft.vip_firewall import VipFirewall
+from lvskeeper.errors import OperatorError
+from lvskeeper.kernel.nft.vip_firewall import TABLE, VipFirewall
 from lvskeeper.kernel.nft.watch import RulesetWatch
+from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.status.problems import ProblemEvent
@@ -39,33 +40,18 @@ class VipFirewallManager:
         """The events of all that failed the last time."""
         return self._retrying.failures
 
-    async def configure(self, spec: RouterSpec, *, sweep: bool = False) -> None:
-        """Block the addresses that *spec* names, even if they are not installed at present.
-
-        *sweep* removes the table of an earlier router.
-        """
+    async def configure(self, spec: RouterSpec) -> None:
+        """Block the addresses that *spec* names, even if they are not installed at present."""
         self._wanted = blocked_by(spec)
-        used = any(self._wanted)
-        if sweep and not used:
-            await self._retrying.guarded("leftovers", self._sweep)
+        self._watch.start()
         self._pending = True
         await self._retrying.guarded("table", self._renew)
-        if used:
-            self._watch.start()
-        else:
-            self._watch.stop()
-
-    async def _sweep(self) -> None:
-        try:
-            await self._firewall.sweep()
-        except OperatorError as error:
-            if error.status is not ExitStatus.UNSUPPORTED:
-                raise  # without nft, the earlier router had no table either
 
     async def look_after(self) -> None:
         """Restore the table whenever another program changes the ruleset."""
         while True:
-            await self._watch.changed(LOOK_INTERVAL)
+            changed = await self._watch.changed(LOOK_INTERVAL)
+            self._pending |= changed and not any(self._wanted)  # a saved copy may have come
             if not await self._retrying.guarded("table", self._renew):
                 await asyncio.sleep(LOOK_INTERVAL)
 
@@ -73,22 +59,22 @@ class VipFirewallManager:
         if self._pending:
             blocked, vmacs = self._wanted
             await self._firewall.set(blocked=blocked, vmacs=vmacs)
+            await self._firewall.sweep()
             self._pending = False
         elif await self._firewall.renew():
             await asyncio.sleep(LOOK_INTERVAL)
 
-    async def close(self, patience: float, *, sweep: bool = False) -> None:
-        """Remove the table within *patience* seconds; *sweep* as in :meth:`configure`."""
+    async def close(self, patience: float) -> None:
+        """Remove the table within *patience* seconds, also that of an earlier router."""
         try:
             async with asyncio.timeout(patience):
-                if sweep:
-                    await self._sweep()
+                await self._firewall.sweep()
                 await self._firewall.close()
         except OperatorError as error:
             self._emit(events.UpkeepFailed(error.message, error.hint))
         except TimeoutError:
             problem = f"nft did not remove our table within {format_duration(patience)}"
-            self._emit(events.UpkeepFailed(problem, "nft delete table inet lvskeeper_vrrp"))
+            self._emit(events.UpkeepFailed(problem, f"nft delete table inet {numbered(TABLE)}"))
         self._watch.stop()
 
 

@@ -15,6 +15,7 @@ from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile
 from lvskeeper.daemon.director.base.sync_file import SyncFile
 from lvskeeper.daemon.ipc.channel import Channel, Stop, Stopped
 from lvskeeper.daemon.router.vip_installer import STATE_FILE
+from lvskeeper.daemon.runtime.daemon_number import claim_number
 from lvskeeper.daemon.runtime.fork import fork_child
 from lvskeeper.daemon.runtime.runtime_dir import take_run_dir
 from lvskeeper.daemon.specs.role_name import RoleName
@@ -45,7 +46,7 @@ async def clean_up(run_dir: Path, roles: Sequence[RoleName], mains: Mains) -> tu
     Raises :class:`~lvskeeper.errors.OperatorError` if a daemon runs in *run_dir*.
     """
     left: list[str] = []
-    with contextlib.closing(await take_run_dir(run_dir)):
+    with contextlib.closing(await take_run_dir(run_dir)), claim_number(run_dir):
         for name in roles:
             left += await _clean_up_one(name, mains[name])
     return tuple(left)

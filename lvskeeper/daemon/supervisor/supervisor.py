@@ -32,6 +32,8 @@ from lvskeeper.daemon.ipc.channel import (
     SyncRole,
 )
 from lvskeeper.daemon.ipc.requests import NOTHING, RequestError, Withdraw
+from lvskeeper.daemon.runtime.daemon_number import claim_number
+from lvskeeper.daemon.runtime.fork import keep_private
 from lvskeeper.daemon.runtime.runtime_dir import (
     DATA_FILE,
     DUMP_SIGNALS,
@@ -64,6 +66,7 @@ from lvskeeper.daemon.supervisor.role_process import News
 from lvskeeper.daemon.supervisor.systemd import SystemdStatus
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.namespace import choose_ipvs_namespace, enter_namespace
+from lvskeeper.kernel_names import daemon_number
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events import notify as notify_events
 from lvskeeper.observe.logs.render import Emit
@@ -125,6 +128,8 @@ class Supervisor:
         self._emit = emit
         self._report = report
         self._mails: MailQueue | None = None
+        self._claim: socket.socket | None = None
+        """Holds the daemon's number."""
         self._stop_reason = ""
         self._hurry = asyncio.Event()
         """Set by the second request to stop."""
@@ -186,6 +191,8 @@ class Supervisor:
             remove_pid_file(self._settings.pid_file)
             self._systemd_status.close()
             self._event_history.close()
+            if self._claim is not None:
+                self._claim.close()
             lock.close()
 
     def _catch_signals(self) -> None:
@@ -298,8 +305,12 @@ class Supervisor:
                     hint=f"Remove them with `lvskeeper cleanup --run-dir {run_dir}`.",
                 )
             write_namespaces(run_dir, names)
-        if moved:
-            # It was started in the other namespace, and has no configuration yet.
+        before_claim = daemon_number()
+        if not self._settings.dry_run:
+            self._claim = claim_number(run_dir)
+            keep_private(self._claim)
+        if moved or daemon_number() != before_claim:
+            # It has the other namespace or number, and no configuration yet.
             self._role_manager.discard(self._role_manager.director)
 
     async def _run_last_script(self) -> None:

@@ -10,6 +10,7 @@ from typing import Any, Final, TypeVar
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.objects import Hook
 from lvskeeper.kernel.network.iproute import pyroute2, with_route
+from lvskeeper.kernel_names import PREFIX, daemon_number, numbered
 
 DEADLINE: Final = 10.0
 """Seconds. Time limit for the requests of one call."""
@@ -17,10 +18,6 @@ DEADLINE: Final = 10.0
 LOOPBACK: Final = 1
 """Index of ``lo`` in each network namespace."""
 
-OWN: Final = "lvskeeper_"
-"""How the names of lvskeeper's programs at devices begin."""
-
-_HANDLE: Final = 1
 _INGRESS, _EGRESS = 0xFFFFFFF2, 0xFFFFFFF3
 _ETHERNET: Final = frozenset({1, 772})
 """Types of devices with Ethernet headers; the second is the loopback."""
@@ -55,7 +52,7 @@ def attached_devices(hook: Hook) -> frozenset[int]:
 
 
 def own_hooks() -> dict[Hook, set[int]]:
-    """Return the places of the programs of any version of lvskeeper, each with its devices.
+    """Return the places of this daemon's programs, of any version, each with its devices.
 
     Raises :class:`OperatorError`.
     """
@@ -65,8 +62,7 @@ def own_hooks() -> dict[Hook, set[int]]:
         for qdisc in [qdisc async for qdisc in await route.get_qdiscs()]:
             if qdisc.get_attr("TCA_KIND") == "clsact":
                 for _, hook in await _filters(route, qdisc["index"]):
-                    if hook.name.startswith(OWN):
-                        found.setdefault(hook, set()).add(qdisc["index"])
+                    found.setdefault(hook, set()).add(qdisc["index"])
         return found
 
     return _run(work)
@@ -130,15 +126,17 @@ async def _attach(route: Any, hook: Hook, programs: Sequence[int], device: int) 
         await _require_both_sides(route, {device: link.get_attr("IFLA_IFNAME")})
     for parent, program in zip((_INGRESS, _EGRESS), programs, strict=True):
         await route.tc(
-            "replace-filter", "bpf", device, _HANDLE, parent=parent, prio=hook.priority, fd=program,
-            name=hook.name, direct_action=True,
+            "replace-filter", "bpf", device, daemon_number(), parent=parent, prio=hook.priority,
+            fd=program, name=numbered(hook.name), direct_action=True,
         )  # fmt: skip
     return ""
 
 
 async def _detach(route: Any, hook: Hook, device: int) -> None:
     for parent in await _sides(route, hook, device):
-        await route.tc("del-filter", "bpf", device, _HANDLE, parent=parent, prio=hook.priority)
+        await route.tc(
+            "del-filter", "bpf", device, daemon_number(), parent=parent, prio=hook.priority
+        )
     for parent in (_INGRESS, _EGRESS):
         if [message async for message in await route.get_filters(index=device, parent=parent)]:
             return
@@ -151,14 +149,16 @@ async def _sides(route: Any, hook: Hook, device: int) -> list[int]:
 
 
 async def _filters(route: Any, device: int) -> list[tuple[int, Hook]]:
-    """Return the side and the place of each eBPF program at *device*."""
+    """Return the side and the place of each program of this daemon at *device*."""
+    own = numbered(PREFIX)
     return [
-        (parent, Hook(name, message["info"] >> 16))
+        (parent, Hook(PREFIX + name.removeprefix(own), message["info"] >> 16))
         for parent in (_INGRESS, _EGRESS)
         async for message in await route.get_filters(index=device, parent=parent)
         if message.get_attr("TCA_KIND") == "bpf"
         and (options := message.get_attr("TCA_OPTIONS"))
         and (name := options.get_attr("TCA_BPF_NAME"))
+        and name.startswith(f"{own}_")
     ]
 
 

@@ -30,6 +30,7 @@ from lvskeeper.kernel.nft.nfnetlink import (
     request,
 )
 from lvskeeper.kernel.system.programs import KILL_PATIENCE, SEARCH_PATH, find_program, run_program
+from lvskeeper.kernel_names import numbered
 from lvskeeper.netlink import NLMSG_ERROR, attribute, error_of, messages
 
 NFT_DEADLINE: Final = 60.0
@@ -42,6 +43,7 @@ _MESSAGE_LIMIT: Final = 400
 
 _GET_GENERATION: Final = NFTABLES << 8 | 16
 """``NFT_MSG_GETGEN``."""
+_TABLE_HANDLE: Final = 4
 _GENERATION_ID: Final = 1
 """``NFTA_GEN_ID``, a big-endian 32-bit number."""
 
@@ -90,7 +92,7 @@ class Nft:
 
     def table_is_there(self) -> bool:
         """Return whether lvskeeper's table exists, whatever it contains."""
-        return self._generation.has_table(TABLE)
+        return self._generation.has_table(numbered(TABLE))
 
     def generation(self) -> int:
         """Return the number of the last transaction in this namespace, by any program."""
@@ -133,7 +135,7 @@ class Nft:
         """
         # Request numbers only: marks may have names on this machine, and to name a protocol nft
         # opens /etc/protocols once per element.
-        arguments = ("-j", "-n", "list", "table", FAMILY, TABLE)
+        arguments = ("-j", "-n", "list", "table", FAMILY, numbered(TABLE))
         status, output, errors = await self._run(arguments, b"", patience)
         if status == 0:
             # Parsing 5,000 services takes 40 ms, so do it outside the event loop.
@@ -272,14 +274,17 @@ class Generation:
 
     def has_table(self, name: str) -> bool:
         """Return whether the inet family has a table *name*; does not block."""
+        return bool(self.table_handle(name))
+
+    def table_handle(self, name: str) -> int:
+        """Return a number that each new table *name* changes (Linux 4.16); 0 without the table."""
         try:
-            wanted = attribute(TABLE_NAME, name.encode() + b"\0")
-            self._ask(GET_TABLE, INET, wanted)
+            found = self._ask(GET_TABLE, INET, attribute(TABLE_NAME, name.encode() + b"\0"))
         except FileNotFoundError:
-            return False
+            return 0
         except OSError as error:
             raise _read_failure("tables", error) from error
-        return True
+        return int.from_bytes(found.get(_TABLE_HANDLE, b"\1"))
 
     def _ask(self, kind: int, family: int = 0, body: bytes = b"") -> dict[int, bytes]:
         """Return the reply to a request; repeat the request once if the reply was lost."""
@@ -302,6 +307,13 @@ class Generation:
                     code = error_of(answer, start, end)
                     raise OSError(code, os.strerror(code))
                 return attributes(answer, start + FIRST, end)
+
+
+def table_handle(name: str) -> int:
+    """Return :meth:`Generation.table_handle`; 0 also on a kernel without nftables."""
+    with contextlib.suppress(OperatorError), contextlib.closing(Generation()) as kernel:
+        return kernel.table_handle(name)
+    return 0
 
 
 def _read_failure(what: str, error: OSError) -> OperatorError:

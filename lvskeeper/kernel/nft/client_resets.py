@@ -1,15 +1,13 @@
-"""The table that resets clients of failed servers, and packets that make idle clients answer."""
+"""Sends the packets that make idle clients of failed servers answer."""
 
 import contextlib
 import socket
 import time
-from collections.abc import Collection, Iterable
-from typing import Final, final
+from collections.abc import Iterable
+from typing import Final
 
-from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.fullnat.client_resets import MARK, TABLE, FailedServer, nudges, resets_text
+from lvskeeper.fullnat.client_resets import MARK, nudges
 from lvskeeper.ipvs.types import DestKey
-from lvskeeper.kernel.nft.libnftables import Context
 
 GROUP: Final = 100
 """Clients that are asked at a time."""
@@ -17,30 +15,6 @@ PAUSE: Final = 0.01
 """Seconds between two groups."""
 
 _IPV6_HDRINCL: Final = 36
-
-
-@final
-class ResetTable:
-    """The table, which belongs to this process. Raises :class:`OperatorError`."""
-
-    def __init__(self) -> None:
-        self._context = Context()
-        self._there = False
-
-    def change(self, failed: Collection[FailedServer]) -> None:
-        """Reset the clients of *failed*, and of no other servers, from now on."""
-        before = f"delete table inet {TABLE}\n" if self._there else ""
-        if errors := self._context.run(before + (resets_text(failed) if failed else "")):
-            reason = errors.strip().splitlines()[0]
-            raise OperatorError(
-                f"nftables cannot reset the clients of failed servers: {reason}",
-                status=ExitStatus.KERNEL,
-            )
-        self._there = bool(failed)
-
-    def close(self) -> None:
-        """Remove the table."""
-        self._context.close()
 
 
 def nudge(connections: Iterable[tuple[DestKey, DestKey]]) -> None:

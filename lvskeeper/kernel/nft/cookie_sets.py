@@ -1,31 +1,38 @@
 """Reads the sets in which the rules of SYN cookies note floods and count SYNs."""
 
-import sys
+import contextlib
+import os
+import socket
 from collections.abc import Iterator
 
 from lvskeeper.fullnat.nft_parts import SYN_DEVICES, TABLE, family_digit
 from lvskeeper.fullnat.synproxy import Floods
 from lvskeeper.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.kernel.nft.dumps import Element, TableReader
+from lvskeeper.kernel_names import numbered
 from lvskeeper.units import Address
 
 
 def read_floods(*, sent: bool = False) -> Floods:
     """Return the floods, with *sent* also who got cookies lately. Raises :class:`OperatorError`."""
-    with TableReader(TABLE) as table:
+    with TableReader(numbered(TABLE)) as table:
         return Floods(
             flooded=_seconds_left(table, "syn_flood"),
             sent=_seconds_left(table, "syn_sent") if sent else {},
-            devices=frozenset(
-                int.from_bytes(one.key, sys.byteorder) for one in table.elements(SYN_DEVICES)
-            ),
+            devices=frozenset(_devices(table)),
         )
 
 
 def read_answered() -> dict[ServiceKey, int]:
     """Return how many SYNs the rules of this table have answered. Raises :class:`OperatorError`."""
-    with TableReader(TABLE) as table:
+    with TableReader(numbered(TABLE)) as table:
         return {key: element.packets for key, element in _services(table, "syn_count")}
+
+
+def _devices(table: TableReader) -> Iterator[int]:
+    for element in table.elements(SYN_DEVICES):
+        with contextlib.suppress(OSError):  # it is gone
+            yield socket.if_nametoindex(os.fsdecode(element.key.partition(b"\0")[0]))
 
 
 def _seconds_left(table: TableReader, prefix: str) -> dict[ServiceKey, float]:

@@ -6,7 +6,7 @@ A listing by nft would take a hundred times as long. The numbers are from ``nf_t
 import contextlib
 import errno
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple, Self, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
@@ -80,6 +80,14 @@ class TableReader:
     def rules(self) -> Counter[str]:
         """Return the number of rules in each chain."""
         return Counter(_text(one[_NAME]) for one in self._dump(_GET_RULE))
+
+    def fingerprint(self, sets: Iterable[str] = ()) -> tuple[object, ...]:
+        """Return a value that changes with the table, its chains, its rules and these *sets*.
+
+        A loaded copy has another one, because of its handles. Rules must have no counters.
+        """
+        parts = (part for kind in (GET_TABLE, _GET_CHAIN, _GET_RULE) for part in self._dump(kind))
+        return (*parts, *({element.key for element in self.elements(name)} for name in sets))
 
     def counters(self) -> dict[str, int]:
         """Return the packets of each named counter."""

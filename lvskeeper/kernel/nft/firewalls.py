@@ -9,8 +9,9 @@ import msgspec
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.firewall.iptables import parse_saved, uses_iptables, with_iptables
-from lvskeeper.firewall.listing import FAMILIES, OWN, FirewallTable, parse_ruleset
+from lvskeeper.firewall.listing import FAMILIES, FirewallTable, parse_ruleset
 from lvskeeper.kernel.system.programs import SEARCH_PATH, find_program, run_program
+from lvskeeper.kernel_names import PREFIX
 
 PATIENCE: Final = 10.0
 """Seconds. Time limit of one listing; a set may have hundreds of thousands of addresses."""
@@ -78,7 +79,7 @@ def _filtering(listing: bytes) -> list[tuple[str, str]]:
         for one in chains
         if one.get("type") == "filter" and one["family"] in FAMILIES
     }
-    return [place for place in places if not place[1].startswith(OWN)]
+    return [place for place in places if not place[1].startswith(PREFIX)]
 
 
 async def _output(*command: str) -> bytes:

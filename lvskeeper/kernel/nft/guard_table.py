@@ -1,90 +1,120 @@
-"""The guard table, which keeps translated connections when another program flushes the ruleset."""
+"""The guard table, which keeps translated connections when another program flushes the ruleset.
 
+Connections stay translated as long as any nat chain with a conntrack expression exists. A
+``synproxy`` statement keeps the hooks for sequence numbers and timestamps, even in a chain that no
+packet passes. A netlink socket owns the table (Linux 5.12), so ``flush ruleset`` skips it.
+
+The kernel would refuse a whole saved ruleset that names an owned table. So the name ends with a
+blank: nft lists it without quotes, and reads it back as another table, which ends with that nft.
+nft cannot write such a name, so the messages are made here, with the numbers of ``nf_tables.h``.
+"""
+
+import errno
 import os
-from types import TracebackType
+import sys
 from typing import Final, Self, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.fullnat.nft_parts import FAMILY
-from lvskeeper.fullnat.ruleset import GUARD_TABLE, guard_cookies_text, guard_text
-from lvskeeper.kernel.nft.client import refusal
-from lvskeeper.kernel.nft.libnftables import LIBRARY, Context
+from lvskeeper.kernel.nft.nfnetlink import INET, NESTED, NFTABLES, TABLE_NAME, request
+from lvskeeper.kernel.nft.transactions import NLM_F_CREATE, TransactionSocket
+from lvskeeper.kernel_names import numbered
+from lvskeeper.netlink import attribute
+
+TABLE: Final = "lvskeeper_guard "
+
+_NEW_TABLE, _NEW_CHAIN, _NEW_RULE = 0, 3, 6
+_TABLE_FLAGS, _OWNER = 2, 2
+_CHAIN_NAME, _CHAIN_HOOK, _CHAIN_TYPE = 3, 4, 7
+_RULE_CHAIN, _RULE_EXPRESSIONS = 2, 4
+_POSTROUTING, _AFTER_NAT = 4, 110
+_REGISTER, _STATE, _EQUAL = 1, 0, 0
+_INVALID: Final = (1).to_bytes(4, sys.byteorder)
 
 
 @final
 class RulesetGuard:
-    """Holds the guard table, which its netlink socket owns, for as long as that socket is open.
+    """Holds the guard table; the kernel removes it when this process ends, however it ends."""
 
-    The socket belongs to a libnftables context in this process. So there is no second process that
-    could die on its own, and the kernel removes the table when this process ends, however it ends.
-    Both calls are synchronous and cost about a millisecond.
-    """
-
-    def __init__(self, library: str = LIBRARY) -> None:
-        self._library: Final = library
-        self._context: Context | None = None
+    def __init__(self) -> None:
+        self._socket: TransactionSocket | None = None
         self._cookies = False
 
     def __enter__(self) -> Self:
         self.hold()
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.release()
 
     @property
     def held(self) -> bool:
         """Whether the guard table is in place."""
-        return self._context is not None
+        return self._socket is not None
 
     def hold(self, *, cookies: bool = False) -> None:
         """Create the guard table unless it exists; with *cookies* also for SYN cookies.
 
-        Raises ``OperatorError``: UNSUPPORTED without libnftables or owner tables (the director then
-        works without a guard and reports that), KERNEL if another process owns the table.
+        Raises :class:`OperatorError`.
         """
-        if self._context is None:
-            self._context = self._begin()
-        if cookies and not self._cookies:
-            if errors := self._context.run(guard_cookies_text()):
-                raise _guard_refusal(errors)
-            self._cookies = True
-
-    def _begin(self) -> Context:
+        is_new = self._socket is None
         try:
-            context = Context(self._library)
-        except OperatorError as error:
+            if self._socket is None:
+                self._socket = TransactionSocket()
+                self._socket.run(_translation())
+                is_new = False
+            if cookies and not self._cookies:
+                self._socket.run(_cookies())
+                self._cookies = True
+        except OSError as error:
+            if is_new:
+                self.release()
+            taken = error.errno == errno.EPERM and os.geteuid() == 0
             raise OperatorError(
-                f"no guard table: {error.message}",
-                status=error.status,
-                hint="Install the package libnftables1. Without it, FULLNAT connections pause"
-                " while lvskeeper repairs another program's `nft flush ruleset`.",
+                f"cannot create the table inet {numbered(TABLE).strip()}: {error.strerror}",
+                status=ExitStatus.KERNEL,
+                hint="Stop the other director, which owns the table." if taken else "",
             ) from error
-        if errors := context.run(guard_text()):
-            context.close()
-            raise _guard_refusal(errors)
-        return context
 
     def release(self) -> None:
         """Close the socket; the kernel then removes the guard table."""
-        if self._context is not None:
-            self._context.close()
-            self._context = None
-            self._cookies = False
+        if self._socket is not None:
+            self._socket.close()
+            self._socket, self._cookies = None, False
 
 
-def _guard_refusal(errors: str) -> OperatorError:
-    reason = errors.strip().splitlines()[0]
-    message = f"cannot create the table {FAMILY} {GUARD_TABLE}: {reason}"
-    if "Operation not permitted" in errors and os.geteuid() == 0:
-        return OperatorError(
-            message,
-            status=ExitStatus.KERNEL,
-            hint="Stop the other director in this network namespace, which owns the table.",
-        )
-    return refusal(message, "")
+def _translation() -> list[bytes]:
+    """Return the table, with a nat chain whose rule ``ct state invalid`` does nothing."""
+    hook = attribute(_CHAIN_HOOK | NESTED, _numbers(_POSTROUTING, _AFTER_NAT))
+    invalid = attribute(3 | NESTED, attribute(1, _INVALID))
+    return [
+        _message(_NEW_TABLE, attribute(_TABLE_FLAGS, _OWNER.to_bytes(4))),
+        _message(_NEW_CHAIN, _text(_CHAIN_NAME, "keep") + hook + _text(_CHAIN_TYPE, "nat")),
+        _rule("keep", ct=_numbers(_REGISTER, _STATE), cmp=_numbers(_REGISTER, _EQUAL) + invalid),
+    ]
+
+
+def _cookies() -> list[bytes]:
+    return [_message(_NEW_CHAIN, _text(_CHAIN_NAME, "cookies")), _rule("cookies", synproxy=b"")]
+
+
+def _rule(chain: str, **expressions: bytes) -> bytes:
+    listed = b"".join(
+        attribute(1 | NESTED, _text(1, name) + attribute(2 | NESTED, data))
+        for name, data in expressions.items()
+    )
+    body = _text(_RULE_CHAIN, chain) + attribute(_RULE_EXPRESSIONS | NESTED, listed)
+    return _message(_NEW_RULE, body)
+
+
+def _message(kind: int, body: bytes) -> bytes:
+    table = _text(TABLE_NAME, numbered(TABLE))
+    return request(NFTABLES << 8 | kind, NLM_F_CREATE, 1, INET, table + body)
+
+
+def _numbers(*values: int) -> bytes:
+    """Return the attributes 1, 2 and so on."""
+    return b"".join(attribute(kind, value.to_bytes(4)) for kind, value in enumerate(values, 1))
+
+
+def _text(kind: int, text: str) -> bytes:
+    return attribute(kind, text.encode() + b"\0")

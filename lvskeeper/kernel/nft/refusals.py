@@ -1,8 +1,7 @@
 """Receives reports on real servers that refuse connections of clients.
 
 A SYN to a closed port is answered with RST and ACK, and sequence number 0. If that packet passes
-this machine (NAT, FULLNAT), nftables reports it, at most once per second for each server. The table
-belongs to this process, and the kernel removes it with the process.
+this machine (NAT, FULLNAT), nftables reports it, at most once per second for each server.
 """
 
 import socket
@@ -10,14 +9,14 @@ from collections.abc import Callable, Collection
 from typing import Final, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.nft.libnftables import Context
 from lvskeeper.kernel.nft.nfnetlink import FIRST, NETLINK_NETFILTER, attributes, request
+from lvskeeper.kernel_names import daemon_number, numbered
 from lvskeeper.netlink import attribute, messages
 from lvskeeper.units import Address, format_address
 
 TABLE: Final = "lvskeeper_refusals"
 GROUP: Final = 0x4C53
-"""Group of the reports (``NFLOG``)."""
+"""Group of the first daemon's reports (``NFLOG``)."""
 MOST: Final = 64
 """Most reports of one read."""
 
@@ -29,6 +28,10 @@ _BIND: Final = b"\1"
 _COPY_PACKET: Final = (64).to_bytes(4) + b"\2\0"
 """The first 64 bytes."""
 _IPV6_HEADER: Final = 40
+
+
+def _group() -> int:
+    return GROUP + daemon_number() - 1
 
 
 def table_text(servers: Collection[Address]) -> str:
@@ -46,10 +49,10 @@ def table_text(servers: Collection[Address]) -> str:
             f"\tchain from{name} {{\n"
             f"\t\t{family} saddr . tcp sport != @reported{name} "
             f"add @reported{name} {{ {family} saddr . tcp sport }} "
-            f"log group {GROUP} queue-threshold 1 snaplen 64\n\t}}\n"
+            f"log group {_group()} queue-threshold 1 snaplen 64\n\t}}\n"
         )
     return (
-        f"table inet {TABLE} {{\n\tflags owner;\n{''.join(parts)}"
+        f"table inet {numbered(TABLE)} {{\n{''.join(parts)}"
         "\tchain refused {\n\t\ttype filter hook forward priority 0; policy accept;\n"
         "\t\ttcp flags & (rst | ack) != rst | ack accept\n\t\ttcp sequence != 0 accept\n"
         "\t\tip saddr @servers4 jump from4\n\t\tip6 saddr @servers16 jump from16\n\t}\n}\n"
@@ -72,7 +75,7 @@ def read_refusals(data: bytes) -> list[tuple[Address, int]]:
 
 @final
 class RefusalWatch:
-    """The table and the socket for its reports. Raises :class:`OperatorError`.
+    """The socket for the table's reports. Raises :class:`OperatorError`.
 
     Register :meth:`fileno` with an event loop, and call :meth:`drain` when it is readable.
     """
@@ -80,15 +83,13 @@ class RefusalWatch:
     def __init__(self, on_refusal: Callable[[Address, int], None]) -> None:
         """*on_refusal* gets the address and port of a server."""
         self._on_refusal = on_refusal
-        self._context = Context()
         kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
         self._socket: Final = socket.socket(socket.AF_NETLINK, kind, NETLINK_NETFILTER)
-        self._servers: frozenset[Address] = frozenset()
         try:
             self._socket.bind((0, 0))
             for attribute_kind, value in ((_COMMAND, _BIND), (_MODE, _COPY_PACKET)):
                 body = attribute(attribute_kind, value)
-                self._socket.send(request(_CONFIG, 0, 1, 0, body, resource=GROUP))
+                self._socket.send(request(_CONFIG, 0, 1, 0, body, resource=_group()))
         except OSError as error:
             self.close()
             raise OperatorError(
@@ -98,18 +99,6 @@ class RefusalWatch:
     def fileno(self) -> int:
         """Return the socket's descriptor."""
         return self._socket.fileno()
-
-    def watch(self, servers: frozenset[Address]) -> None:
-        """Report refusals by *servers* from now on. Raises :class:`OperatorError`."""
-        if servers == self._servers:
-            return
-        before = f"delete table inet {TABLE}\n" if self._servers else ""
-        if errors := self._context.run(before + (table_text(servers) if servers else "")):
-            reason = errors.strip().splitlines()[0]
-            raise OperatorError(
-                f"nftables cannot report refusals: {reason}", status=ExitStatus.KERNEL
-            )
-        self._servers = servers
 
     def drain(self) -> None:
         """Pass on the reports that have arrived."""
@@ -122,6 +111,5 @@ class RefusalWatch:
                 self._on_refusal(address, port)
 
     def close(self) -> None:
-        """Close the socket, and remove the table."""
-        self._context.close()
+        """Close the socket."""
         self._socket.close()

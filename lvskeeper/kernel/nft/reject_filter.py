@@ -14,6 +14,7 @@ from typing import Final, final
 from lvskeeper.errors import OperatorError
 from lvskeeper.fullnat.nft_parts import FAMILY
 from lvskeeper.kernel.nft.libnftables import LIBRARY, Context
+from lvskeeper.kernel_names import numbered
 
 TABLE: Final = "lvskeeper_reject_filter"
 
@@ -47,7 +48,7 @@ class RejectFilter:
             context = Context(self._library)
         except OperatorError:
             return
-        if context.run(_TEXT):
+        if context.run(numbered(_TEXT)):
             context.close()
         else:
             self._context = context

@@ -10,11 +10,15 @@ The interface below the VMAC joins the groups instead.
 """
 
 import asyncio
+import contextlib
 from collections.abc import Collection, Iterable
 from typing import Final, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.nft.client import Nft, RunProgram
+from lvskeeper.fullnat.nft_parts import removal
+from lvskeeper.kernel.nft.client import Nft, RunProgram, table_handle
+from lvskeeper.kernel.nft.dumps import TableReader
+from lvskeeper.kernel_names import numbered
 from lvskeeper.units import format_address
 from lvskeeper.vrrp.virtual_resources import HeldAddress
 
@@ -52,6 +56,8 @@ class VipFirewall:
         self._text = ""
         self._known = 0
         """Generation of the ruleset that contains the table as it was written here."""
+        self._written: tuple[object, ...] = ()
+        """Its fingerprint, if that is known."""
 
     async def set(
         self, *, blocked: Collection[HeldAddress] = (), vmacs: Collection[str] = ()
@@ -70,17 +76,22 @@ class VipFirewall:
             self._text = text
 
     async def renew(self) -> bool:
-        """Write the table again if another program changed the ruleset; return whether it did."""
+        """Write the table again if another program has changed it; return whether it did."""
         async with self._lock:
             if not self._text or self._nft is None or self._nft.generation() == self._known:
+                return False
+            generation = self._nft.generation()
+            # Otherwise two daemons would answer each other's transactions for ever
+            if self._written and _fingerprint() == self._written:
+                self._known = generation
                 return False
             await self._apply(self._text)
             return True
 
     async def sweep(self) -> None:
-        """Remove the table that an earlier process may have left, unless one is in use here."""
+        """Remove the table of an earlier process or a saved ruleset, unless one is in use here."""
         async with self._lock:
-            if not self._text:
+            if not self._text and table_handle(numbered(TABLE)):
                 await self._apply("")
 
     async def close(self) -> None:
@@ -95,9 +106,16 @@ class VipFirewall:
     async def _apply(self, text: str) -> None:
         if self._nft is None:
             self._nft = _open(self._run)
-        # After "add", "delete" succeeds whether the table existed or not
-        renewal = f"add table {FAMILY} {TABLE}\ndelete table {FAMILY} {TABLE}\n{text}"
-        self._known = await self._nft.apply(renewal)
+        self._known = await self._nft.apply(removal(TABLE) + text)
+        self._written = ()
+        with contextlib.suppress(OperatorError):
+            if text and (found := _fingerprint()) and self._nft.generation() == self._known:
+                self._written = found
+
+
+def _fingerprint() -> tuple[object, ...]:
+    with TableReader(numbered(TABLE)) as table:
+        return table.fingerprint(sorted(table.sets()))
 
 
 def _open(run: RunProgram | None) -> Nft:
@@ -127,7 +145,7 @@ def table_text(blocked: Collection[HeldAddress], vmacs: Collection[str]) -> str:
     near = [f"{format_address(address)} . {_quoted(device)}" for address, device in sorted(local)]
     return "\n".join(
         [
-            f"table {FAMILY} {TABLE} {{",
+            f"table {FAMILY} {numbered(TABLE)} {{",
             _set("vips4", "ipv4_addr", map(format_address, sorted(four))),
             _set("vips6", "ipv6_addr", map(format_address, sorted(six))),
             _set("link_local", "ipv6_addr . ifname", near),

@@ -44,12 +44,14 @@ class RulesetWatch:
             self._monitor.close()
             self._monitor = None
 
-    async def changed(self, patience: float) -> None:
-        """Wait for a transaction since the last call, at most *patience* seconds."""
+    async def changed(self, patience: float) -> bool:
+        """Return whether a transaction came since the last call; wait *patience* seconds for it."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(patience):
                 await self._changed.wait()
+        came = self._changed.is_set()
         self._changed.clear()
+        return came
 
     def makers(self, since: int) -> str:
         """Return which other processes made transactions after generation *since*, latest first."""

@@ -20,6 +20,7 @@ from lvskeeper.kernel.nft.client import Generation, refusal
 from lvskeeper.kernel.nft.libnftables import Context
 from lvskeeper.kernel.nft.nfnetlink import FIRST, NETLINK_NETFILTER, NFTABLES, attributes
 from lvskeeper.kernel.trace import listing
+from lvskeeper.kernel_names import numbered
 from lvskeeper.netlink import messages
 from lvskeeper.trace.steps import Endpoint, Flag, Place, Step, Verdict
 from lvskeeper.units import Address, format_address
@@ -287,6 +288,6 @@ def _conntrack_is_used() -> bool:
         return False
     generation = Generation()
     try:
-        return generation.has_table(TABLE)
+        return generation.has_table(numbered(TABLE))
     finally:
         generation.close()

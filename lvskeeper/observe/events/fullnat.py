@@ -90,7 +90,9 @@ class GuardMissing(Event, frozen=True):
 
     NAME: ClassVar = "guard_missing"
     LEVEL: ClassVar = Level.WARNING
-    CURE: ClassVar = "Install libnftables (package libnftables1)."
+    CURE: ClassVar = (
+        "Use Linux 5.12 or newer, or let firewall scripts delete only their own tables."
+    )
     reason: Annotated[str, "why the installation failed"]
 
 

@@ -13,11 +13,12 @@ from support.fullnat_net import run
 from support.toa import NEEDS_PROGRAMS
 from support.waiting import until
 
-from lvskeeper.access.rules import REMOVAL
+from lvskeeper.access.rules import TABLE
 from lvskeeper.daemon.director import upkeep
 from lvskeeper.daemon.ipc.channel import Failed
 from lvskeeper.daemon.ipc.requests import GetSnapshot
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.fullnat.nft_parts import removal
 from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.kernel.bpf.objects import OBJECTS
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd
@@ -144,7 +145,7 @@ async def test_rules_of_a_removed_service_go_after_a_failure_of_nft(
         apply = Nft.apply
 
         async def keep_access(self: Nft, text: str) -> int:
-            if text == REMOVAL:
+            if text == removal(TABLE):
                 raise BROKEN
             return await apply(self, text)
 

@@ -22,15 +22,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.defence import Defences
 from lvskeeper.fullnat.one_way import OneWay
 from lvskeeper.fullnat.pools import Pool
-from lvskeeper.fullnat.ruleset import (
-    GUARD_TABLE,
-    KEEP,
-    Ruleset,
-    Source,
-    changes,
-    expected_content,
-    render,
-)
+from lvskeeper.fullnat.ruleset import KEEP, Ruleset, Source, changes, expected_content, render
 from lvskeeper.fullnat.shared_machine import SharedMachine
 from lvskeeper.fullnat.synproxy import Cookies, SynProxy
 from lvskeeper.fullnat.table_content import Content, differences
@@ -364,13 +356,13 @@ def test_guard_outlives_a_flush_and_goes_with_its_holder() -> None:
         with RulesetGuard() as guard:
             guard.hold()
             run("nft add table inet foreign; nft flush ruleset")
-            assert run("nft list tables").split() == ["table", "inet", GUARD_TABLE]
+            assert run("nft list tables").split() == ["table", "inet", "lvskeeper_guard"]
             with pytest.raises(OperatorError, match="the other director") as raised:
                 RulesetGuard().hold()
             assert raised.value.status is ExitStatus.KERNEL
         assert run("nft list tables") == ""
         with guard:
-            assert GUARD_TABLE in run("nft list tables")
+            assert "lvskeeper_guard" in run("nft list tables")
         assert not guard.held
 
 
@@ -386,13 +378,6 @@ def test_guard_goes_when_its_process_is_killed() -> None:
         assert done.returncode == -9
         with RulesetGuard() as guard:
             assert guard.held
-
-
-def test_without_libnftables_the_guard_is_refused() -> None:
-    with pytest.raises(OperatorError, match="no guard table") as raised:
-        RulesetGuard("libnftables.so.none").hold()
-    assert "Install the package libnftables1" in raised.value.hint
-    assert raised.value.status is ExitStatus.UNSUPPORTED
 
 
 @pytest.mark.asyncio

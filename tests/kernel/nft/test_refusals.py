@@ -19,7 +19,8 @@ from support.fullnat_net import (
 )
 from support.waiting import LIMIT
 
-from lvskeeper.kernel.nft.refusals import TABLE, RefusalWatch
+from lvskeeper.kernel.nft.refusals import TABLE, RefusalWatch, table_text
+from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.units import parse_address
 
 pytestmark = pytest.mark.root
@@ -44,7 +45,8 @@ def test_refusals_of_known_servers_are_reported_once_a_second() -> None:
         with network.inside(DIRECTOR):
             run("nft -f -", data=CLOSED)
             watch = RefusalWatch(lambda address, port: found.append((address, port)))
-            watch.watch(frozenset(map(parse_address, (SERVER4, SERVER6))))
+            table = SmallTable(TABLE, "report")
+            table.write(table_text(set(map(parse_address, (SERVER4, SERVER6)))))
         for vip, server in ((VIP4, SERVER4), (VIP6, SERVER6)):
             began = time.monotonic()
             for _ in range(20):
@@ -58,10 +60,11 @@ def test_refusals_of_known_servers_are_reported_once_a_second() -> None:
         refused(network, VIP4)
         assert select.select([watch], [], [], LIMIT)[0]
         with network.inside(DIRECTOR):
-            watch.watch(frozenset({parse_address(SERVER6)}))
+            table.write(table_text({parse_address(SERVER6)}))
             watch.drain()
             found.clear()
             refused(network, VIP4)
             assert not select.select([watch], [], [], 0.3)[0]
             watch.close()
+            table.write("")
             assert TABLE not in run("nft list tables")

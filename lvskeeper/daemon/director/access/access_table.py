@@ -1,7 +1,6 @@
 """Keeps the nftables table that refuses clients. It stays in the kernel when the daemon dies."""
 
 import asyncio
-import contextlib
 import time
 from collections import Counter
 from typing import Final, final
@@ -9,7 +8,7 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from lvskeeper.access.policy import Gate, Policy
-from lvskeeper.access.rules import REMOVAL, TABLE, Present, Table
+from lvskeeper.access.rules import TABLE, Present, Table
 from lvskeeper.access.spec import Networks
 from lvskeeper.daemon.director.base.desired_ipvs import uses_fullnat
 from lvskeeper.daemon.director.base.desired_ruleset import (
@@ -18,9 +17,11 @@ from lvskeeper.daemon.director.base.desired_ruleset import (
 )
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.kernel.nft.client import Generation, Nft
+from lvskeeper.fullnat.nft_parts import removal
+from lvskeeper.kernel.nft.client import Nft, table_handle
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.watch import RulesetWatch
+from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events.fullnat import RulesetRepaired
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import Address, format_duration
@@ -92,6 +93,7 @@ class AccessTable:
         self._lock = asyncio.Lock()
         self._watch = RulesetWatch()
         self._rules: Counter[str] = Counter()
+        self._handle = 0
         self._generation = -1
         self._next_count = 0.0
         self._examined = False
@@ -104,8 +106,8 @@ class AccessTable:
         async with self._lock:
             if policy.used and policy != self.policy:
                 await self._load(policy, replacing=False)
-            elif not policy.used and (self.policy.used or (not self._examined and _is_there())):
-                await self._open().apply(REMOVAL)
+            elif not policy.used and (self.policy.used or (not self._examined and _handle())):
+                await self._open().apply(removal(TABLE))
                 self.close()
             self.policy, self._examined = policy, True
 
@@ -120,23 +122,34 @@ class AccessTable:
         await self._watch.changed(WATCH_INTERVAL)
 
     async def check_drift(self) -> None:
-        """Restore the table if another program has removed it, or has added or removed rules."""
+        """Restore the table if another program has removed or replaced it, or some of its rules."""
         async with self._lock:
             if self._nft is None or not self.policy.used:
                 return
             started, generation = time.monotonic(), self._nft.generation()
-            if generation == self._generation or (started < self._next_count and _is_there()):
+            if generation == self._generation:
+                return
+            replaced = _handle() != self._handle  # a saved copy may differ only in its elements
+            if started < self._next_count and not replaced:
                 return
             found = await asyncio.to_thread(_count_rules)
             self._next_count = started + min((time.monotonic() - started) / SHARE, MAX_PAUSE)
-            if found == self._rules:
+            if found == self._rules and not replaced:
                 self._generation = generation
-            elif not found or self._nft.generation() == generation:  # else the dump may lack some
+            elif replaced or self._nft.generation() == generation:  # else the dump may lack some
                 makers = self._watch.makers(self._generation)
                 await self._load(self.policy, replacing=True)
-                what = f"the rules of table {TABLE} {'were changed' if found else 'are missing'}"
+                how = "were changed" if found else "are missing"
+                what = f"the rules of table {numbered(TABLE)} {how}"
                 took = format_duration(time.monotonic() - started)
                 self._emit(RulesetRepaired(what, makers, took))
+
+    async def remove_stale_copy(self) -> None:
+        """Remove a table that a saved ruleset has brought, if none is needed."""
+        async with self._lock:
+            if not self.policy.used and _handle():
+                await self._open().apply(removal(TABLE))
+                self.close()
 
     def close(self) -> None:
         """Close the connections to the kernel, and leave the table."""
@@ -161,24 +174,22 @@ class AccessTable:
                 replacing = True  # another program or version may have changed the table
         if replacing:
             text = await asyncio.to_thread(table.transaction, Present())
-            self._generation = await nft.apply(REMOVAL + text)
-        self._rules = table.rules
+            self._generation = await nft.apply(removal(TABLE) + text)
+        self._rules, self._handle = table.rules, _handle()
 
 
-def _is_there() -> bool:
-    with contextlib.suppress(OperatorError), contextlib.closing(Generation()) as kernel:
-        return kernel.has_table(TABLE)
-    return False
+def _handle() -> int:
+    return table_handle(numbered(TABLE))
 
 
 def read_names() -> Present:
     """Return the names in the kernel's table, if there is one. Raises :class:`OperatorError`."""
-    if not _is_there():
+    if not _handle():
         return Present()
-    with TableReader(TABLE) as table:
+    with TableReader(numbered(TABLE)) as table:
         return Present(table.chains(), table.sets(), frozenset(table.counters()))
 
 
 def _count_rules() -> Counter[str]:
-    with TableReader(TABLE) as table:
+    with TableReader(numbered(TABLE)) as table:
         return table.rules()

@@ -102,6 +102,10 @@ class ClientAccess(Component):
             await self._load(self._wanted, self._holding.values())
 
     @override
+    async def check_tables(self) -> None:
+        await self._table.remove_stale_copy()
+
+    @override
     async def remove(self) -> None:
         """Remove the table; the orders stay in their file."""
         self._wanted = Policy()

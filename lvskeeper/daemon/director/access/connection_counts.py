@@ -12,6 +12,7 @@ from lvskeeper.access.policy import Gate
 from lvskeeper.access.rules import FULL_TIME, TABLE, full_clients
 from lvskeeper.daemon.director.access.access_table import AccessTable
 from lvskeeper.kernel.nft.dumps import TableReader
+from lvskeeper.kernel_names import numbered
 from lvskeeper.units import Address
 
 RENEWAL: Final = FULL_TIME / 3
@@ -38,7 +39,7 @@ class ConnectionCounts:
 
 def _changes(gates: list[Gate], *, renewing: bool) -> str:
     text = ""
-    with TableReader(TABLE) as table:
+    with TableReader(numbered(TABLE)) as table:
         for gate in gates:
             counts: Counter[bytes] = Counter()
             known: set[bytes] = set()

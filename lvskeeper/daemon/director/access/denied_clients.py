@@ -9,6 +9,7 @@ from lvskeeper.access.policy import Gate
 from lvskeeper.access.rules import TABLE
 from lvskeeper.access.waves import WINDOW, Began, Ended, Waves
 from lvskeeper.kernel.nft.dumps import TableReader
+from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events import access as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.access_views import RefusedView
@@ -109,7 +110,7 @@ class DeniedClients:
 
 
 def _read_counters(gates: Iterable[Gate]) -> dict[str, Counter[str]]:
-    with TableReader(TABLE) as table:
+    with TableReader(numbered(TABLE)) as table:
         found = table.counters()
     return {
         gate.name: Counter(
@@ -121,7 +122,7 @@ def _read_counters(gates: Iterable[Gate]) -> dict[str, Counter[str]]:
 
 def _busiest(gates: Iterable[Gate]) -> dict[str, dict[str, int]]:
     found = {}
-    with TableReader(TABLE) as table:
+    with TableReader(numbered(TABLE)) as table:
         for gate in gates:
             packets = Counter({
                 client.key: client.packets

@@ -92,6 +92,9 @@ class Component:
     def on_network_change(self) -> None:
         """Learn that a device or an address of this machine has changed."""
 
+    async def check_tables(self) -> None:
+        """Restore its nftables tables, or remove stale copies: the ruleset may have changed."""
+
     def problems(self) -> Iterable[ProblemView]:
         """Return what does not work, besides failed steps and jobs."""
         return ()

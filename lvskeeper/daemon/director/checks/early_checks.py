@@ -14,7 +14,8 @@ from lvskeeper.daemon.director.base.component import Component, Director
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.types import TRANSLATING, Protocol
-from lvskeeper.kernel.nft.refusals import RefusalWatch
+from lvskeeper.kernel.nft.refusals import TABLE, RefusalWatch, table_text
+from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.units import Address
 
 
@@ -22,12 +23,14 @@ from lvskeeper.units import Address
 class EarlyChecks(Component):
     """Receives the reports for the configured real servers.
 
-    Kernels before 5.12 cannot make them; then each server is checked at its turn.
+    If the kernel cannot make them, each server is checked at its turn.
     """
 
     def __init__(self, director: Director, on_refusal: Callable[[Address], None]) -> None:
         super().__init__(director)
         self._on_refusal = on_refusal
+        self._table = SmallTable(TABLE, "report refusals")
+        self._servers: frozenset[Address] = frozenset()
         self._watch: RefusalWatch | None = None
 
     @override
@@ -44,10 +47,16 @@ class EarlyChecks(Component):
             if self._watch is None and servers:
                 self._watch = RefusalWatch(lambda address, _: self._on_refusal(address))
                 asyncio.get_running_loop().add_reader(self._watch, self._watch.drain)
-            if self._watch is not None:
-                await asyncio.to_thread(self._watch.watch, servers)
+            if servers != self._servers:
+                text = await asyncio.to_thread(table_text, servers) if servers else ""
+                await asyncio.to_thread(self._table.write, text)
+                self._servers = servers
         except (OperatorError, OSError):
             await self.close()
+
+    @override
+    async def check_tables(self) -> None:
+        await asyncio.to_thread(self._table.restore)
 
     @override
     async def close(self) -> None:
@@ -55,3 +64,5 @@ class EarlyChecks(Component):
             asyncio.get_running_loop().remove_reader(self._watch)
             self._watch.close()
             self._watch = None
+            self._servers = frozenset()
+            await asyncio.to_thread(self._table.write, "")

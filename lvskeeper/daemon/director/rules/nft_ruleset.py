@@ -21,10 +21,9 @@ from lvskeeper.daemon.director.base.desired_ruleset import (
 from lvskeeper.daemon.runtime.gc_pause import GC
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.fullnat.nft_parts import COOKIE_LIFE, TABLE
+from lvskeeper.fullnat.nft_parts import COOKIE_LIFE, TABLE, removal
 from lvskeeper.fullnat.ruleset import (
     KEEP,
-    REPLACING,
     Ruleset,
     adopting,
     changes,
@@ -34,13 +33,15 @@ from lvskeeper.fullnat.ruleset import (
 )
 from lvskeeper.fullnat.synproxy import Cookies, Floods
 from lvskeeper.fullnat.table_content import Content
+from lvskeeper.fullnat.table_edit import read_translation
 from lvskeeper.ipvs.types import Protocol, ServiceKey
 from lvskeeper.kernel.conntrack.client import ConntrackClient
-from lvskeeper.kernel.nft.client import Nft, NftTimeoutError
+from lvskeeper.kernel.nft.client import Nft, NftTimeoutError, table_handle
 from lvskeeper.kernel.nft.cookie_sets import read_answered, read_floods
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.guard_table import RulesetGuard
 from lvskeeper.kernel.nft.watch import RulesetWatch
+from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events import fullnat as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import Address, format_duration
@@ -210,7 +211,7 @@ class NftRuleset:
         """
         if self._nft is None or not self._current.hold.used:
             return None
-        with contextlib.suppress(OperatorError), TableReader(TABLE) as table:
+        with contextlib.suppress(OperatorError), TableReader(numbered(TABLE)) as table:
             servers, clients = map(table.counters().get, self._current.hold.counters())
             if servers is not None and clients is not None:
                 return servers, clients
@@ -246,6 +247,15 @@ class NftRuleset:
                 # lvskeeper itself has changed the table during the listing.
                 found = await self._listed(nft, self._current, started)
             await self._settle_drift(nft, found, generation, started)
+
+    async def remove_stale_copy(self) -> None:
+        """Remove a daemon's table that a saved ruleset has brought, if this one needs none."""
+        async with self._lock:
+            if self._nft is None and table_handle(numbered(TABLE)):
+                with contextlib.closing(Nft()) as nft:
+                    # An editable table is the work of `lvskeeper ipvs`
+                    if not read_translation(await nft.read(LISTING_PATIENCE)).editable:
+                        await nft.apply(removal())
 
     async def _listed(self, nft: Nft, current: Ruleset, started: float) -> tuple[str, ...]:
         """Return how the table differs from *current*; if not at all, postpone the next listing."""
@@ -405,7 +415,7 @@ class NftRuleset:
 
         Otherwise a flood would get through, and clients that answer a cookie would be reset.
         """
-        if not (wanted.cookies.proxied and text.startswith(REPLACING)):
+        if not (wanted.cookies.proxied and text.startswith(removal())):
             return await nft.apply(text)
         answered = await self.answered()
         floods = Floods(self._floods.flooded, dict.fromkeys(self._floods.flooded, COOKIE_LIFE))

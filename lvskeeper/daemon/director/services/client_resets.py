@@ -17,13 +17,14 @@ from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.fullnat.client_resets import FailedServer
+from lvskeeper.fullnat.client_resets import TABLE, FailedServer, resets_text
 from lvskeeper.ipvs.types import DestKey, Entry, Protocol, ServiceKey
 from lvskeeper.kernel.bpf.device_programs import LOOPBACK
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.proc import LISTING_TIME, clients_of
 from lvskeeper.kernel.network.rtnetlink import RouteClient
-from lvskeeper.kernel.nft.client_resets import ResetTable, nudge
+from lvskeeper.kernel.nft.client_resets import nudge
+from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.status.views import DirectorView
@@ -53,7 +54,7 @@ class ClientResets(Component):
         self._names: frozenset[str] = frozenset()
         """The virtual servers in which a real server has the keyword."""
         self._may_set_sysctls = True
-        self._rules: ResetTable | None = None
+        self._rules = SmallTable(TABLE, "reset the clients of failed servers")
         self._failed: frozenset[FailedServer] = frozenset()
         self._lock = asyncio.Lock()
         self._ending: set[asyncio.Task[None]] = set()
@@ -69,6 +70,12 @@ class ClientResets(Component):
             if server.reset_after is not None
         )
         self._may_set_sysctls = spec.manage_sysctls
+        if self._names:  # a killed director's rules may name servers that are about to return
+            await self.check_tables()
+
+    @override
+    async def check_tables(self) -> None:
+        await asyncio.to_thread(self._rules.restore)
 
     @override
     def jobs(self) -> Iterator[Job]:
@@ -111,10 +118,7 @@ class ClientResets(Component):
         for task in self._ending:
             task.cancel()
         await asyncio.gather(*self._ending, return_exceptions=True)
-        if self._rules is not None:
-            self._rules.close()
-            self._rules = None
-        self._failed = frozenset()
+        await self._reject(frozenset())
 
     def _find_failed(self) -> Iterator[FailedServer]:
         now = asyncio.get_running_loop().time()
@@ -129,8 +133,7 @@ class ClientResets(Component):
 
     async def _reject(self, failed: frozenset[FailedServer]) -> None:
         if failed != self._failed:
-            self._rules = self._rules or ResetTable()
-            await asyncio.to_thread(self._rules.change, failed)
+            await asyncio.to_thread(self._rules.write, resets_text(failed) if failed else "")
             self._failed = failed
 
     async def _end_connections(self, failed: frozenset[FailedServer]) -> None:

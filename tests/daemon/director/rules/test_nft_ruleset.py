@@ -305,12 +305,12 @@ async def test_hooks_outlive_services_and_restarts_and_go_at_a_clean_stop(stage:
 @pytest.mark.asyncio
 async def test_the_guard_keeps_the_hooks_of_cookies_too(stage: Stage) -> None:
     await stage.start(director(WEB, cookies=False))
-    assert "synproxy" not in run("nft list table inet lvskeeper_guard")
+    assert "synproxy" not in run("nft list ruleset | sed -n '/lvskeeper_guard/,/^}/p'")
     await stage.start(director(WEB), WEB)
-    assert "synproxy" in run("nft list table inet lvskeeper_guard")
+    assert "synproxy" in run("nft list ruleset | sed -n '/lvskeeper_guard/,/^}/p'")
     await stage.start(director(WEB, cookies=False))
     await stage.start(DirectorSpec())
-    assert "synproxy" in run("nft list table inet lvskeeper_guard")
+    assert "synproxy" in run("nft list ruleset | sed -n '/lvskeeper_guard/,/^}/p'")
 
 
 @pytest.mark.asyncio

@@ -1,0 +1,47 @@
+"""Gives each daemon in a network namespace its number; see :mod:`lvskeeper.kernel_names`.
+
+A daemon holds an abstract unix socket with its number: such names are unique in a network
+namespace, and end with their process. Its runtime directory keeps the number for the next start,
+which adopts the tables.
+"""
+
+import contextlib
+import errno
+import socket
+from pathlib import Path
+from typing import Final
+
+from lvskeeper.kernel_names import choose_number
+
+LINK: Final = "daemon_number"
+"""A symbolic link to the number, because that needs no free space. Number 1 has none."""
+FURTHER: Final = range(2, 1000)
+
+
+def stored_number(run_dir: Path) -> int:
+    """Return the number of the last daemon in *run_dir*."""
+    try:
+        return int((run_dir / LINK).readlink().name)
+    except (OSError, ValueError):
+        return 1
+
+
+def claim_number(run_dir: Path) -> socket.socket:
+    """Choose the stored number, or else the first free one; it is held until the socket closes."""
+    stored = stored_number(run_dir)
+    claim = socket.socket(socket.AF_UNIX)
+    number = next((number for number in (stored, *FURTHER) if _bind(claim, number)), stored)
+    choose_number(number)
+    if number != stored:
+        with contextlib.suppress(OSError):  # the roles report such a directory
+            (run_dir / LINK).unlink(missing_ok=True)
+            (run_dir / LINK).symlink_to(str(number))
+    return claim
+
+
+def _bind(claim: socket.socket, number: int) -> bool:
+    try:
+        claim.bind(f"\0lvskeeper/{number}")
+    except OSError as error:
+        return error.errno != errno.EADDRINUSE  # a security module must not prevent the start
+    return True
