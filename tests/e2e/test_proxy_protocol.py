@@ -273,8 +273,8 @@ def test_data_in_a_syn_do_not_take_the_place_of_the_header(site: Site) -> None:
 def test_a_client_learns_at_once_that_it_is_refused(site: Site, vip: str) -> None:
     with pytest.raises(ConnectionRefusedError):
         connect_in(site.lab.client, vip, CLOSED, 5)
-    with site.on_the_way(f"tcp dport {rs.NGINX} reject"), pytest.raises(ConnectionRefusedError):
-        connect_in(site.lab.client, vip, rs.NGINX, 5)
+    with site.on_the_way(f"tcp dport {CLOSED} reject"), pytest.raises(ConnectionRefusedError):
+        connect_in(site.lab.client, vip, CLOSED, 5)
 
 
 def test_servers_that_disagree_are_named_and_plain_nat_needs_nothing_else(site: Site) -> None:

@@ -34,6 +34,8 @@ class TableServer:
         return self
 
     def __exit__(self, *_: object) -> None:
+        # Otherwise a restarted accept() takes clients of the next server with that descriptor
+        self._listener.shutdown(socket.SHUT_RDWR)
         self._listener.close()
 
     def _accept(self) -> None:
