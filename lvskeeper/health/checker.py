@@ -154,6 +154,8 @@ class Checker(msgspec.Struct, eq=False, gc=False):
     """Whether the server or its host has ever answered."""
     quiet: int = 0
     """Consecutive probes with neither an answer nor an error."""
+    broken: int = 0
+    """Consecutive probes that failed because of the director."""
     falls: tuple[float, ...] = ()
     """Times at which it went down recently; as many as damping counts."""
     good_since: float = inf
@@ -248,7 +250,7 @@ class Checker(msgspec.Struct, eq=False, gc=False):
         self.last = result
         self.last_at = self.updated = now
         self.answers = True
-        self.failed = self.quiet = 0
+        self.failed = self.quiet = self.broken = 0
         self.hurried = False
         self.due = max(now, self.started + spec.delay_loop * self.phase)
         self.phase = 1.0
@@ -264,6 +266,7 @@ class Checker(msgspec.Struct, eq=False, gc=False):
         before, self.last = self.last, result
         self.last_at = now
         phase = result.phase
+        self.broken = self.broken + 1 if phase is Phase.INTERNAL else 0
         if phase is Phase.INTERNAL:
             self.due = now + max(self.spec.delay_before_retry, BROKEN_PAUSE)
             same = before is not None and (before.phase, before.detail) == (

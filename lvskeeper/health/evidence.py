@@ -2,13 +2,23 @@
 
 from collections.abc import Iterable
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple, final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
 from lvskeeper.health.spec import Phase
 
 if TYPE_CHECKING:
     from lvskeeper.health.checker import Checker
     from lvskeeper.health.pool import Pool
+
+CONNTRACK_FULL: Final = (
+    "the director's conntrack table is full: raise net.netfilter.nf_conntrack_max"
+)
+NEIGHBOURS_FULL: Final = {
+    size: f"the director's neighbour table is full: raise net.{name}.neigh.default.gc_thresh3"
+    for size, name in ((4, "ipv4"), (16, "ipv6"))
+}
+"""By the length of an address."""
+_FULL: Final = frozenset({CONNTRACK_FULL, *NEIGHBOURS_FULL.values()})
 
 
 @final
@@ -22,12 +32,40 @@ class Evidence(NamedTuple):
     """Probes that began at this time or later confirm it; ``None`` if there were none yet."""
 
 
+def is_served(pool: "Pool[Any]") -> bool:
+    """Return whether *pool* has its quorum, and no full table keeps new clients from it."""
+    return pool.is_served and _blocked_at(pool) == -inf
+
+
 def last_checked(pools: Iterable["Pool[Any]"], now: float) -> float | None:
     """Return ``Evidence.checked`` of *pools*, which count as served only if all of them are."""
     pools = list(pools)
-    failed = [_failing_at(pool, now) for pool in pools if not pool.is_served]
+    failed = [
+        _blocked_at(pool) if pool.is_served else _failing_at(pool, now)
+        for pool in pools
+        if not is_served(pool)
+    ]
     found = max(failed) if failed else min((_serving_at(pool, now) for pool in pools), default=now)
     return None if found == -inf else found
+
+
+def _blocked_at(pool: "Pool[Any]") -> float:
+    """Return since when a full table has stopped checks of all servers that are up."""
+    found = []
+    for server in pool.servers.values():
+        if server.up:
+            found.append(max(map(_stopped_at, server.checkers), default=-inf))
+            if found[-1] == -inf:
+                break
+    return min(found, default=-inf)
+
+
+def _stopped_at(checker: "Checker") -> float:
+    last = checker.last
+    if last is None or last.phase is not Phase.INTERNAL or last.detail not in _FULL:
+        return -inf
+    # As long as a silent server would have stayed up, a short overflow moves no address
+    return checker.last_at - last.elapsed if checker.broken > checker.spec.retry else -inf
 
 
 def _serving_at(pool: "Pool[Any]", now: float) -> float:

@@ -150,6 +150,7 @@ async def test_a_connection_is_kept_only_until_its_server_is_known_to_be_silent(
         (errno.EHOSTUNREACH, "no route to host", Phase.CONNECT),
         (errno.ENETUNREACH, "network unreachable", Phase.CONNECT),
         (errno.EACCES, "permission denied", Phase.CONNECT),
+        (errno.ENOMEM, "cannot allocate memory", Phase.INTERNAL),
         (errno.EMFILE, "too many open files", Phase.INTERNAL),
         (
             errno.EADDRNOTAVAIL,

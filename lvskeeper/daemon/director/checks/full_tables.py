@@ -8,17 +8,12 @@ from math import inf
 from typing import Final, final
 
 from lvskeeper.errors import OperatorError
+from lvskeeper.health.evidence import CONNTRACK_FULL, NEIGHBOURS_FULL
 from lvskeeper.health.spec import CheckKind, CheckSpec, Phase, ProbeResult
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.conntrackd import entries, entry_limit
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 
-CONNTRACK: Final = "the director's conntrack table is full: raise net.netfilter.nf_conntrack_max"
-NEIGHBOURS: Final = {
-    size: f"the director's neighbour table is full: raise net.{name}.neigh.default.gc_thresh3"
-    for size, name in ((4, "ipv4"), (16, "ipv6"))
-}
-"""By the length of an address."""
 FRESH: Final = 0.05
 """Seconds for which one reading of the counters serves all failed probes."""
 NEARLY_FULL: Final = 0.9
@@ -44,7 +39,7 @@ class FullTables:
             return result
         if now - self._read_at >= FRESH:
             self._read_counters(now)
-        for table in (CONNTRACK, NEIGHBOURS.get(len(spec.address))):
+        for table in (CONNTRACK_FULL, NEIGHBOURS_FULL.get(len(spec.address))):
             if table and self._grown_at.get(table, -inf) >= now - result.elapsed - FRESH:
                 return ProbeResult(Phase.INTERNAL, table, result.elapsed)
         return result
@@ -52,7 +47,7 @@ class FullTables:
     def _read_counters(self, now: float) -> None:
         self._read_at, found = now, {}
         with contextlib.suppress(OperatorError, OSError), RouteClient() as routes:
-            found = {NEIGHBOURS[size]: number for size, number in routes.neighbour_overflows()}
+            found = {NEIGHBOURS_FULL[size]: number for size, number in routes.neighbour_overflows()}
         # The sysctls first: a request would load the module on a director that has no use for it
         nearly_full = 0 < NEARLY_FULL * entry_limit() <= entries()
         if nearly_full or self._was_nearly_full:
@@ -61,7 +56,7 @@ class FullTables:
                 contextlib.closing(ConntrackClient()) as conntrack,
             ):
                 stats = conntrack.stats()
-                found[CONNTRACK] = stats.dropped - stats.insert_failed
+                found[CONNTRACK_FULL] = stats.dropped - stats.insert_failed
         self._was_nearly_full = nearly_full
         for table, number in found.items():
             if number > self._overflows.get(table, 0):

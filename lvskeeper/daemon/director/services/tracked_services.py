@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import final
 
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
-from lvskeeper.health.evidence import Evidence, last_checked
+from lvskeeper.health.evidence import Evidence, is_served, last_checked
 from lvskeeper.health.pool import Pool
 from lvskeeper.ipvs.types import DestKey
 from lvskeeper.units import Address
@@ -25,7 +25,7 @@ class TrackedServices:
         before, self._states = self._states, {}
         for name in self.tracked:
             pools = self._pools(name)
-            served = all(pool.is_served for pool in pools)
+            served = all(map(is_served, pools))
             old = before.get(name)
             since = old.since if old is not None and old.served is served else now
             self._states[name] = Evidence(served, since, last_checked(pools, now))
