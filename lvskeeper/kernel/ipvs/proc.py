@@ -11,7 +11,6 @@ import functools
 import time
 from collections.abc import Iterable, Iterator
 from itertools import takewhile
-from math import inf
 from pathlib import Path
 from typing import Final, final
 
@@ -74,7 +73,7 @@ def has_several_clients(server: DestKey) -> bool:
     """
     place = f" {_written(server)} ".encode()
     clients = set()
-    for line in _connections(LISTING_TIME):
+    for line in connection_lines(LISTING_TIME):
         if place in line:
             clients.add(line.split(None, 2)[1])
             if len(clients) > 1:
@@ -102,14 +101,14 @@ def clients_of(
 
 
 def open_connections(
-    seconds: float = inf,
+    seconds: float,
 ) -> Iterator[tuple[Protocol, DestKey, DestKey, DestKey]]:
     """Yield protocol, client, virtual service and real server of open connections.
 
     It ends after *seconds*; see :data:`LISTING_TIME`.
     """
     read_end = functools.lru_cache(4096)(_read_end)  # services and servers are few
-    for words in map(bytes.split, _connections(seconds)):
+    for words in map(bytes.split, connection_lines(seconds)):
         # Templates of persistence have the client's port 0.
         if len(words) > 7 and words[7] in {b"ESTABLISHED", b"UDP"} and words[2] != b"0000":
             ends = read_end(words[3], words[4]), read_end(words[5], words[6])
@@ -120,7 +119,8 @@ def _read_end(address: bytes, port: bytes) -> DestKey:
     return DestKey(Address(bytes.fromhex(address.replace(b":", b"").decode())), int(port, 16))
 
 
-def _connections(seconds: float) -> Iterator[bytes]:
+def connection_lines(seconds: float) -> Iterator[bytes]:
+    """Yield the lines of ``ip_vs_conn`` for *seconds* at most; none without ip_vs."""
     deadline = time.monotonic() + seconds
     with contextlib.suppress(OSError), CONNECTIONS.open("rb") as lines:
         yield from takewhile(lambda _: time.monotonic() < deadline, lines)

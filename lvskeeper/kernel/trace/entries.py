@@ -5,18 +5,17 @@
 
 import contextlib
 from collections.abc import Iterable, Iterator
-from pathlib import Path
 from typing import Final
 
 from lvskeeper.ipvs.types import Family
 from lvskeeper.kernel.conntrack.client import TUPLE_ORIGINAL, TUPLE_REPLY, ends_of
+from lvskeeper.kernel.ipvs.proc import LISTING_TIME, connection_lines
 from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError
 from lvskeeper.kernel.nft.nfnetlink import FIRST, attributes, open_netfilter_socket, request
 from lvskeeper.netlink import NLM_F_DUMP, NLMSG_DONE, NLMSG_ERROR, CodecError, messages
 from lvskeeper.trace.steps import Endpoint, IpvsConnection, TrackedConnection
 from lvskeeper.units import Address
 
-CONNECTIONS: Final = Path("/proc/net/ip_vs_conn")
 PROTOCOLS: Final = {"TCP": 6, "UDP": 17, "SCTP": 132}
 _GET: Final = 0x101
 """``IPCTNL_MSG_CT_GET``"""
@@ -26,12 +25,10 @@ _SEEN_REPLY, _ASSURED = 2, 4
 
 
 def read_ipvs(client: Address) -> list[IpvsConnection]:
-    """Return the entries of *client*; none without ip_vs."""
-    try:
-        with CONNECTIONS.open(encoding="ascii") as file:
-            return list(parse_ipvs(file, client))
-    except OSError:
-        return []
+    """Return the entries of *client*; a long table is searched only in part."""
+    return list(
+        parse_ipvs((line.decode("latin-1") for line in connection_lines(LISTING_TIME)), client)
+    )
 
 
 def parse_ipvs(lines: Iterable[str], client: Address) -> Iterator[IpvsConnection]:

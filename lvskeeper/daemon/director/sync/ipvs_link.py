@@ -3,8 +3,10 @@
 import asyncio
 import contextlib
 import secrets
-from collections.abc import Iterator
-from typing import final
+from collections.abc import Iterable, Iterator
+from itertools import takewhile
+from math import inf
+from typing import Final, final
 
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.ipvs.kernel_info import SyncDaemon
@@ -15,9 +17,14 @@ from lvskeeper.ipvs.sync_messages import (
     encode_connections,
 )
 from lvskeeper.ipvs.sync_peers import SyncPeers
-from lvskeeper.ipvs.types import TRANSLATING, Family, Forward, ServiceKey
+from lvskeeper.ipvs.types import TRANSLATING, DestKey, Family, Forward, Protocol, ServiceKey
 from lvskeeper.kernel.ipvs.proc import open_connections
 from lvskeeper.kernel.ipvs.sync_socket import SyncSocket
+
+FILL_TIME: Final = 60.0
+"""Seconds for listing the connections; a stop does not wait for that."""
+IDLE_TIME: Final = 900.0
+"""Seconds in which a connection sends a packet or expires, with the default timeout."""
 
 
 @final
@@ -28,6 +35,13 @@ class IpvsLink:
         self.daemon = daemon
         self._socket = SyncSocket(daemon)
         self._peers = SyncPeers(secrets.randbits(64), _now())
+        self._closed = False
+        self._cut_at = -inf
+
+    @property
+    def is_partial(self) -> bool:
+        """Whether a peer may lack idle connections, because their listing took too long."""
+        return _now() < self._cut_at + IDLE_TIME
 
     @property
     def works(self) -> bool | None:
@@ -47,18 +61,26 @@ class IpvsLink:
         if not (nodes := self._peers.unfilled()):
             return
         if serving:
-            found = await asyncio.to_thread(lambda: list(_direct_connections(spec)))
+            began = _now()
+            listed = takewhile(lambda _: not self._closed, open_connections(FILL_TIME))
+            found = await asyncio.to_thread(lambda: list(_direct_connections(spec, listed)))
+            if self._closed:
+                return
+            self._cut_at = began if _now() - began >= FILL_TIME else -inf
             messages = encode_connections(self.daemon.sync_id, found)
             await asyncio.to_thread(self._socket.send_slowly, messages)
         self._peers.on_filled(nodes, _now())
 
     def close(self) -> None:
         """Close the socket."""
+        self._closed = True
         self._socket.close()
 
 
-def _direct_connections(spec: DirectorSpec) -> Iterator[OpenConnection]:
-    """Yield the open connections of IPVS through DR and TUN."""
+def _direct_connections(
+    spec: DirectorSpec, listed: Iterable[tuple[Protocol, DestKey, DestKey, DestKey]]
+) -> Iterator[OpenConnection]:
+    """Yield the *listed* connections through DR and TUN."""
     forwards: dict[tuple[ServiceKey, bytes], Forward] = {}
     marks: dict[bytes, ServiceKey] = {}
     for virtual in spec.virtual_servers:
@@ -67,7 +89,7 @@ def _direct_connections(spec: DirectorSpec) -> Iterator[OpenConnection]:
                 forwards[key, server.address] = server.forward
                 if key.fwmark:
                     marks[server.address] = key
-    for protocol, client, virtual_end, server_end in open_connections():
+    for protocol, client, virtual_end, server_end in listed:
         family, address = Family.of(virtual_end.address), server_end.address
         # The kernel does not list the service of a connection; it looks for one in this order.
         keys = (

@@ -16,6 +16,7 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.sync_socket import target_of
 from lvskeeper.kernel.network.rtnetlink import index_of
 from lvskeeper.observe.events import vrrp as events
+from lvskeeper.observe.status.views import ProblemView
 
 BOTH: Final = frozenset(SyncState)
 INTERVAL: Final = 1.0
@@ -100,6 +101,14 @@ class IpvsSync(Component):
         yield Job("sync daemons", self._restore_daemons, INTERVAL, when=self._director.is_steady)
         yield Job("beats of IPVS", self._exchange_beats, INTERVAL)
         yield Job("connections of IPVS", self._fill_peers, INTERVAL)
+
+    @override
+    def problems(self) -> Iterator[ProblemView]:
+        if self._link is not None and self._link.is_partial:
+            yield ProblemView(
+                "to list all connections in time, so the peer lacks idle ones through DR and TUN",
+                "Each gets there with its next packet. Linux 6.14 lists them faster.",
+            )
 
     async def _restore_daemons(self) -> None:
         """Start daemons that another program has stopped, or whose device was created again."""
