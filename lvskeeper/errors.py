@@ -52,6 +52,10 @@ class OperatorError(Exception):
         return f"{self.message}\nhint: {self.hint}" if self.hint else self.message
 
 
+class NotStoredError(OperatorError):
+    """A state file cannot be written; the kernel lacks nothing."""
+
+
 def for_operator(error: OperatorError | OSError) -> OperatorError:
     """Return *error* as the operator must see it."""
     if isinstance(error, OperatorError):

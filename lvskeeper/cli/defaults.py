@@ -21,4 +21,4 @@ def add_state_dir(parser: argparse.ArgumentParser) -> None:
 def state_dir_of(args: argparse.Namespace) -> Path | None:
     """Return the state directory; a second daemon must not write into the one of the first."""
     given: Path | None = args.state_dir
-    return given or (DEFAULT_STATE_DIR if args.run_dir == DEFAULT_RUN_DIR else None)
+    return given or (DEFAULT_STATE_DIR if args.named_run_dir == DEFAULT_RUN_DIR else None)

@@ -129,10 +129,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _choose_daemon(args: argparse.Namespace) -> None:
-    """Let the command use the names that the daemon of its ``--run-dir`` has in the kernel."""
+    """Let the command use the folder and the kernel names of the daemon of its ``--run-dir``."""
     from lvskeeper.daemon.runtime.daemon_number import stored_number
+    from lvskeeper.daemon.runtime.spare_dir import dir_in_use
     from lvskeeper.kernel_names import choose_number
 
+    args.named_run_dir, args.run_dir = args.run_dir, dir_in_use(args.run_dir)
     choose_number(stored_number(args.run_dir))
 
 

@@ -16,6 +16,7 @@ from lvskeeper.cli.check import add_reading, load_options
 from lvskeeper.cli.defaults import DEFAULT_FILE, DEFAULT_RUN_DIR, add_state_dir, state_dir_of
 from lvskeeper.cli.keepalived_options import SIGNALS, add_keepalived
 from lvskeeper.cli.service_view import host_for
+from lvskeeper.daemon.runtime.spare_dir import dir_for_start, is_read_only
 from lvskeeper.errors import ExitStatus, OperatorError
 
 if TYPE_CHECKING:
@@ -136,7 +137,7 @@ def _state_dir(args: argparse.Namespace) -> Path | None:
     folder = state_dir_of(args)
     if folder is not None and folder.is_dir():
         # A disk that has become read-only still has the stored orders
-        needed = os.R_OK if _is_read_only(folder) else os.W_OK
+        needed = os.R_OK if is_read_only(folder) else os.W_OK
         if os.access(folder, needed | os.X_OK):
             return folder
     if args.state_dir is not None:
@@ -146,10 +147,6 @@ def _state_dir(args: argparse.Namespace) -> Path | None:
             hint="Create it, and let the daemon's user write to it.",
         )
     return None
-
-
-def _is_read_only(folder: Path) -> bool:
-    return bool(os.statvfs(folder).f_flag & os.ST_RDONLY)
 
 
 def _serve(
@@ -200,6 +197,8 @@ def _serve(
         ends = {name: pair[0] for name, pair in bfd_pairs.items()}
         return _play("bfd", settings, args.bfd_pid, lambda log: bfd_main(sock, ends, log.emit))
 
+    if not args.dry_run:
+        args.run_dir = dir_for_start(args.named_run_dir)
     run_dir = dry_run_dir(args.run_dir) if args.dry_run else args.run_dir
     options = replace(
         load_options(args),
@@ -209,7 +208,10 @@ def _serve(
     log = Log("supervisor", settings)
     if log_trouble is not None:
         log.emit(UpkeepFailed(log_trouble.message, log_trouble.hint))
-    if state_dir is not None and _is_read_only(state_dir):
+    if args.run_dir != args.named_run_dir:
+        message = f"{args.run_dir} stands in for {args.named_run_dir}, which was read-only"
+        log.emit(UpkeepFailed(message, "Make that writable. The next boot ends this."))
+    if state_dir is not None and is_read_only(state_dir):
         message = f"the state directory {state_dir} is read-only, so it keeps no events or orders"
         log.emit(UpkeepFailed(message, "Make its file system writable, and restart the service."))
     supervisor = Supervisor(

@@ -105,6 +105,7 @@ def load(
     allow_empty: bool = False,
     off: Collection[str] = (),
     compat: bool = False,
+    starting: bool = False,
     host: Host | None = None,
     compile_regex: RegexCompiler = any_regex,
     last_load: LastLoad | None = None,
@@ -117,7 +118,8 @@ def load(
     Warnings with the codes in *off*, or suppressed by the file, are left out. With *compat*, errors
     that keepalived only logs become warnings. With *host*, the file is also checked against the
     machine. *compile_regex* checks every regex. With *last_load*, only changed virtual servers are
-    read, and it is updated for the next load.
+    read, and it is updated for the next load. With *starting*, errors in the files of lists are
+    warnings: one list must not keep all services down.
 
     All problems of the file are returned as diagnostics, not raised. The garbage collector is off
     during loading, because it would repeatedly scan the growing tree, which triples the time.
@@ -128,7 +130,7 @@ def load(
         tree = parse_file(path, files, surroundings)
         return judge(
             path, tree, files, allow_empty=allow_empty, off=off, compat=compat, host=host,
-            compile_regex=compile_regex, last_load=last_load,
+            compile_regex=compile_regex, last_load=last_load, starting=starting,
         )  # fmt: skip
     finally:
         if collecting:
@@ -143,6 +145,7 @@ def judge(
     allow_empty: bool = False,
     off: Collection[str] = (),
     compat: bool = False,
+    starting: bool = False,
     host: Host | None = None,
     compile_regex: RegexCompiler = any_regex,
     last_load: LastLoad | None = None,
@@ -152,7 +155,9 @@ def judge(
     earlier = list(tree.diagnostics)
     rest, left_out = ROUNDS, list[LeftOut]()
     while True:
-        built = build(tree, files, compile_regex, lenient=compat, last_load=last_load)
+        built = build(
+            tree, files, compile_regex, lenient=compat, starting=starting, last_load=last_load
+        )
         found = list(built.diagnostics)
         wrong: Collection[Directive] = built.wrong
         lenient = compat and all_logged([*earlier, *found])

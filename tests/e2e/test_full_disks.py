@@ -1,13 +1,17 @@
 """A daemon whose folders are full or read-only. The IPVS table is in memory."""
 
 import contextlib
+import shutil
 import time
 
 import pytest
 from support.fullnat_net import run
-from support.joined_pair import SERVERS, joined_pair
+from support.joined_pair import SERVERS, STATE_SYNC, TEXT, joined_pair
 from support.paths import ROOT, TESTS
 from support.waiting import wait_until
+
+from lvskeeper.daemon.runtime.spare_dir import dir_in_use
+from lvskeeper.errors import ExitStatus
 
 pytestmark = pytest.mark.root
 
@@ -83,3 +87,32 @@ def test_it_starts_keeps_a_drain_and_stops_with_a_full_runtime_directory(directo
         assert director.weights() == {22: 1}
         assert daemon.stop() == 0
     assert director.weights() == {}
+
+
+def test_a_full_runtime_directory_is_no_refusal_of_the_kernel(director):
+    daemon = director.daemon
+    daemon.file.write_text(STATE_SYNC + TEXT.replace("lb_kind DR", "lb_kind NAT"))
+    with full(daemon, daemon.run_dir):
+        daemon.start()
+        daemon.wait_for("state_sync_started")
+        assert f"PROBLEM: files: {daemon.run_dir}/" in director.command("status").stdout
+        assert str(daemon.run_dir) not in director.command("reload").stderr
+
+
+def test_it_starts_takes_orders_and_stops_with_a_read_only_runtime_directory(director):
+    daemon = director.daemon
+    daemon.start()
+    daemon.kill()
+    run(f"mount -o remount,ro {daemon.run_dir}")
+    try:
+        daemon.file.write_text(TEXT.replace(" 80 ", " 81 "))
+        daemon.start()
+        assert [key.port for key in director.table.kernel.table] == [81]
+        assert "stands in" in daemon.wait_for("upkeep_failed").fields["message"]
+        assert director.command("drain", FIRST).returncode == 0
+        assert director.weights() == {22: 1}
+        assert director.command("run", "-f", str(daemon.file)).returncode == ExitStatus.BUSY
+        assert daemon.stop() == 0
+        assert director.weights() == {}
+    finally:
+        shutil.rmtree(dir_in_use(daemon.run_dir))

@@ -2,12 +2,13 @@
 
 import re
 from collections.abc import Iterator, Sequence
+from itertools import islice
 from typing import Final, TypeAlias
 
 from lvskeeper.access.spec import Network, Networks
 from lvskeeper.config.builder.blocks import BlockReader
 from lvskeeper.config.diagnostics.codes import Code
-from lvskeeper.config.diagnostics.diagnostic import error
+from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
 from lvskeeper.config.diagnostics.source import Source, Span
 from lvskeeper.config.keywords.access import GROUPS
 from lvskeeper.config.syntax.directive import Directive
@@ -18,24 +19,27 @@ from lvskeeper.config.values.access import (
     names_file,
     to_networks,
 )
+from lvskeeper.config.values.list_file import TooManyEntriesError, invalid_entries, parse_list
 from lvskeeper.config.values.value_error import BadValueError
 
-MAX_ENTRIES: Final = 1_000_000
-"""Of one file."""
 MAX_ERRORS: Final = 10
 """Reported for one file."""
 
-_COMMENT: Final = re.compile(r"[#;!][^\r\n]*")
 _NUMERIC: Final = re.compile(r"\d+\.|[0-9A-Fa-f]*:")
-_WORD: Final = re.compile(r"[^\s,\ufeff]+")
 
 
 Groups: TypeAlias = dict[tuple[str, str], list[Directive]]
 """The blocks by their keyword and name; blocks with the same name add up."""
 
 
-def read_lists(reader: BlockReader, blocks: Sequence[Directive]) -> dict[str, Networks]:
-    """Return the lists that the virtual servers name; *blocks* are the groups of the file."""
+def read_lists(
+    reader: BlockReader, blocks: Sequence[Directive], *, starting: bool
+) -> tuple[dict[str, Networks], tuple[str, ...]]:
+    """Return the lists that the virtual servers name; *blocks* are the groups of the file.
+
+    When the daemon is *starting*, a list whose file has errors is empty; their names come second.
+    """
+    unread: list[str] = []
     groups: Groups = {}
     for block in blocks:
         groups.setdefault((block.words[0], block.words[1]), []).append(block)
@@ -47,6 +51,7 @@ def read_lists(reader: BlockReader, blocks: Sequence[Directive]) -> dict[str, Ne
             continue
         name, before = list_name(line.words), len(reader.diagnostics)
         if names_file(line.words):
+            reader.idle = starting  # then its errors are only warnings
             lists[name] = _file(reader, line, line.words[2])
         else:
             lists[name] = Networks.of(_named(reader, line, GROUPS[keyword], groups, used))
@@ -54,6 +59,8 @@ def read_lists(reader: BlockReader, blocks: Sequence[Directive]) -> dict[str, Ne
             hint = "Add the clients to serve. If the list had some before, it may be truncated."
             message = f"`{name}` would refuse every client, because the list is empty"
             reader.error(Code.ADDRESS_LIST, line, 1, message, hint, logged=_of_dpvs(line))
+        unread += [name] if reader.idle and len(reader.diagnostics) > before else []
+        reader.idle = False
     for (kind, name), unused in groups.items():
         if (kind, name) not in used:
             message = f"'{kind}' {name} is ignored, because no virtual server uses it"
@@ -62,7 +69,7 @@ def read_lists(reader: BlockReader, blocks: Sequence[Directive]) -> dict[str, Ne
             reader.idle = True  # its errors are only warnings
             _group(reader, unused)
             reader.idle = False
-    return lists
+    return lists, tuple(unread)
 
 
 def _of_dpvs(line: Directive) -> bool:
@@ -116,29 +123,20 @@ def _file(reader: BlockReader, line: Directive, path: str) -> Networks:
         hint = "Correct the path. The daemon's user must be able to read the file."
         reader.error(Code.ADDRESS_LIST, line, 2, message, hint, logged=False)
         return Networks()
-    words = _WORD.findall(_COMMENT.sub("", text))
-    if len(words) > MAX_ENTRIES:
-        message = f"{path} has {len(words):,} entries, but {MAX_ENTRIES:,} is the maximum"
-        reader.error(Code.ADDRESS_LIST, line, 2, message, "Join networks.", logged=False)
-        return Networks()
     try:
-        return Networks.of(network for word in words for network in to_networks(word))
+        return parse_list(text)
+    except TooManyEntriesError as many:
+        reader.error(Code.ADDRESS_LIST, line, 2, f"{path} {many}", "Join networks.", logged=False)
     except BadValueError:
-        _report(reader, Source(path, text, line.source.order, line.span(2)))
-        return Networks()
+        source = Source(path, text, line.source.order, line.span(2))
+        reader.diagnostics += islice(_invalid(source, fatal=not reader.idle), MAX_ERRORS)
+    return Networks()
 
 
-def _report(reader: BlockReader, source: Source) -> None:
-    """Report the first invalid entries of a file at their places."""
-    left = MAX_ERRORS
+def _invalid(source: Source, *, fatal: bool) -> Iterator[Diagnostic]:
+    """Yield the invalid entries of a file at their places."""
     for number, text in enumerate(source.lines, 1):
-        for word in _WORD.finditer(_COMMENT.sub(lambda found: " " * len(found[0]), text)):
-            try:
-                to_networks(word[0])
-            except BadValueError as bad:
-                at = Span(source, number, word.start() + 1, len(word[0]))
-                reader.diagnostics.append(
-                    error(Code.ADDRESS_LIST, at, bad.message, bad.hint, logged=False)
-                )
-                if not (left := left - 1):
-                    return
+        for word, bad in invalid_entries(text):
+            at = Span(source, number, word.start() + 1, len(word[0]))
+            found = Code.ADDRESS_LIST, at, bad.message, bad.hint
+            yield error(*found, logged=False) if fatal else warning(*found)

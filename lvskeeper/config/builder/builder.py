@@ -56,16 +56,18 @@ def build(
     compile_regex: RegexCompiler = any_regex,
     *,
     lenient: bool = False,
+    starting: bool = False,
     last_load: LastLoad | None = None,
 ) -> Built:
     """Build a model from the directives of *tree*, and report all errors.
 
     *files* reads key files, and *compile_regex* checks each regex. With *lenient*, the valid part
     of a wrong line is used, as in keepalived. Virtual servers of *last_load* are not read again.
+    With *starting*, errors in the files of lists are warnings.
     """
     builder = Builder(files, compile_regex, lenient=lenient, known=last_load and last_load.servers)
     try:
-        values = builder.root(tree.directives)
+        values = builder.root(tree.directives, starting=starting)
         builder.finish()
     except LimitError as limit:
         values = {}
@@ -107,7 +109,7 @@ class Builder(BlockReader):
         self.words: dict[Directive, Words] = {}
         """Words in blocks that others are like."""
 
-    def root(self, directives: Sequence[Directive]) -> dict[str, object]:
+    def root(self, directives: Sequence[Directive], *, starting: bool) -> dict[str, object]:
         """Read the top level of the file."""
         values: dict[str, object] = {}
         given: dict[str, object] = {}
@@ -141,7 +143,9 @@ class Builder(BlockReader):
             self.broken += broken
             self.origin.vrrp = vrrp.origin if vrrp is not None else VrrpOrigin(self.origin.globals)
         values["global_defs"] = given
-        values["address_lists"] = read_lists(self, address_groups)
+        values["address_lists"], values["unread_lists"] = read_lists(
+            self, address_groups, starting=starting
+        )
         values.update({name: tuple(items) for name, items in lists.items()})
         return values
 

@@ -393,6 +393,8 @@ class Config(Model, frozen=True):
     virtual_servers: tuple[VirtualServer, ...] = ()
     address_lists: dict[str, Networks] = field(default_factory=dict)
     """The clients on each line with ``allow``, ``deny`` or ``no_track``, by its text."""
+    unread_lists: tuple[str, ...] = ()
+    """The lists that are empty because the daemon's start could not use their files."""
     vrrp: VrrpConfig | None = None
     state_sync: StateSync | None = None
     cluster: Cluster | None = None

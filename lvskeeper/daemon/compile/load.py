@@ -36,6 +36,7 @@ def load_file(
     host: LocalHost | None = None,
     last: "LastCompilation | None" = None,
     running: int = 0,
+    starting: bool = False,
 ) -> Loaded:
     """Parse, lint and compile the configuration at *path*.
 
@@ -44,6 +45,7 @@ def load_file(
     With *host* the file must also fit this machine and the other nodes of its cluster, as in
     ``lvskeeper check``. This process may then change its network namespace.
     If *running* virtual servers are in force, the file must have one, unless it may be empty.
+    With *starting*, the files of lists may be missing or invalid.
     """
     from lvskeeper.config.builder.compat import HINT
     from lvskeeper.config.diagnostics.codes import Code
@@ -67,7 +69,7 @@ def load_file(
         return load(
             path, files, local_surroundings(node), allow_empty=options.allow_empty, off=off,
             compat=options.compat, host=host if here else None, compile_regex=compile_regex,
-            last_load=last and last.load,
+            last_load=last and last.load, starting=starting,
         )  # fmt: skip
 
     own = local_surroundings(options.config_id).config_id
@@ -137,7 +139,14 @@ def loader_main(
             gc.freeze()
             host = None if running is None else LocalHost(running)
             chosen = replace(options, allow_empty=True) if request.allow_empty else options
-            loaded = load_file(path, chosen, host=host, last=last, running=request.running)
+            loaded = load_file(
+                path,
+                chosen,
+                host=host,
+                last=last,
+                running=request.running,
+                starting=running is None,
+            )
             sock.sendall(encode(loaded))
             if loaded.report:
                 gc.collect()  # an exception may keep the whole tree

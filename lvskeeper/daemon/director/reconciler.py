@@ -65,7 +65,6 @@ from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events.health import HealthApplied
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.problems import view_problem
 from lvskeeper.observe.status.views import ProblemView
 from lvskeeper.probes.dns import load_reader
 from lvskeeper.units import format_duration
@@ -140,7 +139,9 @@ class Reconciler:
         self._cookies = ServiceCookies(self, self.nft_ruleset)
         self._client_resets = ClientResets(self, self.virtual_servers, self.open_table)
         self._ipvs_sync = IpvsSync(self)
-        self._state_sync = ConntrackSync(self, self._ipvs_sync, held=self.nft_ruleset.held)
+        self._state_sync = ConntrackSync(
+            self, self._ipvs_sync, held=self.nft_ruleset.held, spare_dir=state_dir
+        )
         self.components: Final[tuple[Component, ...]] = (
             self.access,
             ToaPrograms(self),
@@ -340,7 +341,8 @@ class Reconciler:
             *self.addresses.problems(self.spec.pools),
             *self.vips.problems(),
             *(problem for component in self.components for problem in component.problems()),
-            *map(view_problem, (*self.retrying.failures, *self._unread)),
+            *self.retrying.failures,
+            *(ProblemView(event.message, event.hint, of_file=True) for event in self._unread),
         )
         return tuple(dict.fromkeys(found))  # one cause may stop several jobs
 

@@ -55,7 +55,7 @@ _SETTINGS: Final[dict[str, Meaning]] = {
     "script_security": ("enable_script_security", Effect.NOTHING),
 }
 _SHOWN_ELSEWHERE: Final = frozenset(
-    {"virtual_servers", "pools", "sysctls", "sync", "state_sync", "address_lists"}
+    {"virtual_servers", "pools", "sysctls", "sync", "state_sync", "address_lists", "unread_lists"}
 )
 _VIRTUAL: Final[dict[str, Meaning]] = {
     "quorum": ("quorum, hysteresis", Effect.NOTHING),

@@ -13,7 +13,7 @@ from lvskeeper.kernel.nft.watch import RulesetWatch
 from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.status.problems import ProblemEvent
+from lvskeeper.observe.status.views import ProblemView
 from lvskeeper.units import format_duration
 from lvskeeper.vrrp.virtual_resources import HeldAddress
 
@@ -36,8 +36,8 @@ class VipFirewallManager:
         """Whether the table could not be changed to :attr:`_wanted`."""
 
     @property
-    def failures(self) -> Iterator[ProblemEvent]:
-        """The events of all that failed the last time."""
+    def failures(self) -> Iterator[ProblemView]:
+        """All that failed the last time."""
         return self._retrying.failures
 
     async def configure(self, spec: RouterSpec) -> None:

@@ -4,9 +4,10 @@ from collections.abc import Awaitable, Callable, Hashable, Iterator
 from typing import TypeVar, final
 
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
-from lvskeeper.errors import OperatorError, for_operator
+from lvskeeper.errors import NotStoredError, OperatorError, for_operator
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.status.views import ProblemView
 
 T = TypeVar("T")
 
@@ -17,11 +18,11 @@ class Retrying:
 
     def __init__(self, emit: Emit) -> None:
         self._emit = emit
-        self._problems = ReportedProblems[events.UpkeepFailed]()
+        self._problems = ReportedProblems[ProblemView]()
 
     @property
-    def failures(self) -> Iterator[events.UpkeepFailed]:
-        """The events of all work that failed the last time."""
+    def failures(self) -> Iterator[ProblemView]:
+        """All work that failed the last time."""
         return self._problems.current
 
     async def guarded(self, what: Hashable, work: Callable[[], Awaitable[object]]) -> bool:
@@ -45,6 +46,6 @@ class Retrying:
         return result
 
     def _report(self, what: Hashable, error: OperatorError) -> None:
-        failure = events.UpkeepFailed(error.message, error.hint)
-        for event in self._problems.update(what, {"failure": failure}):
-            self._emit(event)
+        failure = ProblemView(error.message, error.hint, of_file=isinstance(error, NotStoredError))
+        if self._problems.update(what, {"failure": failure}):
+            self._emit(events.UpkeepFailed(error.message, error.hint))

@@ -5,7 +5,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.errors import ExitStatus, NotStoredError, OperatorError
 from lvskeeper.kernel.system.older_kernels import network_namespace
 
 
@@ -41,10 +41,17 @@ def save_state(path: Path, content: bytes) -> None:
 
     Raises :class:`OperatorError` if it cannot be written.
     """
-    try:
+    with storing(path):
         write_whole(path, content, sync=True)
+
+
+@contextlib.contextmanager
+def storing(path: Path) -> Iterator[None]:
+    """Raise :class:`NotStoredError` if the block cannot write the state file *path*."""
+    try:
+        yield
     except OSError as error:
-        raise OperatorError(
+        raise NotStoredError(
             f"{path}: {error.strerror}",
             status=ExitStatus.KERNEL,
             hint=f"{path.parent} must be writable and have free space.",

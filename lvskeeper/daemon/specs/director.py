@@ -270,5 +270,7 @@ class DirectorSpec(Struct, frozen=True, omit_defaults=True):
     """Each entry of ``track_virtual_server``, with the names of its virtual servers."""
     address_lists: dict[str, Networks] = {}
     """The lists that the access rules name."""
+    unread_lists: tuple[str, ...] = ()
+    """The lists whose files the start could not use; the director finds a substitute."""
     peers: tuple[Address, ...] = ()
     """The addresses of the directors, as far as the file has them; they are never refused."""

@@ -82,7 +82,9 @@ class ReloadReporter:
         if lost := [one.name for one in changes if one.lost]:
             message = f"applied, but no longer served: {', '.join(lost[:SHOWN])}"
             message += f" and {len(lost) - SHOWN} more" if len(lost) > SHOWN else ""
-        refusals = [str(one) for state in after.values() for one in state.refusals]
+        refusals = [
+            str(one) for state in after.values() for one in state.refusals if not one.of_file
+        ]
         if refusals and message == APPLIED:
             message = APPLIED_IN_PART
         return msgspec.structs.replace(

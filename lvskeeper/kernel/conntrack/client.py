@@ -34,6 +34,7 @@ from lvskeeper.units import NO_ADDRESS, Address
 
 CT_GET: Final = 0x101
 """``NFNL_SUBSYS_CTNETLINK << 8 | IPCTNL_MSG_CT_GET``, and so on."""
+CT_NEW: Final = 0x100
 CT_DELETE: Final = 0x102
 CT_GET_STATS_CPU: Final = 0x104
 CT_GET_STATS: Final = 0x105
@@ -41,8 +42,14 @@ CT_GET_STATS: Final = 0x105
 TUPLE_ORIGINAL: Final = 1
 TUPLE_REPLY: Final = 2
 ENTRY_STATUS, STATUS_MASK = 3, 26
-SEEN_REPLY, SOURCE_NAT = 1 << 1, 1 << 4
-"""``IPS_SEEN_REPLY`` and ``IPS_SRC_NAT``."""
+SEEN_REPLY, SOURCE_NAT, DESTINATION_NAT = 1 << 1, 1 << 4, 1 << 5
+"""``IPS_SEEN_REPLY``, ``IPS_SRC_NAT`` and ``IPS_DST_NAT``."""
+PROTOCOL_INFO, INFO_TCP = 4, 1
+TCP_STATE, TCP_FLAGS_ORIGINAL = 1, 4
+TCP_ENDED: Final = frozenset({b"\7", b"\10"})
+"""``TCP_CONNTRACK_TIME_WAIT`` and ``TCP_CONNTRACK_CLOSE``."""
+CLOSE_INIT: Final = 4
+"""``IP_CT_TCP_FLAG_CLOSE_INIT``."""
 ENTRY_TIMEOUT: Final = 7
 ENTRY_ID: Final = 12
 ENTRY_ZONE: Final = 18
@@ -144,7 +151,7 @@ class ConntrackClient:
         family = Family.of(server.address)
         try:
             matching = map(_identity_of, self._leading_to(protocol, service, server))
-            return sum(self._delete(body, family) for body in list(matching))
+            return sum(self._change(CT_DELETE, body, family) for body in list(matching))
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             _refuse("connections", error)
 
@@ -166,10 +173,34 @@ class ConntrackClient:
                     status = int.from_bytes(found.get(ENTRY_STATUS, b""))
                     if not status & unset and _needs_translation(found, family, services):
                         stale.append(_identity_of(found))
-                deleted += sum(self._delete(body, family) for body in stale)
+                deleted += sum(self._change(CT_DELETE, body, family) for body in stale)
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             _refuse("connections", error)
         return deleted
+
+    def mark_ended(self) -> Iterator[None]:
+        """Let a new SYN replace each ended TCP connection with destination NAT.
+
+        The kernel does that only if it has seen who closed the connection. This walks the whole
+        table, and yields after each entry, so that the caller can give up.
+        """
+        wanted = DESTINATION_NAT.to_bytes(4)
+        only = attribute(ENTRY_STATUS, wanted) + attribute(STATUS_MASK, wanted)
+        flags = attribute(TCP_FLAGS_ORIGINAL, bytes((CLOSE_INIT, CLOSE_INIT)))  # and their mask
+        change = attribute(PROTOCOL_INFO | NESTED, attribute(INFO_TCP | NESTED, flags))
+        try:
+            for family in Family:
+                sequence, ended = self._channel.sequence(), []
+                asked = request(CT_GET, NLM_F_DUMP, sequence, family, only)
+                for found in self._entries(asked, sequence):
+                    if _has_ended_unseen(found):
+                        ended.append(_identity_of(found))
+                    yield
+                for identity in ended:
+                    self._change(CT_NEW, identity + change, family)
+                    yield
+        except (NetlinkError, NetlinkLostError, CodecError) as error:
+            _refuse("connections", error)
 
     def clients_of(self, protocol: Protocol, service: DestKey, server: DestKey) -> list[DestKey]:
         """Return the clients of *service* that *server* serves; see :meth:`forget`."""
@@ -217,11 +248,11 @@ class ConntrackClient:
                 if number == sequence and kind not in (NLMSG_DONE, NLMSG_ERROR):
                     yield attributes(data, start + FIRST, end)
 
-    def _delete(self, body: bytes, family: Family) -> bool:
-        """Delete one entry; return false if it has ended in the meantime."""
+    def _change(self, kind: int, body: bytes, family: Family) -> bool:
+        """Change or delete one entry; return false if it has ended in the meantime."""
         sequence = self._channel.sequence()
         try:
-            self._channel.call(request(CT_DELETE, NLM_F_ACK, sequence, family, body), sequence)
+            self._channel.call(request(kind, NLM_F_ACK, sequence, family, body), sequence)
         except NetlinkError as error:
             if error.number == errno.ENOENT:
                 return False
@@ -247,6 +278,13 @@ def _leads_to(
         and service.address in (NO_ADDRESS, asked.address)
         and service.port in (0, asked.port)
     )
+
+
+def _has_ended_unseen(found: Mapping[int, bytes]) -> bool:
+    for kind in (PROTOCOL_INFO, INFO_TCP):
+        inner = found.get(kind, b"")
+        found = attributes(inner, 0, len(inner))
+    return found.get(TCP_STATE) in TCP_ENDED and not found[TCP_FLAGS_ORIGINAL][0] & CLOSE_INIT
 
 
 def _needs_translation(

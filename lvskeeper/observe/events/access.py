@@ -54,3 +54,25 @@ class DenialEnded(Event, frozen=True):
     LEVEL: ClassVar = Level.NOTICE
     network: Annotated[str, "the address or network"]
     why: Annotated[str, "who lifted it, or that its time is over"]
+
+
+@final
+class ListUnusable(Event, frozen=True):
+    """The daemon has started although the file of a list is missing or invalid."""
+
+    NAME: ClassVar = "list_unusable"
+    LEVEL: ClassVar = Level.ERROR
+    CURE: ClassVar = (
+        "Restore the file; lvskeeper then reads it. `lvskeeper check` shows its errors."
+    )
+    message: Annotated[str, "the list, what stands in for it, and why"]
+
+
+@final
+class ListRestored(Event, frozen=True):
+    """The file of a list that the start could not use has been read."""
+
+    NAME: ClassVar = "list_restored"
+    LEVEL: ClassVar = Level.NOTICE
+    list: Annotated[str, "its line in the configuration"]
+    networks: Annotated[int, "how many it has"]

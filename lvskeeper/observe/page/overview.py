@@ -125,7 +125,7 @@ def troubles(snapshot: Snapshot) -> Iterator[Trouble]:
         if session.purpose == "configured" and session.state != "UP":
             text = f"is down: {session.reason}"
             yield Trouble(f"BFD session {session.name}", text, session.for_seconds)
-    yield from (Trouble("the kernel refuses:", str(one)) for one in snapshot.refusals)
+    yield from (Trouble(one.heading, str(one)) for one in snapshot.refusals)
     for line in cluster_lines(snapshot.cluster):
         yield Trouble("cluster:", line.removeprefix("PROBLEM: "))
     daemon = snapshot.daemon

@@ -72,7 +72,7 @@ def explain_virtual(
         how = "is silent: its real servers receive packets of clients, and no client gets a reply"
     because = [_quorum(virtual, delay), *_servers(virtual, delay)]
     because += _firewalls(virtual, director)
-    because += [Reason(f"the kernel refuses: {one}") for one in _lacking(virtual, director)]
+    because += [Reason(f"{one.heading} {one}") for one in _lacking(virtual, director)]
     because += _addresses(virtual, director)
     because += _holders(virtual, router)
     because += _pool(virtual, director)

@@ -79,7 +79,7 @@ def explain_instance(instance: InstanceView, router: RouterView, delay: float = 
             )
             for name in instance.ended_sessions
         ),
-        *(Reason(f"the kernel refuses: {one}") for one in refused),
+        *(Reason(f"{one.heading} {one}") for one in refused),
     )
     return Explanation(Reason(f"{how}.", because), tuple(changes))
 

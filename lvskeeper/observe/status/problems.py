@@ -7,12 +7,14 @@ from lvskeeper.observe.events.vips import VipRefused
 from lvskeeper.observe.events.vrrp import SchedulingFailed
 from lvskeeper.observe.status.views import ProblemView
 
-ProblemEvent: TypeAlias = UpkeepFailed | SysctlWrong | VipRefused | SchedulingFailed
+ProblemEvent: TypeAlias = UpkeepFailed | SysctlWrong | VipRefused | SchedulingFailed | ProblemView
 
 
 def view_problem(event: ProblemEvent) -> ProblemView:
     """Return the problem that *event* has reported."""
     match event:
+        case ProblemView():
+            return event
         case UpkeepFailed(message=message, hint=hint):
             return ProblemView(message, hint)
         case SysctlWrong(sysctl=name, value=value, wanted=wanted, consequence=consequence):

@@ -91,7 +91,7 @@ def render_daemon(snapshot: Snapshot, now: float) -> str:
     lines += director_lines(snapshot.cluster)
     lines += [f"PROBLEM: {problem.message}" for problem in snapshot.problems]
     lines += [f"PROBLEM: {text}" for text in snapshot.mismatches]
-    lines += [f"PROBLEM: the kernel refuses: {one}" for one in snapshot.refusals]
+    lines += [f"PROBLEM: {one.heading} {one}" for one in snapshot.refusals]
     lines += cluster_lines(snapshot.cluster)
     return "\n".join(lines) + "\n"
 

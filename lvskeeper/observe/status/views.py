@@ -26,6 +26,13 @@ class ProblemView(Struct, frozen=True):
     hint: str = ""
     part: str = ""
     """The VRRP instance, virtual address or local-address group that lacks it; empty: any."""
+    of_file: bool = False
+    """Whether a file is the trouble, and not the kernel."""
+
+    @property
+    def heading(self) -> str:
+        """The words before it in a list of problems."""
+        return "files:" if self.of_file else "the kernel refuses:"
 
     def __str__(self) -> str:
         return f"{self.text} ({self.hint})" if self.hint else self.text

@@ -25,14 +25,15 @@ from lvskeeper.daemon.director.access.access_table import (
 from lvskeeper.daemon.director.access.connection_counts import ConnectionCounts
 from lvskeeper.daemon.director.access.denial_file import load_denials, save_denials
 from lvskeeper.daemon.director.access.denied_clients import DeniedClients
+from lvskeeper.daemon.director.access.list_files import ListFiles
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.ipc.requests import Deny, MergeDenials, RequestError
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.errors import OperatorError
+from lvskeeper.errors import NotStoredError, OperatorError
 from lvskeeper.observe.events import access as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.status.access_views import AccessView, DenialView
-from lvskeeper.observe.status.views import DirectorView
+from lvskeeper.observe.status.views import DirectorView, ProblemView
 from lvskeeper.units import Address, format_duration
 
 POLL_INTERVAL: Final = 1.0
@@ -61,6 +62,9 @@ class ClientAccess(Component):
         self._denied = DeniedClients(self._emit)
         self._lock = asyncio.Lock()
         self._wanted = Policy()
+        self._files = ListFiles(folder, DirectorSpec())
+        self._lost: list[ProblemView] = []
+        """Why the stored orders are gone, until the next order or reload."""
         self._configured = False
         self.not_stored = ""
         """Why the file lacks the latest orders."""
@@ -69,6 +73,7 @@ class ClientAccess(Component):
             self.denials = load_denials(folder, time.time())
         except OperatorError as error:
             self._emit(UpkeepFailed(error.message, error.hint))
+            self._lost = [ProblemView(error.message, error.hint, of_file=True)]
         self._holding = {order.network: order for order in self.denials.holding(time.time())}
         """The orders that are in the table."""
 
@@ -76,6 +81,7 @@ class ClientAccess(Component):
     def jobs(self) -> Iterator[Job]:
         yield Job("table of access rules", self._table.check_drift, wait=self._table.changed)
         yield Job("denied clients", self._poll_denials, POLL_INTERVAL)
+        yield Job("files of lists", self._follow_files, POLL_INTERVAL)
         yield Job("file of denials", self._save_again, POLL_INTERVAL)
         yield Job(
             "connections of clients",
@@ -89,17 +95,29 @@ class ClientAccess(Component):
     @override
     async def before_table(self, spec: DirectorSpec) -> None:
         """Load the rules of *spec*, and keep those for the services that it removes."""
-        wanted = await asyncio.to_thread(policy_of, spec, self._own())
+        files = await asyncio.to_thread(ListFiles, self._folder, spec)
+        wanted = replace(await asyncio.to_thread(policy_of, spec, self._own()), lists=files.lists)
         async with self._lock:
             await self._load(during_change(self._table.policy, wanted), self._holding.values())
             if not self._configured:
                 await self._denied.poll(self._table.policy.refusing, _now())
-            self._wanted, self._configured = wanted, True
+            else:
+                self._lost = []
+            self._wanted, self._files, self._configured = wanted, files, True
+        for problem in files.problems():
+            self._emit(events.ListUnusable(problem.text))
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
         async with self._lock:
             await self._load(self._wanted, self._holding.values())
+            if self._files.has_work:
+                with contextlib.suppress(OperatorError):  # _follow_files() reports it
+                    await asyncio.to_thread(self._files.save)
+
+    @override
+    def problems(self) -> Iterable[ProblemView]:
+        return (*self._files.problems(), *self._lost)
 
     @override
     async def check_tables(self) -> None:
@@ -173,8 +191,8 @@ class ClientAccess(Component):
             await asyncio.to_thread(save_denials, self._folder, self.denials)
         except OperatorError as error:
             self.not_stored = f"{error.message}; a restart would undo the latest deny or undeny"
-            raise OperatorError(self.not_stored, status=error.status, hint=error.hint) from error
-        self.not_stored = ""
+            raise NotStoredError(self.not_stored, status=error.status, hint=error.hint) from error
+        self.not_stored, self._lost = "", []
 
     async def _save_again(self) -> None:
         if self.not_stored:
@@ -198,6 +216,16 @@ class ClientAccess(Component):
     async def _load(self, policy: Policy, holding: Iterable[Denial]) -> None:
         denied = await asyncio.to_thread(networks_of, list(holding))
         await self._table.become(replace(policy, denied=denied))
+
+    async def _follow_files(self) -> None:
+        async with self._lock:
+            if not (self._files.has_work and self._director.is_steady()):
+                return
+            for name in await asyncio.to_thread(self._files.poll):
+                self._emit(events.ListRestored(name, len(self._files.lists[name])))
+            self._wanted = replace(self._wanted, lists=self._files.lists)
+            await self._load(self._wanted, self._holding.values())
+            await asyncio.to_thread(self._files.save)
 
     async def _poll_denials(self) -> None:
         async with self._lock:

@@ -5,7 +5,8 @@ the next boot.
 """
 
 import asyncio
-from collections.abc import Iterable
+import contextlib
+from collections.abc import Iterable, Iterator
 from typing import Final, final
 
 from msgspec import Struct
@@ -13,7 +14,7 @@ from msgspec.structs import replace
 from typing_extensions import override
 
 from lvskeeper.daemon.director.addresses.vip_placement import VipPlacement
-from lvskeeper.daemon.director.base.component import Component, Director
+from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServers, VirtualServerState
 from lvskeeper.daemon.ipc.requests import RequestError
 from lvskeeper.daemon.runtime.kernel_file import KernelFile
@@ -28,6 +29,8 @@ from lvskeeper.units import escape_controls
 
 _FILE: Final = "handover.json"
 RUN_ESTIMATION: Final = "net/ipv4/vs/run_estimation"
+SAVE_INTERVAL: Final = 2.0
+"""Seconds between two attempts to store an order."""
 
 
 @final
@@ -59,7 +62,12 @@ class Handover(Component):
         self._file = KernelFile(director.run_dir / _FILE, _Saved)
         saved = self._file.load()
         self._order = saved.order if saved else None
+        self._unsaved = False
         vips.withheld = self.in_force
+
+    @override
+    def jobs(self) -> Iterator[Job]:
+        yield Job("file of the handover", self._save_again, SAVE_INTERVAL)
 
     @property
     def in_force(self) -> bool:
@@ -75,7 +83,7 @@ class Handover(Component):
         """Remove the addresses until :meth:`cancel`.
 
         Raises :class:`RequestError` if no address is announced, and :class:`OperatorError` if the
-        order cannot be saved or the kernel does not answer.
+        kernel does not answer.
         """
         if not self._announcing():
             hint = "Add announce to the virtual servers that other nodes serve, too."
@@ -109,8 +117,17 @@ class Handover(Component):
         return [virtual for virtual in self._virtual_servers if virtual.spec.vip_device]
 
     def _save(self, order: HandoverOrder | None) -> None:
-        self._file.save(order=order)
-        self._order = order
+        self._order, self._unsaved = order, True
+        with contextlib.suppress(OperatorError):  # the order holds, and its job reports this
+            self._write()
+
+    async def _save_again(self) -> None:
+        if self._unsaved:
+            self._write()
+
+    def _write(self) -> None:
+        self._file.save(order=self._order)
+        self._unsaved = False
 
     def _view(self, now: float) -> HandoverView | None:
         order = self._order

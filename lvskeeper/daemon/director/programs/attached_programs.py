@@ -13,6 +13,7 @@ from typing_extensions import override
 
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.runtime.retry import Retrying
+from lvskeeper.daemon.runtime.saved_file import storing
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.daemon.specs.needed_programs import Need, need_of
 from lvskeeper.errors import OperatorError, for_operator
@@ -28,7 +29,6 @@ from lvskeeper.kernel.bpf.loader import RETRY_INTERVAL
 from lvskeeper.kernel.bpf.program_set import ProgramSet
 from lvskeeper.kernel.network.rtnetlink import ways_out
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.status.problems import view_problem
 from lvskeeper.observe.status.views import DirectorView, ProblemView
 from lvskeeper.units import Address
 
@@ -128,7 +128,7 @@ class AttachedPrograms(Component, Generic[P]):
         if self._problem is not None:
             text = f"`{self._object.keyword}` does not work: {self._problem.message}"
             yield ProblemView(text, self._problem.hint)
-        yield from map(view_problem, self._retrying.failures)
+        yield from self._retrying.failures
 
     @override
     async def describe(self, view: DirectorView) -> DirectorView:
@@ -222,10 +222,14 @@ class AttachedPrograms(Component, Generic[P]):
         self._due = time.monotonic() + max(ROUTES_INTERVAL, cost / ROUTES_SHARE)
         self._problem = None
 
+    def _set_marker(self) -> None:
+        with storing(self._marker):
+            self._marker.touch()
+
     async def _place(self, programs: P, devices: frozenset[int], there: AbstractSet[int]) -> None:
         """Attach *programs* to *devices* only. *there* are the devices that have them already."""
         if devices:
-            self._retrying.attempt("marker", self._marker.touch)
+            self._retrying.attempt("marker", self._set_marker)
         if missing := devices - (there & self._devices):
             self._placed = True
             refused = await asyncio.to_thread(programs.attach_to, missing)

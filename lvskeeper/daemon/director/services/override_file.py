@@ -16,7 +16,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from lvskeeper.daemon.runtime.saved_file import save_state, this_kernel
-from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.errors import ExitStatus, NotStoredError, OperatorError
 from lvskeeper.ipvs.overrides import Book, Order, Stamp, Subject
 from lvskeeper.ipvs.types import DestKey
 from lvskeeper.units import escape_controls
@@ -105,7 +105,7 @@ class OverrideFile:
 
 def _with_consequence(error: OperatorError, consequence: str) -> OperatorError:
     message = f"{error.message}; {consequence} the latest drain, weight or disable"
-    return OperatorError(message, status=error.status, hint=error.hint)
+    return NotStoredError(message, status=error.status, hint=error.hint)
 
 
 def _boot() -> float:

@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Iterator
 from math import inf, isfinite
+from pathlib import Path
 from typing import Final, final
 
 from msgspec.structs import replace
@@ -19,6 +20,7 @@ from lvskeeper.daemon.director.sync.conntrackd_process import (
     State,
     link_text,
 )
+from lvskeeper.daemon.director.sync.ended_connections import EndedConnections
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.takeover_hold_report import Held, TakeoverHoldReport
 from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
@@ -54,12 +56,13 @@ class ConntrackSync(Component):
         *,
         held: Callable[[], Held | None],
         start: Starter = kernel.start,
+        spare_dir: Path | None = None,
     ) -> None:
         """*ipvs* manages the sync daemons of IPVS, *held* reads the counters of held packets."""
         super().__init__(director)
         self._ipvs = ipvs
         self._holds = TakeoverHoldReport(self._emit, held)
-        self._process = ConntrackdProcess(self._emit, director.run_dir, start)
+        self._process = ConntrackdProcess(self._emit, director.run_dir, start, spare_dir)
         self._polling = asyncio.Lock()
         self._spec: StateSyncSpec | None = None
         self._wanted: StateSyncSpec | None = None
@@ -72,6 +75,7 @@ class ConntrackSync(Component):
         self._role_since = -inf
         self._new_role = asyncio.Event()
         self._sentinel = Sentinel()
+        self._ended = EndedConnections()
         self._received = 0
         """Entries and their changes that have come from the peer."""
         self._receiving = False
@@ -102,6 +106,12 @@ class ConntrackSync(Component):
     @override
     def jobs(self) -> Iterator[Job]:
         yield Job("state sync", self.poll, wait=self._wait_for_poll)
+        yield Job(
+            "ended connections",
+            self._ended.free_ports,
+            STATE_SYNC_INTERVAL,
+            wait=self._ended.due.wait,
+        )
 
     async def _wait_for_poll(self) -> None:
         with contextlib.suppress(TimeoutError):
@@ -158,6 +168,8 @@ class ConntrackSync(Component):
         if active and self._active is False and self._spec is not None:
             self._report_take_over(self._spec)
         if (active, others) != (self._active, self._others):
+            if (active or others) and self._wanted is not None and self._wanted.tracks:
+                self._ended.due.set()
             self._role_changed |= active is not self._active
             # The first role is no take-over: this director has served all the time.
             self._role_since = -inf if self._active is None else asyncio.get_running_loop().time()

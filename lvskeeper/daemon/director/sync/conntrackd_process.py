@@ -59,16 +59,12 @@ class State(Enum):
 class ConntrackdProcess:
     """One conntrackd. Only one task at a time may use it."""
 
-    def __init__(self, emit: Emit, run_dir: Path, start: Starter) -> None:
+    def __init__(self, emit: Emit, run_dir: Path, start: Starter, spare_dir: Path | None) -> None:
+        """*spare_dir* takes its files if *run_dir* is full or read-only."""
         self._emit = emit
         self._launch = start
-        self._paths: Final = Paths(
-            str(run_dir / "conntrackd.lock"), str(run_dir / "conntrackd.ctl")
-        )
-        self._config: Final = run_dir / "conntrackd.conf"
-        self._log: Final = run_dir / "conntrackd.log"
-        self._own: Final = Conntrackd(Path(self._paths.socket))
-        self.control = self._own
+        self._run_dir, self._spare_dir = run_dir, spare_dir or run_dir
+        self._use(run_dir)
         self.state = State.STOPPED
         self.part: Part | None = None
         """For which it was started."""
@@ -79,6 +75,13 @@ class ConntrackdProcess:
         self._child = 0
         """Process id of the conntrackd that this process started and has not reaped."""
         self.retry_at_once()
+
+    def _use(self, folder: Path) -> None:
+        self._paths = Paths(str(folder / "conntrackd.lock"), str(folder / "conntrackd.ctl"))
+        self._config = folder / "conntrackd.conf"
+        self._log = folder / "conntrackd.log"
+        self._own = Conntrackd(Path(self._paths.socket))
+        self.control = self._own
 
     def retry_at_once(self) -> None:
         """Forget the pauses after earlier failures."""
@@ -120,10 +123,9 @@ class ConntrackdProcess:
                 self._log.write_bytes(b"")
 
     async def _start_own(self, spec: StateSyncSpec, part: Part) -> str:
-        text = render(link_of(spec), self._paths, kernel.entry_limit(), part)
         await self._kill_stuck()
         if self._own.process():
-            if _read(self._config) == text:
+            if _read(self._config) == self._text(spec, part):
                 return "adopted"
             await self._end(quiet=self.state is State.RUNNING)
         if self._child:
@@ -131,14 +133,24 @@ class ConntrackdProcess:
             # port.
             reason = f"conntrackd at {self._paths.socket}: it does not answer"
             raise OperatorError(reason, status=ExitStatus.KERNEL)
-        # A killed conntrackd leaves its lock file, and no other would start.
-        Path(self._paths.lock).unlink(missing_ok=True)  # noqa: ASYNC240 - a file in memory
-        write_whole(self._config, os.fsencode(text), mode=0o644)
+        try:
+            self._write_files(self._run_dir, spec, part)
+        except OSError:  # each take-over starts one, so the next would cut all connections
+            self._write_files(self._spare_dir, spec, part)
         # A vfork takes some milliseconds, so do it outside the event loop.
         self._child = await asyncio.to_thread(self._launch, self._config, self._log)
         await self._await_answer(self._child)
         kernel.lower_priority(self._child)
         return "started"
+
+    def _write_files(self, folder: Path, spec: StateSyncSpec, part: Part) -> None:
+        self._use(folder)
+        # A killed conntrackd leaves its lock file, and no other would start.
+        Path(self._paths.lock).unlink(missing_ok=True)
+        write_whole(self._config, os.fsencode(self._text(spec, part)), mode=0o644)
+
+    def _text(self, spec: StateSyncSpec, part: Part) -> str:
+        return render(link_of(spec), self._paths, kernel.entry_limit(), part)
 
     async def _kill_stuck(self) -> None:
         """Kill a conntrackd that has not answered for too long; it would not end by itself."""

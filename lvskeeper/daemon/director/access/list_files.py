@@ -1,0 +1,131 @@
+"""Stands in for lists whose files the start could not read, with the copies in ``lists.json``."""
+
+import contextlib
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final, Literal, final
+
+import msgspec
+
+from lvskeeper.access.spec import Networks
+from lvskeeper.daemon.runtime.saved_file import save_state
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.observe.events.access import ListUnusable
+from lvskeeper.observe.status.views import ProblemView
+
+NAME: Final = "lists.json"
+
+
+@final
+class _Saved(msgspec.Struct, frozen=True):
+    format: Literal[1]
+    lists: dict[str, Networks]
+    """By the line of the configuration."""
+
+
+@final
+class _Unread(msgspec.Struct):
+    reason: str
+    tried: object
+    """The version of the file that has this *reason*."""
+    seen: object
+    """Its version at the last poll."""
+
+
+@final
+class ListFiles:
+    """The lists of one *spec*; *folder* keeps the copies. All but :meth:`problems` blocks."""
+
+    def __init__(self, folder: Path, spec: DirectorSpec) -> None:
+        self._path = folder / NAME
+        self.lists = dict(spec.address_lists)
+        self._unread: dict[str, _Unread] = {}
+        self._copies = self._load() if spec.unread_lists else {}
+        self._unsaved = any(map(_file_of, self.lists))
+        for name in spec.unread_lists:
+            self.lists[name] = self._copies.get(name, Networks())
+            self._read(name)
+
+    @property
+    def has_work(self) -> bool:
+        """Whether :meth:`poll` or :meth:`save` can do anything."""
+        return bool(self._unread) or self._unsaved
+
+    def problems(self) -> Iterator[ProblemView]:
+        """Yield the lists whose files cannot be used."""
+        for name, unread in list(self._unread.items()):
+            without = "refuses its clients" if _is_allow(name) else "is left out"
+            effect = "uses its last good copy" if name in self._copies else without
+            yield ProblemView(
+                f"`{name}` {effect}: {unread.reason}", ListUnusable.CURE, of_file=True
+            )
+
+    def poll(self) -> list[str]:
+        """Read the files that have returned; return the names of their lists."""
+        before = dict(self._unread)
+        for name, unread in before.items():
+            last, unread.seen = unread.seen, _version(name)
+            if unread.seen == last != unread.tried:  # a file that still grows may be a download
+                self._read(name)
+        return [name for name in before if name not in self._unread]
+
+    def save(self) -> None:
+        """Store the copies. Raises :class:`OperatorError`."""
+        if self._unsaved:
+            lacking = self._unread.keys() - self._copies.keys()
+            good = {
+                name: self.lists[name] for name in self.lists.keys() - lacking if _file_of(name)
+            }
+            if good != self._load():
+                save_state(self._path, msgspec.json.encode(_Saved(1, good)))
+            self._unsaved = False
+
+    def _load(self) -> dict[str, Networks]:
+        with contextlib.suppress(OSError, msgspec.DecodeError, UnicodeDecodeError):
+            return msgspec.json.decode(self._path.read_bytes(), type=_Saved).lists
+        return {}
+
+    def _read(self, name: str) -> None:
+        version = _version(name)
+        found = _parse(name)
+        if isinstance(found, str):
+            self._unread[name] = _Unread(found, version, version)
+        else:
+            self._unread.pop(name, None)
+            self.lists, self._unsaved = self.lists | {name: found}, True
+
+
+def _parse(name: str) -> Networks | str:
+    """Return the list *name* from its file, or why that is impossible."""
+    # A healthy director needs no part of the configuration language
+    from lvskeeper.config.values.list_file import TooManyEntriesError, parse_list
+    from lvskeeper.config.values.value_error import BadValueError
+    from lvskeeper.kernel.system.config_files import LocalFiles
+
+    try:
+        found = parse_list(LocalFiles().read_text(_file_of(name)))
+    except OSError as error:
+        return str(error.strerror)
+    except TooManyEntriesError as error:
+        return f"the file {error}"
+    except BadValueError:
+        return "the file has invalid entries"
+    return "the file is empty" if _is_allow(name) and not found else found
+
+
+def _version(name: str) -> object:
+    try:
+        found = Path(_file_of(name)).stat()
+    except OSError as error:
+        return error.errno
+    return found.st_ino, found.st_size, found.st_ctime_ns
+
+
+def _is_allow(name: str) -> bool:
+    return name.startswith("allow ")
+
+
+def _file_of(name: str) -> str:
+    """Return the path in the line *name*; empty if it names groups or networks."""
+    return shlex.split(name)[2] if name.partition(" ")[2].startswith("file ") else ""
