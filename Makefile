@@ -7,7 +7,7 @@ PYTHON := .venv/bin/python
 KEPT := $(foreach name,$(filter CI LVSKEEPER_% PYTEST_ADDOPTS,$(.VARIABLES)),$(name)="$$$(name)")
 AS_ROOT := $(SUDO) env $(KEPT)
 
-.PHONY: help demo test quick kernels lint bench boots schedules services twins soak fuzz lock package bundle package-test releases ready-build ready-demo ready-test ready-package clean
+.PHONY: help demo test quick kernels lint bench boots schedules services twins chaos soak fuzz lock package bundle package-test releases ready-build ready-demo ready-test ready-package clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -42,6 +42,9 @@ services: ready-test ## the checks of 500 random services, beside keepalived (20
 
 twins: ready-test ## 500 random VRRP files in keepalived and in lvskeeper (1 hour)
 	@$(AS_ROOT) LVSKEEPER_TWINS=500 $(PYTHON) -m pytest -p no:cacheprovider -s tests/vrrp/test_twins.py
+
+chaos: ready-test ## random faults, alone and in pairs, on two directors with all features (30 minutes)
+	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m chaos
 
 soak: ready-test ## random connections and changes through a pair, with and without fast_path (2 hours)
 	@$(PYTHON) -m lvskeeper.lab run --memory 3000 --timeout 9000 -- env LVSKEEPER_SOAK=7200 \

@@ -1,0 +1,91 @@
+"""``make chaos``: seeded random faults, alone and in pairs, on two directors with all features.
+
+It always uses the VM that counts instructions: some faults change the whole machine, and the load
+of the host must not change a verdict.
+"""
+
+import argparse
+import compileall
+import itertools
+import random
+import sys
+import tempfile
+import time
+import traceback
+from pathlib import Path
+
+import root_image
+from chaos.faults import FAULTS
+from chaos.site import Site
+from chaos.trials import Trials, parse, random_trials
+from support.paths import ROOT, TESTS
+
+from lvskeeper.lab.kernels import inside_vm
+from lvskeeper.lab.machine import Machine
+from lvskeeper.lab.vm import run_where_ipvs_is
+from lvskeeper.lab.warm_server import serving
+
+TRIALS = 85
+SHOWN_EVENTS = 120
+
+
+def main():
+    parser = argparse.ArgumentParser(
+        prog="python -m chaos", description=__doc__, epilog=f"Faults: {', '.join(FAULTS)}."
+    )
+    parser.add_argument("trials", nargs="*", metavar="FAULT[@master|@backup][+FAULT]")
+    parser.add_argument("--seed", type=int, default=1, help="of the random trials")
+    parser.add_argument("--count", type=int, default=TRIALS, help="of the random trials")
+    options = parser.parse_args()
+    trials = options.trials or [
+        *itertools.islice(random_trials(random.Random(options.seed)), options.count)
+    ]
+    try:
+        faults = sum(len(parse(trial)) for trial in trials)
+    except KeyError as error:
+        parser.error(f"there is no fault {error}; --help lists them")
+    if not inside_vm():
+        return boot()
+    waiting, violated = list(trials), 0
+    with serving():
+        while waiting:
+            violated += run_until_violation(waiting)
+    print(f"{faults} faults in {len(trials)} trials, {violated} violated")
+    return int(bool(violated))
+
+
+def boot():
+    print("The VM and the directors start; that takes about two minutes.", flush=True)
+    for folder in (ROOT / "lvskeeper", TESTS / "support", TESTS / "chaos"):
+        compileall.compile_dir(folder, quiet=1)
+    with tempfile.TemporaryDirectory() as folder:
+        root_image.write(image := Path(folder, "root.img"))
+        words = ["env", f"PYTHONPATH={TESTS}", sys.executable, "-u", "-m", "chaos", *sys.argv[1:]]
+        return run_where_ipvs_is(words, Machine(root_image=image, timeout=0))
+
+
+def run_until_violation(waiting):
+    """Take trials from *waiting*; return whether one was violated, which spends the site."""
+    with tempfile.TemporaryDirectory() as folder, Site(Path(folder)).running() as site:
+        trials = Trials(site)
+        while waiting:
+            trial, began = waiting.pop(0), time.monotonic()
+            try:
+                suffered = trials.run(trial)
+            except Exception:  # noqa: BLE001 - a failed command is a violation, too
+                print(f"VIOLATED {trial}\n{traceback.format_exc(limit=-3)}")
+                show_events(site, began)
+                return True
+            print(f"held {trial} ({time.monotonic() - began:.0f} s): {suffered}")
+    return False
+
+
+def show_events(site, began):
+    events = [(event, it.name) for it in site.directors for event in it.daemon.events(since=began)]
+    for event, name in sorted(events, key=lambda pair: pair[0].seen)[:SHOWN_EVENTS]:
+        values = (value for key, value in event.fields.items() if key not in {"timestamp", "level"})
+        print(f"{event.seen - began:6.1f} {name} {event.name} {' | '.join(map(str, values))}"[:240])
+
+
+if __name__ == "__main__":
+    sys.exit(main())

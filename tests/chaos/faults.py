@@ -1,0 +1,275 @@
+"""The faults. Each acts on one director or server, holds at its `yield`, and then ends."""
+
+import contextlib
+import os
+import re
+import resource
+import signal
+import threading
+import time
+from collections.abc import Callable
+from functools import partial
+from math import inf
+from pathlib import Path
+from typing import NamedTuple
+
+from chaos.kernel_state import kernel_state
+from chaos.site import POLL, SERVERS, TEXT
+from support.commands import command
+from support.flood import Flood
+from support.waiting import wait_until
+
+from lvskeeper.cli.client import Client
+from lvskeeper.lab.netns import set_sysctls
+from lvskeeper.lab.topology import VIPS4
+from lvskeeper.observe.status.snapshot import ReloadView
+
+# Seconds, from docs/operate.md and the settings of pair.conf
+REPAIR = 1.0
+RESIGNATION = 1.0
+TAKE_OVER = 3.7
+CHECKS = 2 + 2 + 1 + 2
+RESET = 2 + 1
+STUCK = 15.0
+RESTART = 10.0
+"""Of a role, in a VM that is ten times slower than a director."""
+
+MASTER, BACKUP = "master", "backup"
+
+
+class Fault(NamedTuple):
+    act: Callable
+    uses: frozenset[str]
+    """Two faults that use the same thing are no pair. With "way", one director must stay whole."""
+    at: tuple[str, ...] = (MASTER, BACKUP)
+    outage: float = 0.0
+    """Seconds in which new clients may fail, at the master."""
+    delays: float = 0.0
+    """Seconds for which the director cannot answer another fault."""
+    lasts: float = 0.0
+    """Least seconds."""
+    cuts: bool = False
+    """Whether open connections may end."""
+    unsyncs: bool = False
+    """Whether they may end at a fail-over meanwhile."""
+    downs: tuple[int, ...] = ()
+    """The servers that `status` may call down."""
+    shows: str = ""
+    """What `status` must report."""
+
+
+FAULTS = {}
+
+
+def fault(uses, *variants, **facts):
+    def register(function):
+        act = contextlib.contextmanager(function)
+        acts = {f"{function.__name__}_{word}": partial(act, word) for word in variants}
+        for name, action in (acts or {function.__name__: act}).items():
+            FAULTS[name] = Fault(action, frozenset(uses.split()), **facts)
+        return function
+
+    return register
+
+
+@fault("daemon", "control")
+@fault("daemon", "conntrackd", unsyncs=True)
+@fault("daemon guard", "director", delays=RESTART, unsyncs=True)
+@fault("daemon way", "router", outage=TAKE_OVER)
+def kill(name, _site, director):
+    os.kill(director.process(name), signal.SIGKILL)
+    yield
+
+
+@fault("daemon guard", "director", delays=STUCK + RESTART, unsyncs=True)
+def freeze(name, _site, director):
+    since = time.monotonic()
+    director.daemon.freeze(director.process(name))
+    yield
+    director.daemon.wait_for("role_revived", since=since)
+
+
+@fault("daemon way rules", outage=TAKE_OVER)
+def crash(_site, director):
+    director.daemon.kill()
+    director.command("cleanup", "--vips")  # as the unit does
+    yield
+    director.daemon.start()
+
+
+@fault("daemon way rules", "plain", "after_kill", outage=RESIGNATION)
+def stop(how, _site, director):
+    if how == "after_kill":
+        director.daemon.end(director.process("director"))
+    assert director.daemon.stop() == 0, "the stop has failed"
+    own = re.compile(r"lvskeeper|198\.51\.100|2001:db8:f|[.:]20[01]|sync daemon|xdp")
+    left = list(filter(own.search, kernel_state(director.host)))
+    yield
+    director.daemon.start()
+    assert not left, f"the stop has left {left}"
+
+
+@fault("daemon way rules", outage=RESIGNATION, shows="uses its last good copy")
+def upgrade_without_list(_site, director):
+    away = director.deny_file.rename(director.folder / "away")
+    (director.run_dir / "keep").touch()
+    director.daemon.stop()
+    director.daemon.start()
+    yield
+    away.rename(director.deny_file)
+
+
+@fault("daemon", delays=RESTART)
+def reload(_site, director):
+    def load(text):
+        director.configure(text)
+        assert Client(director.run_dir).post("/reload", {}, ReloadView).applied
+
+    load(re.sub(r"(?m)^ +(fast_path|check_vip|client_).*", "", TEXT).replace("50/s", "60/s"))
+    yield
+    load(TEXT)
+
+
+@fault("daemon guard servers", lasts=CHECKS, delays=inf, unsyncs=True)
+def no_descriptors(_site, director):
+    pid = director.process("director")
+    before = resource.prlimit(pid, resource.RLIMIT_NOFILE)
+    resource.prlimit(pid, resource.RLIMIT_NOFILE, (3, before[1]))
+    yield
+    with contextlib.suppress(ProcessLookupError):
+        resource.prlimit(pid, resource.RLIMIT_NOFILE, before)
+
+
+@fault("way servers", lasts=CHECKS)
+def no_ports(_site, director):
+    set_sysctls(director.host.name, {"ipv4/ip_local_reserved_ports": "1024-65535"})
+    yield
+    set_sysctls(director.host.name, {"ipv4/ip_local_reserved_ports": "\n"})
+
+
+@fault("way servers guard", at=(MASTER,), outage=inf, lasts=CHECKS + RESET, shows="conntrack")
+def conntrack_full(_site, _director):
+    limit = Path("/proc/sys/net/netfilter/nf_conntrack_max")  # of the whole VM
+    before = limit.read_text()
+    limit.write_text("1")
+    try:
+        yield
+    finally:
+        limit.write_text(before)
+
+
+@fault("disk", "run", "state")
+def full(name, _site, director):
+    def fill():
+        with contextlib.suppress(OSError):
+            while filler.write(bytes(1 << 16)):
+                pass
+
+    def keep_full():
+        while not over.wait(POLL):
+            fill()
+
+    over, path = threading.Event(), director.folder / name / "filler"
+    with path.open("wb", buffering=0) as filler:
+        fill()
+        done = command("deny", "203.0.113.7", "--for", "2s", "--run-dir", director.run_dir)
+        assert done.status == 0, done.err
+        (filling := threading.Thread(target=keep_full, daemon=True)).start()
+        try:
+            yield
+        finally:
+            over.set()
+            filling.join()
+    path.unlink()
+
+
+@fault("sync", "sync", lasts=CHECKS, unsyncs=True)
+@fault("way", "front", "back", outage=TAKE_OVER, downs=SERVERS, shows="FAULT")
+def cut(device, site, director):
+    site.switch.ip(f"link set {device}{director.number} down")
+    yield
+    site.switch.ip(f"link set {device}{director.number} up")
+
+
+@fault(
+    "way", outage=CHECKS + 1 + TAKE_OVER, lasts=CHECKS + 1, cuts=True, downs=SERVERS, shows="down"
+)
+def servers_unreachable(site, director):
+    site.switch.ip(f"link set back{director.number} nomaster")
+    yield
+    site.switch.ip(f"link set back{director.number} master back")
+
+
+@fault("sync", "sync", unsyncs=True)
+@fault("way", "front", "back", at=(BACKUP,), downs=SERVERS)
+def recreate(device, site, director):
+    director.host.ip(f"link delete {device}")
+    site.plug(director.number, device)
+    yield
+
+
+@fault("rules guard", outage=REPAIR)
+def flush_ruleset(_site, director):
+    director.host.run(["nft", "flush ruleset"])
+    yield
+
+
+@fault("rules guard", outage=REPAIR)
+def load_saved_ruleset(_site, director):
+    saved = director.host.run(["nft", "list ruleset"]).stdout
+    director.host.run(["nft", "-f", "-"], input_text=f"flush ruleset\n{saved}")
+    yield
+
+
+@fault("rules", outage=REPAIR, cuts=True)
+def clear_ipvs(_site, director):
+    director.host.run(["ipvsadm", "-C"])
+    yield
+
+
+@fault("way", at=(MASTER,), outage=REPAIR)
+def delete_vip(_site, director):
+    director.host.ip(f"address delete {VIPS4[0]}/32 dev front")
+    yield
+
+
+@fault("sync", at=(BACKUP,), unsyncs=True)
+def flush_conntrack(_site, director):
+    director.host.run(["conntrack", "-F"])
+    yield
+
+
+@fault(
+    "servers",
+    "silent",
+    "refuses",
+    at=(MASTER,),
+    outage=CHECKS + RESET,
+    cuts=True,
+    downs=SERVERS[:1],
+    shows=".21:",
+)
+def server(how, site, _director):
+    verdict = "drop" if how == "silent" else "reject with tcp reset"
+    chain = f"type filter hook input priority 0; meta l4proto tcp {verdict}; meta l4proto udp drop;"
+    site.hosts[SERVERS[0]].run(["nft", f"table inet fault {{ chain in {{ {chain} }}; }}"])
+    yield
+    site.hosts[SERVERS[0]].run(["nft", "delete table inet fault"])
+
+
+@fault("flood", at=(MASTER,))
+def flood(site, director):
+    with Flood(site.client, VIPS4[1], 25, count=20_000, rate=100) as sending:
+        listing = ["ip", "link", "show", "front"]
+        wait_until(lambda: "xdp" in director.host.run(listing).stdout, "no XDP", pause=POLL)
+        try:
+            yield
+        finally:
+            sending.stop()
+
+
+@fault("clock", at=(MASTER,))
+def step_clock(_site, _director):
+    time.clock_settime(time.CLOCK_REALTIME, time.time() + 7200)  # of the whole VM
+    yield
+    time.clock_settime(time.CLOCK_REALTIME, time.time() - 7200)
