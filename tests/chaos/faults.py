@@ -130,7 +130,7 @@ def reload(_site, director):
     load(TEXT)
 
 
-@fault("daemon guard servers", lasts=CHECKS, delays=inf, unsyncs=True)
+@fault("daemon guard servers checks", lasts=CHECKS, delays=inf, unsyncs=True)
 def no_descriptors(_site, director):
     pid = director.process("director")
     before = resource.prlimit(pid, resource.RLIMIT_NOFILE)
@@ -192,7 +192,12 @@ def cut(device, site, director):
 
 
 @fault(
-    "way", outage=CHECKS + 1 + TAKE_OVER, lasts=CHECKS + 1, cuts=True, downs=SERVERS, shows="down"
+    "way checks",
+    outage=CHECKS + 1 + TAKE_OVER,
+    lasts=CHECKS + 1,
+    cuts=True,
+    downs=SERVERS,
+    shows="down",
 )
 def servers_unreachable(site, director):
     site.switch.ip(f"link set back{director.number} nomaster")
