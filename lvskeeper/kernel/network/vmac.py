@@ -134,8 +134,7 @@ class Vmacs:
         if not self._names:
             shared += self._sysctls.hold(_SHARED, [*self._reverse_path(), *self._pinning()])
         self._names[device.name] = None
-        if isinstance(device, AddMacvlan):
-            shared += self._sysctls.hold(device.name, _below(device.lower))
+        shared += self._sysctls.hold(device.name, _below(device))
         own = self._sysctls.hold(device.name, self._own(device.name))
         return [
             *(each for each in shared if each.state is not State.OK),
@@ -181,7 +180,12 @@ class Vmacs:
         return needed
 
 
-def _below(lower: str) -> list[Requirement]:
+def _below(device: Device) -> list[Requirement]:
+    lower = device.lower
+    if isinstance(device, AddIpvlan):
+        # The answer to a request from a virtual address would go to the ipvlan
+        lost = "packets from virtual and local addresses find no neighbours"
+        return [Requirement(f"net/ipv4/conf/{lower}/arp_announce", 2, lost)]
     return [
         Requirement(f"net/ipv4/conf/{lower}/arp_ignore", 1, _WRONG_MAC),
         Requirement(f"net/ipv4/conf/{lower}/arp_filter", 1, _WRONG_MAC),
