@@ -13,8 +13,8 @@ options=(-p no:cacheprovider --durations 20 --durations-min 5)
 pytest=("$python" -m lvskeeper.lab.warm_server pytest "${options[@]}")
 host_lanes=6
 machines=2
-# The VMs get the files in turn. These take a third of the time, so they come first, in even pairs.
-slowest=(tests/e2e/test_{pair,state_sync,fast_path,director,unit}.py tests/chaos/test_trials.py)
+# The VMs get the files in turn. These take half of the time, so they come first, in even pairs.
+slowest=(tests/chaos/test_trials.py tests/e2e/test_{ebpf_networks,pair,state_sync,fast_path,director,unit,joined_pair}.py)
 vm_limit=7200 # seconds, also on a machine that has other work
 work=$(mktemp -d)
 

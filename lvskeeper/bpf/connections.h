@@ -5,6 +5,7 @@
 
 #include "address.h"
 #include "conntrack.h"
+#include "passes.h"
 #include "tcp.h"
 
 #define ETHERNET 14
@@ -51,6 +52,7 @@ struct packet {
 	__u32 tcp;     /* offset of the TCP header */
 	__u32 options; /* length of its options */
 	bool ipv6;
+	bool answered; /* `find` has seen that the server has sent something before */
 };
 
 /* Read the IP header at `at` of a TCP packet; return false for all others. */
@@ -138,8 +140,18 @@ static __always_inline bool find(struct __sk_buff *skb, struct packet *packet,
 	}
 	client->port = original->src.u.all;
 	service->port = original->dst.u.all;
+	packet->answered = entry->status & SEEN_REPLY;
 	bpf_ct_release(entry);
 	return true;
+}
+
+/* Stamp a repeated SYN-ACK: a flood may have pushed its connection out of the maps, which is no fault. */
+static __noinline int note_repetition(struct __sk_buff *skb, struct packet *packet)
+{
+	struct endpoint client = {}, service = {};
+
+	return find(skb, packet, &client, &service) && packet->answered ? note(skb, IS_REPEATED) :
+									  TC_ACT_UNSPEC;
 }
 
 /*

@@ -41,6 +41,8 @@ struct nf_conn {
 };
 #pragma clang attribute pop
 
+#define SEEN_REPLY (1 << 1) /* in `status` */
+
 struct bpf_ct_opts {
 	__s32 netns_id;
 	__s32 error;

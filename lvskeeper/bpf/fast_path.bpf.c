@@ -37,7 +37,6 @@
 #define HEADERS (ETH_HLEN + sizeof(struct ipv6hdr) + sizeof(struct tcphdr))
 
 /* enum ip_conntrack_status, enum tcp_conntrack */
-#define SEEN_REPLY (1 << 1)
 #define ASSURED (1 << 2)
 #define SEQ_ADJUST (1 << 6)
 #define DYING (1 << 9)
@@ -112,9 +111,11 @@ struct counts {
 	__u64 packets[2], bytes[2];
 };
 
+/* The daemon adds the elements: an array would take 2 MB for each possible CPU. */
 struct {
-	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
+	__uint(type, BPF_MAP_TYPE_PERCPU_HASH);
 	__uint(max_entries, 65536);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
 	__type(key, __u32);
 	__type(value, struct counts);
 } traffic SEC(".maps");
@@ -284,6 +285,7 @@ static __always_inline int translate(struct __sk_buff *skb, struct packet *packe
 	if (packet->ipv6)
 		bpf_csum_update(skb, flow->address_sum);
 	bpf_l4_csum_replace(skb, checksum, 0, flow->port_sum, flags);
+	skb->tc_index = 0; /* a lower device may have chosen it, and the flow would renew itself */
 	skb->mark = flow->mark;
 	skb->priority = flow->priority;
 	return bpf_redirect(flow->to, 0);

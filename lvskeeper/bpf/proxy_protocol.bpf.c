@@ -8,6 +8,7 @@
  * no state.
  *
  * Both programs are at the server-side device, so conntrack, NAT and the client see nothing of it.
+ * nftables refuses a SYN-ACK that they have not stamped, so no connection gets through without them.
  */
 #include <stdbool.h>
 #include <linux/bpf.h>
@@ -27,6 +28,13 @@
 #define PROXY_V2 0x21
 #define TCP_OVER_IPV4 0x11
 #define TCP_OVER_IPV6 0x21
+#define HOP_BY_HOP 0
+#define ROUTING 43
+#define FRAGMENT 44
+#define NO_NEXT 59
+#define DESTINATION 60
+#define CUT_OFF 256 /* no protocol: the packet ends inside its headers */
+#define MOST_EXTENSIONS 8192
 #define TRIES 3 /* After the header has gone out so often, a reset is real. */
 
 /* Real servers: 1 if they expect the header. Port 0 stands for all ports without an entry. */
@@ -195,23 +203,22 @@ static __always_inline bool is_same(struct endpoint *one, struct endpoint *other
 	return !difference;
 }
 
-/* Find the header for a SYN; return false if its connection gets none. */
-static __noinline bool prepare(struct __sk_buff *skb, struct packet *packet, struct opening *opening)
+enum need { NO_HEADER, HEADER, UNKNOWN_CLIENT };
+
+/* Find the header for a SYN. */
+static __noinline int prepare(struct __sk_buff *skb, struct packet *packet, struct opening *opening)
 {
 	struct endpoint client = {}, service = {};
 
 	if (!expects_header(&packet->flow.server))
-		return false;
-	if (!find(skb, packet, &client, &service)) {
-		if (!skb->sk)
-			count(MISSING);
-		return false;
-	}
+		return NO_HEADER;
+	if (!find(skb, packet, &client, &service))
+		return skb->sk ? NO_HEADER : UNKNOWN_CLIENT;
 	/* Checks, and others who ask the real server itself, send their own header. */
 	if (is_same(&service, &packet->flow.server))
-		return false;
+		return NO_HEADER;
 	fill_header(opening, packet->ipv6, &client, &service);
-	return true;
+	return HEADER;
 }
 
 /* The client's SYN: leave room for the header before the client's first byte. */
@@ -220,7 +227,14 @@ static __always_inline int begin(struct __sk_buff *skb, struct packet *packet, s
 	__u32 sequence = bpf_ntohl(packet->header.sequence);
 	struct opening opening = {.first = sequence + 1};
 
-	if (!prepare(skb, packet, &opening)) {
+	if (notes_of(skb) & PROXY_SENT)
+		return TC_ACT_UNSPEC;
+	int need = prepare(skb, packet, &opening);
+	if (need == UNKNOWN_CLIENT) {
+		count(MISSING);
+		return TC_ACT_SHOT;
+	}
+	if (need == NO_HEADER) {
 		if (old)
 			bpf_map_delete_elem(&proxy_openings, &packet->flow);
 		return TC_ACT_UNSPEC;
@@ -232,7 +246,72 @@ static __always_inline int begin(struct __sk_buff *skb, struct packet *packet, s
 		       sequence - opening.length);
 	/* Data in the SYN would take the header's place; the server ignores them without the option. */
 	hide(skb, packet, KIND_FAST_OPEN, KIND_MPTCP);
-	return TC_ACT_UNSPEC;
+	return note(skb, PROXY_SENT);
+}
+
+struct walk {
+	struct __sk_buff *skb;
+	__u32 at, protocol;
+};
+
+/* Skip one extension header of IPv6; return 1 at the end. */
+static long skip_extension(__u32 step, struct walk *walk)
+{
+	__u32 kind = walk->protocol;
+	__u8 head[4];
+
+	if (kind != HOP_BY_HOP && kind != ROUTING && kind != FRAGMENT && kind != DESTINATION)
+		return 1;
+	walk->protocol = CUT_OFF;
+	if (bpf_skb_load_bytes(walk->skb, walk->at, head, sizeof(head)))
+		return 1;
+	walk->protocol = kind == FRAGMENT && (head[2] || head[3] & 0xf8) ? NO_NEXT : head[0];
+	walk->at += kind == FRAGMENT ? 8 : 8 * (head[1] + 1);
+	return 0;
+}
+
+/*
+ * Drop first fragments and packets with extension headers during a handshake. They cannot carry the
+ * header, and could bring one that the client has written.
+ */
+static __noinline int judge_unusual(struct __sk_buff *skb, struct packet *packet)
+{
+	struct walk walk = {skb, ETHERNET + IPV6_HEADER};
+	struct flow *flow = &packet->flow;
+	__be32 words[IPV6_HEADER / 4];
+	__u8 *bytes = (__u8 *)words, flags;
+
+	if (skb->protocol == bpf_htons(ETHERTYPE_IP)) {
+		if (bpf_skb_load_bytes(skb, ETHERNET, words, IP_HEADER) || bytes[6] & 0x1f || bytes[7])
+			return TC_ACT_UNSPEC;
+		flow->local.address = mapped(words[3]);
+		flow->server.address = mapped(words[4]);
+		walk.at = ETHERNET + (bytes[0] & 15) * 4;
+		walk.protocol = bytes[9];
+	} else if (skb->protocol == bpf_htons(ETHERTYPE_IPV6)) {
+		if (bpf_skb_load_bytes(skb, ETHERNET, words, IPV6_HEADER))
+			return TC_ACT_UNSPEC;
+		__builtin_memcpy(&flow->local.address, words + 2, 16);
+		__builtin_memcpy(&flow->server.address, words + 6, 16);
+		walk.protocol = bytes[6];
+		bpf_loop(MOST_EXTENSIONS, skip_extension, &walk, 0);
+	}
+	if (walk.protocol != PROTOCOL_TCP && walk.protocol != CUT_OFF)
+		return TC_ACT_UNSPEC;
+	/* A first fragment must have all headers (RFC 1858, RFC 8200). */
+	if (walk.protocol == CUT_OFF || bpf_skb_load_bytes(skb, walk.at, words, 4))
+		return TC_ACT_SHOT;
+	flow->local.port = ((__be16 *)words)[0];
+	flow->server.port = ((__be16 *)words)[1];
+	if (!expects_header(&flow->server))
+		return TC_ACT_UNSPEC;
+	bool begins = bpf_skb_load_bytes(skb, walk.at + offsetof(struct tcp_header, flags), &flags, 1) ||
+		      flags & SYN;
+	struct opening *opening = bpf_map_lookup_elem(&proxy_openings, flow);
+	if (!begins && !opening)
+		return TC_ACT_UNSPEC;
+	count(MISSING);
+	return TC_ACT_SHOT;
 }
 
 SEC("tc")
@@ -242,7 +321,7 @@ int to_server(struct __sk_buff *skb)
 	__u32 key = 0;
 
 	if (!parse(skb, true, &packet))
-		return TC_ACT_UNSPEC;
+		return judge_unusual(skb, &packet);
 	struct opening *opening = bpf_map_lookup_elem(&proxy_openings, &packet.flow);
 	__u8 flags = packet.header.flags;
 	if ((flags & (SYN | ACK)) == SYN)
@@ -262,6 +341,9 @@ int to_server(struct __sk_buff *skb)
 			opening->times++;
 		return carry(skb, &packet, opening) ? TC_ACT_UNSPEC : TC_ACT_SHOT;
 	}
+	/* The header at a lower device, or data that a client sends in its place. */
+	if (!bare && (__s32)(opening->first - bpf_ntohl(packet.header.sequence)) > 0)
+		return carry(skb, &packet, opening) ? TC_ACT_UNSPEC : TC_ACT_SHOT;
 	/* The bare ACK was lost, or data came with it: a copy goes ahead, and becomes the header. */
 	if (!opening->sent && !bare) {
 		*is_copy = 1;
@@ -307,6 +389,8 @@ int from_server(struct __sk_buff *skb)
 {
 	struct packet packet = {};
 
+	if (notes_of(skb) & PROXY_RECEIVED)
+		return note(skb, 0);
 	if (!parse(skb, false, &packet)) {
 		correct_quote(skb);
 		return TC_ACT_UNSPEC;
@@ -314,7 +398,9 @@ int from_server(struct __sk_buff *skb)
 	struct opening *opening = bpf_map_lookup_elem(&proxy_openings, &packet.flow);
 	__u8 flags = packet.header.flags;
 	if (!opening)
-		return TC_ACT_UNSPEC;
+		return flags & SYN && expects_header(&packet.flow.server) ?
+			       note_repetition(skb, &packet) :
+			       TC_ACT_UNSPEC;
 	if (!(flags & ACK)) {
 		/*
 		 * A server with SYN cookies does not know a connection whose header is lost. The client
@@ -343,7 +429,7 @@ int from_server(struct __sk_buff *skb)
 		       packet.header.acknowledged, opening->first);
 	if (flags & RST)
 		bpf_map_delete_elem(&proxy_openings, &packet.flow);
-	return TC_ACT_UNSPEC;
+	return note(skb, PROXY_RECEIVED | (flags & SYN ? HAS_HEADER : 0));
 }
 
 char LICENSE[] SEC("license") = "GPL";

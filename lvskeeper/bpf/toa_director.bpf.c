@@ -69,8 +69,8 @@ struct {
 } exceptions SEC(".maps");
 
 /* OPENING: the SYN went out with the option. ESTABLISHED: the server has answered the last packet of the
- * handshake. */
-enum state { OPENING, ESTABLISHED };
+ * handshake. PLAIN: the SYN needed no option. */
+enum state { OPENING, ESTABLISHED, PLAIN };
 
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
@@ -279,15 +279,15 @@ int to_server(struct __sk_buff *skb)
 {
 	struct packet packet = {};
 	struct endpoint client = {}, asked = {};
-	__u8 opening = OPENING;
 
-	if (!parse(skb, true, &packet) || packet.header.flags & RST)
+	if (!parse(skb, true, &packet) || packet.header.flags & RST || notes_of(skb) & TOA_SENT)
 		return TC_ACT_UNSPEC;
 	__u8 *state = bpf_map_lookup_elem(&connections, &packet.flow);
 	if (state && packet.header.flags & SYN)
 		bpf_map_delete_elem(&connections, &packet.flow);
 	else if (state && *state == ESTABLISHED)
 		return TC_ACT_UNSPEC;
+	note(skb, TOA_SENT);
 	/* The client may have sent the option in the name of a director. */
 	if (hide_options(skb, &packet, TOA_KIND, TOA_KIND_FORK))
 		count(FORGED);
@@ -297,7 +297,8 @@ int to_server(struct __sk_buff *skb)
 	}
 	struct service service = {.address = asked.address, .port = asked.port};
 	__u32 kind = kind_of(skb, &packet, &service);
-	if (kind && packet.header.flags & SYN)
+	__u8 opening = kind ? OPENING : PLAIN;
+	if (packet.header.flags & SYN)
 		bpf_map_update_elem(&connections, &packet.flow, &opening, BPF_ANY);
 	if (kind)
 		insert(skb, &packet, &client, kind);
@@ -329,6 +330,8 @@ int from_server(struct __sk_buff *skb)
 	struct packet packet = {};
 	__u8 established = ESTABLISHED;
 
+	if (notes_of(skb) & TOA_RECEIVED)
+		return note(skb, 0);
 	if (!parse(skb, false, &packet)) {
 		learn_path(skb);
 		return TC_ACT_UNSPEC;
@@ -337,8 +340,11 @@ int from_server(struct __sk_buff *skb)
 		return TC_ACT_UNSPEC;
 	__u8 *state = bpf_map_lookup_elem(&connections, &packet.flow);
 	if (packet.header.flags & SYN) {
-		if (state && *state == OPENING)
+		if (!state || *state == ESTABLISHED)
+			return note_repetition(skb, &packet);
+		if (*state == OPENING)
 			reduce_mss(skb, &packet);
+		note(skb, TOA_RECEIVED | HAS_TOA);
 	} else if (!state || *state != ESTABLISHED) {
 		bpf_map_update_elem(&connections, &packet.flow, &established, BPF_ANY);
 	}

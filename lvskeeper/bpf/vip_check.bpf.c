@@ -13,12 +13,15 @@
 #include <bpf/bpf_endian.h>
 #include <bpf/bpf_helpers.h>
 #include "address.h"
+#include "passes.h"
 
 #define ETHERNET 14
 #define ETHERTYPE_IP 0x0800
 #define ETHERTYPE_IPV6 0x86dd
 #define IP_HEADER 20
 #define IP_LATER_FRAGMENT 0x1fff
+#define IP_ID 4
+#define IPV6_LABEL 2 /* its last 16 bits */
 #define IP_TTL 8
 #define IP_CHECKSUM 10
 #define IP_SOURCE 12
@@ -28,7 +31,9 @@
 #define IPV6_SOURCE 8
 #define IPV6_TARGET 24
 #define TCP_FLAGS 13
+#define FIN 0x01
 #define SYN 0x02
+#define RST 0x04
 #define ICMP_HEADER 8
 #define GRE_HEADER 4
 #define GUE_HEADER 12 /* with that of UDP */
@@ -43,6 +48,20 @@
 /* See MARK in kernel/bpf/vip_check.py; the lower bits are the number of the way. */
 #define MARK 0x4c560000
 #define MARK_MASK 0xffffc000
+
+/*
+ * A server may pass a check on, to a container or a pod. One without the virtual address passes it to a
+ * director, which knows it by its ID or flow label and its few hops, and drops it.
+ */
+#define SIGN 0x4c56
+#define HOPS 8
+
+/* Nanoseconds in which replies may come. */
+#define SECOND 1000000000ull
+#define LIFE_OPEN (600 * SECOND) /* a FIN or RST ends it earlier */
+#define LIFE_DATAGRAM (60 * SECOND) /* a reply does */
+#define LIFE_SYN (3 * SECOND)
+#define LIFE_CLOSING SECOND
 
 enum tunnel { NO_TUNNEL, IPIP, GUE, GRE }; /* as Tunnel in health/spec.py */
 
@@ -84,14 +103,20 @@ struct {
 
 /* What the reply of a server looks like. */
 struct reply {
-	struct address address;
+	struct address address, director;
 	__be16 local, remote; /* ports; an ICMP echo has its identifier in `local` */
 	__u8 mac[6];	      /* of the neighbour that sends it, or 0 for any */
 	__u8 protocol, unused;
 };
 
+struct check {
+	struct address server;
+	__u64 until;
+	__u64 closing;
+};
+
 /*
- * The server that a reply belongs to. The kernel may use one local port for several servers at the same
+ * The check that a reply belongs to. The kernel may use one local port for several servers at the same
  * time, so the neighbour's MAC address decides first. Servers that send from another one than they
  * receive at have an entry without it.
  */
@@ -99,7 +124,7 @@ struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
 	__uint(max_entries, 65536);
 	__type(key, struct reply);
-	__type(value, struct address);
+	__type(value, struct check);
 } replies SEC(".maps");
 
 struct endpoint {
@@ -122,6 +147,7 @@ struct packet {
 	__u32 next; /* offset of what follows the IP header */
 	__u8 protocol, type;
 	bool ipv6;
+	bool passed_on; /* see SIGN */
 };
 
 /* Read the IP header at `start`. */
@@ -142,6 +168,7 @@ static __always_inline bool parse_ip(struct __sk_buff *skb, __u32 start, struct 
 		packet->target = mapped(header.words[4]);
 		packet->next = start + (header.bytes[0] & 15) * 4;
 		packet->ipv6 = false;
+		packet->passed_on = header.halves[IP_ID / 2] == bpf_htons(SIGN) && header.bytes[IP_TTL] < HOPS;
 		return true;
 	}
 	if (skb->protocol != bpf_htons(ETHERTYPE_IPV6) ||
@@ -152,6 +179,8 @@ static __always_inline bool parse_ip(struct __sk_buff *skb, __u32 start, struct 
 	__builtin_memcpy(&packet->target, header.bytes + IPV6_TARGET, 16);
 	packet->next = start + IPV6_HEADER;
 	packet->ipv6 = true;
+	packet->passed_on = header.halves[IPV6_LABEL / 2] == bpf_htons(SIGN) &&
+			    header.bytes[IPV6_HOP_LIMIT] < HOPS;
 	return true;
 }
 
@@ -218,21 +247,29 @@ static __always_inline void replace(struct __sk_buff *skb, struct packet *packet
 				    flags | BPF_F_PSEUDO_HDR | 4);
 }
 
-/* A server without the address must not forward the check to a machine that has it. */
-static __always_inline void forbid_forwarding(struct __sk_buff *skb, struct packet *packet)
+static __always_inline void replace_half(struct __sk_buff *skb, __u32 at, __be16 new)
 {
-	__u8 one = 1;
-	__be16 old, new;
+	__be16 old;
 
-	if (packet->ipv6) {
-		bpf_skb_store_bytes(skb, ETHERNET + IPV6_HOP_LIMIT, &one, 1, 0);
-		return;
-	}
-	new = bpf_htons(1 << 8 | packet->protocol);
-	if (bpf_skb_load_bytes(skb, ETHERNET + IP_TTL, &old, 2))
+	if (bpf_skb_load_bytes(skb, ETHERNET + at, &old, 2))
 		return;
 	bpf_l3_csum_replace(skb, ETHERNET + IP_CHECKSUM, old, new, 2);
-	bpf_skb_store_bytes(skb, ETHERNET + IP_TTL, &new, 2, 0);
+	bpf_skb_store_bytes(skb, ETHERNET + at, &new, 2, 0);
+}
+
+/* See SIGN. A ping asks whether the server itself has the address. */
+static __always_inline void sign(struct __sk_buff *skb, struct packet *packet)
+{
+	__u8 hops = is_icmp(packet) ? 1 : HOPS;
+	__be16 sign = bpf_htons(SIGN);
+
+	if (packet->ipv6) {
+		bpf_skb_store_bytes(skb, ETHERNET + IPV6_HOP_LIMIT, &hops, 1, 0);
+		bpf_skb_store_bytes(skb, ETHERNET + IPV6_LABEL, &sign, 2, 0);
+	} else {
+		replace_half(skb, IP_TTL, bpf_htons(hops << 8 | packet->protocol));
+		replace_half(skb, IP_ID, sign);
+	}
 }
 
 /* Put the packet into the tunnel, as IPVS does it for clients. */
@@ -289,27 +326,53 @@ static __always_inline bool encapsulate(struct __sk_buff *skb, struct packet *pa
 	return true;
 }
 
-/* Return false for the later packets of a TCP connection. */
-static __always_inline bool begins(struct __sk_buff *skb, struct packet *packet)
+static __always_inline __u8 tcp_flags(struct __sk_buff *skb, struct packet *packet)
 {
-	__u8 flags = SYN;
+	__u8 flags = 0;
 
 	if (packet->protocol == PROTOCOL_TCP)
 		bpf_skb_load_bytes(skb, packet->next + TCP_FLAGS, &flags, 1);
-	return flags & SYN;
+	return flags;
+}
+
+static __always_inline bool is_same(struct address *one, struct address *other)
+{
+	__u32 difference = 0;
+
+	for (int word = 0; word < 4; word++)
+		difference |= one->word[word] ^ other->word[word];
+	return !difference;
+}
+
+/* Begin, prolong or end the time for `reply`, because a check sends a packet to `server`. */
+static __noinline int follow(struct reply *reply, struct address *server, __u32 flags)
+{
+	bool tcp = reply->protocol == PROTOCOL_TCP;
+	__u64 now = bpf_ktime_get_ns();
+
+	if (!tcp || flags & SYN) {
+		struct check check = {*server, now + (tcp ? LIFE_SYN : LIFE_DATAGRAM)};
+
+		return bpf_map_update_elem(&replies, reply, &check, BPF_ANY);
+	}
+	struct check *check = bpf_map_lookup_elem(&replies, reply);
+	if (!check || !is_same(&check->server, server))
+		return 0;
+	check->closing |= flags & (FIN | RST);
+	check->until = flags & RST ? 0 : now + (check->closing ? LIFE_CLOSING : LIFE_OPEN);
+	return 0;
 }
 
 static __always_inline void expect_reply(struct __sk_buff *skb, struct packet *packet,
 					 struct address *from)
 {
-	struct reply reply = {.address = *from,
-			      .local = packet->source_port,
-			      .remote = packet->target_port,
+	struct reply reply = {*from, packet->source, packet->source_port, packet->target_port,
 			      .protocol = packet->protocol};
+	__u8 flags = tcp_flags(skb, packet);
 
-	bpf_map_update_elem(&replies, &reply, &packet->target, BPF_ANY);
+	follow(&reply, &packet->target, flags);
 	if (!bpf_skb_load_bytes(skb, 0, reply.mac, sizeof(reply.mac)))
-		bpf_map_update_elem(&replies, &reply, &packet->target, BPF_ANY);
+		follow(&reply, &packet->target, flags);
 }
 
 SEC("tc")
@@ -318,37 +381,46 @@ int to_server(struct __sk_buff *skb)
 	__u32 mark = skb->mark;
 	struct packet packet;
 
-	if ((mark & MARK_MASK) != MARK)
+	if ((mark & MARK_MASK) != MARK || notes_of(skb) & CHECK_SENT)
 		return TC_ACT_UNSPEC;
 	struct way *way = bpf_map_lookup_elem(&ways, &mark);
 	if (!way || !parse_ip(skb, ETHERNET, &packet) || !parse_ports(skb, &packet))
 		return TC_ACT_UNSPEC;
 
 	struct address server = packet.target;
-	if (begins(skb, &packet))
-		expect_reply(skb, &packet, &way->address);
-
+	expect_reply(skb, &packet, &way->address);
 	replace(skb, &packet, false, &server, &way->address);
-	forbid_forwarding(skb, &packet);
+	sign(skb, &packet);
 	if (way->tunnel != NO_TUNNEL && !encapsulate(skb, &packet, way, &server))
 		return TC_ACT_SHOT;
-	return TC_ACT_UNSPEC;
+	return note(skb, CHECK_SENT);
 }
 
-/* Return the server that a packet from the virtual address `from` comes from. */
-static __always_inline struct address *server_of(struct __sk_buff *skb, struct address *from,
-						 __be16 local, __be16 remote, __u8 protocol)
+/* Return the check that waits for `reply`, a packet with these TCP flags. */
+static __always_inline struct check *waiting(struct reply *reply, __u8 flags)
 {
-	struct reply reply = {.address = *from, .local = local, .remote = remote, .protocol = protocol};
-	struct address *server;
+	struct check *check = bpf_map_lookup_elem(&replies, reply);
 
-	if (!bpf_skb_load_bytes(skb, 6, reply.mac, sizeof(reply.mac))) {
-		server = bpf_map_lookup_elem(&replies, &reply);
-		if (server)
-			return server;
-		__builtin_memset(reply.mac, 0, sizeof(reply.mac));
+	if (check && check->closing && flags & SYN)
+		check->until = 0; /* another program has the port now */
+	return check && check->until > bpf_ktime_get_ns() ? check : 0;
+}
+
+/* Return the server that has sent `reply` to a check; nothing for the packets of others. */
+static __always_inline struct address *server_of(struct __sk_buff *skb, struct reply *reply, __u8 flags)
+{
+	struct check *any = waiting(reply, flags);
+
+	bpf_skb_load_bytes(skb, 6, reply->mac, sizeof(reply->mac));
+	struct check *check = waiting(reply, flags) ?: any;
+	if (!check)
+		return 0;
+	if (flags & RST || reply->protocol != PROTOCOL_TCP) {
+		check->until = flags & RST ? 0 : bpf_ktime_get_ns() + LIFE_CLOSING;
+		if (any && is_same(&any->server, &check->server))
+			any->until = check->until;
 	}
-	return bpf_map_lookup_elem(&replies, &reply);
+	return &check->server;
 }
 
 static __always_inline bool is_error(struct packet *packet)
@@ -378,8 +450,9 @@ static __always_inline void translate_error(struct __sk_buff *skb, struct packet
 	}
 	if (!has_ports || !bpf_map_lookup_elem(&virtual_addresses, &inner.target))
 		return;
-	struct address *server = server_of(skb, &inner.target, inner.source_port, inner.target_port,
-					   inner.protocol);
+	struct reply reply = {inner.target, inner.source, inner.source_port, inner.target_port,
+			      .protocol = inner.protocol};
+	struct address *server = server_of(skb, &reply, 0);
 	if (!server)
 		return;
 	__s64 difference = bpf_csum_diff(inner.target.word, 16, server->word, 16, 0);
@@ -392,18 +465,18 @@ static __always_inline void translate_error(struct __sk_buff *skb, struct packet
 		replace(skb, packet, true, &packet->source, server);
 }
 
-/* Return false for packets that are neither from a virtual address nor ICMP. */
+/* Return false for packets that are not from a virtual address, not ICMP, and no check. */
 static __always_inline bool may_concern(struct __sk_buff *skb)
 {
 	__u8 *ip = (void *)(long)skb->data + ETHERNET, *end = (void *)(long)skb->data_end;
 	__u32 ending, key = 0;
 
 	if (skb->protocol == bpf_htons(ETHERTYPE_IP)) {
-		if (ip + IP_HEADER > end || ip[9] == PROTOCOL_ICMP)
+		if (ip + IP_HEADER > end || ip[9] == PROTOCOL_ICMP || ip[IP_TTL] < HOPS)
 			return true;
 		ending = (ip[14] & 15) << 8 | ip[15];
 	} else if (skb->protocol == bpf_htons(ETHERTYPE_IPV6)) {
-		if (ip + IPV6_HEADER > end || ip[6] == PROTOCOL_ICMPV6)
+		if (ip + IPV6_HEADER > end || ip[6] == PROTOCOL_ICMPV6 || ip[IPV6_HOP_LIMIT] < HOPS)
 			return true;
 		ending = (ip[22] & 15) << 8 | ip[23];
 	} else {
@@ -423,14 +496,17 @@ int from_server(struct __sk_buff *skb)
 
 	if (!may_concern(skb) || !parse_ip(skb, ETHERNET, &packet))
 		return TC_ACT_UNSPEC;
+	if (packet.passed_on && !is_icmp(&packet) && bpf_map_lookup_elem(&virtual_addresses, &packet.target))
+		return TC_ACT_SHOT;
 	bool known = bpf_map_lookup_elem(&virtual_addresses, &packet.source);
 	if ((!known && !is_icmp(&packet)) || !parse_ports(skb, &packet))
 		return TC_ACT_UNSPEC;
 	if (is_icmp(&packet) && is_error(&packet)) {
 		translate_error(skb, &packet);
 	} else if (known) {
-		struct address *server = server_of(skb, &packet.source, packet.target_port,
-						   packet.source_port, packet.protocol);
+		struct reply reply = {packet.source, packet.target, packet.target_port,
+				      packet.source_port, .protocol = packet.protocol};
+		struct address *server = server_of(skb, &reply, tcp_flags(skb, &packet));
 		if (server)
 			replace(skb, &packet, true, &packet.source, server);
 	}

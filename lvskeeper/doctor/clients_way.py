@@ -8,14 +8,17 @@ from typing import Final
 
 from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
-from lvskeeper.errors import OperatorError
+from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.health.spec import CheckKind, CheckSpec, ClientsWay, Tunnel
 from lvskeeper.health.vip_findings import PATIENCE, VipFinding, comparisons, find_cause
 from lvskeeper.ipvs.types import Forward, Protocol, TunnelType
-from lvskeeper.kernel.bpf.device_programs import LOOPBACK, detach
+from lvskeeper.kernel.bpf.device_programs import detach, read_filters
+from lvskeeper.kernel.bpf.obstacles import devices_toward, find_obstacles
 from lvskeeper.kernel.bpf.vip_check import ONCE_HOOK, ONCE_MARK, VipCheckPrograms, give_marks
 from lvskeeper.kernel.network.addresses import Network
 from lvskeeper.kernel.network.rtnetlink import ways_out
+from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
+from lvskeeper.kernel.network.tc_codec import INGRESS
 from lvskeeper.probes.ask import ask
 from lvskeeper.units import Address, format_address
 
@@ -111,7 +114,8 @@ async def _examine(
     Also return for each tunnel the MSS of its server, and the device that leads there.
     """
     found = ways_out({check.address for check in checks})
-    devices = frozenset(found.values()) - {0, LOOPBACK}
+    ways = devices_toward(found)
+    devices = frozenset[int]().union(*ways.values()) - {LOOPBACK}
     marks = give_marks(dict.fromkeys(one.way for one in checks if one.way), first=ONCE_MARK)
     programs = await asyncio.to_thread(VipCheckPrograms)
     try:
@@ -119,6 +123,11 @@ async def _examine(
         await asyncio.to_thread(programs.attach_to, devices, ONCE_HOOK)
         results = dict(zip(checks, await ask(checks, marks, offers=True), strict=True))
         failed = [one for one, result in results.items() if not result.ok]
+        for obstacle in find_obstacles(ONCE_HOOK, devices, read_filters()):
+            # It may hide the replies
+            behind = (results[one] for one in checks if obstacle.device in ways[one.address])
+            if obstacle.side == INGRESS and not any(result.ok for result in behind):
+                raise OperatorError(obstacle.text, status=ExitStatus.KERNEL, hint=obstacle.hint)
         compared = await ask([other for one in failed for other in comparisons(one)], marks)
         causes = {
             check: find_cause(check, results[check], usual, ping, refused=_refuses(programs, check))

@@ -6,20 +6,17 @@ from typing import Final
 from lvskeeper.daemon.director.programs.fast_path import servers_of
 from lvskeeper.doctor.findings import Finding, Needs, ok, warning
 from lvskeeper.errors import OperatorError
-from lvskeeper.ipvs.types import Family
-from lvskeeper.kernel.bpf.device_programs import LOOPBACK, require_room
+from lvskeeper.kernel.bpf.device_programs import require_room
 from lvskeeper.kernel.bpf.fast_path import MOST_SERVERS, devices_with_addresses
+from lvskeeper.kernel.bpf.obstacles import BRIDGE_FILTERS
 from lvskeeper.kernel.network.rtnetlink import RouteClient
+from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.units import Address, format_address
 
 MOST_ROUTES: Final = 200
 """Real servers whose route is read."""
 _PART: Final = "fast_path"
-_BRIDGE_FILTERS: Final = {
-    Family.INET: "net/bridge/bridge-nf-call-iptables",
-    Family.INET6: "net/bridge/bridge-nf-call-ip6tables",
-}
 
 
 def fast_path(needs: Needs) -> Iterator[Finding]:
@@ -54,7 +51,7 @@ def _ways(servers: list[Address], devices: dict[int, str]) -> Iterator[Finding]:
             reason = "it is this machine"
         yield warning(_PART, f"packets to {server} will take the kernel's path: {reason}")
     bridges = ", ".join(name for index, name in devices.items() if links[index].kind == "bridge")
-    for name in sorted({_BRIDGE_FILTERS[Family.of(one)] for one in servers}) if bridges else ():
+    for name in sorted({BRIDGE_FILTERS[len(one)] for one in servers}) if bridges else ():
         if read_number(name) == 1:
             dotted = name.replace("/", ".")
             text = f"replies that arrive at {bridges} will take the kernel's path: {dotted} is 1"

@@ -4,9 +4,11 @@ from collections.abc import Iterator
 from typing import Final
 
 from lvskeeper.daemon.compile.service import Service, read_state
-from lvskeeper.daemon.specs.needed_programs import needed_programs
+from lvskeeper.daemon.specs.needed_programs import Need, needed_programs
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.bpf.device_programs import read_filters, require_room
+from lvskeeper.kernel.bpf.fast_path import devices_with_addresses
 from lvskeeper.kernel.bpf.loader import SOCKET_UNIT, ask_loader, obtain
 from lvskeeper.kernel.bpf.objects import (
     FAST_PATH,
@@ -16,11 +18,12 @@ from lvskeeper.kernel.bpf.objects import (
     VIP_CHECK,
     BpfObject,
 )
+from lvskeeper.kernel.bpf.obstacles import devices_toward, find_obstacles
 
 _WITHOUT: Final = {
     TOA: (warning, "real servers will see local addresses, not their clients"),
     VIP_CHECK: (warning, "checks will not notice real servers without the virtual address"),
-    PROXY_PROTOCOL: (problem, "real servers will get no header, and refuse all clients"),
+    PROXY_PROTOCOL: (problem, "real servers will get no header, and no clients"),
     FAST_PATH: (warning, "packets will take the kernel's path"),
     SYN_COOKIES: (warning, "nftables will answer a SYN flood without XDP, with more CPU time"),
 }
@@ -30,16 +33,31 @@ _KERNEL: Final = "it needs a kernel with BTF, also for modules; docs/operate.md 
 
 def programs(needs: Needs, service: Service | None = None) -> Iterator[Finding]:
     """Yield for each needed set of programs whether the daemon of *service* gets it."""
-    for one in needed_programs(needs.director, native=needs.native) if needs.director else ():
+    needed = needed_programs(needs.director, native=needs.native) if needs.director else {}
+    for one, need in needed.items():
         try:
             text = _try(one, service)
+            found = list(_in_the_way(one, need))
         except OperatorError as error:
             finding, consequence = _WITHOUT[one]
             yield finding(
                 one.keyword, f"{consequence}: {error.message}", f"({error.hint or _KERNEL})"
             )
         else:
-            yield ok(one.keyword, text)
+            yield from found or [ok(one.keyword, text)]
+
+
+def _in_the_way(wanted: BpfObject, need: Need) -> Iterator[Finding]:
+    """Yield what may keep packets from the programs; only a running daemon sees if it does."""
+    if wanted.hook is None:
+        return
+    devices = set[int]().union(*devices_toward(need.servers).values())
+    require_room(devices)
+    if wanted is FAST_PATH:
+        devices.update(devices_with_addresses())
+    for obstacle in find_obstacles(wanted.hook, devices, read_filters()):
+        text = f"{obstacle.text}; if it takes their packets, {_WITHOUT[wanted][1]}"
+        yield warning(wanted.keyword, text, f"({obstacle.hint})")
 
 
 def _try(wanted: BpfObject, service: Service | None) -> str:

@@ -12,7 +12,7 @@ from lvskeeper.ipvs.types import DestKey
 from lvskeeper.probes.proxy_mismatch import Mismatch, misses_header, refuses_header
 
 MOST: Final = 200
-"""Real servers with the keyword that are examined, and checks of the others."""
+"""Real servers with the keyword that are examined, and checks without a header."""
 _PART: Final = "proxy_protocol"
 
 
@@ -26,15 +26,18 @@ def proxy_servers(needs: Needs) -> Iterator[Finding]:
 async def _examine(spec: DirectorSpec) -> dict[DestKey, Mismatch]:
     sending = (key for key, expects in header_servers(spec).items() if expects and key.port)
     checks = (
-        check
+        (check, not server.proxy_protocol and server.port in {0, check.port})
         for virtual in spec.virtual_servers
         for server in virtual.real_servers
-        if not server.proxy_protocol
         for check in server.checks
+        if not check.proxy_header
     )
     questions = [
         *((key, refuses_header(key)) for key in islice(sending, MOST)),
-        *((DestKey(one.address, one.port), misses_header(one)) for one in islice(checks, MOST)),
+        *(
+            (DestKey(one.address, one.port), misses_header(one, of_clients=own))
+            for one, own in islice(checks, MOST)
+        ),
     ]
     answers = await asyncio.gather(*(question for _, question in questions))
     return {key: one for (key, _), one in zip(questions, answers, strict=True) if one}

@@ -281,8 +281,11 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
     file: FileNumber | None = None
     session: str = ""
     """BFD only: the name of the session."""
-    proxy_header: bool = False
-    """Whether TCP connections to *port* begin with a header of the PROXY protocol."""
+    proxy_header: bool | None = False
+    """Whether TCP connections to *port* begin with a header of the PROXY protocol.
+
+    ``None`` until all real servers are known: if that of its address and port gets one.
+    """
 
     @property
     def target(self) -> "CheckSpec":

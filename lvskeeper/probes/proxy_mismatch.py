@@ -7,13 +7,13 @@ from msgspec.structs import replace
 from lvskeeper.health.spec import CheckKind, CheckSpec, Exchange, Phase, Regex
 from lvskeeper.ipvs.types import DestKey
 from lvskeeper.probes.ask import ask
-from lvskeeper.probes.runner import LOCAL_HEADER
+from lvskeeper.probes.proxy_header import SIGNATURE
 
 PATIENCE: Final = 1.0
 """Seconds in which a server that does not know the header closes the connection."""
 _NO_ANSWER: Final = Exchange(expect=b"\0no server sends this\0")
 _ANY_ANSWER: Final = Exchange(regex=Regex("."))
-_BROKEN: Final = LOCAL_HEADER.replace(b"\x20", b"\x70")
+_BROKEN: Final = SIGNATURE + b"\x70\0\0\0"
 """A header of version 7."""
 _TALKING: Final = frozenset({CheckKind.HTTP, CheckKind.SSL, CheckKind.SMTP})
 
@@ -34,6 +34,10 @@ MISSED: Final = Mismatch(
     "its check passes only after a PROXY header, but its clients' connections have none",
     "Add `proxy_protocol v2`, or switch the PROXY protocol off for this port of the real server.",
 )
+MISSED_BY_CHECK: Final = Mismatch(
+    "this port wants a PROXY header, but the check sends none",
+    "Write `proxy_protocol v2` into the block of the check.",
+)
 
 
 async def refuses_header(server: DestKey) -> Mismatch | None:
@@ -49,12 +53,15 @@ async def refuses_header(server: DestKey) -> Mismatch | None:
     return None if after_right.ok and not after_broken.ok else UNEXPECTED
 
 
-async def misses_header(check: CheckSpec) -> Mismatch | None:
-    """Examine a server that gets no header. It gets one only if it has failed *check* without."""
+async def misses_header(check: CheckSpec, *, of_clients: bool) -> Mismatch | None:
+    """Examine a server that gets no header. It gets one only if it has failed *check* without.
+
+    *of_clients* says that clients use that port, also without a header.
+    """
     if check.way is not None or not (check.kind in _TALKING or check.exchange):
         return None
     (result,) = await ask([check], {})
     if result.ok or result.phase in {Phase.CONNECT, Phase.INTERNAL}:
         return None
     (result,) = await ask([replace(check, proxy_header=True)], {})
-    return MISSED if result.ok else None
+    return (MISSED if of_clients else MISSED_BY_CHECK) if result.ok else None

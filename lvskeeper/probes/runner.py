@@ -36,8 +36,6 @@ of dead servers last until their timeout, and the others must not wait for them.
 """
 GRACE: Final = 1.0
 """Seconds. A task that exceeds its own timeout by more than this is cancelled as stuck."""
-LOCAL_HEADER: Final = b"\r\n\r\n\0\r\nQUIT\n\x20\0\0\0"
-"""PROXY protocol, version 2: this connection is the sender's own."""
 
 Id = TypeVar("Id", bound=Hashable)
 
@@ -186,8 +184,7 @@ class ProbeRunner(Generic[Id]):
 
     def _stream(self, probe_id: Id, spec: CheckSpec, steps: list[Step]) -> Flow:
         for step in steps if spec.proxy_header else ():
-            if step.port == spec.port:
-                step.header = LOCAL_HEADER
+            step.header = step.port == spec.port
         return StreamFlow(self._engine, probe_id, steps, self._tools, spec.check_timeout)
 
     def _on_end(self, flow: Flow) -> None:

@@ -14,6 +14,7 @@ import msgspec
 from lvskeeper.health.spec import CheckSpec, Phase, Regex, Source, Tls
 from lvskeeper.probes.engine import FAILED, READ, WRITE, Engine, Flow
 from lvskeeper.probes.errors import ProbeError, timeout_detail
+from lvskeeper.probes.proxy_header import header_for
 from lvskeeper.probes.regex_search import Searcher
 from lvskeeper.probes.sockets import open_socket
 from lvskeeper.probes.talk import Talk
@@ -49,8 +50,8 @@ class Step(msgspec.Struct, eq=False):
     """Prefix of the failure text."""
     own: bool = True
     """Whether it connects to the real server itself."""
-    header: bytes = b""
-    """Sent first, even before TLS."""
+    header: bool = False
+    """Whether a PROXY header comes first, even before TLS."""
 
 
 @final
@@ -206,7 +207,8 @@ class StreamFlow(ConnectedFlow):
                 self._raise_error(sock)
             if self._engine.reads_offers and self._step.own:
                 self.offer = read_offer(sock)
-            self._send(sock, talk, self._step.header + talk.start())
+            header = header_for(sock) if self._step.header else b""
+            self._send(sock, talk, header + talk.start())
         else:
             self._send(sock, talk, self._unsent)
 

@@ -30,6 +30,7 @@ RESIGNATION = 1.0
 TAKE_OVER = 3.7
 CHECKS = 2 + 2 + 1 + 2
 RESET = 2 + 1
+PROOF = 3.0
 STUCK = 15.0
 RESTART = 10.0
 """Of a role, in a VM that is ten times slower than a director."""
@@ -184,7 +185,7 @@ def full(name, _site, director):
 
 
 @fault("sync", "sync", lasts=CHECKS, unsyncs=True)
-@fault("way", "front", "back", outage=TAKE_OVER, downs=SERVERS, shows="FAULT")
+@fault("way", "front", "back", outage=TAKE_OVER, lasts=CHECKS, downs=SERVERS, shows="FAULT")
 def cut(device, site, director):
     site.switch.ip(f"link set {device}{director.number} down")
     yield
@@ -230,6 +231,21 @@ def load_saved_ruleset(_site, director):
 def clear_ipvs(_site, director):
     director.host.run(["ipvsadm", "-C"])
     yield
+
+
+@fault("rules tc", "qdisc", "egress", outage=REPAIR)
+def delete_tc(what, _site, director):
+    words = "qdisc del dev back clsact" if what == "qdisc" else "filter del dev back egress"
+    director.host.run(["tc", *words.split()])
+    yield
+
+
+@fault("way daemon tc", at=(MASTER,), outage=PROOF + 1 + TAKE_OVER, shows="prio 1")
+def earlier_filter(_site, director):
+    place = ["dev", "back", "ingress", "prio", "1"]
+    director.host.run(["tc", "filter", "add", *place, "matchall", "action", "pass"])
+    yield
+    director.host.run(["tc", "filter", "del", *place])
 
 
 @fault("way", at=(MASTER,), outage=REPAIR)

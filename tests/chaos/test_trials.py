@@ -1,9 +1,16 @@
 """A few faults of `make chaos`."""
 
+import socket
+
 import pytest
 from chaos.site import Site
+from chaos.traffic import GREETING
 from chaos.trials import Trials
 from support.toa import NEEDS_PROGRAMS
+from support.waiting import LIMIT
+
+from lvskeeper.lab.netns import inside
+from lvskeeper.lab.topology import VIPS4
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, NEEDS_PROGRAMS]
 
@@ -12,4 +19,11 @@ def test_a_pair_with_all_features_outlives_faults(tmp_path):
     with Site(tmp_path).running() as site:
         trials = Trials(site)
         trials.run("load_saved_ruleset+full_state")
-        trials.run("cut_front+full_run@backup")
+        direct = inside(site.client.name, lambda: socket.create_connection((VIPS4[2], 443), LIMIT))
+        with direct:
+            direct.recv(GREETING)
+            # The first master takes the DR servers for dead, and later gets this idle client back
+            trials.run("cut_front+full_run@backup")
+            trials.run("earlier_filter")
+            direct.send(b"x")
+            assert direct.recv(1) == b"x"

@@ -173,11 +173,15 @@ def _exchange(sock, service, request, *, first):
         raise WrongAnswerError("wrong bytes")
 
 
+def visit(service, port=0):
+    """Ask once from *port*, in the caller's namespace. Raises ``OSError``."""
+    with _socket(service, port) as sock:
+        _exchange(sock, service, bytes(REQUEST), first=True)
+
+
 def visit_all(port):
-    """Ask each service once from *port*, in the caller's namespace. Raises ``OSError``."""
     for service in SERVICES:
-        with _socket(service, port) as sock:
-            _exchange(sock, service, bytes(REQUEST), first=True)
+        visit(service, port)
 
 
 class Clients:

@@ -220,6 +220,15 @@ def test_the_header_of_a_check_comes_before_tls(site: Site) -> None:
     assert [one.ok for one in results] == [True, False]
 
 
+def test_a_check_of_another_port_is_asked_to_send_the_header_itself(site: Site) -> None:
+    check = "HTTP_GET {\nurl {\npath /\n}\n" + f"connect_port {rs.NGINX}\n}}\n"
+    file = site.daemon.file.with_name("other.conf")
+    file.write_text(Service(rs.HAPROXY, "lb_kind NAT\n" + HEADER, check).text(VIPS[0]))
+    spec = read_director(load_file(str(file)).spec)
+    (found,) = inside(site.lab.director.name, lambda: list(doctor(needs_of(spec, None))))
+    assert "into the block of the check" in str(found)
+
+
 def test_a_server_that_greets_and_closes_may_expect_the_header(site: Site) -> None:
     def examine(port: int) -> Mismatch | None:
         server = DestKey(parse_address(real_server(1)[0]), port)

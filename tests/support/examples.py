@@ -406,7 +406,9 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
     (("0", "2.5", "30"), ("x", "-1", "30.5"), {"global_defs": "announce_stop_delay"}),
     (("sip", "qid"), ("no-such-word",), {"virtual_server": "hash_target"}),
     (("v2", "no"), ("v1", "v2-insecure", "no-such-word"),
-     {"virtual_server": "proxy_protocol", "real_server": "proxy_protocol"}),
+     dict.fromkeys(
+         ("virtual_server", "real_server", "TCP_CHECK", "HTTP_GET", "SSL_GET", "SMTP_CHECK"),
+         "proxy_protocol")),
     (("0", "100"), ("x", "1.5", "-1", "101"), {"virtual_server": "limit_proportion"}),
     (("192.0.2.1-192.0.2.9", "192.0.2.1-192.0.2.9:1-1023"), ("host-x", "192.0.2.1:"),
      {"virtual_server": "src-range dst-range"}),

@@ -86,6 +86,9 @@ class MemoryHost:
     def has_address(self, address: Address) -> bool:
         return address[0] != 203  # 203.0.113.0/24 is elsewhere
 
+    def is_itself(self, address: Address) -> bool:
+        return address[0] == 127
+
     def has_group(self, name: str) -> bool:
         return name != "missing"
 

@@ -84,6 +84,11 @@ _CONNECTION: Final = (
 )  # fmt: skip
 _CHECK: Final = (*_CONNECTION, *TIMING, *_START)
 
+_HEADER: Final = Keyword(
+    "proxy_protocol", "v2|no", "Begin with a PROXY header that has the check's own addresses.", "L",
+    v.proxy_protocol, least=2, default="as the file says for the checked address and port",
+)  # fmt: skip
+
 _REGEX: Final = (
     Keyword(
         "regex_options", "OPTION ...", "PCRE2 options in lower case, for example `caseless`, "
@@ -94,6 +99,7 @@ _REGEX: Final = (
 
 _TCP: Final = (
     *_CHECK,
+    _HEADER,
     Keyword(
         "send", "TEXT", r"Text to send after connecting, for example `\"PING\r\n\"`. `\x0a` is a "
         "byte in hexadecimal.", "L", c.data, least=2, default="nothing", whole=True,
@@ -112,6 +118,7 @@ _TCP: Final = (
 
 _HTTP: Final = (
     *_CHECK,
+    _HEADER,
     _WHOLE,
     Keyword("nb_get_retry", "N", "Old name of `retry`.", "K", _RETRY, least=2, key="retry",
             instead="retry"),
@@ -240,6 +247,7 @@ _DNS: Final = (
 
 _SMTP: Final = (
     *_CHECK,
+    _HEADER,
     _WHOLE,
     k.text("helo_name", "NAME", "Name to send in HELO.", v.header,
            default="smtpchecker.keepalived.org"),

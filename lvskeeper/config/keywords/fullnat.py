@@ -75,7 +75,7 @@ VIRTUAL: Final = (
     Keyword(
         "proxy_protocol", "v2|no",
         "FNAT and NAT: begin each TCP connection to a real server with a header of the PROXY "
-        "protocol, which has the client's address. Checks of the server's port send one too. "
+        "protocol, which has the client's address. Checks of such a port send one too. "
         "The other values of DPVS are not supported.",
         "D", v.proxy_protocol, least=2, default="no",
     ),

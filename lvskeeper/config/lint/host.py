@@ -63,6 +63,10 @@ class Host(Protocol):
         """Return whether a socket can be bound to *address*."""
         ...
 
+    def is_itself(self, address: Address) -> bool:
+        """Return whether packets to *address* stay on this machine."""
+        ...
+
     def ipvs_sysctl(self, name: str) -> int | None:
         """Return a setting below ``net.ipv4.vs``; ``None`` if the kernel does not have it."""
         ...

@@ -1,21 +1,36 @@
 """Rules for ``proxy_protocol``: a server expects the header on every connection, or on none."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache
 
 from lvskeeper.config.diagnostics.codes import Code
-from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error
+from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
 from lvskeeper.config.lint.context import Site, place
+from lvskeeper.config.lint.host import Host
 from lvskeeper.config.model.config import KEEP_ADDRESS
 from lvskeeper.units import Address, format_endpoint
 
 
-def lint_proxy_protocol(sites: Sequence[Site]) -> Iterator[Diagnostic]:
+def lint_proxy_protocol(sites: Sequence[Site], host: Host | None) -> Iterator[Diagnostic]:
     """Find servers that cannot get the header, or would get it only from some virtual servers."""
     sending = [one for one in sites if any(map(one.server.sends_header, one.server.settings))]
     for site in sending:
         yield from _impossible(site)
     if sending:
         yield from _mixed(sites)
+    if sending and host is not None:
+        yield from _on_director(sending, cache(host.is_itself))
+
+
+def _on_director(
+    sites: Sequence[Site], is_itself: Callable[[Address], bool]
+) -> Iterator[Diagnostic]:
+    for site in sites:
+        for real, at in zip(site.server.real_servers, site.real, strict=True):
+            if site.server.sends_header(real.settings) and is_itself(real.address):
+                message = "a server on the director gets no header, so its clients are refused"
+                hint = "Write `proxy_protocol no` here: it sees the client's address anyway."
+                yield warning(Code.PROXY_PROTOCOL, at.span(1), message, hint)
 
 
 def _impossible(site: Site) -> Iterator[Diagnostic]:

@@ -52,6 +52,7 @@ class TcpCheck(Connected, frozen=True):
     regex: str | None = None
     regex_options: tuple[str, ...] = ()
     regex_no_match: bool = False
+    proxy_protocol: bool | None = None
 
 
 @final
@@ -75,6 +76,7 @@ class Http(Connected, frozen=True, kw_only=True):
     """Settings that ``HTTP_GET`` and ``SSL_GET`` have in common."""
 
     urls: tuple[Url, ...]
+    proxy_protocol: bool | None = None
     virtualhost: str | None = None
     check_timeout: float | None = None
     http_protocol: Literal["1.0", "1.0C", "1.1"] = "1.0"
@@ -159,6 +161,7 @@ class SmtpCheck(Connected, frozen=True):
     helo_name: str | None = None
     check_timeout: float | None = None
     hosts: tuple[SmtpHost, ...] = ()
+    proxy_protocol: bool | None = None
 
     @property
     def asked(self) -> tuple[Connected, ...]:

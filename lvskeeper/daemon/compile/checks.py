@@ -13,6 +13,7 @@ from lvskeeper.config.model.checks import (
     Connected,
     DnsCheck,
     FileCheck,
+    Http,
     HttpGet,
     MiscCheck,
     PingCheck,
@@ -126,9 +127,19 @@ def compile_check(
         damping=check.flap_damping or given.flap_damping or server.flap_damping,
         source=source,
         way=_way(server, one, members, check) if server.check_vip else None,
-        proxy_header=server.sends_header(given) and own_port in {0, port},
+        proxy_header=_sends_header(
+            check, at_own_port=server.sends_header(given) and own_port in {0, port}
+        ),
     )
     return _add_specifics(server, one, check, spec, common, port=own_port)
+
+
+def _sends_header(check: AnyCheck, *, at_own_port: bool) -> bool | None:
+    """Return ``CheckSpec.proxy_header``; *at_own_port*: it asks a server that gets headers."""
+    if isinstance(check, TcpCheck | Http | SmtpCheck) and check.proxy_protocol is not None:
+        return check.proxy_protocol
+    elsewhere = isinstance(check, Connected) and (check.connect_ip or check.connect_port)
+    return at_own_port or (None if elsewhere else False)
 
 
 def _way(

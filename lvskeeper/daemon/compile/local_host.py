@@ -121,6 +121,17 @@ class LocalHost:
                 return error.errno != errno.EADDRNOTAVAIL
         return True
 
+    def is_itself(self, address: Address) -> bool:
+        """Return whether packets to *address* stay on this machine."""
+        from lvskeeper.kernel.network.rtnetlink import ways_out
+        from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
+
+        try:
+            with _inside(self._ipvs):
+                return ways_out([address])[address] == LOOPBACK
+        except OperatorError:
+            return False
+
     def ipvs_sysctl(self, name: str) -> int | None:
         """Return a setting below ``net.ipv4.vs``; ``None`` if the kernel does not have it."""
         with _inside(self._ipvs):

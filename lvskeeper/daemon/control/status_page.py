@@ -130,12 +130,14 @@ class Pages:
         return _answer(503 if silent else 200, "".join(silent or ["ok\n"]).encode())
 
     async def _ready(self, _request: web.Request) -> web.Response:
-        """Return 200 if a configuration is applied and every role answers."""
+        """Return 200 if a configuration is applied, every role answers, and nothing is blocked."""
         try:
             snapshot = await self._snapshot()
         except RequestError as error:
             return _answer(503, f"{error.problem.message}\n".encode())
         why = [f"{problem.message}\n" for problem in snapshot.problems]
+        virtuals = snapshot.director.virtual_servers if snapshot.director else ()
+        why += [f"{each.name}: {each.blocked}\n" for each in virtuals if each.blocked]
         if snapshot.daemon.applied_age is None:
             why.append("no configuration is applied yet\n")
         return _answer(503 if why else 200, "".join(why or ["ok\n"]).encode())

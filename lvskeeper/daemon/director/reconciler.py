@@ -100,6 +100,7 @@ class Reconciler:
         self._adopted = False
         """Whether :attr:`spec` is a real configuration: not before the first one, or in a stop."""
         self._wanted_entries = 0
+        self._blocked: dict[str, dict[DestKey, str]] = {}
 
         self._unread = [
             events.UpkeepFailed(error.message, error.hint)
@@ -146,7 +147,7 @@ class Reconciler:
             self.access,
             ToaPrograms(self),
             VipChecks(self, self.health.use_marks),
-            ProxyHeaders(self),
+            ProxyHeaders(self, self._blocked),
             self._fast_path,
             self._cookies,
             self._client_resets,
@@ -370,6 +371,7 @@ class Reconciler:
             # Loading the module may take long, and the heartbeats must continue.
             await asyncio.to_thread(client.open)
             self.table = IpvsTable(client, self.emit, RejectFilter())
+            self.table.blocked = self._blocked
             self.table.replies = self.replies
             self.table.on_change = self._fast_path.invalidate
             self.table.on_added = self.nft_ruleset.on_services_added

@@ -339,7 +339,8 @@ class DirectorRole:
         services = self._tracked_services
         while True:
             if services.tracked and not self._reconciler.changing.locked():
-                await self._send(ServiceStates(services.states(asyncio.get_running_loop().time())))
+                now = asyncio.get_running_loop().time()
+                await self._send(ServiceStates(services.states(now, self._reconciler.table)))
             await asyncio.sleep(SERVICE_INTERVAL if services.tracked else BEAT_INTERVAL)
 
     async def _send(self, message: msgspec.Struct) -> None:

@@ -103,7 +103,8 @@ def _state(virtual: VirtualServerState, table: IpvsTable | None) -> tuple[str, l
     shares = _accepted(virtual, absent)
     serving = [share.key for share in shares.servers if share.live and share.weight > 0]
     quorum = _has_quorum(virtual, absent)
-    return virtual_state(sorry=shares.sorry, serving=bool(serving), quorum=quorum), serving
+    serves = bool(serving) and not virtual.why_blocked(table)
+    return virtual_state(sorry=shares.sorry, serving=serves, quorum=quorum), serving
 
 
 def _live_weight(pool: Pool[DestKey], absent: Iterable[DestKey]) -> int:
@@ -160,6 +161,8 @@ def _why_down(virtual: VirtualServerState, table: IpvsTable | None) -> str:
     """Return the first reason why no real server accepts new connections."""
     if table is not None and (refused := table.refused(virtual.spec.keys)):
         return f"the kernel refuses: {refused[0]}"
+    if blocked := virtual.why_blocked(table):
+        return blocked
     for key, checker in virtual.pool.checkers:
         if not checker.up:
             last = checker.last
@@ -263,6 +266,7 @@ def view_virtual(
         ),
         refused=table.refused(spec.keys) if table else (),
         override=overrides.view_of(spec, now) if overrides else None,
+        blocked=virtual.why_blocked(table),
         suspends=spec.suspends,
         announce=bool(spec.vip_device),
         silent=table is not None

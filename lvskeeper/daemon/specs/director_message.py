@@ -37,9 +37,22 @@ class DirectorMessage(msgspec.Struct, frozen=True):
 
     def virtual_servers(self) -> Iterator[VirtualServerSpec]:
         """Yield the virtual servers with all their real servers."""
+        marked = self._header_ports()
         for virtual, addresses in zip(self.spec.virtual_servers, self.addresses, strict=True):
             servers = _servers(virtual.real_servers, addresses, virtual.addresses[:MOST_CHECKED])
+            if any(each.proxy_header is None for it in virtual.real_servers for each in it.checks):
+                servers = (_with_headers(server, marked) for server in servers)
             yield replace(virtual, real_servers=tuple(servers))
+
+    def _header_ports(self) -> set[tuple[Address, int]]:
+        return {
+            (address, server.port or key.port)
+            for virtual, addresses in zip(self.spec.virtual_servers, self.addresses, strict=True)
+            for server, places in zip(virtual.real_servers, addresses, strict=True)
+            if server.proxy_protocol
+            for address in places
+            for key in virtual.keys
+        }
 
 
 def read_director(encoded: msgspec.Raw) -> DirectorSpec:
@@ -63,6 +76,17 @@ def _servers(
         rows = zip(*columns, strict=True) if columns else repeat(())
         for address, checks in zip(places, rows, strict=False):
             yield replace(server, address=address, checks=checks)
+
+
+def _with_headers(server: RealServerSpec, marked: set[tuple[Address, int]]) -> RealServerSpec:
+    """Return *server*; its checks of other ports send a header if these are *marked*."""
+    checks = (
+        replace(check, proxy_header=(check.address, check.port) in marked)
+        if check.proxy_header is None
+        else check
+        for check in server.checks
+    )
+    return replace(server, checks=tuple(checks))
 
 
 def _ways(check: CheckSpec, virtual: Sequence[Address]) -> Iterable[ClientsWay | None]:

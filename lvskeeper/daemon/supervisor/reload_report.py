@@ -83,7 +83,10 @@ class ReloadReporter:
             message = f"applied, but no longer served: {', '.join(lost[:SHOWN])}"
             message += f" and {len(lost) - SHOWN} more" if len(lost) > SHOWN else ""
         refusals = [
-            str(one) for state in after.values() for one in state.refusals if not one.of_file
+            str(one)
+            for state in after.values()
+            for one in state.refusals
+            if not (one.of_file or one.keyword)
         ]
         if refusals and message == APPLIED:
             message = APPLIED_IN_PART

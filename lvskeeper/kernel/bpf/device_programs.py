@@ -10,15 +10,13 @@ from typing import Any, Final, TypeVar
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.objects import Hook
 from lvskeeper.kernel.network.iproute import pyroute2, with_route
+from lvskeeper.kernel.network.rtnetlink import RouteClient
+from lvskeeper.kernel.network.tc_codec import SIDES, Filter
 from lvskeeper.kernel_names import PREFIX, daemon_number, numbered
 
 DEADLINE: Final = 10.0
 """Seconds. Time limit for the requests of one call."""
 
-LOOPBACK: Final = 1
-"""Index of ``lo`` in each network namespace."""
-
-_INGRESS, _EGRESS = 0xFFFFFFF2, 0xFFFFFFF3
 _ETHERNET: Final = frozenset({1, 772})
 """Types of devices with Ethernet headers; the second is the loopback."""
 _GONE: Final = frozenset({errno.ENODEV, errno.ENOENT, errno.EINVAL})
@@ -41,14 +39,20 @@ def attach(hook: Hook, programs: Sequence[int], devices: Iterable[int]) -> tuple
     return _run(work)
 
 
+def read_filters() -> tuple[Filter, ...]:
+    """Return the filters of all devices. Raises :class:`OperatorError`."""
+    with RouteClient() as client:
+        return client.filters()
+
+
+def places_of(hook: Hook, filters: Iterable[Filter]) -> set[tuple[int, int]]:
+    """Return each device and side in *filters* that has a program at *hook*."""
+    return {(found.device, found.side) for found in filters if found.name == numbered(hook.name)}
+
+
 def attached_devices(hook: Hook) -> frozenset[int]:
     """Return the indices of the devices with programs at *hook*. Raises :class:`OperatorError`."""
-
-    async def work(route: Any) -> frozenset[int]:
-        links = [link["index"] async for link in await route.link("dump")]
-        return frozenset([device for device in links if await _sides(route, hook, device)])
-
-    return _run(work)
+    return frozenset(device for device, _ in places_of(hook, read_filters()))
 
 
 def own_hooks() -> dict[Hook, set[int]]:
@@ -56,25 +60,22 @@ def own_hooks() -> dict[Hook, set[int]]:
 
     Raises :class:`OperatorError`.
     """
-
-    async def work(route: Any) -> dict[Hook, set[int]]:
-        found: dict[Hook, set[int]] = {}
-        for qdisc in [qdisc async for qdisc in await route.get_qdiscs()]:
-            if qdisc.get_attr("TCA_KIND") == "clsact":
-                for _, hook in await _filters(route, qdisc["index"]):
-                    found.setdefault(hook, set()).add(qdisc["index"])
-        return found
-
-    return _run(work)
+    hooks: dict[Hook, set[int]] = {}
+    for found in read_filters():
+        if found.name.startswith(numbered(f"{PREFIX}_")):
+            hook = Hook(PREFIX + found.name.removeprefix(numbered(PREFIX)), found.priority)
+            hooks.setdefault(hook, set()).add(found.device)
+    return hooks
 
 
 def detach(hook: Hook, devices: Iterable[int]) -> None:
     """Remove the programs at *hook* from *devices*, and clsact if nothing else uses it."""
+    places = places_of(hook, read_filters())
 
     async def work(route: Any) -> None:
         for device in devices:
             try:
-                await _detach(route, hook, device)
+                await _detach(route, hook, device, places)
             except pyroute2().NetlinkError as error:
                 if error.code not in _GONE:
                     raise
@@ -115,7 +116,12 @@ async def _require_both_sides(route: Any, devices: Mapping[int, str]) -> None:
 
 async def _attach(route: Any, hook: Hook, programs: Sequence[int], device: int) -> str:
     """Attach *programs* to *device*; return its name if it cannot have them."""
-    (link,) = await route.link("get", index=device)
+    try:
+        (link,) = await route.link("get", index=device)
+    except pyroute2().NetlinkError as error:
+        if error.code == errno.ENODEV:
+            return ""  # it was deleted, with its routes
+        raise
     if link["ifi_type"] not in _ETHERNET:
         return str(link.get_attr("IFLA_IFNAME"))
     try:
@@ -124,7 +130,7 @@ async def _attach(route: Any, hook: Hook, programs: Sequence[int], device: int) 
         if error.code != errno.EEXIST:
             raise
         await _require_both_sides(route, {device: link.get_attr("IFLA_IFNAME")})
-    for parent, program in zip((_INGRESS, _EGRESS), programs, strict=True):
+    for parent, program in zip(SIDES, programs, strict=True):
         await route.tc(
             "replace-filter", "bpf", device, daemon_number(), parent=parent, prio=hook.priority,
             fd=program, name=numbered(hook.name), direct_action=True,
@@ -132,34 +138,15 @@ async def _attach(route: Any, hook: Hook, programs: Sequence[int], device: int) 
     return ""
 
 
-async def _detach(route: Any, hook: Hook, device: int) -> None:
-    for parent in await _sides(route, hook, device):
+async def _detach(route: Any, hook: Hook, device: int, places: Collection[tuple[int, int]]) -> None:
+    for parent in (side for side in SIDES if (device, side) in places):
         await route.tc(
             "del-filter", "bpf", device, daemon_number(), parent=parent, prio=hook.priority
         )
-    for parent in (_INGRESS, _EGRESS):
+    for parent in SIDES:
         if [message async for message in await route.get_filters(index=device, parent=parent)]:
             return
     await route.tc("del", "clsact", device)
-
-
-async def _sides(route: Any, hook: Hook, device: int) -> list[int]:
-    """Return the sides of *device* that have a program at *hook*."""
-    return [parent for parent, place in await _filters(route, device) if place.name == hook.name]
-
-
-async def _filters(route: Any, device: int) -> list[tuple[int, Hook]]:
-    """Return the side and the place of each program of this daemon at *device*."""
-    own = numbered(PREFIX)
-    return [
-        (parent, Hook(PREFIX + name.removeprefix(own), message["info"] >> 16))
-        for parent in (_INGRESS, _EGRESS)
-        async for message in await route.get_filters(index=device, parent=parent)
-        if message.get_attr("TCA_KIND") == "bpf"
-        and (options := message.get_attr("TCA_OPTIONS"))
-        and (name := options.get_attr("TCA_BPF_NAME"))
-        and name.startswith(f"{own}_")
-    ]
 
 
 def _run(work: Callable[[Any], Awaitable[T]]) -> T:

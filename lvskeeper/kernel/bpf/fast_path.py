@@ -9,10 +9,10 @@ from typing import ClassVar, Final, final
 
 from lvskeeper.ipvs.fast_traffic import Counts, Server
 from lvskeeper.ipvs.types import Family, ServiceKey
-from lvskeeper.kernel.bpf.device_programs import LOOPBACK
 from lvskeeper.kernel.bpf.objects import FAST_PATH
 from lvskeeper.kernel.bpf.program_set import ProgramSet
 from lvskeeper.kernel.network.rtnetlink import RouteClient
+from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
 from lvskeeper.units import mapped_address
 
 MOST_SERVERS: Final = 65_536
@@ -73,8 +73,12 @@ class FastPathPrograms(ProgramSet):
         times = (int(1e9 * self._since), int(1e9 * self._until))
         self._maps["permits"].set(bytes(4), _PERMIT.pack(*times, self._ftp_ports))
 
+    def begin_counting(self, place: int) -> None:
+        """Count from 0 at *place*."""
+        self._maps["traffic"].reset(place)
+
     def counts(self, place: int) -> Counts:
-        """Return what was forwarded for the servers at *place* since the programs were loaded."""
+        """Return what was forwarded for the servers at *place* since :meth:`begin_counting`."""
         return Counts(*self._maps["traffic"].totals(place))
 
 

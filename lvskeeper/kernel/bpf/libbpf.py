@@ -25,6 +25,7 @@ _BPF_FS_MAGIC: Final = 0xCAFE4A11
 
 _XDP: Final = 37
 """``BPF_XDP``"""
+_TCX_INGRESS, _TCX_EGRESS = 46, 47
 _XDP_GENERIC, _XDP_DRIVER = 2, 4
 _LINK_OPTIONS: Final = struct.Struct("NI4x")
 """The begin of ``struct bpf_link_create_opts``: its size, and the flags."""
@@ -77,6 +78,7 @@ _SIGNATURES: Final[dict[str, tuple[Any, list[Any]]]] = {
     "btf__type_by_id": (_POINTER, [_POINTER, ctypes.c_uint32]),
     "btf__name_by_offset": (_TEXT, [_POINTER, ctypes.c_uint32]),
     "btf__free": (None, [_POINTER]),
+    "bpf_prog_query": (_INT, [_INT, _INT, ctypes.c_uint32, _POINTER, _POINTER, _POINTER]),
     "bpf_obj_get": (_INT, [_TEXT]),
     "bpf_map_lookup_elem": (_INT, [_INT, _TEXT, _POINTER]),
     "bpf_map_update_elem": (_INT, [_INT, _TEXT, _TEXT, ctypes.c_uint64]),
@@ -132,6 +134,12 @@ class Table:
         while not _library().bpf_map_get_next_key(self._fd, key, found):
             key = found.raw
             yield key
+
+    def reset(self, index: int) -> None:
+        """Add the counters *index* to a per-CPU map, or set them to 0."""
+        zeros = bytes(self._value_size * _library().libbpf_num_possible_cpus())
+        if _library().bpf_map_update_elem(self._fd, index.to_bytes(4, "little"), zeros, 0):
+            raise _failure("the kernel refuses an element of an eBPF map")
 
     def total(self, index: int) -> int:
         """Return the sum of all CPUs for the counter *index* of a per-CPU array."""
@@ -355,6 +363,13 @@ def attach_xdp(program: int, device: int, *, driver: bool) -> int:
     if link < 0:
         raise _failure("cannot attach an XDP program")
     return link
+
+
+def count_tcx(device: int, *, ingress: bool) -> int:
+    """Return the number of tcx programs at a side of *device*; 0 before Linux 6.6."""
+    count, side = ctypes.c_uint32(), _TCX_INGRESS if ingress else _TCX_EGRESS
+    failed = _library().bpf_prog_query(device, side, 0, None, None, ctypes.byref(count))
+    return 0 if failed else count.value
 
 
 def enum_names(name: str) -> dict[int, str]:

@@ -16,10 +16,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.network import tc_codec as tc
 from lvskeeper.kernel.network.netlink import (
     NetlinkChannel,
     NetlinkError,
     NetlinkLostError,
+    Part,
     SocketFactory,
     open_route_socket,
 )
@@ -56,6 +58,7 @@ from lvskeeper.kernel.network.rtnetlink_codec import (
     decode_route,
     decode_rule,
     route_interface,
+    route_interfaces,
 )
 from lvskeeper.kernel.network.rtnetlink_encode import (
     RTM_NEWADDR,
@@ -80,6 +83,7 @@ _RTM_GETROUTE: Final = 26
 _RTM_GETRULE: Final = 34
 _RTM_NEWNEIGHTBL: Final = 64
 _RTM_GETNEIGHTBL: Final = 66
+_RTM_F_FIB_MATCH: Final = 0x2000
 _NLM_F_DUMP_INTR: Final = 0x10
 _IFLA_EXT_MASK: Final = 29
 _SKIP_STATISTICS: Final = NUMBER.pack(8)
@@ -179,20 +183,39 @@ class RouteClient:
 
     def way_out(self, address: Address) -> int:
         """Return the index of the outgoing interface for *address*, 0 if there is no route."""
+        return next((route_interface(*part) for part in self._route_to(address, 0)), 0)
+
+    def all_ways_out(self, address: Address) -> frozenset[int]:
+        """Return the interfaces of all next hops toward *address*."""
+        parts = self._route_to(address, _RTM_F_FIB_MATCH)
+        return frozenset(index for part in parts for index in route_interfaces(*part))
+
+    def filters(self) -> tuple[tc.Filter, ...]:
+        """Return the tc filters in the clsact of all devices."""
+        found: list[tc.Filter] = []
+        for device in self._dump(
+            tc.RTM_GETQDISC, bytes(tc.TCMSG.size), tc.RTM_NEWQDISC, tc.decode_clsact
+        ):
+            for side in tc.SIDES:
+                payload = tc.TCMSG.pack(device, 0, side, 0)
+                listed = self._dump(tc.RTM_GETTFILTER, payload, tc.RTM_NEWTFILTER, tc.decode_filter)
+                # The filters of a shared block name no device
+                found += (each._replace(device=device, side=side) for each in listed)
+        return tuple(dict.fromkeys(found))
+
+    def _route_to(self, address: Address, flags: int) -> list[Part]:
         family = AF_INET if len(address) == 4 else AF_INET6
         sequence = self._channel.sequence()
-        header = RTMSG.pack(family, 8 * len(address), 0, 0, 0, 0, 0, 0, 0)
+        header = RTMSG.pack(family, 8 * len(address), 0, 0, 0, 0, 0, 0, flags)
         payload = header + attribute(RTA_DST, address)
         try:
-            parts = self._channel.call(
+            return self._channel.call(
                 message(_RTM_GETROUTE, NLM_F_REQUEST, sequence, payload), sequence
             )
         except NetlinkLostError as error:
             raise _silent(error) from error
         except NetlinkError:
-            return 0
-        found = [route_interface(*part) for part in parts]
-        return found[0] if found else 0
+            return []
 
     def rules(self) -> tuple[Rule, ...]:
         """Return the rules of both families, in the form of :func:`~.rtnetlink_codec.comparable`.
@@ -400,6 +423,14 @@ def index_of(name: str) -> int:
         return socket.if_nametoindex(name)
     except (OSError, ValueError):
         return 0
+
+
+def name_of(index: int) -> str:
+    """Return the name of an interface, or its *index* if it is gone."""
+    try:
+        return socket.if_indextoname(index)
+    except OSError:
+        return f"device {index}"
 
 
 def _silent(error: NetlinkLostError) -> OperatorError:

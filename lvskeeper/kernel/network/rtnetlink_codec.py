@@ -100,6 +100,12 @@ _SAID_BY_RULE: Final = frozenset(
 
 NUMBER: Final = Struct("=I")
 
+LOOPBACK: Final = 1
+"""Index of ``lo`` in each network namespace."""
+_RTN_LOCAL, _RTA_MULTIPATH = 2, 9
+_NEXT_HOP: Final = Struct("=H2xi")
+"""``struct rtnexthop``: its length, and its interface."""
+
 
 @final
 class Link(msgspec.Struct, frozen=True):
@@ -120,6 +126,8 @@ class Link(msgspec.Struct, frozen=True):
     vrf: int = 0
     """Index of the VRF of which it is a member."""
     group: int = 0
+    bridge: int = 0
+    """Index of the bridge of which it is a port."""
 
 
 @final
@@ -209,7 +217,7 @@ def decode_link(data: bytes, start: int, end: int) -> Link | None:
     found = attributes(data, start + HEADER_SIZE + IFINFO.size, end)
     info = found.get(IFLA_LINKINFO, b"")
     kinds = attributes(info, 0, len(info))
-    in_vrf = _text(kinds.get(IFLA_INFO_SLAVE_KIND, b"")) == "vrf"
+    member_of = _text(kinds.get(IFLA_INFO_SLAVE_KIND, b""))
     up = bool(flags & IFF_UP)
     return Link(
         index,
@@ -220,8 +228,9 @@ def decode_link(data: bytes, start: int, end: int) -> Link | None:
         _text(kinds.get(IFLA_INFO_KIND, b"")),
         _number(found, IFLA_LINK),
         _number(found, IFLA_MTU),
-        _number(found, IFLA_MASTER) if in_vrf else 0,
+        _number(found, IFLA_MASTER) if member_of == "vrf" else 0,
         _number(found, IFLA_GROUP),
+        _number(found, IFLA_MASTER) if member_of == "bridge" else 0,
     )
 
 
@@ -300,6 +309,19 @@ def route_interface(data: bytes, start: int, end: int) -> int:
     if _header(RTMSG, data, start, end)[7] in NO_WAY:
         return 0  # old kernels report the route instead of an error
     return _number(attributes(data, start + HEADER_SIZE + RTMSG.size, end), RTA_OIF)
+
+
+def route_interfaces(data: bytes, start: int, end: int) -> set[int]:
+    """Return the interfaces of all next hops in the route message at *start*."""
+    if _header(RTMSG, data, start, end)[7] == _RTN_LOCAL:
+        return {LOOPBACK}
+    found = {route_interface(data, start, end)}
+    hops = attributes(data, start + HEADER_SIZE + RTMSG.size, end).get(_RTA_MULTIPATH, b"")
+    while len(hops) >= _NEXT_HOP.size:
+        length, index = _NEXT_HOP.unpack_from(hops)
+        found.add(index)
+        hops = hops[max(length, _NEXT_HOP.size) :]
+    return found - {0}
 
 
 def decode_rule(data: bytes, start: int, end: int) -> Rule | None:

@@ -37,8 +37,10 @@ BUFFER: Final = 4 << 20
 
 _LINKS_AND_ADDRESSES: Final = (1, 5, 9)
 _ROUTES_AND_RULES: Final = (7, 11, 8, 19)
-_NEIGHBOURS_AND_NEXT_HOPS: Final = (3, 32)
+_NEIGHBOURS, _TC, _NEXT_HOPS = 3, 4, 32
 """``RTNLGRP_*``."""
+WAYS: Final = (*_LINKS_AND_ADDRESSES, *_ROUTES_AND_RULES, _NEXT_HOPS)
+FILTERS: Final = (_TC,)
 
 
 @final
@@ -125,8 +127,7 @@ class RouteMonitor(Monitor[_Change]):
 class PathMonitor(Monitor[None]):
     """Receives all changes that may give a packet another way, and decodes none of them."""
 
-    def __init__(self) -> None:
-        groups = _LINKS_AND_ADDRESSES + _ROUTES_AND_RULES + _NEIGHBOURS_AND_NEXT_HOPS
+    def __init__(self, groups: Collection[int] = (*WAYS, _NEIGHBOURS)) -> None:
         super().__init__("routes and neighbours", NETLINK_ROUTE, groups, lambda _: None)
 
     def _read(self, data: bytes) -> Iterator[None]:

@@ -33,7 +33,7 @@ class ToaUnavailable(Event, frozen=True):
 
 @final
 class ProxyProtocolUnavailable(Event, frozen=True):
-    """``proxy_protocol`` does not work, so its real servers refuse all clients.
+    """``proxy_protocol`` does not work, so the director refuses the clients of its real servers.
 
     lvskeeper tries it again every minute.
     """
@@ -77,3 +77,37 @@ class FastPathUnavailable(Event, frozen=True):
     CURE: ClassVar = "Run `lvskeeper doctor`, which names what is missing."
     reason: Annotated[str, "why it does not work"]
     hint: Annotated[str, "what to do, if known"]
+
+
+@final
+class ProgramsRepaired(Event, frozen=True):
+    """Another program removed eBPF programs from a device; lvskeeper has attached them again."""
+
+    NAME: ClassVar = "programs_repaired"
+    LEVEL: ClassVar = Level.WARNING
+    CURE: ClassVar = (
+        "Let scripts with `tc` delete only their own filters, and keep the qdisc clsact."
+    )
+    keyword: Annotated[str, "the keyword that needs them"]
+    devices: Annotated[str, "where they were missing"]
+
+
+@final
+class ProgramsBypassed(Event, frozen=True):
+    """Packets to or from real servers miss the eBPF programs of a keyword."""
+
+    NAME: ClassVar = "programs_bypassed"
+    LEVEL: ClassVar = Level.ERROR
+    CURE: ClassVar = "Follow the hint."
+    keyword: Annotated[str, "the keyword that needs them"]
+    reason: Annotated[str, "the servers, the effect and the cause"]
+    hint: Annotated[str, "what to do"]
+
+
+@final
+class ProgramsPassed(Event, frozen=True):
+    """No packets are known to miss the eBPF programs of a keyword any more."""
+
+    NAME: ClassVar = "programs_passed"
+    LEVEL: ClassVar = Level.NOTICE
+    keyword: Annotated[str, "the keyword that needs them"]

@@ -10,6 +10,8 @@ from lvskeeper.observe.status.views import ServerView, VirtualView
 def causes(virtual: VirtualView) -> Iterator[str]:
     """Yield a sentence for each cause."""
     yield from (f"the kernel refuses: {text}" for text in virtual.refused)
+    if virtual.blocked:
+        yield virtual.blocked
     silent = [server for server in virtual.servers if server.silent]
     for reason in dict.fromkeys(server.silent for server in silent):
         names = in_words([server.name for server in silent if server.silent == reason])

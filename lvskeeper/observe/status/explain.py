@@ -70,6 +70,8 @@ def explain_virtual(
     }[virtual.state]
     if virtual.silent and virtual.state != "down":
         how = "is silent: its real servers receive packets of clients, and no client gets a reply"
+    if virtual.blocked:
+        how = "is down: this director keeps clients from its real servers"
     because = [_quorum(virtual, delay), *_servers(virtual, delay)]
     because += _firewalls(virtual, director)
     because += [Reason(f"{one.heading} {one}") for one in _lacking(virtual, director)]
@@ -228,7 +230,9 @@ def _what_gains(virtual: VirtualView, delay: float) -> Iterable[str]:
     down = [server for server in virtual.servers if not server.up]
     for server in down[:MAX_SERVERS]:
         yield f"{server.name} comes up (weight {server.effective}): {_when_asked(server, delay)}"
-    if not down and virtual.state == "down":
+    if virtual.blocked:
+        yield "its connections get their header again"
+    elif not down and virtual.state == "down":
         yield "a real server gets a weight above 0"
 
 

@@ -28,10 +28,14 @@ class ProblemView(Struct, frozen=True):
     """The VRRP instance, virtual address or local-address group that lacks it; empty: any."""
     of_file: bool = False
     """Whether a file is the trouble, and not the kernel."""
+    keyword: str = ""
+    """The keyword whose programs the packets miss."""
 
     @property
     def heading(self) -> str:
         """The words before it in a list of problems."""
+        if self.keyword:
+            return f"{self.keyword}:"
         return "files:" if self.of_file else "the kernel refuses:"
 
     def __str__(self) -> str:
@@ -264,11 +268,13 @@ class VirtualView(Struct, frozen=True):
     """Whether its backup servers replace the others."""
     cookies: CookiesView | None = None
     """``None`` without ``syn_proxy``, and on kernels that are patched for FULLNAT."""
+    blocked: str = ""
+    """Why this director keeps clients from real servers that are up; it then counts as down."""
 
     @property
     def state(self) -> str:
         """The state; see :func:`virtual_state`."""
-        serving = any(server.serving for server in self.servers)
+        serving = any(server.serving for server in self.servers) and not self.blocked
         return virtual_state(sorry=self.sorry_serves, serving=serving, quorum=self.quorum)
 
 

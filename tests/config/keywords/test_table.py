@@ -94,6 +94,7 @@ HTTP: list[tuple[str, str, object]] = [
     ("virtualhost", "www.example.com", "www.example.com"),
     ("http_protocol", "1.0C", "1.0C"),
     ("check_timeout", "30", 30.0),
+    ("proxy_protocol", "v2", True),
     ("user_agent", '"Keep Alive/1.0"', "Keep Alive/1.0"),
     ("fast_recovery", "", True),
 ]
@@ -246,6 +247,7 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         *SHARED,
     ],
     "TCP_CHECK": [
+        ("proxy_protocol", "v2", True),
         *CHECK,
         ("send", r'"PING\r\n\xffü"', "50494e470d0affc3bc"),
         ("expect", '"+PONG"', "2b504f4e47"),
@@ -291,6 +293,7 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
     "SMTP_CHECK": [
         *CHECK,
         ("check_timeout", "30", 30.0),
+        ("proxy_protocol", "v2", True),
         ("helo_name", "lvs1.example", "lvs1.example"),
     ],
     "host": [row for row in CHECK if row[0] != "flap_damping"],

@@ -1,5 +1,7 @@
 """What holds for each component of the director."""
 
+import ctypes
+import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -20,6 +22,7 @@ from lvskeeper.daemon.ipc.requests import GetSnapshot
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.nft_parts import removal
 from lvskeeper.ipvs.dialect import MAINLINE
+from lvskeeper.kernel.bpf.libbpf import LIBRARY
 from lvskeeper.kernel.bpf.objects import OBJECTS
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd
 from lvskeeper.kernel.ipvs.client import IpvsClient
@@ -36,10 +39,11 @@ pytestmark = [
 
 PLAIN = configuration(PORTS[0])
 EVERY_PART = {
-    "lvskeeper_access", "lvskeeper_refusals", "lvskeeper_resets", "conntrackd", "sync daemon",
-    *(each.hook.name for each in OBJECTS if each.hook),
+    "lvskeeper_access", "lvskeeper_refusals", "lvskeeper_resets", "lvskeeper_headers",
+    "conntrackd", "sync daemon", *(each.hook.name for each in OBJECTS if each.hook),
 }  # fmt: skip
 FILTERS = "tc filter show dev back0 egress; tc filter show dev lo egress"
+PER_CPU_ARRAY = "6"
 BROKEN = OperatorError("it broke", status=ExitStatus.KERNEL)
 
 
@@ -183,3 +187,23 @@ async def test_the_next_reload_ends_the_repetition(
         assert await problems(here, "broke") == ["it broke"]
         await here.applied(PLAIN)
         assert await problems(here, "broke") == []
+
+
+async def test_the_maps_go_with_their_keywords_and_are_small_for_each_cpu(tmp_path: Path) -> None:
+    def exists(number: int) -> bool:
+        fd = ctypes.CDLL(LIBRARY).bpf_map_get_fd_by_id(number)
+        return fd >= 0 and not os.close(fd)
+
+    def maps() -> dict[int, dict[str, str]]:
+        texts = run(f"tail -n 20 /proc/{os.getpid()}/fdinfo/*", check=False).split("==>")
+        found = (dict(re.findall(r"(\w+):\t(\w+)", text)) for text in texts if "map_id" in text)
+        return {int(info["map_id"]): info for info in found}
+
+    others = maps()
+    async with site(FakeIpvs(MAINLINE), tmp_path) as here:
+        await here.applied(EVERYTHING)
+        loaded = {number: info for number, info in maps().items() if number not in others}
+        arrays = [info for info in loaded.values() if info["map_type"] == PER_CPU_ARRAY]
+        assert 0 < sum(int(it["value_size"]) * int(it["max_entries"]) for it in arrays) < 64 << 10
+        await here.applied(PLAIN)
+        await until(lambda: not any(map(exists, loaded)))

@@ -15,9 +15,9 @@ from lvskeeper.cli.main import main
 from lvskeeper.daemon.ipc.channel import Stop, Stopped
 from lvskeeper.doctor.needs import leftovers
 from lvskeeper.ipvs.dialect import MAINLINE
-from lvskeeper.kernel.bpf.device_programs import LOOPBACK
 from lvskeeper.kernel.bpf.objects import Hook
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
+from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
 
 pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
 

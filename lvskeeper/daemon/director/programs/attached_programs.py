@@ -3,9 +3,11 @@
 import asyncio
 import contextlib
 import os
+import socket
 import time
-from collections.abc import Callable, Iterator
-from collections.abc import Set as AbstractSet
+from collections.abc import Callable, Collection, Iterator, Mapping
+from functools import partial
+from math import inf
 from typing import ClassVar, Final, Generic, TypeVar
 
 from msgspec.structs import replace
@@ -19,27 +21,35 @@ from lvskeeper.daemon.specs.needed_programs import Need, need_of
 from lvskeeper.errors import OperatorError, for_operator
 from lvskeeper.ipvs.dialect import Traits
 from lvskeeper.kernel.bpf.device_programs import (
-    LOOPBACK,
     attached_devices,
     detach,
     not_ethernet,
+    places_of,
+    read_filters,
     require_room,
 )
 from lvskeeper.kernel.bpf.loader import RETRY_INTERVAL
+from lvskeeper.kernel.bpf.obstacles import Obstacle, bridges_filter, devices_toward, find_obstacles
 from lvskeeper.kernel.bpf.program_set import ProgramSet
-from lvskeeper.kernel.network.rtnetlink import ways_out
+from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
+from lvskeeper.kernel.network.rtnetlink_monitor import FILTERS, WAYS, PathMonitor
+from lvskeeper.kernel.network.tc_codec import SIDES
 from lvskeeper.observe.events.event import Event
+from lvskeeper.observe.events.programs import ProgramsRepaired
 from lvskeeper.observe.status.views import DirectorView, ProblemView
 from lvskeeper.units import Address
 
-DEVICES_INTERVAL: Final = 2.0
-"""Seconds until the devices are checked after a change of the network."""
+DEVICES_INTERVAL: Final = 1.0
+"""Seconds between two checks of the devices: the kernel reports neither tcx nor sysctls."""
 
 ROUTES_INTERVAL: Final = 10.0
-"""Seconds between two checks of the routes to the real servers."""
+"""Seconds between two checks of the routes to the real servers, if the kernel reports nothing."""
 
-ROUTES_SHARE: Final = 0.02
-"""Largest share of time for these checks."""
+REPORT_PAUSE: Final = 0.1
+"""Seconds between two reactions to reports of the kernel."""
+
+SHARE: Final = 0.05
+"""Largest share of time for each of these checks, also while BGP changes routes all the time."""
 
 
 P = TypeVar("P", bound=ProgramSet)
@@ -72,10 +82,19 @@ class AttachedPrograms(Component, Generic[P]):
         """Of the last spec, because thousands of servers take milliseconds."""
         self._addresses: frozenset[Address] = frozenset()
         self._devices: frozenset[int] = frozenset()
+        """The devices that have got these programs."""
+        self._ways: Mapping[Address, frozenset[int]] = {}
+        self._needed: frozenset[int] = frozenset()
+        self._complete: frozenset[int] = frozenset()
+        """The devices with programs at both sides, perhaps of an earlier director."""
+        self._obstacles: tuple[Obstacle, ...] = ()
+        self._bridges_filter = False
+        self._wanted = asyncio.Event()
         self._placed = False
         """Whether this process has attached programs; the marker may be missing."""
         self._attaching = asyncio.Lock()
-        self._due = 0.0
+        self._due = self._earliest = self._retry_at = 0.0
+        """When the routes must and may be read again, and when a failure is retried."""
         self._problem: OperatorError | None = None
         """Why the last attempt failed."""
 
@@ -94,7 +113,9 @@ class AttachedPrograms(Component, Generic[P]):
             async with self._attaching:
                 if self._loaded is None:
                     self._reserved = await self._load()
-                await asyncio.to_thread(lambda: require_room(self._find_devices(need.servers)))
+                await asyncio.to_thread(
+                    lambda: require_room(self._find_devices(devices_toward(need.servers)))
+                )
         except (OperatorError, OSError) as failure:
             error = for_operator(failure)
             message = f"nothing was changed, because `{self._object.keyword}` cannot work"
@@ -110,18 +131,34 @@ class AttachedPrograms(Component, Generic[P]):
     @override
     def jobs(self) -> Iterator[Job]:
         name = f"devices of {self._object.keyword}"
-        yield Job(name, self.check_devices, DEVICES_INTERVAL, when=self._director.is_steady)
+        yield Job(
+            name,
+            self.check_devices,
+            DEVICES_INTERVAL,
+            SHARE,
+            ROUTES_INTERVAL,
+            wait=self._wanted.wait,
+        )
+        for groups in (FILTERS, WAYS):
+            watch = partial(self._follow_reports, groups)
+            yield Job(f"{name} {groups}", watch, DEVICES_INTERVAL, wait=self._wanted.wait)
 
     async def check_devices(self) -> None:
         """Follow routes that have changed, and restore programs that another program removed."""
         async with self._attaching:
-            if self._fill is not None and time.monotonic() >= self._due:
+            if self._fill is not None and time.monotonic() >= self._retry_at:
                 await self._update()
 
-    @override
-    def on_network_change(self) -> None:
-        if not self._problem:
-            self._due = 0.0
+    async def _follow_reports(self, groups: Collection[int]) -> None:
+        with PathMonitor(groups) as monitor:
+            while self._wanted.is_set():
+                if groups is WAYS:
+                    await asyncio.sleep(self._earliest - time.monotonic())
+                    self._due = 0.0
+                monitor.discard()
+                await self.check_devices()
+                await asyncio.sleep(REPORT_PAUSE)
+                await monitor.wait()
 
     @override
     def problems(self) -> Iterator[ProblemView]:
@@ -154,10 +191,13 @@ class AttachedPrograms(Component, Generic[P]):
             self._need = spec, await asyncio.to_thread(need_of, self._object, spec)
         return self._need[1]
 
-    def _find_devices(self, servers: frozenset[Address]) -> frozenset[int]:
-        """Return the devices that need the programs for *servers*. It blocks."""
-        unneeded = {0} if self.AT_LOOPBACK else {0, LOOPBACK}
-        return frozenset(ways_out(servers).values()) - unneeded
+    def _find_devices(self, ways: Mapping[Address, frozenset[int]]) -> frozenset[int]:
+        """Return the devices that need the programs for servers with *ways*. It blocks."""
+        found = frozenset[int]().union(*ways.values())
+        return found if self.AT_LOOPBACK else found - {LOOPBACK}
+
+    def _on_way_changed(self) -> None:
+        """Learn that programs were attached, or that an obstacle has come or gone."""
 
     def _on_attached(self, devices: int) -> None:
         """Learn the number of devices, after programs were attached to one."""
@@ -171,12 +211,16 @@ class AttachedPrograms(Component, Generic[P]):
         """Attach the programs where packets leave to *servers*; *fill* writes their maps."""
         async with self._attaching:
             self._fill, self._filled, self._addresses = fill, False, servers
-            await self._update()
+            self._due = 0.0
+            self._wanted.set()
+            await self._update(prune=True)
 
     async def _detach_all(self) -> None:
         async with self._attaching:
             self._unload()
             self._fill, self._devices, self._problem = None, frozenset(), None
+            self._ways, self._obstacles = {}, ()
+            self._wanted.clear()
             self._retrying = Retrying(self._emit)
             if self._placed or os.path.lexists(self._marker):  # noqa: ASYNC240 - a file in memory
                 await asyncio.to_thread(lambda: detach(self._hook, attached_devices(self._hook)))
@@ -197,45 +241,75 @@ class AttachedPrograms(Component, Generic[P]):
             self._loaded.close()
             self._loaded, self._filled = None, False
 
-    async def _update(self) -> None:
+    async def _update(self, *, prune: bool = False) -> None:
+        """Attach the programs where they are missing; with *prune* remove them from other devices.
+
+        Otherwise they stay, because a route that has gone often returns.
+        """
         assert self._fill is not None
-        started = time.monotonic()
+        obstacles = self._obstacles
         try:
+            there = await asyncio.to_thread(self._read_devices)
             if self._loaded is None:
                 self._loaded, self._reserved = self._reserved or await self._load(), None
             if not self._filled:
                 await asyncio.to_thread(self._fill, self._loaded)
                 self._filled = True
-            # Time only the search, so that a slow load does not delay the next repair.
-            searching = time.monotonic()
-            devices = await asyncio.to_thread(self._find_devices, self._addresses)
-            there = await asyncio.to_thread(attached_devices, self._hook)
-            cost = time.monotonic() - searching
-            await self._place(self._loaded, devices, there)
+            await self._place(self._loaded)
+            if prune and (others := there - self._needed):
+                await asyncio.to_thread(detach, self._hook, others)
+                self._devices -= others
         except (OperatorError, OSError) as failure:
             error = for_operator(failure)
-            self._due = started + RETRY_INTERVAL
+            # A device may have gone in this moment, but a kernel refuses programs for good
+            pause = DEVICES_INTERVAL if self._filled else RETRY_INTERVAL
+            self._retry_at = time.monotonic() + pause
             before, self._problem = self._problem, error
             if before is None or before.message != error.message:
                 self._emit(self.UNAVAILABLE(error.message, error.hint))
-            return
-        self._due = time.monotonic() + max(ROUTES_INTERVAL, cost / ROUTES_SHARE)
-        self._problem = None
+        else:
+            self._problem, self._retry_at = None, 0.0
+        if self._obstacles != obstacles:
+            self._on_way_changed()
+
+    def _read_devices(self) -> set[int]:
+        """Read routes, if they are due, and filters; return the devices with any program."""
+        started, bridged = time.monotonic(), bridges_filter()
+        filters = read_filters()
+        places = places_of(self._hook, filters)
+        there = {device for device, _ in places}
+        self._complete = frozenset(
+            device for device in there if all((device, side) in places for side in SIDES)
+        )
+        if started >= self._due or bridged is not self._bridges_filter:
+            self._due, self._bridges_filter, used = inf, bridged, time.thread_time()
+            try:
+                self._ways = devices_toward(self._addresses)
+                self._needed = self._find_devices(self._ways)
+            finally:
+                self._earliest = started + (time.thread_time() - used) / SHARE
+                self._due = min(self._due, max(self._earliest, started + ROUTES_INTERVAL))
+        self._obstacles = tuple(find_obstacles(self._hook, self._needed, filters))
+        return there
 
     def _set_marker(self) -> None:
         with storing(self._marker):
             self._marker.touch()
 
-    async def _place(self, programs: P, devices: frozenset[int], there: AbstractSet[int]) -> None:
-        """Attach *programs* to *devices* only. *there* are the devices that have them already."""
-        if devices:
+    async def _place(self, programs: P) -> None:
+        if self._needed:
             self._retrying.attempt("marker", self._set_marker)
-        if missing := devices - (there & self._devices):
-            self._placed = True
-            refused = await asyncio.to_thread(programs.attach_to, missing)
-            if refused:
-                raise not_ethernet(refused)
-            self._on_attached(len(devices))
-        self._devices = devices
-        if others := there - devices:
-            await asyncio.to_thread(detach, self._hook, others)
+        if not (missing := self._needed - (self._complete & self._devices)):
+            return
+        self._placed = True
+        refused = await asyncio.to_thread(programs.attach_to, missing)
+        names = {device: name for device, name in socket.if_nameindex() if name not in refused}
+        if done := missing.intersection(names):
+            if lost := sorted(names[device] for device in done & self._devices):
+                self._emit(ProgramsRepaired(self._object.keyword, ", ".join(lost)))
+            self._devices |= done
+            self._complete |= done
+            self._on_attached(len(self._needed))
+            self._on_way_changed()
+        if refused:
+            raise not_ethernet(refused)

@@ -44,7 +44,8 @@ class FastCounters:
         for server, place in zip(
             (server for server in wanted if server not in places), free, strict=False
         ):
-            places[server], self._read[place] = place, programs.counts(place)
+            programs.begin_counting(place)
+            places[server], self._read[place] = place, Counts()
         self._places = places
         return places
 

@@ -5,7 +5,7 @@ Whatever fails here only costs speed: the kernel's path still serves all clients
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import Any, Final, final
 
@@ -62,7 +62,6 @@ class FastPath(AttachedPrograms[FastPathPrograms]):
         self._traffic = FastCounters(director.run_dir)
         self._counting = asyncio.Lock()
         """Held while a thread uses the counters."""
-        self._wanted = asyncio.Event()
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
@@ -73,12 +72,10 @@ class FastPath(AttachedPrograms[FastPathPrograms]):
                 self._traffic.keep(servers_of(spec, only_fast=False))
             self._required = required_by_fast_path(spec)
             if self._users:
-                self._wanted.set()
                 await self._attach(partial(self._fill_maps, spec), frozenset())
                 self.invalidate()
                 await self._extend_permit()
             else:
-                self._wanted.clear()
                 self._traffic.release()
                 await self._detach_all()
 
@@ -127,7 +124,7 @@ class FastPath(AttachedPrograms[FastPathPrograms]):
             await super().close()
 
     @override
-    def _find_devices(self, servers: frozenset[Address]) -> frozenset[int]:
+    def _find_devices(self, ways: Mapping[Address, frozenset[int]]) -> frozenset[int]:
         return frozenset(devices_with_addresses())  # clients may arrive at any of them
 
     @override

@@ -6,25 +6,34 @@ It also finds servers that disagree with the configuration about the header.
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
+from operator import attrgetter
 from typing import Final, TypeAlias, final
 
 from msgspec.structs import replace
 from typing_extensions import override
 
 from lvskeeper.daemon.director.base.component import Director, Job
-from lvskeeper.daemon.director.programs.attached_programs import AttachedPrograms
+from lvskeeper.daemon.director.base.desired_ipvs import server_key
+from lvskeeper.daemon.director.programs.proven_programs import ProvenPrograms
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.daemon.specs.needed_programs import need_of
+from lvskeeper.fullnat.handshakes import OF_HEADERS
 from lvskeeper.health.pool import Pool, PoolEffect, ServerDown, ServerUp
 from lvskeeper.ipvs.types import DestKey, Protocol
 from lvskeeper.kernel.bpf.objects import PROXY_PROTOCOL
 from lvskeeper.kernel.bpf.proxy_protocol import ProxyPrograms
+from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
 from lvskeeper.observe.events import programs as events
-from lvskeeper.observe.status.views import DirectorView
+from lvskeeper.observe.status.views import DirectorView, ProblemView
 from lvskeeper.probes.proxy_mismatch import Mismatch, misses_header, refuses_header
 
 MOST_QUESTIONS: Final = 32
 """Servers that are examined at a time."""
+
+ON_DIRECTOR: Final = ProblemView(
+    "the server is this machine, so its packets pass no device",
+    "Remove proxy_protocol there: such a server sees the client's address anyway.",
+)
 
 Question: TypeAlias = Callable[[], Awaitable[Mismatch | None]]
 
@@ -48,14 +57,18 @@ def header_servers(spec: DirectorSpec) -> dict[DestKey, bool]:
 
 
 @final
-class ProxyHeaders(AttachedPrograms[ProxyPrograms]):
+class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
     """The programs, with the servers of the configuration."""
 
     PROGRAMS = ProxyPrograms
     UNAVAILABLE = events.ProxyProtocolUnavailable
+    PROOF = OF_HEADERS
+    LOSS = "get no header, and are refused"
 
-    def __init__(self, director: Director) -> None:
+    def __init__(self, director: Director, blocked: dict[str, dict[DestKey, str]]) -> None:
+        """Keep in *blocked* the servers of each service that get no header, with the cause."""
         super().__init__(director)
+        self._blocked = blocked
         self._servers: dict[DestKey, bool] = {}
         self._questions: dict[DestKey, Question] = {}
         self._asked = asyncio.Event()
@@ -64,14 +77,15 @@ class ProxyHeaders(AttachedPrograms[ProxyPrograms]):
     @override
     async def before_table(self, spec: DirectorSpec) -> None:
         """Send headers to the servers of *spec* too."""
-        await self._send_to(self._servers | header_servers(spec))
+        await self._send_to(self._servers | header_servers(spec), spec)
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
         """Send headers only to the servers of *spec*."""
         await super().after_table(spec)
         if (wanted := header_servers(spec)) != self._servers:
-            await self._send_to(wanted)
+            await self._send_to(wanted, spec)
+        self._judge()
 
     @override
     def jobs(self) -> Iterator[Job]:
@@ -82,17 +96,48 @@ class ProxyHeaders(AttachedPrograms[ProxyPrograms]):
     async def describe(self, view: DirectorView) -> DirectorView:
         return replace(await super().describe(view), proxy_headers=self.counters())
 
-    async def _send_to(self, servers: dict[DestKey, bool]) -> None:
+    async def _send_to(self, servers: dict[DestKey, bool], spec: DirectorSpec) -> None:
         if not any(servers.values()):
-            await self._detach_all()
+            await self.remove()
             self._servers = servers  # only now, so that a repetition finds work to do
             return
         before, self._servers = self._servers, servers
         addresses = frozenset(key.address for key, expects in servers.items() if expects)
         await self._attach(lambda programs: programs.fill(servers), addresses)
+        # A sorry server on this machine gets no header, although its virtual server says so
+        spared = {
+            sorry.key_in(key): False
+            for virtual in spec.virtual_servers
+            if (sorry := virtual.sorry_server) and LOOPBACK in self._ways.get(sorry.address, ())
+            for key in virtual.keys
+        }
+        await self._count(servers | spared)
         for key, expects in servers.items():
             if expects and key.port and not before.get(key):
                 self._ask(key, partial(refuses_header, key))
+
+    @override
+    def _foreseen(self) -> dict[DestKey, ProblemView]:
+        if LOOPBACK not in self._needed and self._problem is None:
+            return {}
+        return {
+            key: ON_DIRECTOR if LOOPBACK in ways else self._cause(key)
+            for key, expects in self._counted.items()
+            if expects and (ways := self._ways.get(key.address))
+            if LOOPBACK in ways or (self._problem is not None and not ways <= self._complete)
+        }
+
+    @override
+    def _judge(self) -> None:
+        super()._judge()
+        self._blocked.clear()
+        whole = {DestKey(key.address, 0): cause for key, cause in self._failing.items()}
+        for virtual in self._director.spec.virtual_servers if self._failing else ():
+            for server in filter(attrgetter("proxy_protocol"), virtual.real_servers):
+                for key in map(server.key_in, virtual.keys):
+                    if cause := self._failing.get(key) or whole.get(key):
+                        text = f"connections to {key} {self.LOSS}: {cause}"
+                        self._blocked.setdefault(virtual.name, {})[server_key(server)] = text
 
     @override
     def on_health(
@@ -107,7 +152,8 @@ class ProxyHeaders(AttachedPrograms[ProxyPrograms]):
                 if effect.check.proxy_header:
                     self._ask(key, partial(refuses_header, key))
                 elif isinstance(effect, ServerDown):
-                    self._ask(key, partial(misses_header, effect.check))
+                    own = key == effect.key and not self._servers.get(key)
+                    self._ask(key, partial(misses_header, effect.check, of_clients=own))
 
     def _ask(self, server: DestKey, question: Question) -> None:
         self._questions[server] = question

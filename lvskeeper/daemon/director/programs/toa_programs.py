@@ -8,8 +8,9 @@ from typing import final
 from msgspec.structs import replace
 from typing_extensions import override
 
-from lvskeeper.daemon.director.programs.attached_programs import AttachedPrograms
+from lvskeeper.daemon.director.programs.proven_programs import ProvenPrograms
 from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.fullnat.handshakes import OF_TOA
 from lvskeeper.fullnat.toa import ServerPlace, ToaTables
 from lvskeeper.ipvs.types import Family, Forward, ServiceKey
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
@@ -40,21 +41,32 @@ def toa_tables(spec: DirectorSpec) -> ToaTables:
 
 
 @final
-class ToaPrograms(AttachedPrograms[DirectorPrograms]):
+class ToaPrograms(ProvenPrograms[DirectorPrograms]):
     """The programs of TOA, with the tables of the configuration."""
 
     PROGRAMS = DirectorPrograms
     UNAVAILABLE = events.ToaUnavailable
+    PROOF = OF_TOA
+    LOSS = "miss the programs, so the server may see a local address"
     _services = 0
 
     @override
     async def before_table(self, spec: DirectorSpec) -> None:
         if (need := await self._need_of(spec)) is None:
-            await self._detach_all()
+            await self.remove()
             return
         wanted = toa_tables(spec)
         self._services = len(wanted.services)
         await self._attach(lambda programs: programs.fill(wanted), need.servers)
+        await self._count(
+            {
+                server.key_in(key): True
+                for virtual in spec.virtual_servers
+                for server in virtual.servers
+                for key in virtual.keys
+                if server.toa
+            }
+        )
 
     @override
     async def describe(self, view: DirectorView) -> DirectorView:

@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import islice
 from typing import Final, final
 
 from typing_extensions import override
@@ -16,15 +17,21 @@ from lvskeeper.daemon.director.programs.attached_programs import AttachedProgram
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.health.checker import Checker
 from lvskeeper.health.pool import Pool, PoolEffect, ProbeFailed, ServerDown
-from lvskeeper.health.spec import CheckSpec, ClientsWay
+from lvskeeper.health.spec import CheckSpec, ClientsWay, Phase
 from lvskeeper.health.vip_findings import comparisons, find_cause, is_about_vip
 from lvskeeper.ipvs.types import DestKey
+from lvskeeper.kernel.bpf.obstacles import Obstacle
 from lvskeeper.kernel.bpf.vip_check import VipCheckPrograms, give_marks
+from lvskeeper.kernel.network.tc_codec import INGRESS
 from lvskeeper.observe.events import vips as events
+from lvskeeper.observe.events.programs import ProgramsBypassed, ProgramsPassed
+from lvskeeper.observe.status.views import ProblemView
 from lvskeeper.probes.ask import ask
 
 MOST_QUESTIONS: Final = 32
 """Servers that are examined at a time; after a common fault, the others wait."""
+TRIAL_INTERVAL: Final = 2.0
+"""Seconds between two attempts behind another program's filter."""
 
 
 @final
@@ -42,6 +49,9 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
         super().__init__(director)
         self._use_marks = use_marks
         self._marks: dict[ClientsWay, int] = {}
+        self._proven: tuple[Obstacle, ...] = ()
+        """The obstacles in spite of which replies have reached the programs."""
+        self._hidden: ProblemView | None = None
         self._failed: asyncio.Queue[tuple[str, DestKey, Checker]] = asyncio.Queue()
 
     @override
@@ -49,6 +59,7 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
         """Prepare for the checks of *spec*, which have not started yet."""
         if (need := await self._need_of(spec)) is None:
             self._use_marks({})
+            self._hidden = None
             await self._detach_all()
             return
         ways = dict.fromkeys(
@@ -59,20 +70,64 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
             if check.way is not None
         )
         marks = self._marks = give_marks(ways, self._marks)
-        self._use_marks(marks)
+        self._on_way_changed()
         await self._attach(lambda programs: programs.fill(marks), need.servers)
 
     @override
     def jobs(self) -> Iterator[Job]:
         yield from super().jobs()
         yield Job("causes of failed checks", self._explain_failures)
+        yield Job("way of checks", self._try_way, TRIAL_INTERVAL, when=self._director.is_steady)
+
+    @override
+    def problems(self) -> Iterator[ProblemView]:
+        yield from super().problems()
+        if self._hidden is not None:
+            yield self._hidden
+
+    def _doubtful(self) -> list[Obstacle]:
+        """Return what may hide replies from the programs, so that healthy servers would fail."""
+        return [
+            each for each in self._obstacles if each.side == INGRESS and each not in self._proven
+        ]
+
+    @override
+    def _on_way_changed(self) -> None:
+        self._proven = tuple(each for each in self._proven if each in self._obstacles)
+        self._use_marks({} if self._doubtful() else self._marks)
+
+    async def _try_way(self) -> None:
+        """Use the virtual address again when a server behind each obstacle has answered there."""
+        hidden = None
+        for obstacle in self._doubtful():
+            checks = (
+                check
+                for virtual in self._director.spec.virtual_servers
+                for server in virtual.real_servers
+                for check in server.checks
+                if check.way is not None and obstacle.device in self._ways.get(check.address, ())
+            )
+            results = await ask(list(islice(checks, MOST_QUESTIONS)), self._marks)
+            if any(result.phase is Phase.DONE for result in results):
+                self._proven += (obstacle,)
+                self._on_way_changed()
+            else:
+                text = f"checks go to the servers' own addresses: {obstacle.text}"
+                hidden = ProblemView(text, obstacle.hint, keyword=self._object.keyword)
+        if hidden != self._hidden:
+            self._hidden, keyword = hidden, self._object.keyword
+            self._emit(
+                ProgramsBypassed(keyword, hidden.text, hidden.hint)
+                if hidden
+                else ProgramsPassed(keyword)
+            )
 
     @override
     def on_health(
         self, name: str, pool: Pool[DestKey], effects: Sequence[PoolEffect[DestKey]]
     ) -> None:
         """Have the cause found for each server of the virtual server *name* that went down."""
-        if self._problem:
+        if self._problem or self._doubtful():
             return
         for effect in effects:
             match effect:

@@ -9,11 +9,10 @@ from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import XdpMode
 from lvskeeper.errors import OperatorError, for_operator
 from lvskeeper.ipvs.types import ServiceKey
-from lvskeeper.kernel.bpf.device_programs import LOOPBACK
 from lvskeeper.kernel.bpf.loader import RETRY_INTERVAL
 from lvskeeper.kernel.bpf.syn_cookies import Answer, XdpCookies
 from lvskeeper.kernel.network.rtnetlink import RouteClient
-from lvskeeper.kernel.network.rtnetlink_codec import Link
+from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK, Link
 from lvskeeper.observe.events import syn_cookies as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.views import ProblemView

@@ -19,10 +19,10 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.fullnat.client_resets import TABLE, FailedServer, resets_text
 from lvskeeper.ipvs.types import DestKey, Entry, Protocol, ServiceKey
-from lvskeeper.kernel.bpf.device_programs import LOOPBACK
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.proc import LISTING_TIME, clients_of
-from lvskeeper.kernel.network.rtnetlink import RouteClient
+from lvskeeper.kernel.network.rtnetlink import ways_out
+from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
 from lvskeeper.kernel.nft.client_resets import nudge
 from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.observe.events import health as events
@@ -56,6 +56,8 @@ class ClientResets(Component):
         self._may_set_sysctls = True
         self._rules = SmallTable(TABLE, "reset the clients of failed servers")
         self._failed: frozenset[FailedServer] = frozenset()
+        self._ended: frozenset[FailedServer] = frozenset()
+        """The failed servers whose connections this director has ended."""
         self._lock = asyncio.Lock()
         self._ending: set[asyncio.Task[None]] = set()
         self._total = 0
@@ -89,8 +91,13 @@ class ClientResets(Component):
         """Reset the clients of servers that have been down for long enough, and of no others."""
         async with self._lock:
             failed = frozenset(self._find_failed())
-            news = failed - self._failed
             await self._reject(failed)
+            news = failed - self._ended
+            spec = self._director.spec
+            if news and (spec.sync or spec.state_sync):
+                # A backup keeps its copies: the master may still reach the server.
+                news = await asyncio.to_thread(_served_here, news)
+            self._ended |= news
         if news:
             # Rules that must change meanwhile do not wait for idle clients.
             task = asyncio.create_task(self._end_connections(news))
@@ -134,7 +141,7 @@ class ClientResets(Component):
     async def _reject(self, failed: frozenset[FailedServer]) -> None:
         if failed != self._failed:
             await asyncio.to_thread(self._rules.write, resets_text(failed) if failed else "")
-            self._failed = failed
+            self._failed, self._ended = failed, self._ended & failed
 
     async def _end_connections(self, failed: frozenset[FailedServer]) -> None:
         # They come from two lists of the kernel, and IPVS's is slow.
@@ -198,8 +205,16 @@ class ClientResets(Component):
         for virtual in list(self._virtual_servers):
             idle |= idle_entries(virtual.spec, virtual.pool.serving())
             await time_slice.yield_if_used()
-        await table.expire({(failure.service, failure.server) for failure in self._failed}, idle)
+        await table.expire({(failure.service, failure.server) for failure in self._ended}, idle)
         await asyncio.to_thread(_forget_flows, failed & self._failed)
+
+
+def _served_here(failed: Collection[FailedServer]) -> frozenset[FailedServer]:
+    """Return *failed* without the services whose address is on another machine."""
+    ways = ways_out({failure.service.address for failure in failed if failure.service.address})
+    return frozenset(
+        each for each in failed if ways.get(each.service.address, LOOPBACK) == LOOPBACK
+    )
 
 
 def _find_clients(failed: Collection[FailedServer]) -> dict[FailedServer, list[DestKey]]:
@@ -208,23 +223,18 @@ def _find_clients(failed: Collection[FailedServer]) -> dict[FailedServer, list[D
     A backup may know the connections too (``state_sync``), but does not have the virtual address.
     Raises :class:`OperatorError`.
     """
-    with RouteClient() as routes:
-        here = [
-            failure
-            for failure in failed
-            if failure.service.port and routes.way_out(failure.service.address) == LOOPBACK
-        ]
-        # IPVS does not know the connections that came from the peer by conntrackd.
-        asked = {
-            (failure.service, failure.server): failure for failure in here if not failure.translated
-        }
-        found = {asked[key]: clients for key, clients in clients_of(asked.keys()).items()}
-        with contextlib.closing(ConntrackClient()) as conntrack:
-            for failure in here:
-                if failure.translated:
-                    found[failure] = conntrack.clients_of(
-                        failure.service.protocol, failure.virtual, failure.server
-                    )
+    here = [failure for failure in _served_here(failed) if failure.service.port]
+    # IPVS does not know the connections that came from the peer by conntrackd.
+    asked = {
+        (failure.service, failure.server): failure for failure in here if not failure.translated
+    }
+    found = {asked[key]: clients for key, clients in clients_of(asked.keys()).items()}
+    with contextlib.closing(ConntrackClient()) as conntrack:
+        for failure in here:
+            if failure.translated:
+                found[failure] = conntrack.clients_of(
+                    failure.service.protocol, failure.virtual, failure.server
+                )
     return {failure: clients for failure, clients in found.items() if clients}
 
 

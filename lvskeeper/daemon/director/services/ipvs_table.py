@@ -121,6 +121,8 @@ class IpvsTable:
         self._rejected = RejectedChanges()
         self._lock = asyncio.Lock()
         self._turn = 0
+        self.blocked: Mapping[str, Mapping[DestKey, str]] = {}
+        """By virtual server: the real servers that this director keeps clients from, and why."""
         self.replies: ReplyWatch | None = None
         """Reads the counters in the dumps of :meth:`check_drift`."""
         self.on_change: Callable[[], None] = lambda: None

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import final
 
+from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
 from lvskeeper.health.evidence import Evidence, is_served, last_checked
 from lvskeeper.health.pool import Pool
@@ -20,15 +21,20 @@ class TrackedServices:
         """The virtual servers of each entry: TCP and UDP may have the same address and port."""
         self._states: dict[str, Evidence] = {}
 
-    def states(self, now: float) -> dict[str, Evidence]:
+    def states(self, now: float, table: IpvsTable | None) -> dict[str, Evidence]:
         """Return the evidence for each entry; call it often, because it notes the changes."""
         before, self._states = self._states, {}
-        for name in self.tracked:
+        suspects = self._virtual_servers if table and table.blocked else ()
+        blocked = {virtual.spec.name for virtual in suspects if virtual.why_blocked(table)}
+        for name, services in self.tracked.items():
+            is_open = blocked.isdisjoint(services)
             pools = self._pools(name)
-            served = all(map(is_served, pools))
+            served = is_open and all(map(is_served, pools))
             old = before.get(name)
             since = old.since if old is not None and old.served is served else now
-            self._states[name] = Evidence(served, since, last_checked(pools, now))
+            self._states[name] = Evidence(
+                served, since, last_checked(pools, now) if is_open else now
+            )
         return self._states
 
     def checked_addresses(self, names: Iterable[str]) -> set[Address]:

@@ -63,6 +63,15 @@ class VirtualServerState(Struct, frozen=True):
         parts = {key: step / STEPS for key, step in self.steps(now).items()}
         return reduce_weights(self.pool.serving(), parts)
 
+    def why_blocked(self, table: IpvsTable | None) -> str:
+        """Return why clients fail here although their server is up; empty if they do not."""
+        if not (table and (blocked := table.blocked.get(self.spec.name))):
+            return ""
+        serving = (
+            share.key for share in self.pool.serving().servers if share.live and share.weight
+        )
+        return next((blocked[key] for key in serving if key in blocked), "")
+
     def measure(self, client: IpvsClient, now: float) -> None:
         """Adjust a slow start with ``wlc`` to the connections that the real servers have now."""
         if self.wlc is None or not ((steps := self.steps(now)) or self.wlc.parts):

@@ -111,7 +111,7 @@ async def test_programs_that_were_missing_before_block_only_new_users(
     ("owner", "step"),
     [
         (DirectorPrograms, "__init__"), (DirectorPrograms, "fill"), (DirectorPrograms, "counters"),
-        (FastPathPrograms, "permit"), (FastPathPrograms, "counts"),
+        (FastPathPrograms, "permit"), (FastPathPrograms, "begin_counting"),
     ],
 )  # fmt: skip
 async def test_an_error_of_the_system_is_a_problem_and_checks_go_on(

@@ -98,7 +98,6 @@ async def test_programs_that_another_program_removes_come_back(tmp_path: Path) -
     async with listening(PORTS[0]), site(FakeIpvs(MAINLINE), tmp_path) as here:
         await here.applied(text())
         run("tc qdisc del dev lo clsact")
-        here.component(ToaPrograms).on_network_change()
         await here.until(filters)
 
 

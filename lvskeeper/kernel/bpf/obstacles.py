@@ -1,0 +1,68 @@
+"""Where the programs belong, and what may keep packets from them there."""
+
+from collections.abc import Collection, Iterable, Iterator
+from typing import Final, NamedTuple
+
+from lvskeeper.kernel.bpf.libbpf import count_tcx
+from lvskeeper.kernel.bpf.objects import FAST_PATH, Hook
+from lvskeeper.kernel.network.rtnetlink import RouteClient, name_of
+from lvskeeper.kernel.network.tc_codec import INGRESS, SIDES, Filter
+from lvskeeper.kernel.system.sysctls import read_number
+from lvskeeper.kernel_names import PREFIX
+from lvskeeper.units import Address
+
+BRIDGE_FILTERS: Final = {
+    4: "net/bridge/bridge-nf-call-iptables",
+    16: "net/bridge/bridge-nf-call-ip6tables",
+}
+"""By the length of an address."""
+
+
+class Obstacle(NamedTuple):
+    """A filter or program that sees packets first. If it decides about one, no later one does."""
+
+    device: int
+    side: int
+    text: str
+    hint: str
+
+
+def bridges_filter() -> bool:
+    """Return whether bridges undo NAT before their own programs see a reply."""
+    return any(read_number(name) == 1 for name in BRIDGE_FILTERS.values())
+
+
+def devices_toward(servers: Iterable[Address]) -> dict[Address, frozenset[int]]:
+    """Return the devices that need programs for each server. Raises :class:`OperatorError`."""
+    with RouteClient() as client:
+        found = {address: client.all_ways_out(address) for address in servers}
+        links = client.links() if found and bridges_filter() else ()
+    with_ports = {
+        ways: ways.union(link.index for link in links if link.bridge in ways)
+        for ways in set(found.values())
+    }
+    return {address: with_ports[ways] for address, ways in found.items()}
+
+
+def find_obstacles(
+    hook: Hook, devices: Collection[int], filters: Iterable[Filter]
+) -> Iterator[Obstacle]:
+    """Yield what comes before *hook* at *devices*, among *filters* and the programs of tcx."""
+    for found in filters:
+        earlier = found.priority < hook.priority and not found.name.startswith(PREFIX)
+        if earlier and found.device in devices:
+            text = f"the tc filter `{found.kind}` with prio {found.priority}"
+            hint = f"End its actions with `continue`, or give it a prio above {hook.priority}."
+            if hook == FAST_PATH.hook:
+                hint = "End its actions with `continue`."
+            yield _obstacle(found.device, found.side, text, hint)
+    for device in devices:
+        for side in SIDES:
+            if count_tcx(device, ingress=side == INGRESS):
+                hint = "It must return TCX_NEXT; `bpftool net` lists it."
+                yield _obstacle(device, side, "a tcx program", hint)
+
+
+def _obstacle(device: int, side: int, what: str, hint: str) -> Obstacle:
+    text = f"{what} at {SIDES[side]} of {name_of(device)} comes before the programs"
+    return Obstacle(device, side, text, hint)
