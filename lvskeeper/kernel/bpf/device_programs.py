@@ -91,7 +91,7 @@ def require_room(devices: Collection[int]) -> None:
         names = {link["index"]: link.get_attr("IFLA_IFNAME") for link in links}
         if others := [names[link["index"]] for link in links if link["ifi_type"] not in _ETHERNET]:
             raise not_ethernet(others)
-        await _require_both_sides(route, names)
+        _require_both_sides(names)
 
     _run(work)
 
@@ -102,13 +102,14 @@ def not_ethernet(names: Iterable[str]) -> OperatorError:
     return OperatorError(message, status=ExitStatus.UNSUPPORTED)
 
 
-async def _require_both_sides(route: Any, devices: Mapping[int, str]) -> None:
+def _require_both_sides(devices: Mapping[int, str]) -> None:
     # The qdisc `ingress` has the place of clsact, and would take both filters for received packets.
-    for qdisc in [qdisc async for qdisc in await route.get_qdiscs()]:
-        if qdisc["index"] in devices and qdisc.get_attr("TCA_KIND") == "ingress":
+    with RouteClient() as client:
+        unfit = client.devices_with("ingress")
+    for device in unfit:
+        if device in devices:
             raise OperatorError(
-                f"{devices[qdisc['index']]} has the qdisc `ingress`, which has no side for sent "
-                "packets",
+                f"{devices[device]} has the qdisc `ingress`, which has no side for sent packets",
                 status=ExitStatus.UNSUPPORTED,
                 hint="Replace it by `clsact`, and add your filters to its side `ingress`.",
             )
@@ -129,7 +130,7 @@ async def _attach(route: Any, hook: Hook, programs: Sequence[int], device: int) 
     except pyroute2().NetlinkError as error:
         if error.code != errno.EEXIST:
             raise
-        await _require_both_sides(route, {device: link.get_attr("IFLA_IFNAME")})
+        _require_both_sides({device: link.get_attr("IFLA_IFNAME")})
     for parent, program in zip(SIDES, programs, strict=True):
         await route.tc(
             "replace-filter", "bpf", device, daemon_number(), parent=parent, prio=hook.priority,

@@ -27,21 +27,29 @@ class Obstacle(NamedTuple):
     hint: str
 
 
-def bridges_filter() -> bool:
-    """Return whether bridges undo NAT before their own programs see a reply."""
-    return any(read_number(name) == 1 for name in BRIDGE_FILTERS.values())
+def bridges_filter() -> set[int]:
+    """Return the lengths of addresses whose NAT a bridge undoes before its programs see a reply."""
+    return {size for size, name in BRIDGE_FILTERS.items() if read_number(name) == 1}
 
 
 def devices_toward(servers: Iterable[Address]) -> dict[Address, frozenset[int]]:
     """Return the devices that need programs for each server. Raises :class:`OperatorError`."""
+    sizes = bridges_filter()
     with RouteClient() as client:
         found = {address: client.all_ways_out(address) for address in servers}
-        links = client.links() if found and bridges_filter() else ()
+        if not (found and sizes):
+            return found
+        # Such a port, as of a guest with a bandwidth limit, need not lead to a server
+        unfit = client.devices_with("ingress")
+        links = [link for link in client.links() if link.index not in unfit]
     with_ports = {
         ways: ways.union(link.index for link in links if link.bridge in ways)
         for ways in set(found.values())
     }
-    return {address: with_ports[ways] for address, ways in found.items()}
+    return {
+        address: with_ports[ways] if len(address) in sizes else ways
+        for address, ways in found.items()
+    }
 
 
 def find_obstacles(

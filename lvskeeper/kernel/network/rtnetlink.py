@@ -190,12 +190,15 @@ class RouteClient:
         parts = self._route_to(address, _RTM_F_FIB_MATCH)
         return frozenset(index for part in parts for index in route_interfaces(*part))
 
+    def devices_with(self, qdisc: str) -> list[int]:
+        """Return the devices that have a *qdisc* of this kind."""
+        found = self._dump(tc.RTM_GETQDISC, bytes(tc.TCMSG.size), tc.RTM_NEWQDISC, tc.decode_qdisc)
+        return [device for device, kind in found if kind == qdisc]
+
     def filters(self) -> tuple[tc.Filter, ...]:
         """Return the tc filters in the clsact of all devices."""
         found: list[tc.Filter] = []
-        for device in self._dump(
-            tc.RTM_GETQDISC, bytes(tc.TCMSG.size), tc.RTM_NEWQDISC, tc.decode_clsact
-        ):
+        for device in self.devices_with("clsact"):
             for side in tc.SIDES:
                 payload = tc.TCMSG.pack(device, 0, side, 0)
                 listed = self._dump(tc.RTM_GETTFILTER, payload, tc.RTM_NEWTFILTER, tc.decode_filter)

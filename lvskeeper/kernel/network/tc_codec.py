@@ -1,6 +1,6 @@
 """Reads the qdiscs and filters of tc in rtnetlink messages (``rtnetlink.h``, ``pkt_cls.h``).
 
-pyroute2 takes a hundred times as long, and cannot read some kinds of filters.
+pyroute2 is too slow for a check each second, and cannot read some kinds of filters.
 """
 
 from struct import Struct
@@ -30,11 +30,11 @@ class Filter(NamedTuple):
     """Of an eBPF program."""
 
 
-def decode_clsact(data: bytes, start: int, end: int) -> int | None:
-    """Return the device of a qdisc, if that is clsact."""
+def decode_qdisc(data: bytes, start: int, end: int) -> tuple[int, str]:
+    """Return the device and the kind of a qdisc."""
     device: int = TCMSG.unpack_from(data, start + HEADER_SIZE)[0]
     found = attributes(data, start + HEADER_SIZE + TCMSG.size, end)
-    return device if found.get(_KIND) == b"clsact\0" else None
+    return device, _text(found[_KIND])
 
 
 def decode_filter(data: bytes, start: int, end: int) -> Filter | None:

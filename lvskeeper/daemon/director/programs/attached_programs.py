@@ -88,7 +88,7 @@ class AttachedPrograms(Component, Generic[P]):
         self._complete: frozenset[int] = frozenset()
         """The devices with programs at both sides, perhaps of an earlier director."""
         self._obstacles: tuple[Obstacle, ...] = ()
-        self._bridges_filter = False
+        self._bridges_filter: set[int] = set()
         self._wanted = asyncio.Event()
         self._placed = False
         """Whether this process has attached programs; the marker may be missing."""
@@ -281,7 +281,7 @@ class AttachedPrograms(Component, Generic[P]):
         self._complete = frozenset(
             device for device in there if all((device, side) in places for side in SIDES)
         )
-        if started >= self._due or bridged is not self._bridges_filter:
+        if started >= self._due or bridged != self._bridges_filter:
             self._due, self._bridges_filter, used = inf, bridged, time.thread_time()
             try:
                 self._ways = devices_toward(self._addresses)

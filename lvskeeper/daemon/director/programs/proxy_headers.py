@@ -152,7 +152,7 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
                 if effect.check.proxy_header:
                     self._ask(key, partial(refuses_header, key))
                 elif isinstance(effect, ServerDown):
-                    own = key == effect.key and not self._servers.get(key)
+                    own = effect.key in {key, key._replace(port=0)} and not self._servers.get(key)
                     self._ask(key, partial(misses_header, effect.check, of_clients=own))
 
     def _ask(self, server: DestKey, question: Question) -> None:
