@@ -15,7 +15,7 @@ help: ## this list
 demo: ready-demo ## watch a director, then a pair: failures, repairs, fail-overs (3 minutes in a VM)
 	@$(AS_ROOT) .venv/bin/lvskeeper demo
 
-test: ready-test ## lint, the tests of the host, and those on a kernel with ip_vs (11 to 16 minutes)
+test: ready-test ## lint, the tests of the host, and those on a kernel with ip_vs (10 to 20 minutes)
 	@$(AS_ROOT) packaging/test.sh
 
 quick: ready-test ## lint, and the tests that need neither root nor a VM, with few examples (a minute)

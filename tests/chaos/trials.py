@@ -124,10 +124,12 @@ class Trials:
 
     def _watch_status(self, placed, until):
         """An untruth counts at the second look, because the kernel changes between two reads."""
-        before, unseen = (
-            set(),
-            {(director, fault.shows) for fault, director in placed if fault.shows},
-        )
+        # A stopped daemon shows nothing, but a server's fault is visible at its peer
+        running = next(director for director in self._site.directors if director.daemon.pids)
+        unseen = {
+            (at if at.daemon.pids else running, fault.shows) for fault, at in placed if fault.shows
+        }
+        before = set()
         while (now := time.monotonic()) < until or unseen:
             assert now < until + LIMIT, f"status never shows {[words for _, words in unseen]}"
             time.sleep(LOOK)

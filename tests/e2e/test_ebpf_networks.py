@@ -132,6 +132,9 @@ def site(tmp_path_factory):
         made = Site(hosts, daemon)
         made.tc("qdisc add dev front clsact")
         made.tc("filter add dev front ingress protocol ip flower ip_proto sctp action drop")
+        ip(made.director, "link set bN master uN", NUMBERS["br_netfilter"])
+        ip(hosts["br_netfilter"], "link set bN arp off", NUMBERS["br_netfilter"])
+        made.tc(f"qdisc add dev b{NUMBERS['br_netfilter']} ingress")
         daemon.file.write_text(configuration())
         daemon.options += ["--log-level", "info"]
         daemon.start()
@@ -177,6 +180,7 @@ def test_a_client_is_refused_while_the_programs_are_missing_and_served_at_its_ne
             assert sock.recv(GREETING).split()[0].decode() == CLIENT4
 
 
+@pytest.mark.long
 def test_a_device_has_its_programs_when_it_comes_up_again(site):
     number = NUMBERS["container"]
     ip(site.director, "link set aN down", number)
@@ -235,7 +239,7 @@ def tcx(site, side):
         os.close(link)
 
 
-@pytest.mark.parametrize("side", ["ingress", "egress"])
+@pytest.mark.parametrize("side", [pytest.param("ingress", marks=pytest.mark.long), "egress"])
 @pytest.mark.parametrize("other", [mirror, pytest.param(tcx, marks=pytest.mark.long)])
 def test_a_program_that_takes_the_packets_first_is_named(site, other, side):
     with other(site, side) as what:
@@ -262,6 +266,7 @@ def test_doctor_names_the_causes_and_no_false_one(site):
     assert f"clients of {vip_of(1)} get" not in found
 
 
+@pytest.mark.long
 def test_a_mirror_that_passes_packets_on_does_no_harm(site):
     site.tc(f"filter add dev a1 ingress {MIRROR} continue")
     site.all_work("plain")
@@ -288,6 +293,7 @@ def test_a_client_with_an_extension_header_does_not_reach_the_server(site):
     assert view.virtual_servers[0].state == "up", "such clients must not take a service down"
 
 
+@pytest.mark.long
 def test_clients_may_use_the_ports_of_checks(site):
     ports = range(20_000, 20_010)
     limits = "ipv4/ip_local_port_range"

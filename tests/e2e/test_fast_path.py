@@ -592,7 +592,7 @@ async def test_doctor_names_what_prevents_it(site):
     try:
         found = "\n".join(await findings())
     finally:
-        await site.run("ip link del br0; ip link del tunnel; modprobe -r br_netfilter")
+        await site.run("ip link del br0; ip link del tunnel; rmmod br_netfilter")
     assert f"packets to {SERVER} will take the kernel's path: tunnel is no Ethernet" in found
     assert "replies that arrive at br0 will take the kernel's path" in found
     await site.run("ip link add policed up type veth; tc qdisc add dev policed ingress")

@@ -2,6 +2,7 @@
 
 import contextlib
 import subprocess
+from pathlib import Path
 from typing import NamedTuple
 
 from chaos.traffic import serving
@@ -127,12 +128,14 @@ def _connect(host, other, *devices):
 @contextlib.contextmanager
 def many_networks():
     """Yield the hosts: `client`, `director`, and a server with the name of each network."""
-    subprocess.run(["modprobe", "-qa", "br_netfilter", "8021q", "bonding"], check=False)
     prefix = netns.laboratory_prefix()
     hosts = {
         name: Namespace(f"{prefix}-{name}") for name in ("client", "director", "box", *NETWORKS)
     }
     with contextlib.ExitStack() as stack:
+        if not Path("/proc/sys/net/bridge").exists():
+            subprocess.run(["modprobe", "br_netfilter"], check=True)
+            stack.callback(subprocess.run, ["rmmod", "br_netfilter"])  # it changes all bridges
         for host in hosts.values():
             stack.callback(host.reap)
         stack.callback(netns.delete, [host.name for host in hosts.values()])
