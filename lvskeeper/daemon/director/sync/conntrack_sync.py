@@ -20,7 +20,7 @@ from lvskeeper.daemon.director.sync.conntrackd_process import (
     State,
     link_text,
 )
-from lvskeeper.daemon.director.sync.ended_connections import EndedConnections
+from lvskeeper.daemon.director.sync.ended_connections import SHARE, EndedConnections
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.takeover_hold_report import Held, TakeoverHoldReport
 from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
@@ -110,6 +110,7 @@ class ConntrackSync(Component):
             "ended connections",
             self._ended.free_ports,
             STATE_SYNC_INTERVAL,
+            share=SHARE,
             wait=self._ended.due.wait,
         )
 
@@ -245,8 +246,11 @@ class ConntrackSync(Component):
                 if not self._running and now >= self._process.next_try:
                     await self._come_up(self._spec)
                 if self._running:
+                    received = self._received
                     await self._take_figures(now)
                     await self._follow_part(self._spec, now)
+                    if self._received != received and self._part(self._spec) is not Part.BACKUP:
+                        self._ended.due.set()
             except (OperatorError, OSError) as error:
                 self._process.lose(for_operator(error), now)
             self._judge(self._spec, now)

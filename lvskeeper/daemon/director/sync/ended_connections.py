@@ -1,4 +1,4 @@
-"""Frees the clients' ports of connections that have ended at the peer, after a take-over.
+"""Frees the clients' ports of connections that have ended at the peer.
 
 conntrackd copies their state, but not who closed them. So for two minutes the kernel would take a
 new connection from the same port for the old one: it passes neither IPVS nor the access rules, and
@@ -12,13 +12,13 @@ from typing import Final, final
 
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 
-PAUSES: Final = (0.0, 3.0)
-"""Seconds before each search; the second finds what was still on its way."""
+SHARE: Final = 0.1
+"""Largest share of time for the searches: among active directors, entries arrive all the time."""
 
 
 @final
 class EndedConnections:
-    """Set :attr:`due` when this director gets clients of its peer."""
+    """Set :attr:`due` when this director begins to serve, or gets entries while it does."""
 
     def __init__(self) -> None:
         self.due: Final = asyncio.Event()
@@ -28,9 +28,7 @@ class EndedConnections:
         self.due.clear()
         cancelled = threading.Event()
         try:
-            for pause in PAUSES:
-                await asyncio.sleep(pause)
-                await asyncio.to_thread(_mark, cancelled)
+            await asyncio.to_thread(_mark, cancelled)
         except BaseException:
             cancelled.set()
             self.due.set()
