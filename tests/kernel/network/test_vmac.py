@@ -194,10 +194,10 @@ def test_devices_of_other_programs_stay(
 
 
 @pytest.mark.ipvs  # a kernel with that has ipvlan, too
-def test_an_ipvlan_leaves_the_interface_below_as_it_is(vmacs: Vmacs) -> None:
+def test_below_an_ipvlan_only_the_source_of_arp_requests_changes(vmacs: Vmacs) -> None:
     outcome = vmacs.ensure([AddIpvlan("vrrp.51", DEVICE, "private")])
     assert outcome.refusals == ()
-    assert [read(4, DEVICE, name) for name in ARP_SYSCTLS] == [0, 0, 0]
+    assert [read(4, DEVICE, name) for name in ARP_SYSCTLS] == [0, 0, 2]
     assert read(4, "vrrp.51", "arp_ignore") == 1
     with RouteClient() as another:
         assert Vmacs(another).ensure([AddIpvlan("vrrp.51", DEVICE)]).adopted == ("vrrp.51",)
