@@ -19,6 +19,8 @@ from lvskeeper.vrrp.virtual_resources import HeldAddress
 
 LOOK_INTERVAL: Final = 1.0
 """Seconds between two checks of the ruleset without a notification, and between two repairs."""
+CHANGE_PAUSE: Final = 0.25
+"""Seconds after a notification: a busy firewall must not occupy the loop that sends adverts."""
 
 
 @final
@@ -54,6 +56,8 @@ class VipFirewallManager:
             self._pending |= changed and not any(self._wanted)  # a saved copy may have come
             if not await self._retrying.guarded("table", self._renew):
                 await asyncio.sleep(LOOK_INTERVAL)
+            elif changed:
+                await asyncio.sleep(CHANGE_PAUSE)
 
     async def _renew(self) -> None:
         if self._pending:

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Final
+from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
@@ -14,6 +15,7 @@ from support.waiting import until
 from lvskeeper.daemon.router.vip_firewall import VipFirewallManager
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
+from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.vip_firewall import TABLE
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
@@ -101,3 +103,16 @@ async def test_a_repair_that_fails_is_reported_once_until_a_repair_works(
         broken.unlink()
         await until(blocked)
     assert events == [event]
+
+
+async def test_a_busy_firewall_does_not_make_the_router_read_its_table_at_each_change(monkeypatch):
+    monkeypatch.setattr("lvskeeper.daemon.router.vip_firewall.CHANGE_PAUSE", 3600)
+    async with guarding([]):
+        with patch.object(
+            TableReader, "fingerprint", autospec=True, side_effect=TableReader.fingerprint
+        ) as reading:
+            for number in range(20):
+                other = await asyncio.create_subprocess_exec("nft", f"add table other{number}")
+                assert await other.wait() == 0
+                await until(lambda: reading.called)
+        assert reading.call_count <= 2  # a regular check may come before the first notification
