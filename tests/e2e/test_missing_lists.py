@@ -7,6 +7,10 @@ from support.joined_pair import TEXT, VIP, joined_pair
 from support.paths import ROOT, TESTS
 from support.waiting import LIMIT, wait_until
 
+from lvskeeper.access.spec import Networks
+from lvskeeper.config.values.list_file import parse_list
+from lvskeeper.daemon.director.access.list_files import ListFiles
+from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import ExitStatus
 from lvskeeper.lab.netns import inside
 
@@ -62,3 +66,21 @@ def test_a_start_serves_without_the_file_or_with_its_copy_until_it_returns(
         assert served() == with_gateway
         assert "uses its last good copy: the file " in status()
         assert len(director.daemon.events("list_unusable")) == 2
+
+
+def test_a_download_that_has_only_created_its_file_does_not_replace_the_copy(tmp_path):
+    file = tmp_path / "list"
+    name = f"deny file {file}"
+    good = {name: parse_list("192.0.2.100")}
+    ListFiles(tmp_path, DirectorSpec(address_lists=good)).save()
+    files = ListFiles(
+        tmp_path, DirectorSpec(address_lists={name: Networks()}, unread_lists=(name,))
+    )
+
+    file.touch()
+    assert files.poll() + files.poll() == []
+    assert files.lists == good
+    assert "last good copy: the file is empty" in next(files.problems()).text
+
+    file.write_text("192.0.2.101")
+    assert files.poll() + files.poll() == [name]

@@ -89,6 +89,9 @@ class ListFiles:
     def _read(self, name: str) -> None:
         version = _version(name)
         found = _parse(name)
+        # A download begins with an empty file
+        if not found and (_is_allow(name) or self._copies.get(name)):
+            found = "the file is empty"
         if isinstance(found, str):
             self._unread[name] = _Unread(found, version, version)
         else:
@@ -104,14 +107,13 @@ def _parse(name: str) -> Networks | str:
     from lvskeeper.kernel.system.config_files import LocalFiles
 
     try:
-        found = parse_list(LocalFiles().read_text(_file_of(name)))
+        return parse_list(LocalFiles().read_text(_file_of(name)))
     except OSError as error:
         return str(error.strerror)
     except TooManyEntriesError as error:
         return f"the file {error}"
     except BadValueError:
         return "the file has invalid entries"
-    return "the file is empty" if _is_allow(name) and not found else found
 
 
 def _version(name: str) -> object:
