@@ -223,8 +223,10 @@ class ClientAccess(Component):
                 return
             for name in await asyncio.to_thread(self._files.poll):
                 self._emit(events.ListRestored(name, len(self._files.lists[name])))
-            self._wanted = replace(self._wanted, lists=self._files.lists)
-            await self._load(self._wanted, self._holding.values())
+            if self._wanted.lists is not self._files.lists:
+                wanted = replace(self._wanted, lists=self._files.lists)
+                await self._load(wanted, self._holding.values())
+                self._wanted = wanted
             await asyncio.to_thread(self._files.save)
 
     async def _poll_denials(self) -> None:
