@@ -252,6 +252,26 @@ def test_a_program_that_takes_the_packets_first_is_named(site, other, side):
 
 
 @pytest.mark.long
+def test_the_qdisc_ingress_is_named_and_takes_only_its_own_servers_down(site):
+    frozen = site.daemon.freeze(site.daemon.role("director"))
+    site.tc("qdisc del dev a1 clsact")
+    site.tc("qdisc add dev a1 ingress")
+    site.tc(f"qdisc del dev a{NUMBERS['container']} clsact")  # it must get its programs anyway
+    site.daemon.thaw(frozen)
+    try:
+        wait_until(lambda: "a1 has the qdisc `ingress`" in str(site.view().refusals), pause=POLL)
+        assert site.ask("plain", "proxy_protocol") == "timed out"
+        wait_until(lambda: site.states("plain")["proxy_protocol"] == "down", pause=POLL)
+        assert site.ask("plain", "check_vip") == site.ask("container", "proxy_protocol") == ""
+        assert site.states("plain")["check_vip"] == "up"
+        assert site.states("container")["proxy_protocol"] == "up"
+    finally:
+        site.tc("qdisc del dev a1 ingress")
+    wait_until(lambda: "`ingress`" not in str(site.view().refusals), pause=POLL)
+    site.all_work("plain")
+
+
+@pytest.mark.long
 def test_doctor_names_the_causes_and_no_false_one(site):
     assert f"clients of {vip_of(NUMBERS['container'])} get" not in (found := site.doctor())
     assert f"clients of {vip_of(LACKED + NUMBERS['container'])} get" in found

@@ -90,23 +90,21 @@ def require_room(devices: Collection[int]) -> None:
         links = [link async for link in await route.link("dump") if link["index"] in devices]
         names = {link["index"]: link.get_attr("IFLA_IFNAME") for link in links}
         if others := [names[link["index"]] for link in links if link["ifi_type"] not in _ETHERNET]:
-            raise not_ethernet(others)
+            message = f"not an Ethernet device: {', '.join(others)}"
+            raise OperatorError(message, status=ExitStatus.UNSUPPORTED)
         _require_both_sides(names)
 
     _run(work)
 
 
-def not_ethernet(names: Iterable[str]) -> OperatorError:
-    """Return the error for devices without Ethernet headers."""
-    message = f"not an Ethernet device: {', '.join(names)}"
-    return OperatorError(message, status=ExitStatus.UNSUPPORTED)
+def one_sided_devices() -> list[int]:
+    """Return the devices with the qdisc ``ingress``; both programs would get received packets."""
+    with RouteClient() as client:
+        return client.devices_with("ingress")
 
 
 def _require_both_sides(devices: Mapping[int, str]) -> None:
-    # The qdisc `ingress` has the place of clsact, and would take both filters for received packets.
-    with RouteClient() as client:
-        unfit = client.devices_with("ingress")
-    for device in unfit:
+    for device in one_sided_devices():
         if device in devices:
             raise OperatorError(
                 f"{devices[device]} has the qdisc `ingress`, which has no side for sent packets",

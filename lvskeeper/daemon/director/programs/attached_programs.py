@@ -23,7 +23,7 @@ from lvskeeper.ipvs.dialect import Traits
 from lvskeeper.kernel.bpf.device_programs import (
     attached_devices,
     detach,
-    not_ethernet,
+    one_sided_devices,
     places_of,
     read_filters,
     require_room,
@@ -302,14 +302,16 @@ class AttachedPrograms(Component, Generic[P]):
         if not (missing := self._needed - (self._complete & self._devices)):
             return
         self._placed = True
-        refused = await asyncio.to_thread(programs.attach_to, missing)
+        # One device that cannot have programs must not keep them from the others
+        possible = missing.difference(await asyncio.to_thread(one_sided_devices))
+        refused = await asyncio.to_thread(programs.attach_to, possible)
         names = {device: name for device, name in socket.if_nameindex() if name not in refused}
-        if done := missing.intersection(names):
+        if done := possible.intersection(names):
             if lost := sorted(names[device] for device in done & self._devices):
                 self._emit(ProgramsRepaired(self._object.keyword, ", ".join(lost)))
             self._devices |= done
             self._complete |= done
             self._on_attached(len(self._needed))
             self._on_way_changed()
-        if refused:
-            raise not_ethernet(refused)
+        if left := missing - done:
+            await asyncio.to_thread(require_room, left)
