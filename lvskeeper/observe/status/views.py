@@ -29,7 +29,7 @@ class ProblemView(Struct, frozen=True):
     of_file: bool = False
     """Whether a file is the trouble, and not the kernel."""
     keyword: str = ""
-    """The keyword whose programs the packets miss."""
+    """The keyword that does not work, although the kernel has refused nothing."""
 
     @property
     def heading(self) -> str:

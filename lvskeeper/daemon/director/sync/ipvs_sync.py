@@ -106,8 +106,9 @@ class IpvsSync(Component):
     def problems(self) -> Iterator[ProblemView]:
         if self._link is not None and self._link.is_partial:
             yield ProblemView(
-                "to list all connections in time, so the peer lacks idle ones through DR and TUN",
+                "the peer may lack idle connections through DR and TUN: listing them took too long",
                 "Each gets there with its next packet. Linux 6.14 lists them faster.",
+                keyword="state_sync",
             )
 
     async def _restore_daemons(self) -> None:
