@@ -64,7 +64,8 @@ def run(args: argparse.Namespace) -> int:
     for needs, namespace in parts:
         with inside_ipvs_namespace(namespace):
             found += examine(needs, args.run_dir, listen=args.listen, service=host.service)
-    findings = [*dict.fromkeys(found), *_daemon(args.run_dir, host.service)]
+    service = host.service if args.named_run_dir == DEFAULT_RUN_DIR else None
+    findings = [*dict.fromkeys(found), *_daemon(args.run_dir, service)]
     if args.output == "json":
         lines = [
             {"topic": one.topic, "verdict": one.verdict.value, "text": one.text,
@@ -95,7 +96,7 @@ def _daemon(run_dir: Path, service: "Service | None") -> "Iterator[Finding]":
     else:
         age = snapshot.daemon.age
         yield from running(snapshot)
-    if service is not None and run_dir == DEFAULT_RUN_DIR:
+    if service is not None:
         yield from restarts(service, age)
 
 
