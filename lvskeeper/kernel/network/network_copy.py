@@ -16,9 +16,9 @@ from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, open_
 from lvskeeper.kernel.network.rtnetlink import Refusal, RouteClient
 from lvskeeper.kernel.network.rtnetlink_changes import AddAddress, AddRoute, Change, SetLink
 from lvskeeper.kernel.network.rtnetlink_codec import Link, PresentAddress, PresentRoute
-from lvskeeper.kernel.network.rtnetlink_encode import NLM_F_CREATE, NLM_F_EXCL, RTM_NEWLINK
+from lvskeeper.kernel.network.rtnetlink_encode import NLM_F_EXCL, RTM_NEWLINK
 from lvskeeper.kernel.system.namespace import leave_for_new_namespace
-from lvskeeper.netlink import NLM_F_ACK, NLM_F_REQUEST, attribute, message
+from lvskeeper.netlink import NLM_F_ACK, NLM_F_CREATE, NLM_F_REQUEST, attribute, message
 from lvskeeper.units import NO_ADDRESS, Address
 from lvskeeper.vrrp.virtual_resources import HeldAddress, Route
 

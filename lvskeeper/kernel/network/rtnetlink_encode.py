@@ -24,7 +24,7 @@ from lvskeeper.kernel.network.rtnetlink_changes import (
     SetLink,
 )
 from lvskeeper.kernel.network.rtnetlink_codec import AF_INET, AF_INET6, FOREVER, NUMBER
-from lvskeeper.netlink import NLM_F_ACK, NLM_F_REQUEST, attribute, message
+from lvskeeper.netlink import NLM_F_ACK, NLM_F_CREATE, NLM_F_REQUEST, attribute, message
 from lvskeeper.units import Address
 from lvskeeper.vrrp.virtual_resources import PROTOCOL, TO_TABLE, UNICAST, HeldAddress, Route, Rule
 
@@ -41,7 +41,6 @@ _RTM_GETRULE: Final = 34
 
 NLM_F_REPLACE: Final = 0x100
 NLM_F_EXCL: Final = 0x200
-NLM_F_CREATE: Final = 0x400
 
 _MACVLAN_MODE: Final = 1
 _MACVLAN_PRIVATE: Final = NUMBER.pack(1)

@@ -16,9 +16,9 @@ from typing import Final, Self, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.nft.nfnetlink import INET, NESTED, NFTABLES, TABLE_NAME, request
-from lvskeeper.kernel.nft.transactions import NLM_F_CREATE, TransactionSocket
+from lvskeeper.kernel.nft.transactions import TransactionSocket
 from lvskeeper.kernel_names import numbered
-from lvskeeper.netlink import attribute
+from lvskeeper.netlink import NLM_F_CREATE, attribute
 
 TABLE: Final = "lvskeeper_guard "
 

@@ -11,9 +11,9 @@ from typing import Final, final
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.nft_parts import SWITCH, TABLE
 from lvskeeper.kernel.nft.nfnetlink import INET, NESTED, NFTABLES, request
-from lvskeeper.kernel.nft.transactions import NLM_F_CREATE, TransactionSocket
+from lvskeeper.kernel.nft.transactions import TransactionSocket
 from lvskeeper.kernel_names import numbered
-from lvskeeper.netlink import attribute
+from lvskeeper.netlink import NLM_F_CREATE, attribute
 
 NEW_ELEMENT, DELETE_ELEMENT = NFTABLES << 8 | 12, NFTABLES << 8 | 14
 FAMILIES: Final = (2, 10)

@@ -9,7 +9,6 @@ from typing import Final, final
 from lvskeeper.kernel.nft.nfnetlink import NETLINK_NETFILTER, NFTABLES, request
 from lvskeeper.netlink import NLMSG_ERROR, error_of, messages
 
-NLM_F_CREATE: Final = 0x400
 _BEGIN: Final = request(16, 0, 1, resource=NFTABLES)
 _END: Final = request(17, 0, 1, resource=NFTABLES)
 """``NFNL_MSG_BATCH_BEGIN`` and ``NFNL_MSG_BATCH_END``."""
