@@ -305,7 +305,6 @@ def _is_text(word: str, *, flag: bool) -> bool:
         return False
     if word in _FLAGS:
         return flag
-    # types-PyYAML gives this method no types
     # The stubs of PyYAML have no types for this method
     tag: str = _RESOLVER.resolve(yaml.ScalarNode, word, (True, False))  # type: ignore[no-untyped-call]
     return tag == _STRING

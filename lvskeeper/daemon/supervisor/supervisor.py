@@ -310,7 +310,7 @@ class Supervisor:
             self._claim = claim_number(run_dir)
             keep_private(self._claim)
         if moved or daemon_number() != before_claim:
-            # It has the other namespace or number, and no configuration yet.
+            # The director was forked with the old namespace or number. It is still idle.
             self._role_manager.discard(self._role_manager.director)
 
     async def _run_last_script(self) -> None:

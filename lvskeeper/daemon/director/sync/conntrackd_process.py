@@ -135,7 +135,7 @@ class ConntrackdProcess:
             raise OperatorError(reason, status=ExitStatus.KERNEL)
         try:
             self._write_files(self._run_dir, spec, part)
-        except OSError:  # each take-over starts one, so the next would cut all connections
+        except OSError:  # a full disk must not end state sync: each take-over starts conntrackd
             self._write_files(self._spare_dir, spec, part)
         # A vfork takes some milliseconds, so do it outside the event loop.
         self._child = await asyncio.to_thread(self._launch, self._config, self._log)
