@@ -111,8 +111,9 @@ async def test_a_busy_firewall_does_not_make_the_router_read_its_table_at_each_c
         with patch.object(
             TableReader, "fingerprint", autospec=True, side_effect=TableReader.fingerprint
         ) as reading:
+            run("nft add table first")  # before the loop sees the router's own transaction
+            await until(lambda: reading.called)
             for number in range(20):
                 other = await asyncio.create_subprocess_exec("nft", f"add table other{number}")
                 assert await other.wait() == 0
-                await until(lambda: reading.called)
         assert reading.call_count <= 2  # a regular check may come before the first notification
