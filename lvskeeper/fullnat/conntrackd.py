@@ -18,6 +18,7 @@ The formats are from conntrack-tools 1.4.7: conntrackd.conf(5), and the output o
 """
 
 import re
+from collections.abc import Iterable
 from enum import Enum
 from typing import Final, final
 
@@ -97,12 +98,12 @@ def takes_path(path: str) -> bool:
     return re.search(r'[\s"]', path) is None
 
 
-def render(link: Link, paths: Paths, limit: int, part: Part) -> str:
+def render(link: Link, paths: Paths, limit: int, part: Part, own: Iterable[Address] = ()) -> str:
     """Return conntrackd.conf for a machine whose ``nf_conntrack_max`` is *limit*.
 
     conntrackd reports TCP connections only when they are established and when they end: the steps
-    between cost half the CPU time of short connections, as measured. VIPs and LIPs are never
-    excluded, because the peer needs their connections.
+    between cost half the CPU time of short connections, as measured. It leaves out connections from
+    or to the *own* addresses, which must be neither VIPs nor real servers.
     """
     paths = paths.for_file
     family = "IPv4" if len(link.address) == 4 else "IPv6"
@@ -114,6 +115,7 @@ def render(link: Link, paths: Paths, limit: int, part: Part) -> str:
     ignored = [_LOOPBACK[4], _LOOPBACK[16], format_address(link.address)]
     if link.peer is not None:
         ignored.append(format_address(link.peer))
+    ignored += map(format_address, own)
     return "\n".join(
         (
             "# Written by lvskeeper: changes are lost.",
@@ -138,7 +140,7 @@ def render(link: Link, paths: Paths, limit: int, part: Part) -> str:
             "Filter From Kernelspace {",
             f"Protocol Accept {{\n{protocols}\n}}",
             "Address Ignore {",
-            *(f"{_version(text)}_address {text}" for text in ignored),
+            *(f"{_version(text)}_address {text}" for text in dict.fromkeys(ignored)),
             "}",
             "State Accept {\nESTABLISHED CLOSED TIME_WAIT CLOSE_WAIT for TCP\n}",
             "}",

@@ -25,7 +25,7 @@ from lvskeeper.lab.machine import Machine
 from lvskeeper.lab.vm import run_where_ipvs_is
 from lvskeeper.lab.warm_server import serving
 
-TRIALS = 90
+TRIALS = 100
 SHOWN_EVENTS = 120
 
 

@@ -1,5 +1,6 @@
 """A few faults of `make chaos`."""
 
+import itertools
 import socket
 
 import pytest
@@ -27,3 +28,6 @@ def test_a_pair_with_all_features_outlives_faults(tmp_path):
             trials.run("earlier_filter")
             direct.send(b"x")
             assert direct.recv(1) == b"x"
+        # Copies of checks would come back, and make later checks from their ports time out
+        for director, peer in itertools.permutations(site.directors):
+            assert f"src=10.0.0.{peer.number} " not in director.read("nf_conntrack")

@@ -256,6 +256,8 @@ class DirectorSpec(Struct, frozen=True, omit_defaults=True):
     syn_proxy_xdp: XdpMode = XdpMode.GENERIC
     sync: SyncSpec | None = None
     state_sync: StateSyncSpec | None = None
+    moving: tuple[Address, ...] = ()
+    """With ``state_sync``, the addresses that VRRP moves to the peer."""
     shares_orders: bool = False
     keep_on_stop: bool = False
     """Leave services, LIPs, VIPs and rulesets in the kernel at a clean stop."""

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from typing_extensions import override
 
 from lvskeeper.daemon.director.base.component import Component, Director, Job
+from lvskeeper.daemon.director.sync.check_sources import check_sources
 from lvskeeper.daemon.director.sync.conntrackd_process import (
     ConntrackdProcess,
     Starter,
@@ -68,6 +69,9 @@ class ConntrackSync(Component):
         self._wanted: StateSyncSpec | None = None
         self._must_switch = False
         """Whether the next poll switches to ``_wanted``; a reload does not wait for conntrackd."""
+        self._applied = DirectorSpec()
+        self._reloaded = False
+        """Whether checks may come from other addresses than conntrackd leaves out."""
         self._active: bool | None = None
         self._others = False
         """Whether this director is master of other instances than the followed one."""
@@ -98,7 +102,7 @@ class ConntrackSync(Component):
     async def after_table(self, spec: DirectorSpec) -> None:
         # Without state sync, it must still stop what an earlier director left.
         self._must_switch |= spec.state_sync is None or spec.state_sync != self._wanted
-        self._wanted = spec.state_sync
+        self._wanted, self._applied, self._reloaded = spec.state_sync, spec, True
         self._process.retry_at_once()
         if self._must_switch:
             self._new_role.set()
@@ -300,7 +304,14 @@ class ConntrackSync(Component):
         if self._process.part is Part.BACKUP:
             self._outlook.on_refill(asyncio.get_running_loop().time())
 
+    async def _find_sources(self) -> bool:
+        """Return whether the addresses of checks have changed."""
+        before, self._reloaded = self._process.left_out, False
+        self._process.left_out = await asyncio.to_thread(check_sources, self._applied)
+        return self._process.left_out != before
+
     async def _start(self, spec: StateSyncSpec) -> None:
+        await self._find_sources()
         self._reported = self._figures = await self._process.start(spec, self._part(spec))
         self._received += self._figures.injected + self._figures.updated
         await self._register_own()
@@ -314,7 +325,7 @@ class ConntrackSync(Component):
             # Its filter is the administrator's, so it can only be made to forget.
             if self._role_changed or (part is Part.BACKUP and self._figures.own):
                 await self._register_own()
-        elif self._is_time_for(part, now):
+        elif self._is_time_for(part, now) or (self._reloaded and await self._find_sources()):
             await self._start(spec)
         elif self._role_changed and part is self._process.part:
             await self._register_own()

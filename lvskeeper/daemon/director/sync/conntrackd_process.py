@@ -22,7 +22,7 @@ from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd, Request
 from lvskeeper.observe.events import state_sync as events
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.units import format_address, format_duration
+from lvskeeper.units import Address, format_address, format_duration
 
 START_TIME: Final = 10.0
 """Seconds that conntrackd has to answer after its start."""
@@ -68,6 +68,8 @@ class ConntrackdProcess:
         self.state = State.STOPPED
         self.part: Part | None = None
         """For which it was started."""
+        self.left_out: tuple[Address, ...] = ()
+        """The addresses whose connections it does not send after the next :meth:`start`."""
         self.reason = ""
         """Why it is lost."""
         self._since = 0.0
@@ -150,7 +152,7 @@ class ConntrackdProcess:
         write_whole(self._config, os.fsencode(self._text(spec, part)), mode=0o644)
 
     def _text(self, spec: StateSyncSpec, part: Part) -> str:
-        return render(link_of(spec), self._paths, kernel.entry_limit(), part)
+        return render(link_of(spec), self._paths, kernel.entry_limit(), part, self.left_out)
 
     async def _kill_stuck(self) -> None:
         """Kill a conntrackd that has not answered for too long; it would not end by itself."""

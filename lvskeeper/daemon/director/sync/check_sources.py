@@ -1,0 +1,48 @@
+"""Finds the addresses from which this director checks its servers; conntrackd leaves them out.
+
+The peer would send such copies back after a take-over. A later check from the same port meets the
+copy of a connection that seems open, and gets no answer if any service has SYN cookies.
+"""
+
+import contextlib
+import socket
+from typing import Final
+
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.health.spec import Source
+from lvskeeper.probes.errors import ProbeError
+from lvskeeper.probes.sockets import endpoint, open_socket
+from lvskeeper.units import Address
+
+MOST: Final = 16
+"""Addresses of each family. The filter of libnetfilter_conntrack takes only 20 for IPv6."""
+
+
+def check_sources(spec: DirectorSpec) -> tuple[Address, ...]:
+    """Return those that no client's connection has at either end. It blocks."""
+    if spec.state_sync is None or spec.state_sync.external:
+        return ()
+    needed, targets = set(spec.moving), set()
+    for virtual in spec.virtual_servers:
+        needed.update(virtual.addresses)
+        for server in virtual.servers:
+            needed.add(server.address)
+            targets.update((check.address, check.source) for check in server.checks)
+    found = sorted({_source_toward(*target) for target in targets} - needed)
+    return tuple(
+        address for size in (4, 16) for address in [one for one in found if len(one) == size][:MOST]
+    )
+
+
+def _source_toward(server: Address, source: Source) -> Address:
+    """Return the address that the kernel chooses; empty without a route. It sends nothing."""
+    if source.address is not None:
+        return source.address
+    way = Source(interface=source.interface, mark=source.mark)
+    with (
+        contextlib.suppress(OSError, ProbeError),
+        contextlib.closing(open_socket(server, way, socket.SOCK_DGRAM)) as sock,
+    ):
+        sock.connect(endpoint(server, 1))
+        return Address(socket.inet_pton(sock.family, sock.getsockname()[0].partition("%")[0]))
+    return Address(b"")
