@@ -5,7 +5,7 @@
  * The director connects to the server's own address, so that the kernel finds the way, and marks the
  * packets. `to_server` writes the virtual address into them when they leave, and adds the header of the
  * tunnel. `from_server` turns the replies back before the kernel, which may own the virtual address, sees
- * them.
+ * them. A reply may arrive at any device, because a server can route its virtual address differently.
  */
 #include <stdbool.h>
 #include <linux/bpf.h>
@@ -112,7 +112,10 @@ struct reply {
 struct check {
 	struct address server;
 	__u64 until;
-	__u64 closing;
+	__u32 closing;
+	__u32 device; /* by which it has left */
+	__u8 mac[6];  /* of that device */
+	__u16 unused;
 };
 
 /*
@@ -344,19 +347,18 @@ static __always_inline bool is_same(struct address *one, struct address *other)
 	return !difference;
 }
 
-/* Begin, prolong or end the time for `reply`, because a check sends a packet to `server`. */
-static __noinline int follow(struct reply *reply, struct address *server, __u32 flags)
+/* Begin, prolong or end the time for `reply`, because the check `sent` sends a packet. */
+static __noinline int follow(struct reply *reply, struct check *sent, __u32 flags)
 {
 	bool tcp = reply->protocol == PROTOCOL_TCP;
 	__u64 now = bpf_ktime_get_ns();
 
 	if (!tcp || flags & SYN) {
-		struct check check = {*server, now + (tcp ? LIFE_SYN : LIFE_DATAGRAM)};
-
-		return bpf_map_update_elem(&replies, reply, &check, BPF_ANY);
+		sent->until = now + (tcp ? LIFE_SYN : LIFE_DATAGRAM);
+		return bpf_map_update_elem(&replies, reply, sent, BPF_ANY);
 	}
 	struct check *check = bpf_map_lookup_elem(&replies, reply);
-	if (!check || !is_same(&check->server, server))
+	if (!check || !is_same(&check->server, &sent->server))
 		return 0;
 	check->closing |= flags & (FIN | RST);
 	check->until = flags & RST ? 0 : now + (check->closing ? LIFE_CLOSING : LIFE_OPEN);
@@ -368,11 +370,13 @@ static __always_inline void expect_reply(struct __sk_buff *skb, struct packet *p
 {
 	struct reply reply = {*from, packet->source, packet->source_port, packet->target_port,
 			      .protocol = packet->protocol};
+	struct check sent = {packet->target, .device = skb->ifindex};
 	__u8 flags = tcp_flags(skb, packet);
 
-	follow(&reply, &packet->target, flags);
+	bpf_skb_load_bytes(skb, 6, sent.mac, sizeof(sent.mac));
+	follow(&reply, &sent, flags);
 	if (!bpf_skb_load_bytes(skb, 0, reply.mac, sizeof(reply.mac)))
-		follow(&reply, &packet->target, flags);
+		follow(&reply, &sent, flags);
 }
 
 SEC("tc")
@@ -406,8 +410,8 @@ static __always_inline struct check *waiting(struct reply *reply, __u8 flags)
 	return check && check->until > bpf_ktime_get_ns() ? check : 0;
 }
 
-/* Return the server that has sent `reply` to a check; nothing for the packets of others. */
-static __always_inline struct address *server_of(struct __sk_buff *skb, struct reply *reply, __u8 flags)
+/* Return the check that `reply` answers; nothing for the packets of others. */
+static __always_inline struct check *check_of(struct __sk_buff *skb, struct reply *reply, __u8 flags)
 {
 	struct check *any = waiting(reply, flags);
 
@@ -420,7 +424,7 @@ static __always_inline struct address *server_of(struct __sk_buff *skb, struct r
 		if (any && is_same(&any->server, &check->server))
 			any->until = check->until;
 	}
-	return &check->server;
+	return check;
 }
 
 static __always_inline bool is_error(struct packet *packet)
@@ -452,9 +456,10 @@ static __always_inline void translate_error(struct __sk_buff *skb, struct packet
 		return;
 	struct reply reply = {inner.target, inner.source, inner.source_port, inner.target_port,
 			      .protocol = inner.protocol};
-	struct address *server = server_of(skb, &reply, 0);
-	if (!server)
+	struct check *check = check_of(skb, &reply, 0);
+	if (!check)
 		return;
+	struct address *server = &check->server;
 	__s64 difference = bpf_csum_diff(inner.target.word, 16, server->word, 16, 0);
 	if (inner.ipv6)
 		bpf_skb_store_bytes(skb, start + IPV6_TARGET, server, 16, 0);
@@ -489,6 +494,16 @@ static __always_inline bool may_concern(struct __sk_buff *skb)
 	return !bits || bits[word & (BITS / 64 - 1)] >> (ending & 63) & 1;
 }
 
+/* Let a reply arrive at the device of its check: elsewhere rp_filter would refuse the server's address. */
+static __always_inline int deliver(struct __sk_buff *skb, struct check *check)
+{
+	if (check->device == skb->ifindex)
+		return TC_ACT_UNSPEC;
+	bpf_skb_vlan_pop(skb);
+	bpf_skb_store_bytes(skb, 0, check->mac, sizeof(check->mac), 0);
+	return bpf_redirect(check->device, BPF_F_INGRESS);
+}
+
 SEC("tc")
 int from_server(struct __sk_buff *skb)
 {
@@ -506,9 +521,11 @@ int from_server(struct __sk_buff *skb)
 	} else if (known) {
 		struct reply reply = {packet.source, packet.target, packet.target_port,
 				      packet.source_port, .protocol = packet.protocol};
-		struct address *server = server_of(skb, &reply, tcp_flags(skb, &packet));
-		if (server)
-			replace(skb, &packet, true, &packet.source, server);
+		struct check *check = check_of(skb, &reply, tcp_flags(skb, &packet));
+		if (check) {
+			replace(skb, &packet, true, &packet.source, &check->server);
+			return deliver(skb, check);
+		}
 	}
 	return TC_ACT_UNSPEC;
 }

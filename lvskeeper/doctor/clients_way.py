@@ -13,7 +13,7 @@ from lvskeeper.health.spec import CheckKind, CheckSpec, ClientsWay, Tunnel
 from lvskeeper.health.vip_findings import PATIENCE, VipFinding, comparisons, find_cause
 from lvskeeper.ipvs.types import Forward, Protocol, TunnelType
 from lvskeeper.kernel.bpf.device_programs import detach, read_filters
-from lvskeeper.kernel.bpf.obstacles import devices_toward, find_obstacles
+from lvskeeper.kernel.bpf.obstacles import devices_toward, find_obstacles, receiving_devices
 from lvskeeper.kernel.bpf.vip_check import ONCE_HOOK, ONCE_MARK, VipCheckPrograms, give_marks
 from lvskeeper.kernel.network.addresses import Network
 from lvskeeper.kernel.network.rtnetlink import ways_out
@@ -116,11 +116,13 @@ async def _examine(
     found = ways_out({check.address for check in checks})
     ways = devices_toward(found)
     devices = frozenset[int]().union(*ways.values()) - {LOOPBACK}
+    others = receiving_devices() - devices
     marks = give_marks(dict.fromkeys(one.way for one in checks if one.way), first=ONCE_MARK)
     programs = await asyncio.to_thread(VipCheckPrograms)
     try:
         programs.fill(marks)
         await asyncio.to_thread(programs.attach_to, devices, ONCE_HOOK)
+        await asyncio.to_thread(programs.attach_where_possible, others, ONCE_HOOK)
         results = dict(zip(checks, await ask(checks, marks, offers=True), strict=True))
         failed = [one for one, result in results.items() if not result.ok]
         for obstacle in find_obstacles(ONCE_HOOK, devices, read_filters()):
@@ -134,7 +136,7 @@ async def _examine(
             for check, usual, ping in zip(failed, compared[::2], compared[1::2], strict=True)
         }
     finally:
-        await asyncio.to_thread(detach, ONCE_HOOK, devices)
+        await asyncio.to_thread(detach, ONCE_HOOK, devices | others)
         programs.close()
     offers = {
         check: (result.offer.mss, found[check.address])

@@ -211,6 +211,22 @@ def test_an_unforeseen_way_is_found_by_its_clients(site):
     site.all_work(name)
 
 
+def test_a_server_may_answer_checks_through_a_device_that_no_route_to_it_names(site):
+    name, number = "policy_route", NUMBERS["policy_route"]
+    strict, rule = f"ipv4/conf/b{number}/rp_filter", f"from {vip_of(number)} to 10.N.2.1 table 7"
+    since = time.monotonic()
+    set_sysctls(site.director.name, {strict: "1"})
+    ip(site.hosts[name], f"route add default via 10.N.3.1 table 7; rule add {rule}", number)
+    try:
+        before = site.view().probes[0].good
+        wait_until(lambda: site.view().probes[0].good > before + 6 * len(NETWORKS), pause=POLL)
+        assert site.ask(name, "check_vip") == ""
+        assert not site.daemon.events("real_server_down", since=since)
+    finally:
+        ip(site.hosts[name], f"rule delete {rule}", number)
+        set_sysctls(site.director.name, {strict: "0"})
+
+
 @contextlib.contextmanager
 def mirror(site, side):
     site.tc(f"filter add dev a1 {side} {MIRROR}")

@@ -5,7 +5,9 @@ from typing import Final, NamedTuple
 
 from lvskeeper.kernel.bpf.libbpf import count_tcx
 from lvskeeper.kernel.bpf.objects import FAST_PATH, Hook
+from lvskeeper.kernel.network.address_probe import MAC_SIZE
 from lvskeeper.kernel.network.rtnetlink import RouteClient, name_of
+from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
 from lvskeeper.kernel.network.tc_codec import INGRESS, SIDES, Filter
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.kernel_names import PREFIX
@@ -50,6 +52,20 @@ def devices_toward(servers: Iterable[Address]) -> dict[Address, frozenset[int]]:
         address: with_ports[ways] if len(address) in sizes else ways
         for address, ways in found.items()
     }
+
+
+def receiving_devices() -> frozenset[int]:
+    """Return the Ethernet devices where packets for this machine arrive, and programs have room."""
+    with RouteClient() as client:
+        found = {present.index for present in client.addresses() if not present.scope}
+        found -= {LOOPBACK, *client.devices_with("ingress")}
+        return frozenset(
+            link.index
+            for link in client.links()
+            if link.index in found and len(link.mac) == MAC_SIZE
+            # VRRP may have hundreds, and the device below sees their packets first
+            if not (link.kind in {"macvlan", "ipvlan"} and link.lower in found)
+        )
 
 
 def find_obstacles(

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import ClassVar
 
+from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.bpf.device_programs import attach
 from lvskeeper.kernel.bpf.loader import obtain
 from lvskeeper.kernel.bpf.objects import BpfObject, Hook
@@ -41,6 +42,15 @@ class ProgramSet:
         hook = hook or self.OBJECT.hook
         assert hook is not None
         return attach(hook, [self._loaded.programs[name] for name in self.SIDES], devices)
+
+    def attach_where_possible(self, devices: Iterable[int], hook: Hook | None = None) -> set[int]:
+        """Attach the programs to *devices* that need not have them; return those that took them."""
+        done = set()
+        for device in devices:
+            with contextlib.suppress(OperatorError):
+                if not self.attach_to([device], hook):
+                    done.add(device)
+        return done
 
     def counters(self) -> dict[str, int]:
         """Return the counters since the programs were loaded."""

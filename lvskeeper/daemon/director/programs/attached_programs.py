@@ -85,6 +85,8 @@ class AttachedPrograms(Component, Generic[P]):
         """The devices that have got these programs."""
         self._ways: Mapping[Address, frozenset[int]] = {}
         self._needed: frozenset[int] = frozenset()
+        self._optional: frozenset[int] = frozenset()
+        """Other devices that get the programs; it is no problem if they cannot have them."""
         self._complete: frozenset[int] = frozenset()
         """The devices with programs at both sides, perhaps of an earlier director."""
         self._obstacles: tuple[Obstacle, ...] = ()
@@ -196,6 +198,10 @@ class AttachedPrograms(Component, Generic[P]):
         found = frozenset[int]().union(*ways.values())
         return found if self.AT_LOOPBACK else found - {LOOPBACK}
 
+    def _find_optional(self) -> frozenset[int]:
+        """Return more devices where the programs may be of use. It blocks."""
+        return frozenset()
+
     def _on_way_changed(self) -> None:
         """Learn that programs were attached, or that an obstacle has come or gone."""
 
@@ -255,8 +261,9 @@ class AttachedPrograms(Component, Generic[P]):
             if not self._filled:
                 await asyncio.to_thread(self._fill, self._loaded)
                 self._filled = True
+            await self._place_optional(self._loaded)
             await self._place(self._loaded)
-            if prune and (others := there - self._needed):
+            if prune and (others := there - self._needed - self._optional):
                 await asyncio.to_thread(detach, self._hook, others)
                 self._devices -= others
         except (OperatorError, OSError) as failure:
@@ -286,6 +293,7 @@ class AttachedPrograms(Component, Generic[P]):
             try:
                 self._ways = devices_toward(self._addresses)
                 self._needed = self._find_devices(self._ways)
+                self._optional = self._needed and self._find_optional() - self._needed
             finally:
                 self._earliest = started + (time.thread_time() - used) / SHARE
                 self._due = min(self._due, max(self._earliest, started + ROUTES_INTERVAL))
@@ -295,6 +303,13 @@ class AttachedPrograms(Component, Generic[P]):
     def _set_marker(self) -> None:
         with storing(self._marker):
             self._marker.touch()
+
+    async def _place_optional(self, programs: P) -> None:
+        if missing := self._optional - (self._complete & self._devices):
+            self._placed = True
+            done = await asyncio.to_thread(programs.attach_where_possible, missing)
+            self._devices |= done
+            self._optional -= missing - done  # until the routes are read again
 
     async def _place(self, programs: P) -> None:
         if self._needed:

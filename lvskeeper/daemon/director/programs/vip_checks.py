@@ -20,7 +20,7 @@ from lvskeeper.health.pool import Pool, PoolEffect, ProbeFailed, ServerDown
 from lvskeeper.health.spec import CheckSpec, ClientsWay, Phase
 from lvskeeper.health.vip_findings import comparisons, find_cause, is_about_vip
 from lvskeeper.ipvs.types import DestKey
-from lvskeeper.kernel.bpf.obstacles import Obstacle
+from lvskeeper.kernel.bpf.obstacles import Obstacle, receiving_devices
 from lvskeeper.kernel.bpf.vip_check import VipCheckPrograms, give_marks
 from lvskeeper.kernel.network.tc_codec import INGRESS
 from lvskeeper.observe.events import vips as events
@@ -84,6 +84,11 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
         yield from super().problems()
         if self._hidden is not None:
             yield self._hidden
+
+    @override
+    def _find_optional(self) -> frozenset[int]:
+        # A server may route what it sends from the virtual address through another network
+        return receiving_devices()
 
     def _doubtful(self) -> list[Obstacle]:
         """Return what may hide replies from the programs, so that healthy servers would fail."""
