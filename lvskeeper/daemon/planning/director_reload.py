@@ -44,6 +44,7 @@ from lvskeeper.units import Address, format_address
 _SETTINGS: Final[dict[str, Meaning]] = {
     "router_id": ("router_id", Effect.NOTHING),
     "manage_sysctls": ("lvs_manage_sysctls", Effect.IN_PLACE),
+    "expires_templates": ("expire_quiescent_template, for backup servers,", Effect.IN_PLACE),
     "syn_flood_rate": ("syn_flood_rate", Effect.NOTHING),
     "syn_proxy_xdp": ("syn_proxy_xdp", Effect.NOTHING),
     "keep_on_stop": ("lvs_keep_on_stop", Effect.NOTHING),
@@ -55,8 +56,11 @@ _SETTINGS: Final[dict[str, Meaning]] = {
     "script_security": ("enable_script_security", Effect.NOTHING),
 }
 _SHOWN_ELSEWHERE: Final = frozenset(
-    {"virtual_servers", "pools", "sysctls", "sync", "state_sync", "address_lists", "unread_lists"}
-)
+    {
+        "virtual_servers", "pools", "sysctls", "sync", "state_sync", "moving", "address_lists",
+        "unread_lists",
+    }
+)  # fmt: skip
 _VIRTUAL: Final[dict[str, Meaning]] = {
     "quorum": ("quorum, hysteresis", Effect.NOTHING),
     "alpha": ("alpha", Effect.NOTHING),
@@ -309,3 +313,5 @@ def _syncs(old: DirectorSpec, new: DirectorSpec) -> Iterator[Change]:
         verb = "starts" if before is None else "ends" if after is None else "restarts"
         more = "" if before is None else "; a fail-over during that time may lose connections"
         yield Change(f"{words} {verb}{more}", Effect.NOTHING, "settings")
+    if old.state_sync == new.state_sync and old.moving != new.moving:
+        yield Change("state_sync follows the new addresses of VRRP", Effect.NOTHING, "settings")

@@ -258,6 +258,8 @@ class DirectorSpec(Struct, frozen=True, omit_defaults=True):
     state_sync: StateSyncSpec | None = None
     moving: tuple[Address, ...] = ()
     """With ``state_sync``, the addresses that VRRP moves to the peer."""
+    expires_templates: bool = False
+    """Whether persistent clients must leave servers with weight 0, because some are backups."""
     shares_orders: bool = False
     keep_on_stop: bool = False
     """Leave services, LIPs, VIPs and rulesets in the kernel at a clean stop."""

@@ -22,7 +22,7 @@ def check_sources(spec: DirectorSpec) -> tuple[Address, ...]:
     """Return those that no client's connection has at either end. It blocks."""
     if spec.state_sync is None or spec.state_sync.external:
         return ()
-    needed, targets = set(spec.moving), set()
+    needed, targets = set(spec.moving), set[tuple[Address, Source]]()
     for virtual in spec.virtual_servers:
         needed.update(virtual.addresses)
         for server in virtual.servers:
