@@ -36,6 +36,7 @@ WEAK = {"advice.conf": "advice.conf is writable by everybody"}
 
 def load_bad(name: str) -> Loaded:
     texts = {path.name: path.read_text(errors="replace") for path in BAD.iterdir()}
+    texts["/ranges.txt"] = "198.51.100.0,198.51.100.255\n"
     files = MemoryFiles(texts, exposed=["open.key", "advice.conf"], weak=WEAK)
     on_host = {"absent.conf", "advice.conf", "kernel.conf", "namespace.conf", "programs.conf"}
     host = HOST if name in on_host else None

@@ -1,6 +1,7 @@
 """Read the groups and files that ``allow``, ``deny`` and ``no_track`` name."""
 
 import re
+import shlex
 from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Final, TypeAlias
@@ -18,13 +19,22 @@ from lvskeeper.config.values.access import (
     list_name,
     names_file,
     to_networks,
+    with_masks,
 )
-from lvskeeper.config.values.list_file import TooManyEntriesError, invalid_entries, parse_list
+from lvskeeper.config.values.list_file import (
+    MAX_ENTRIES,
+    TooManyEntriesError,
+    doubtful_entries,
+    invalid_entries,
+    other_format,
+    parse_list,
+)
 from lvskeeper.config.values.value_error import BadValueError
 
 MAX_ERRORS: Final = 10
 """Reported for one file."""
 
+_JOIN: Final = "Join networks. A range counts as all the networks that it consists of."
 _NUMERIC: Final = re.compile(r"\d+\.|[0-9A-Fa-f]*:")
 
 
@@ -40,6 +50,7 @@ def read_lists(
     When the daemon is *starting*, a list whose file has errors is empty; their names come second.
     """
     unread: list[str] = []
+    doubts: list[Diagnostic] = []
     groups: Groups = {}
     for block in blocks:
         groups.setdefault((block.words[0], block.words[1]), []).append(block)
@@ -52,7 +63,8 @@ def read_lists(
         name, before = list_name(line.words), len(reader.diagnostics)
         if names_file(line.words):
             reader.idle = starting  # then its errors are only warnings
-            lists[name] = _file(reader, line, line.words[2])
+            lists[name], warnings = _file(reader, line, line.words[2])
+            doubts += warnings
         else:
             lists[name] = Networks.of(_named(reader, line, GROUPS[keyword], groups, used))
         if keyword == "allow" and not lists[name] and len(reader.diagnostics) == before:
@@ -69,6 +81,7 @@ def read_lists(
             reader.idle = True  # its errors are only warnings
             _group(reader, unused)
             reader.idle = False
+    reader.diagnostics += doubts
     return lists, tuple(unread)
 
 
@@ -82,7 +95,7 @@ def _named(
     used: dict[tuple[str, str], list[Network]],
 ) -> Iterator[Network]:  # fmt: skip
     """Yield the networks of the groups and networks on *line*."""
-    for index, word in enumerate(line.words[1 : 2 if _of_dpvs(line) else None], 1):
+    for index, word in islice(with_masks(line.words), 1, 2 if _of_dpvs(line) else None):
         if (kind, word) in groups:
             if (kind, word) not in used:
                 used[kind, word] = _group(reader, groups[kind, word])
@@ -112,25 +125,44 @@ def _group(reader: BlockReader, blocks: Sequence[Directive]) -> list[Network]:
             found += group_entry(entry.words)
         except BadValueError as bad:
             reader.error(Code.BAD_VALUE, entry, bad.index, bad.message, bad.hint)
+        if len(found) > MAX_ENTRIES:
+            message = f"{blocks[0].words[1]} {TooManyEntriesError()}"
+            reader.error(Code.ADDRESS_LIST, blocks[0], 1, message, _JOIN, logged=False)
+            return []
     return found
 
 
-def _file(reader: BlockReader, line: Directive, path: str) -> Networks:
+def _file(reader: BlockReader, line: Directive, path: str) -> tuple[Networks, list[Diagnostic]]:
+    """Return the list, and the warnings that do not keep it from being used."""
     try:
         text = reader.files.read_text(path)
     except OSError as problem:
         message = f"cannot read {path}: {problem.strerror}"
         hint = "Correct the path. The daemon's user must be able to read the file."
         reader.error(Code.ADDRESS_LIST, line, 2, message, hint, logged=False)
-        return Networks()
+        return Networks(), []
+    source = Source(path, text, line.source.order, line.span(2))
     try:
-        return parse_list(text)
+        found = parse_list(text)
     except TooManyEntriesError as many:
-        reader.error(Code.ADDRESS_LIST, line, 2, f"{path} {many}", "Join networks.", logged=False)
+        reader.error(Code.ADDRESS_LIST, line, 2, f"{path} {many}", _JOIN, logged=False)
     except BadValueError:
-        source = Source(path, text, line.source.order, line.span(2))
-        reader.diagnostics += islice(_invalid(source, fatal=not reader.idle), MAX_ERRORS)
-    return Networks()
+        if other := other_format(text):
+            message = f"{path} is {other[0]}, not a list of addresses"
+            hint = other[1].replace("FILE", shlex.quote(path))
+            reader.error(Code.ADDRESS_LIST, line, 2, message, hint, logged=False)
+        else:
+            reader.diagnostics += islice(_invalid(source, fatal=not reader.idle), MAX_ERRORS)
+    else:
+        return found, [*islice(_doubtful(source, text), MAX_ERRORS)]
+    return Networks(), []
+
+
+def _doubtful(source: Source, text: str) -> Iterator[Diagnostic]:
+    for start, end, message, hint in doubtful_entries(text):
+        column = start - text.rfind("\n", 0, start)
+        at = Span(source, text.count("\n", 0, start) + 1, column, end - start)
+        yield warning(Code.LIST_ENTRY, at, message, hint)
 
 
 def _invalid(source: Source, *, fatal: bool) -> Iterator[Diagnostic]:

@@ -13,7 +13,6 @@ from lvskeeper.config.keywords.table import BLOCKS
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.values.readers import FALSE, TRUE
 from lvskeeper.config.values.value_error import BadValueError
-from lvskeeper.config.values.vrrp import script
 
 RegexCompiler: TypeAlias = Callable[[str, tuple[str, ...]], object]
 """Compiles a pattern with its options. Raises ``ValueError`` with the reason if it is invalid."""
@@ -31,8 +30,8 @@ def _least(keyword: Keyword, words: Sequence[str]) -> int:
     """Return how many words keepalived needs at least: it ignores those after them."""
     if keyword.bare:
         return 1
-    # It runs the first word of a script without arguments.
-    return 2 if keyword.read is script else len(words)
+    # Without its wrong user, a script would run as root. `script` has no user, only arguments.
+    return len(words) if "USER" in keyword.args else max(2, keyword.least)
 
 
 class BlockReader(FindingCollector):

@@ -104,7 +104,8 @@ class FindingCollector:
             self.bad(directive, bad, name, logged=False)
             return ()
         try:
-            kept, words, harmless = salvage(read, directive.words, bad, least=least)
+            value = 0 if name else 1
+            kept, words, harmless = salvage(read, directive.words, bad, least=least, value=value)
         except BadValueError:
             self.bad(directive, bad, name)
             return ()

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import Final
 
 from lvskeeper.config.keywords import checks
@@ -31,19 +32,26 @@ _EXACT: Final = frozenset(
 )
 """Keywords that keepalived ignores if a number has more characters after it."""
 
+_NOTES: Final = ("//", "/*", ";")
+"""What begins a comment in other languages."""
+
 _NUMBER: Final = pattern(r"\+?(-?\d+)(?:[^\d.:].*|\.\d+|)", re.ASCII | re.DOTALL)
 _RANGE: Final = pattern(r"([0-9a-fA-F.:]+)-.*", re.DOTALL)
 _PREFIX: Final = pattern(r"([0-9a-fA-F.:]+)/(\d*).*", re.ASCII | re.DOTALL)
 
 
 def salvage(
-    read: Reader, words: Sequence[str], bad: BadValueError, *, least: int
+    read: Reader, words: Sequence[str], bad: BadValueError, *, least: int, value: int = 1
 ) -> tuple[object, list[str], bool]:
     """Return the value of the valid part of *words*, this part, and whether the rest is harmless.
 
-    *bad* is the first error; the first *least* words are required. Raises :class:`BadValueError` if
-    no valid value remains.
+    *bad* is the first error; the first *least* words are required, and *value* is the index of the
+    value. Raises :class:`BadValueError` if no valid value remains.
     """
+    notes = (at for at in range(value + 1, len(words)) if words[at].startswith(_NOTES))
+    if not bad.usable and (before := [*words[: next(notes, 0)]]):
+        with suppress(BadValueError):
+            return read(before), before, False
     first, harmless = bad, bad.harmless
     while not bad.usable:
         for shorter in _shorter(words, bad, least):

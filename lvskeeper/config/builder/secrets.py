@@ -315,6 +315,7 @@ def _secrets() -> dict[str, _Secret]:
         **commands,
         "auth_pass": _Secret.VALUE,
         "password": _Secret.VALUE,
+        "send": _Secret.VALUE,
         "key": _Secret.KEY,
     }
 

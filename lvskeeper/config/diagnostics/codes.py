@@ -246,7 +246,7 @@ class Code(Enum):
     )
     SCRIPT = "LK0344", "A script is missing, is not executable, or can be changed by other users."
     SCRIPT_SECURITY = "LK0345", "Scripts run as root without a check of who can write to them."
-    STICKS = "LK0346", "Persistent clients stay with a failed server."
+    STICKS = "LK0346", "Persistent clients stay with a server that they should leave."
     NO_DEVICE = "LK0347", "An interface does not exist on this machine."
     NO_SOURCE = "LK0348", "Checks bind to an address that this machine does not have."
     LOOPBACK = (
@@ -293,6 +293,10 @@ class Code(Enum):
         "A keyword needs eBPF programs or libbpf, and this installation lacks them.",
     )
     CERTIFICATE = "LK0371", "The daemon cannot read a certificate or key of `SSL_GET`."
+    BLOCKS_DIRECTOR = "LK0372", "A check makes MySQL or MariaDB block the director."
+    SHARES = "LK0373", "The shares that an agent reports have no effect."
+    OWN_NETWORK = "LK0374", "A `deny` list covers a network of the director."
+    LIST_ENTRY = "LK0375", "An entry of a list may be read in another way than its author means."
 
     EXPOSED_KEY = "LK0401", "Other users can read or write the file of a key."
     HMAC = "LK0402", "The keys of an auth_hmac block are invalid."

@@ -1,6 +1,6 @@
 """Keywords of the checks of a real server."""
 
-from typing import Final
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -102,7 +102,8 @@ _TCP: Final = (
     _HEADER,
     Keyword(
         "send", "TEXT", r"Text to send after connecting, for example `\"PING\r\n\"`. `\x0a` is a "
-        "byte in hexadecimal.", "L", c.data, least=2, default="nothing", whole=True,
+        "byte in hexadecimal. Messages show stars in its place.", "L", c.data, least=2,
+        default="nothing", whole=True,
     ),
     Keyword(
         "expect", "TEXT", "Text that the server must send, written as in `send`. Text before and "
@@ -110,7 +111,8 @@ _TCP: Final = (
     ),
     Keyword(
         "regex", "PATTERN", "Regular expression (PCRE2) that must match the server's first line, "
-        "or the first 4 KiB. Write each backslash twice.", "L", c.regex, least=2,
+        "or else its whole answer. That ends with the connection, after `connect_timeout`, or at "
+        "64 KiB. Write each backslash twice.", "L", c.regex, least=2,
         default="any line", whole=True,
     ),
     *(replace(keyword, origin="L") for keyword in _REGEX),
@@ -268,8 +270,13 @@ _PING: Final = tuple(
     keyword for keyword in _CHECK if keyword.name not in {"connect_port", "bind_port"}
 )
 
+_OF_AGENTS: Final[dict[str, dict[str, Any]]] = {
+    "retry": {"doc": "Number of further probes before `down` takes effect.", "default": "0"},
+    "alpha": {"doc": "Has no effect: a silent agent keeps no server out.", "default": ""},
+}
+
 _AGENT: Final = (
-    *(replace(keyword, origin="L") for keyword in _CHECK),
+    *(replace(keyword, origin="L", **_OF_AGENTS.get(keyword.name, {})) for keyword in _CHECK),
     Keyword(
         "send", "TEXT", "Text to send to the agent, written as in TCP_CHECK.", "L", c.data,
         least=2, default="nothing", whole=True,

@@ -9,6 +9,7 @@ from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
 from lvskeeper.config.diagnostics.source import Span
 from lvskeeper.config.lint.context import Placed, Site, known_names, place
 from lvskeeper.config.model.checks import (
+    AgentCheck,
     AnyCheck,
     BfdCheck,
     Connected,
@@ -18,6 +19,7 @@ from lvskeeper.config.model.checks import (
     PingCheck,
     SmtpCheck,
     SslGet,
+    TcpCheck,
 )
 from lvskeeper.config.model.config import Config, RealServer, ServerSettings, VirtualServer
 from lvskeeper.config.model.rules import FAMILIES
@@ -26,6 +28,11 @@ from lvskeeper.units import format_count
 
 DELAY_LOOP: Final = 60.0
 CONNECT_TIMEOUT: Final = 5.0
+MYSQL: Final = 3306
+IGNORE_WEIGHTS: Final = frozenset({"rr", "lc", "dh"})
+"""Schedulers that treat all weights above 0 alike."""
+
+_GREETING: Final = ("mysql", "mariadb", "caching_sha2")
 
 
 def check_rules(site: Site, servers: Iterable[Placed]) -> Iterator[Diagnostic]:
@@ -43,6 +50,8 @@ def check_rules(site: Site, servers: Iterable[Placed]) -> Iterator[Diagnostic]:
                     yield _no_port(at, check.kind)
                 for host in asked:
                     yield from _families(one, check, host, at)
+            yield from _mysql(site, one, check, at)
+            yield from _shares(server, one, check, at)
             slow = _slow(server, one.settings, check)
             if slow is not None and _own_times(one.settings, check):
                 name = "misc_timeout" if isinstance(check, MiscCheck) else "connect_timeout"
@@ -53,6 +62,35 @@ def check_rules(site: Site, servers: Iterable[Placed]) -> Iterator[Diagnostic]:
         # The times of the virtual server are the cause, so report it once, not for each real
         # server.
         yield _slow_check(*shared, "connect_timeout", site.span("delay_loop", "connect_timeout"))
+
+
+def _mysql(site: Site, one: RealServer, check: AnyCheck, at: Directive) -> Iterator[Diagnostic]:
+    """Find a check that reads the greeting of MySQL, and does not log in."""
+    if not isinstance(check, TcpCheck) or check.send or not (check.expect or check.regex):
+        return
+    wanted = f"{bytes.fromhex(check.expect).decode('latin-1')} {check.regex}".lower()
+    port = check.connect_port or one.port or site.members[0].port
+    if port == MYSQL or any(word in wanted for word in _GREETING):
+        message = "MySQL blocks the director after 100 checks without a login; then the check fails"
+        hint = "Log in with `send`, as the example databases.conf does."
+        where = _check_place(at, check.kind, "expect" if check.expect else "regex")
+        yield warning(Code.BLOCKS_DIRECTOR, where, message, hint)
+
+
+def _shares(
+    server: VirtualServer, one: RealServer, check: AnyCheck, at: Directive
+) -> Iterator[Diagnostic]:
+    if not isinstance(check, AgentCheck):
+        return
+    weight = server.weight if one.settings.weight is None else one.settings.weight
+    if server.lb_algo in IGNORE_WEIGHTS:
+        why, hint = f"lb_algo {server.lb_algo}", "Use wrr or wlc."
+    elif weight == 1:
+        why, hint = "weight 1", "Set `weight 100` in the virtual server."
+    else:
+        return
+    message = f"with {why}, an agent's shares from 1% to 99% have no effect"
+    yield warning(Code.SHARES, place(at, AgentCheck.kind, word=0), message, hint)
 
 
 def _no_port(at: Directive, kind: str) -> Diagnostic:

@@ -51,7 +51,7 @@ def lint(built: Built, host: Host | None = None) -> list[Diagnostic]:
             continue
         if at not in origin.invalid:
             sites.append(site_of(server, at, real, groups))
-    expires = _is_on("expire_quiescent_template", config, host)
+    expires = config.expires_templates or _is_on("expire_quiescent_template", config, host)
     moves = _is_on("expire_nodest_conn", config, host)
     last, context = built.last_load, (pools, groups, expires, moves)
     known = last.approved if last.context == context else {}
@@ -68,7 +68,7 @@ def lint(built: Built, host: Host | None = None) -> list[Diagnostic]:
     found += lint_fullnat(built, sites, pools)
     found += lint_clients_way(sites)
     found += lint_proxy_protocol(sites, host)
-    found += lint_access(sites, config.address_lists)
+    found += lint_access(sites, config.address_lists, host)
     found += lint_state_sync(built)
     found += lint_cluster(built, host)
     found += lint_scripts(built, host)

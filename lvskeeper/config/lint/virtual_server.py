@@ -10,6 +10,7 @@ from lvskeeper.config.diagnostics.source import Span
 from lvskeeper.config.keywords.table import NESTED
 from lvskeeper.config.lint.checks import check_rules
 from lvskeeper.config.lint.context import Placed, Site, is_loopback, known_names, place
+from lvskeeper.config.model.checks import AgentCheck, AnyCheck
 from lvskeeper.config.model.config import WEIGHING, Forwarding, LocalAddressGroup, RealServer
 from lvskeeper.config.model.rules import FAMILIES
 from lvskeeper.config.syntax.directive import Directive
@@ -96,23 +97,32 @@ def _persistence(site: Site) -> Iterator[Diagnostic]:
 
 
 def sticks(site: Site) -> Iterator[Diagnostic]:
-    """Find failed servers that stay in the kernel's table, so that persistent clients keep them."""
+    """Find servers that stay in the table with weight 0, so that persistent clients keep them."""
     server = site.server
     if not server.persistent:
         return
-    where = [site.at] if server.inhibit_on_failure else []
-    where += [
-        at
-        for one, at in zip(server.real_servers, site.real, strict=True)
-        if one.settings.inhibit_on_failure
-    ]
-    if not where:
+    add = "`expire_quiescent_template 1` to ipvs_sysctls."
+    servers = list(zip(server.real_servers, site.real, strict=True))
+    failed = [site.at] if server.inhibit_on_failure else []
+    failed += [at for one, at in servers if one.settings.inhibit_on_failure]
+    backups = [at for one, at in servers if one.backup]
+    agents = [at for one, at in servers if any(map(_is_agent, one.settings.checks))]
+    if failed:
+        what, hint = "a failed server", f"Remove inhibit_on_failure, or add {add}"
+        where = place(failed[0], "inhibit_on_failure", word=0)
+    elif backups:
+        what, hint, where = "an idle backup server", f"Add {add}", backups[0].span(0)
+    elif agents:
+        what, hint = "a server whose agent says `maint`", f"Add {add}"
+        where = place(agents[0], AgentCheck.kind, word=0)
+    else:
         return
-    message = (
-        "persistent clients stay with a failed server, because it stays in the table with weight 0"
-    )
-    hint = "Remove inhibit_on_failure, or add `expire_quiescent_template 1` to ipvs_sysctls."
-    yield warning(Code.STICKS, place(where[0], "inhibit_on_failure", word=0), message, hint)
+    message = f"persistent clients stay with {what}, because it stays in the table with weight 0"
+    yield warning(Code.STICKS, where, message, hint)
+
+
+def _is_agent(check: AnyCheck) -> bool:
+    return isinstance(check, AgentCheck)
 
 
 def sticks_by_udp(site: Site) -> Iterator[Diagnostic]:

@@ -417,6 +417,19 @@ class Config(Model, frozen=True):
         return tuple(one for one in self.virtual_servers if one.real_servers or one.sorry_server)
 
     @property
+    def expires_templates(self) -> bool:
+        """Whether the daemon sets ``expire_quiescent_template``, so that clients leave backups."""
+        defs = self.global_defs
+        return (
+            defs.lvs_manage_sysctls
+            and "expire_quiescent_template" not in defs.ipvs_sysctls
+            and any(
+                server.persistent and any(one.backup for one in server.real_servers)
+                for server in self.virtual_servers
+            )
+        )
+
+    @property
     def moving_addresses(self) -> set[Address]:
         """The addresses that a director has only while it is master of their VRRP instance."""
         instances = self.vrrp.instances if self.vrrp else ()

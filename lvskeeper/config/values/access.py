@@ -1,8 +1,7 @@
 """Readers of address lists and of limits per client."""
 
 import shlex
-from collections.abc import Sequence
-from ipaddress import ip_address, summarize_address_range
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from lvskeeper.access.spec import Network
@@ -25,27 +24,67 @@ DPVS_NAMES: Final = {
 
 _UNITS: Final = {"s": "second", "m": "minute"}
 _LENGTHS: Final = {str(length): length for length in range(129)}
+_MAPPED: Final = bytes(10) + b"\xff\xff"
+
+
+def _dotted(number: int) -> str:
+    return format_address(Address(number.to_bytes(4)))
+
+
+MASKS: Final = {_dotted(2**32 - 2 ** (32 - length)): length for length in range(8, 33)} | {
+    _dotted(2 ** (32 - length) - 1): length for length in range(8, 32)
+}
+"""Netmasks and Cisco's wildcard masks that no client has as its address, with their lengths."""
+_NETMASKS: Final = {_dotted(2**32 - 2 ** (32 - length)): length for length in range(8)} | MASKS
 
 
 def to_networks(word: str, index: int = 0) -> list[Network]:
-    """Return ``ADDRESS``, ``ADDRESS/PREFIX`` or ``ADDRESS-LAST`` as networks."""
+    """Return ``ADDRESS``, ``ADDRESS/PREFIX``, ``ADDRESS/MASK`` or ``ADDRESS-LAST`` as networks."""
     if "-" in word:
-        first, last = map(ip_address, range_ends(word, index))
-        parts = summarize_address_range(first, last)
-        return [(one.network_address.packed, one.prefixlen) for one in parts]
+        return [_unmapped(*network) for network in _of_range(*range_ends(word, index))]
     head, slash, tail = word.partition("/")
     address = to_address(head, index)
     bits = 8 * len(address)
     if not slash:
-        return [(address, bits)]
-    length = _LENGTHS.get(tail, bits + 1)
+        return [(address, bits) if bits == 32 else _unmapped(address, bits)]
+    length = (_NETMASKS if bits == 32 and "." in tail else _LENGTHS).get(tail, bits + 1)
     if length > bits:
-        raise BadValueError(index, f"'{tail}' is not a prefix length from 0 to {bits}")
+        wanted = "a netmask" if bits == 32 and "." in tail else f"a prefix length from 0 to {bits}"
+        raise BadValueError(index, f"'{tail}' is not {wanted}")
     if rest := int.from_bytes(address) & (1 << bits - length) - 1:
         network = format_address(Address((int.from_bytes(address) - rest).to_bytes(len(address))))
         message = f"{word} is an address in a network, not the network itself"
         raise BadValueError(index, message, f"Write {network}/{length}, or only {head}.")
-    return [(address, length)]
+    return [_unmapped(address, length)]
+
+
+def _unmapped(address: bytes, length: int) -> Network:
+    """Return ``::ffff:192.0.2.1``, as servers log IPv4 clients, as IPv4.
+
+    Lists of invalid IPv6 sources have all of ``::ffff:0:0/96``, and do not mean each IPv4 client.
+    """
+    if length > 96 and address.startswith(_MAPPED):
+        return address[12:], length - 96
+    return address, length
+
+
+def _of_range(first: Address, last: Address) -> Iterator[Network]:
+    size, at, end = len(first), int.from_bytes(first), int.from_bytes(last) + 1
+    while at < end:
+        fitting = 1 << (end - at).bit_length() - 1
+        block = min(at & -at or fitting, fitting)
+        yield at.to_bytes(size), 8 * size + 1 - block.bit_length()
+        at += block
+
+
+def with_masks(words: Sequence[str]) -> Iterator[tuple[int, str]]:
+    """Yield each word with its index; an address and the mask behind it are one word."""
+    index = 0
+    while index < len(words):
+        word, mask = words[index], "".join(words[index + 1 : index + 2])
+        joins = mask in MASKS and word.replace(".", "").isdecimal()
+        yield index, f"{word}/{mask}" if joins else word
+        index += 1 + joins
 
 
 @typed(Kind.WORDS)
@@ -54,9 +93,11 @@ def group_entry(words: Sequence[str]) -> list[Network]:
     if words[0].startswith("ipset:"):
         hint = "Write its networks into a file, and name that with `allow file` or `deny file`."
         raise BadValueError(0, "the ipsets of DPVS are not supported", hint)
-    if len(words) > 1:
-        raise BadValueError(1, f"'{words[1]}' is a second entry", "Write one entry per line.")
-    return to_networks(words[0])
+    (_, first), *others = with_masks(words)
+    if others:
+        index, word = others[0]
+        raise BadValueError(index, f"'{word}' is a second entry", "Write one entry per line.")
+    return to_networks(first)
 
 
 @typed(Kind.WORDS)

@@ -23,6 +23,13 @@ _SYNTAX: Final = re.compile(
     r"|(?<!\S)[\d&]?(?:>>|>\||>&|<&|<<<?|[<>])(?![=(])[^\s<>]*(?!\S)"
     r"|\$\(|`|[<>]\("
 )
+_JOINED: Final = re.compile(r"&&|\|\||>>|;(?!\Z)|[|&]|(?<![-=%])[<>](?![=%])")
+"""An operator inside a word. It may also be a part of a pattern or a password.
+
+A ``;`` at the end has its own warning.
+"""
+_NO_OPERATOR: Final = re.compile(r"(?<!\S)<[^\s<>]+>|(?:://|\?)(?:[^\s&|<>]|&(?!&))*")
+"""A mail address, or the rest of a URL."""
 _BUILT_IN: Final = re.compile(
     r"(?:[;|&<>]\S*|\.|:|!|\[\[|\(\S*|\{|alias|case|cd|eval|exec|exit|export|for|function|if|local|return|set"
     r"|shift|source|trap|ulimit|umask|unset|until|while|[A-Za-z_]\w*=\S*)(?!\S)"
@@ -54,7 +61,7 @@ class ShellSyntax(Struct, frozen=True):
     starts: bool
     """Whether the command begins with it, so that there is no program to run."""
     harmless: bool
-    """Whether only the output of the command, or a name, depends on it."""
+    """Whether only the output or a name depends on it, or it may be no operator at all."""
     fails: bool = False
     """Whether the program fails because of it."""
 
@@ -70,7 +77,7 @@ def find_shell_syntax(command_line: str) -> ShellSyntax | None:
         return ShellSyntax(what, starts=True, harmless=False)
     found = _SYNTAX.search(text)
     if found is None:
-        names = _PATTERN.search(text)
+        names = _JOINED.search(_NO_OPERATOR.sub("", text)) or _PATTERN.search(text)
         return names and ShellSyntax(f"'{names[0]}'", starts=False, harmless=True)
     program = text.partition(" ")[0].rpartition("/")[2]
     lost = program in _PRINTS and _TO_FILE.search(text) is not None

@@ -276,3 +276,29 @@ def test_a_script_without_quotes_runs_without_its_arguments() -> None:
     text = whole("real_server", "MISC_CHECK {\nmisc_path /bin/check 192.0.2.1 80\n}")
     *_, check = lenient(text).config.virtual_servers[0].real_servers[0].settings.checks
     assert check.misc_path.argv == ("/bin/check",)
+
+
+TAKE_ANY_WORD = {"lvs_sync_daemon", "notification_email_from"}
+"""Keywords for which a note is one more valid value."""
+
+
+@pytest.mark.parametrize("block", ["global_defs", "virtual_server", "UDP_CHECK", "vrrp_instance"])
+def test_a_note_never_discards_the_value_before_it(block):
+    for keyword in BLOCKS[block].values():
+        values = line_examples(block, keyword)
+        if "K" in keyword.origin and values and not keyword.block:
+            line = f"{keyword.name} {values.good[-1]}"
+            if values.good[-1] and keyword.name not in TAKE_ANY_WORD:
+                noted = lenient(whole(block, f"{line} ; note")).config
+                assert noted == lenient(whole(block, line)).config, line
+
+
+@pytest.mark.parametrize("kind", ["DR //note", "DR note", "TUN ; note", "TUN fast"])
+def test_an_extra_word_does_not_change_the_forwarding_method(kind):
+    config = lenient(whole("virtual_server", f"lb_kind {kind}")).config
+    assert config.virtual_servers[0].lb_kind.method == kind.split()[0]
+
+
+def test_a_script_with_an_invalid_user_does_not_run_as_root():
+    config = lenient(whole("virtual_server", 'quorum_up "/bin/true" www/data')).config
+    assert config.virtual_servers[0].quorum_up is None

@@ -93,7 +93,7 @@ def test_errors_in_a_file_have_its_line_and_column(read, tmp_path):
 def test_a_file_above_the_limit_is_refused(read, tmp_path):
     (tmp_path / "list").write_text("::1\n" * 1_000_001)
     (found,) = read(service(f"deny file {tmp_path}/list")).errors
-    assert "1,000,001 entries, but 1,000,000 is the maximum" in found.message
+    assert "more than 1,000,000 networks, which is the maximum" in found.message
 
 
 @pytest.mark.parametrize("compat", [False, True])

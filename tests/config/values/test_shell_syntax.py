@@ -34,12 +34,21 @@ DOUBTFUL = [
     ("quorum_up", "/usr/bin/killall -HUP nginx 2>/dev/null", "2>/dev/null"),
     ("misc_path", "ping -c 1 192.0.2.7 1>&2", "1>&2"),
     ("quorum_up", "/x.sh /run/*.pid", "/run/*.pid"),
+    ("misc_path", "/bin/ss -ltn|grep -q :22", "|"),
+    ("misc_path", "/x.sh&&y", "&&"),
+    ("misc_path", "/x.sh a||exit 1", "||"),
+    ("misc_path", "/x.sh http://127.0.0.1/?a=1&b=2|grep ok", "|"),
+    ("quorum_up", "/x.sh a;y", ";"),
+    ("quorum_up", "/x.sh up&", "&"),
+    ("quorum_up", "/x.sh up>/run/role", ">"),
+    ("quorum_up", "/x.sh up>> /run/role", ">>"),
+    ("quorum_up", "/x.sh</run/role", "<"),
 ]
 PLAIN = [
     "/bin/sh -c 'a; b && c > /d | e'",
     "/usr/bin/find / -exec /bin/ls {} \\;",
     "/usr/bin/curl -sf http://127.0.0.1/x?a=1&b=2;c=/x/y",
-    "/x.sh '>' ';' 'a | b' a>b a|b >= <root@example.org>",
+    "/x.sh '>' ';' 'a | b' >= <root@example.org>",
     "</dev/tcp/127.0.0.1/80",
 ]
 
