@@ -1,6 +1,6 @@
 """AGENT_CHECK: the answers of HAProxy's agents, one line of words.
 
-https://docs.haproxy.org/3.0/configuration.html#5.2-agent-check
+https://docs.haproxy.org/3.1/configuration.html#5.2-agent-check
 
 An agent may leave out what has not changed: ``75%`` does not end an earlier ``drain``.
 """
@@ -8,55 +8,93 @@ An agent may leave out what has not changed: ``75%`` does not end an earlier ``d
 import re
 from typing import Final, final
 
-import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
 
 LONGEST: Final = 4096
 """Bytes. Longest answer."""
+MOST_PERCENT: Final = 25_600
+"""As in HAProxy."""
+MOST_WEIGHT: Final = 65_535
 
-_SHARE: Final = re.compile(r"([0-9]{1,3})%")
+_WEIGHT: Final = re.compile(r"[0-9]{1,9}%|weight:[0-9]{1,9}%?")
 _SEPARATORS: Final = re.compile(r"[ \t,]+")
 
 
 @final
-class AgentState(msgspec.Struct, frozen=True):
-    """What the agent of a server has said so far."""
+class Said(Struct, frozen=True):
+    """A word of an agent."""
 
-    up: bool = True
-    drains: bool = False
-    """Whether the server gets no new connections."""
-    share: int = 100
-    """Percentage of its configured weight."""
+    word: str
+    since: float
+    """Seconds since 1970, because it outlives a reboot."""
+
+
+@final
+class AgentState(Struct, frozen=True, omit_defaults=True):
+    """The last word of an agent on each subject."""
+
+    health: Said | None = None
+    admission: Said | None = None
+    share: Said | None = None
     reason: str = ""
     """Why it is down, if the agent has said so."""
 
-    def weight(self, configured: int) -> int:
-        """Return the weight of a server with the weight *configured*; at least 1 for a share."""
-        if self.drains or not self.share or not configured:
+    @property
+    def up(self) -> bool:
+        """Whether the server may stay in the table."""
+        return self.health is None or self.health.word == "up"
+
+    @property
+    def words(self) -> tuple[Said, ...]:
+        """All that holds."""
+        return tuple(said for said in (self.health, self.admission, self.share) if said)
+
+    def weight(self, configured: int) -> int | None:
+        """Return the weight of a server with the weight *configured*; ``None``: no opinion."""
+        if self.admission is not None and self.admission.word != "ready":
             return 0
-        return max(1, round(configured * self.share / 100))
+        if self.share is None:
+            return None
+        text = self.share.word.removeprefix("weight:")
+        number = int(text.removesuffix("%"))
+        if not text.endswith("%"):
+            return min(number, MOST_WEIGHT)
+        weight = configured * min(number, MOST_PERCENT) // 100
+        # HAProxy rounds down to 0, which would drain each server with the default weight
+        return max(bool(number and configured), min(weight, max(configured, MOST_WEIGHT)))
 
 
-def read_agent(line: str, before: AgentState) -> AgentState | None:
+SILENCE: Final = AgentState()
+"""The state before the first answer."""
+
+
+def read_agent(line: str, before: AgentState, now: float) -> AgentState | None:
     """Return the state after the answer *line*; ``None`` if it has no word that is known."""
     text, _, reason = line.partition("#")
+    words: dict[str, str] = {}
     known = False
-    state = before
     for word in _SEPARATORS.split(text.strip().lower()):
-        share = _SHARE.fullmatch(word)
-        match word:
-            case _ if share is not None:
-                state = msgspec.structs.replace(state, share=min(100, int(share[1])))
-            case "up":
-                state = msgspec.structs.replace(state, up=True, reason="")
-            case "down" | "fail" | "failed" | "stopped":
-                state = msgspec.structs.replace(state, up=False, reason=reason.strip() or word)
-            case "ready":
-                state = msgspec.structs.replace(state, drains=False)
-            case "drain" | "maint":
-                state = msgspec.structs.replace(state, drains=True)
-            case _ if word.startswith("maxconn:"):
-                pass  # `uthreshold` limits connections
-            case _:
-                continue
+        if word in {"up", "down", "fail", "failed", "stopped"}:
+            words["health"] = word
+        elif word in {"ready", "drain", "maint"}:
+            words["admission"] = word
+        elif _WEIGHT.fullmatch(word):
+            words["share"] = word
+        elif not word.startswith("maxconn:"):  # `uthreshold` limits connections
+            continue
         known = True
+    news = {
+        subject: Said(word, now)
+        for subject, word in words.items()
+        if (last := getattr(before, subject)) is None or last.word != word
+    }
+    state = replace(before, **news)
+    if "health" in words:
+        state = replace(state, reason="" if state.up else reason.strip() or words["health"])
     return state if known else None
+
+
+def is_valid(state: AgentState) -> bool:
+    """Return whether a *state* from a file has a weight that an agent can have said."""
+    return state.share is None or _WEIGHT.fullmatch(state.share.word) is not None

@@ -20,6 +20,7 @@ These rules are lvskeeper's own:
 - A flapping check can be held down until it has succeeded for a while.
 - A check without any result for three intervals is *unknown* again. That is reported, but changes
   nothing for its server.
+- An agent starts from what it said last, and is up without that. Alpha and the prior do not apply.
 - An HTTP check with several URLs requests all of them in one probe. keepalived requests one per
   cycle, and so needs as many cycles as URLs to detect a failure.
 """
@@ -313,6 +314,11 @@ class Checker(msgspec.Struct, eq=False, gc=False):
     def _learn_nothing(self, result: ProbeResult, now: float) -> list[CheckEffect]:
         """Keep the state and the failures, because neither an answer nor an error came."""
         self.quiet += 1
+        if self.spec.agent is not None:
+            # The result has the agent's last words, which another check may have received
+            self.weight = result.weight
+            if self.failed or not self.up:
+                return self._succeed(result, now)
         if not self.answers:
             self.updated, self.silent, self.prior = now, False, self.up
             if self.state is State.DOWN and self.quiet >= QUIET_PROBES:

@@ -2,7 +2,9 @@
 
 A real server is up while all its checks are up; a server without checks is always up. A check may
 give its server another weight than the configured one. If several do, their differences from the
-configured weight are added; the sum is never below 0 or above 2^31 - 1.
+configured weight are added; the sum is never below 0 or above 2^31 - 1. An agent's 0 always holds.
+
+A server that is up with weight 0 stays live, whatever has set that weight, and keeps its clients.
 
 The quorum follows keepalived (``update_quorum_state``). It is gained when the weight of the live
 servers reaches ``quorum + hysteresis``, and lost when that weight is 0 or below ``quorum -
@@ -15,11 +17,13 @@ stays live with weight 0. The sorry server serves if no backup server is up eith
 """
 
 from collections.abc import Hashable, Iterable, Iterator, Mapping
+from math import inf
 from types import MappingProxyType
 from typing import Final, Generic, TypeAlias, TypeVar, assert_never, final
 
 import msgspec
 
+from lvskeeper.health.agent import SILENCE, AgentState
 from lvskeeper.health.checker import (
     CheckBroken,
     CheckDown,
@@ -64,6 +68,13 @@ class PoolServer(msgspec.Struct, eq=False, gc=False):
     backup: bool = False
     served: bool = False
     """Whether it has got clients since it came up; only known if there are backup servers."""
+    weighted_since: float = -inf
+    """When its weight last rose from 0."""
+
+    @property
+    def returned(self) -> float:
+        """Since when it has been up with a weight."""
+        return max(self.since, self.weighted_since)
 
 
 @final
@@ -223,8 +234,8 @@ class Serving(msgspec.Struct, Generic[K], frozen=True):
     """Which servers serve: all real servers in configured order, and the sorry server.
 
     A server that is not live leaves the table, or stays with weight 0 if it has
-    ``inhibit_on_failure``. While *sorry* is true, only servers whose weight an operator has set to
-    0 are live: they keep their connections.
+    ``inhibit_on_failure``. While *sorry* is true, only servers with weight 0 are live: they keep
+    their connections.
     """
 
     servers: tuple[Share[K], ...]
@@ -259,6 +270,7 @@ class Pool(Generic[K]):
         weights: Mapping[K, int] = MappingProxyType({}),
         ordered: Mapping[K, int] = MappingProxyType({}),
         had_quorum: bool | None = None,
+        agents: Mapping[str, AgentState] = MappingProxyType({}),
     ) -> None:
         """Create a pool at the time *now*.
 
@@ -266,7 +278,7 @@ class Pool(Generic[K]):
         *sorry* says whether there is a sorry server. *priors* contains the present state of servers
         in the kernel's table, *weights* the weights that checks had given them. *ordered* contains
         weights set by an operator, which have priority. *had_quorum* is the earlier state of the
-        quorum; with ``None``, alpha and weight decide.
+        quorum; with ``None``, alpha and weight decide. *agents* has what the agents said last.
 
         If a server has two checks with the same target, the first one counts. Raises ``ValueError``
         if two servers have the same key.
@@ -281,17 +293,23 @@ class Pool(Generic[K]):
                 raise ValueError(f"two servers of the pool are called {key}")
             places = places or spread(str(key))
             prior = priors.get(key)
-            up, checkers = True, []
+            up, checkers, asks_agent = True, [], False
             for spec in _unique(server.checks):
                 place, phase = next(places)
-                serving = (not spec.alpha) if prior is None else prior
+                own, weight = prior, None
+                if spec.agent is not None:
+                    said, asks_agent = agents.get(spec.agent_name, SILENCE), True
+                    own, weight = said.up, said.weight(server.weight)
+                serving = (not spec.alpha) if own is None else own
                 up = up and serving
                 due = now + first_delay(spec, place, serving=serving)
-                checkers.append(Checker(spec, due, prior, phase, place))
+                checkers.append(Checker(spec, due, own, phase, place, weight=weight))
             weight = self._ordered.get(key, self._adopted.get(key, server.weight))
-            self._servers[key] = PoolServer(
+            made = self._servers[key] = PoolServer(
                 server.weight, tuple(checkers), up, weight, now, server.backup, bool(prior)
             )
+            if asks_agent:
+                made.weight = self._weigh(key, made)
         self._alpha = alpha
         self._sorry = sorry
         self._threshold = threshold
@@ -371,7 +389,7 @@ class Pool(Generic[K]):
         sorry = self._sorry and not self._has_quorum and not backups
         shares = []
         for key, server in self._servers.items():
-            live = server.up and (not sorry or self._ordered.get(key) == 0)
+            live = server.up and (not sorry or not server.weight)
             weight = server.weight if live else 0
             if live and server.backup is not backups:
                 live, weight = server.served, 0
@@ -414,11 +432,12 @@ class Pool(Generic[K]):
                 server.checkers = _continued(server.checkers, before, now)
                 server.up = _all_up(server.checkers)
                 server.served = before.served
+                server.weight, server.weighted_since = before.weight, before.weighted_since
                 if server.up is before.up:
                     server.since = before.since
                 elif server.up:
                     effects.append(ServerUp(key))
-            server.weight = self._weigh(key, server)
+            self._set_weight(key, server, now)
         self._has_quorum = old.has_quorum
         self._quorum_since = old.quorum_since
         self._backups_serve = old.backups_serve
@@ -428,7 +447,7 @@ class Pool(Generic[K]):
         """Give servers the *weights* that an operator has ordered, and all others their own."""
         self._ordered = dict(weights)
         for key, server in self._servers.items():
-            server.weight = self._weigh(key, server)
+            self._set_weight(key, server, now)
         return self._settle(now)
 
     def on_silence(self, key: K, checker: Checker, now: float) -> list[PoolEffect[K]]:
@@ -448,14 +467,16 @@ class Pool(Generic[K]):
         weight, shift = checker.weight, checker.shift
         turned = checker.on_result(result, now)
         # A check's own answer, even without a weight, replaces the adopted weight.
-        answered = key in self._adopted and result.ok and checker.spec.weighs
+        known = result.ok or result.agent is not None
+        answered = key in self._adopted and known and checker.spec.weighs
         if answered:
             del self._adopted[key]
         if not (turned or answered) and weight == checker.weight and shift == checker.shift:
             return []  # the usual case, thousands of times a second
         effects: list[PoolEffect[K]] = []
         flipped = False
-        before, server.weight = server.weight, self._weigh(key, server)
+        before = server.weight
+        self._set_weight(key, server, now)
         if changed := server.weight != before:
             effects.append(WeightChanged(key, checker.spec, before, server.weight))
         for effect in turned:
@@ -471,6 +492,11 @@ class Pool(Generic[K]):
             raise IllegalTransitionError("the pool has begun already")
         self._started = True
 
+    def _set_weight(self, key: K, server: PoolServer, now: float) -> None:
+        before, server.weight = server.weight, self._weigh(key, server)
+        if server.weight and not before:
+            server.weighted_since = now
+
     def _weigh(self, key: K, server: PoolServer) -> int:
         """Return the weight of a server: the ordered weight, or the result of its checks."""
         if (ordered := self._ordered.get(key)) is not None:
@@ -478,6 +504,8 @@ class Pool(Generic[K]):
         base = weight = server.configured
         answered = False
         for checker in server.checkers:
+            if checker.weight == 0 and checker.spec.agent is not None:
+                return 0
             if checker.weight is not None:
                 answered = True
                 weight += checker.weight - base
@@ -571,6 +599,7 @@ def _continued(
             same.follow(checker.spec, now)
             found.append(same)
         else:
-            checker.prior = before.up
+            if checker.spec.agent is None:
+                checker.prior = before.up
             found.append(checker)
     return tuple(found)

@@ -1,4 +1,4 @@
-"""``slow_start``: a real server that comes up gets its share of the clients in ten steps."""
+"""``slow_start``: a real server that returns gets its share of the clients in ten steps."""
 
 from collections import deque
 from collections.abc import Collection, Hashable, Iterable, Mapping
@@ -29,11 +29,11 @@ def steps_of(
 ) -> dict[K, int]:
     """Return how many of :data:`STEPS` each of *shares* has taken; empty if nothing is reduced.
 
-    The server that has been up for longest has taken all of them. So a single server, or servers
+    The server that returned first has taken all of them. So a single server, or servers
     that start together, get everything at once.
     """
     taken = {
-        share.key: min(STEPS, max(1, ceil((now - servers[share.key].since) * STEPS / seconds)))
+        share.key: min(STEPS, max(1, ceil((now - servers[share.key].returned) * STEPS / seconds)))
         for share in shares
         if share.live and share.weight > 0
     }

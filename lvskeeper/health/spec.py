@@ -3,9 +3,11 @@
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final, final
+from zlib import crc32
 
 import msgspec
 
+from lvskeeper.health.agent import AgentState
 from lvskeeper.units import Address, format_address, format_endpoint
 
 HOST_LIMIT: Final = 4.0
@@ -167,7 +169,7 @@ class Exchange(msgspec.Struct, frozen=True):
     expect: bytes = b""
     """Part of the answer."""
     regex: Regex | None = None
-    """For the first line."""
+    """For the first line, and then for the whole answer."""
 
 
 @final
@@ -331,6 +333,12 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
         return self.address if self.way is None else self.way.address
 
     @property
+    def agent_name(self) -> str:
+        """The name under which its agent's words are kept. Another question has another answer."""
+        assert self.agent is not None
+        return f"{format_endpoint(self.address, self.port)} {crc32(self.agent.send):08x}"
+
+    @property
     def longest(self) -> float:
         """Seconds. Usual limit of a whole probe: :attr:`connect_timeout` for each request.
 
@@ -423,13 +431,15 @@ class ProbeResult(msgspec.Struct, frozen=True, gc=False):
     offer: TcpOffer | None = None
     """The TCP options that the server offered, if a connection was made and the kernel has them."""
     weight: int | None = None
-    """The server's new weight, if the check sets one; only with a success."""
+    """The server's new weight, if the check sets one; with a success, or a silent agent."""
     shift: int | None = None
     """Or the number to add to its weight."""
     expires: float | None = None
     """When the first expiring certificate expires (seconds since 1970), if requested."""
     remark: str = ""
     """What is wrong with an answer that passes."""
+    agent: AgentState | None = None
+    """What the agent has said so far."""
 
     @property
     def ok(self) -> bool:

@@ -12,6 +12,7 @@ from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.director.base.desired_ipvs import entries, make_pool
 from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.specs.director_message import read_director
+from lvskeeper.health.pool import Serving, Share
 from lvskeeper.units import format_endpoint
 
 
@@ -27,7 +28,10 @@ async def main() -> None:
         pool.start()
 
     def show(name: str, _: object = None) -> None:
-        table = entries(services[name], pools[name].serving(), None)
+        serving = pools[name].serving()
+        if serving.sorry:  # a documented difference: keepalived also removes servers with weight 0
+            serving = Serving(tuple(Share(one.key, False, 0) for one in serving.servers), True)
+        table = entries(services[name], serving, None)
         for key, entry in table.items():
             servers = {
                 format_endpoint(*each): dest.weight for each, dest in entry.destinations.items()

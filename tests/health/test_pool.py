@@ -370,7 +370,7 @@ def test_effects_alternate_and_serving_is_consistent(
         assert serving.sorry is (sorry and not has_quorum)
         assert [s.key for s in serving.servers] == [s.key for s in servers]
         for share, server in zip(serving.servers, servers, strict=True):
-            assert share.live is (up[share.key] and not serving.sorry)
+            assert share.live is (up[share.key] and not (serving.sorry and server.weight))
             assert share.weight == (server.weight if share.live else 0)
 
 

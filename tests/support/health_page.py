@@ -64,9 +64,11 @@ _DIFFERENCES: Final = (
     ("mails about real servers", ("one for each check that changes, unless `no_checker_emails` is "
      "set; without a reason"), "one for each change of the server, with the reason"),
     ("the mail about a lost quorum", "has `1-0=1 <= 0`", "has `1-0=1 > 0`"),
-    ("scripts for changes of state", ("all run at the same time, without a limit, in the daemon's "
-     "environment"), ("the scripts of one server run in order. At most 8 scripts of servers and 8 "
+    ("scripts for changes of state", "all run at the same time, without a limit",
+     ("the scripts of one server run in order. At most 8 scripts of servers and 8 "
      "of quorums run at a time, each for 60 s at most, with variables that describe the event")),
+    ("the program of a script has no path", "searches the daemon's `PATH`",
+     "searches the system's folders; the script gets the daemon's `PATH` and these"),
     ("scripts without a user, and no `script_user`",
      "run as `keepalived_script` if that user exists", "run as the daemon's user"),
     ("`enable_script_security`", ("checks the path when it reads the file; replaces or refuses "

@@ -73,6 +73,7 @@ class Case:
 
 
 SORRY: Final = "sorry_server 127.0.0.1 {sorry}"
+_CUTS: Final = "Beside the sorry server, keepalived cuts the connections of a server with weight 0."
 
 
 def live(*steps: str) -> tuple[Step, ...]:
@@ -164,15 +165,18 @@ CASES: Final = (
     Case(
         "all weights are 0", (Real("a", 0), Real("b", 0)), SORRY, live("a b", "a", ""),
         ("S -VS", "S -b", "S -a"),
+        ("a:0 b:0 S -VS", "a:0 S -b", "S -a"), _CUTS,
     ),
     Case(
         "a server of weight 0 does not help", (Real("a", 0), B), SORRY, live("a b", "a", "a b"),
         ("a:0 b +VS", "S -b -VS", "a:0 b +b +VS"),
+        ("a:0 b +VS", "a:0 S -b -VS", "a:0 b +b +VS"), _CUTS,
     ),
     Case(
         "a script sets a weight, and the quorum is lost", (Real("a", 5, script=True),),
         f"{SORRY}\nquorum 3", live("a=9", "a=2", "a=6", ""),
         ("a:7 +VS", "S -VS", "a:4 +VS", "S -a -VS"),
+        ("a:7 +VS", "a:0 S -VS", "a:4 +VS", "S -a -VS"), _CUTS,
     ),
     Case(
         "two checks", (Real("a", twice=True), B), "", live("a a2 b", "a b", "b", "a b", "a a2 b"),

@@ -236,7 +236,9 @@ def _add_other(
             return replace(spec, session=check.name, retry=0, warmup=0.0, damping=None)
         case _:
             weight = first(one.settings.weight, default=server.weight)
-            return replace(spec, agent=health.Agent(bytes.fromhex(check.send), weight))
+            agent = health.Agent(bytes.fromhex(check.send), weight)
+            # `down` is an order, which needs no second attempt
+            return replace(spec, agent=agent, retry=first(check.retry, default=0))
 
 
 def _talking(check: TcpCheck, spec: health.CheckSpec) -> health.CheckSpec:

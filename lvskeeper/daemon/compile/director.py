@@ -153,6 +153,7 @@ def compile_message(config: Config, last: LastCompilation | None = None) -> Dire
         sync=(_sync(config.vrrp) if config.vrrp else None) or _implied_sync(config),
         state_sync=_state_sync(config),
         moving=tuple(sorted(config.moving_addresses)) if config.state_sync else (),
+        expires_templates=config.expires_templates,
         shares_orders=config.cluster is not None and config.cluster.share_orders,
         keep_on_stop=defs.lvs_keep_on_stop,
         fifos=tuple(director_fifos(settings, defs.script_user)),

@@ -24,6 +24,7 @@ from lvskeeper.daemon.director.base.shared_machine import own_entries
 from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile
 from lvskeeper.daemon.director.base.steps import Steps
 from lvskeeper.daemon.director.base.sysctls import ManagedSysctls
+from lvskeeper.daemon.director.checks.agent_file import AgentFile
 from lvskeeper.daemon.director.checks.early_checks import EarlyChecks
 from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.director.leftovers import find_leftovers, remove_leftovers
@@ -118,12 +119,15 @@ class Reconciler:
         self.nft_ruleset = NftRuleset(emit)
         self.replies = ReplyWatch(emit)
         self.server_tcp_options = ServerTcpOptions(emit)
-        self.health = HealthLoop(self._on_health, self.server_tcp_options.note, emit)
+        agents = AgentFile(self, state_dir)
+        self.health = HealthLoop(self._on_health, self.server_tcp_options.note, emit, agents.states)
         self.host = HostAddresses()
         self.addresses = LocalAddresses(emit, self.host, left.addresses, self._note_addresses)
         self.vips = VipPlacement(emit, self.host, left.vips, self.health.rest, self._note_addresses)
         self.overrides = Overrides(emit, run_dir, state_dir)
-        self.virtual_servers = VirtualServers(emit, self._notifier, self.overrides.book)
+        self.virtual_servers = VirtualServers(
+            emit, self._notifier, self.overrides.book, agents.states
+        )
         self.ownership = Ownership(
             state_file,
             left,
@@ -152,6 +156,7 @@ class Reconciler:
             self._cookies,
             self._client_resets,
             EarlyChecks(self, self.health.on_refusal),
+            agents,
             LipUsageMonitor(self),
             self.handover,
             self._ipvs_sync,

@@ -1,5 +1,6 @@
 """The director's state as values: virtual servers, real servers, checks."""
 
+import time
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from math import isfinite
@@ -154,7 +155,8 @@ def _served(
 
 
 def _has_decided(checker: Checker) -> bool:
-    return checker.last is not None and (checker.last.ok or not checker.up)
+    last = checker.last
+    return last is not None and (last.ok or not checker.up or last.agent is not None)
 
 
 def _why_down(virtual: VirtualServerState, table: IpvsTable | None) -> str:
@@ -328,6 +330,7 @@ def _view_checks(checkers: Iterable[Checker], now: float) -> tuple[CheckView, ..
 
 def _view_check(checker: Checker, name: str, now: float) -> CheckView:
     last, spec = checker.last, checker.spec
+    words = last.agent.words if last and last.agent else ()
     if last is None:
         detail = ""
     elif last.detail:
@@ -349,4 +352,5 @@ def _view_check(checker: Checker, name: str, now: float) -> CheckView:
         every=spec.delay_loop,
         command=" ".join(spec.script.argv) if spec.script else "",
         cause=checker.cause,
+        said={one.word: max(0.0, time.time() - one.since) for one in words},
     )

@@ -1,6 +1,7 @@
 """Computes what a daemon that starts now would change in the kernel, without changing it."""
 
 import asyncio
+import contextlib
 from collections.abc import Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from pathlib import Path
@@ -23,6 +24,7 @@ from lvskeeper.daemon.director.base.desired_ipvs import (
 from lvskeeper.daemon.director.base.desired_ruleset import differences_from, ruleset_of, summary
 from lvskeeper.daemon.director.base.shared_machine import own_entries
 from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile
+from lvskeeper.daemon.director.checks.agent_file import load_agents
 from lvskeeper.daemon.director.services.override_file import OverrideFile
 from lvskeeper.daemon.planning.change import Change, Effect, effect_of
 from lvskeeper.daemon.planning.programs import Working, program_changes
@@ -71,6 +73,9 @@ def plan(
     """
     owned = StateFile(run_dir).load()
     book = OverrideFile(run_dir, state_dir).load()
+    agents = {}
+    with contextlib.suppress(ValueError):  # as the daemon does
+        agents = load_agents(state_dir or run_dir)
 
     def orders(virtual: VirtualServerSpec) -> Orders:
         return book.orders_of(virtual.name, map(server_key, virtual.real_servers))
@@ -83,7 +88,7 @@ def plan(
     for virtual in spec.virtual_servers if health is None else ():
         ordered = orders(virtual)
         prior = prior_of(virtual, actual, owned.past.get(virtual.name), ordered)
-        pool = make_pool(virtual, 0.0, prior, ordered)
+        pool = make_pool(virtual, 0.0, prior, ordered, agents)
         pool.start()
         known[virtual.name] = pool.serving(), pool.is_served
         awaited += _awaited(virtual, prior)

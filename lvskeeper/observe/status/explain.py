@@ -8,7 +8,7 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.health.spec import Phase
+from lvskeeper.health.spec import CheckKind, Phase
 from lvskeeper.observe.status.causes import causes
 from lvskeeper.observe.status.kernel_state import missing_addresses, placement
 from lvskeeper.observe.status.override_text import in_words
@@ -150,24 +150,30 @@ def _servers(virtual: VirtualView, delay: float) -> list[Reason]:
 
 def _check(check: CheckView, delay: float) -> Reason:
     if check.age is None:
-        return Reason(
-            f"{check.name} has no result yet, and with `alpha` the server stays down until then"
-        )
-    asked = f"last probe {format_age(check.age + delay)} ago"
+        agent = check.name.startswith(CheckKind.AGENT.value)
+        why = "the agent's last word" if agent else "`alpha`"
+        waits = "" if check.up else f", and with {why} the server stays down until then"
+        return Reason(f"{check.name} has no result yet{waits}")
+    because = [_said(word, seconds + delay) for word, seconds in check.said.items()]
     if check.phase == Phase.INTERNAL.value:
-        return Reason(f"{check.name} cannot run: {check.reason}; {asked}")
-    if check.phase == Phase.SILENT.value:
-        return Reason(
-            f"{check.name} gets no clear result and keeps its state: {check.reason}; {asked}"
-        )
-    if check.up:
-        failures = (
-            f"{count(check.failed, 'failure')} in a row, {check.attempts} take the server down"
-        )
-        said = f"has {failures}" if check.failed else "succeeds"
-        return Reason(f"{check.name} {said}; {asked}")
-    because = (Reason(check.cause),) if check.cause else ()
-    return Reason(f"{check.name} fails: {check.detail}; {asked}", because)
+        state = f"cannot run: {check.reason}"
+    elif check.phase == Phase.SILENT.value:
+        state = f"gets no clear result and keeps its state: {check.reason}"
+    elif check.up and check.failed:
+        failures = count(check.failed, "failure")
+        state = f"has {failures} in a row, {check.attempts} take the server down"
+    elif check.up:
+        state = "succeeds"
+    else:
+        state = f"fails: {check.detail}"
+        because += [Reason(check.cause)] if check.cause else []
+    asked = f"last probe {format_age(check.age + delay)} ago"
+    return Reason(f"{check.name} {state}; {asked}", tuple(because))
+
+
+def _said(word: str, seconds: float) -> Reason:
+    until = ", which holds until it says `ready`" if word in {"drain", "maint"} else ""
+    return Reason(f"{format_age(seconds)} ago, the agent said `{word}`{until}")
 
 
 def _why_idle(server: ServerView, virtual: VirtualView) -> str:

@@ -126,6 +126,8 @@ class CheckView(Struct, frozen=True):
     """Command of a MISC_CHECK with its arguments; the status page hides it."""
     cause: str = ""
     """Why it fails, and what to do, if that was found out (``check_vip``)."""
+    said: dict[str, float] = {}
+    """The words of an agent that hold, each with the seconds since it first said it."""
 
     @property
     def phase(self) -> str:

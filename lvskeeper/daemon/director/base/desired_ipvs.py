@@ -5,6 +5,7 @@ These are plain functions of values, for the director and for ``lvskeeper plan``
 
 from collections.abc import Collection, Iterable, Mapping
 from collections.abc import Set as AbstractSet
+from types import MappingProxyType
 from typing import Final, TypeAlias, final
 
 from msgspec import Struct
@@ -12,6 +13,7 @@ from msgspec import Struct
 from lvskeeper.daemon.director.base.state_file import LastKnownHealth
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.fullnat.pools import Pool as LocalPool
+from lvskeeper.health.agent import AgentState
 from lvskeeper.health.pool import (
     BackupsRest,
     BackupsServe,
@@ -79,6 +81,7 @@ def make_pool(
     now: float,
     prior: Prior | None = None,
     orders: Orders = NO_ORDERS,
+    agents: Mapping[str, AgentState] = MappingProxyType({}),
 ) -> Pool[DestKey]:
     """Return the health state of *virtual*, not yet started; *prior* is the adopted state."""
     return Pool(
@@ -95,6 +98,7 @@ def make_pool(
         weights=prior.weights if prior else {},
         ordered=orders.weights,
         had_quorum=prior.had_quorum if prior else None,
+        agents=agents,
     )
 
 

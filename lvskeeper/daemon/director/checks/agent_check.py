@@ -1,60 +1,58 @@
 """AGENT_CHECK: ask the agent of a real server for its state and its share of the clients.
 
-An agent that does not answer changes nothing: the other checks decide whether the server is up.
+Silence is no opinion: each result has what the agent said last.
 """
 
 import asyncio
+import re
 import socket
 import time
-from typing import Final, final
+from typing import Final
 
-from lvskeeper.health.agent import LONGEST, AgentState, read_agent
+from lvskeeper.health.agent import LONGEST, SILENCE, AgentState, read_agent
 from lvskeeper.health.spec import CheckSpec, Phase, ProbeResult
-from lvskeeper.probes.errors import ProbeError, describe_os_error, one_line, timeout_detail
+from lvskeeper.probes.errors import (
+    ProbeError,
+    describe_os_error,
+    one_line,
+    os_error_phase,
+    timeout_detail,
+    without_echo,
+)
 from lvskeeper.probes.sockets import endpoint, open_socket
 
-
-@final
-class AgentProber:
-    """Remembers what each agent has said, because it may leave out what has not changed."""
-
-    def __init__(self) -> None:
-        self._states: Final[dict[CheckSpec, AgentState]] = {}
-
-    def follow(self, specs: set[CheckSpec]) -> None:
-        """Forget the agents that are not in *specs*."""
-        for spec in self._states.keys() - specs:
-            del self._states[spec]
-
-    async def probe(self, spec: CheckSpec) -> ProbeResult:
-        """Ask once."""
-        assert spec.agent is not None
-        started = time.monotonic()
-        try:
-            async with asyncio.timeout(spec.connect_timeout):
-                line = await _ask(spec, spec.agent.send)
-        except TimeoutError:
-            return _silent(timeout_detail("asking the agent", spec.connect_timeout), started)
-        except ProbeError as error:
-            return ProbeResult(error.phase, error.detail, time.monotonic() - started)
-        except OSError as error:
-            return _silent(f"the agent: {describe_os_error(error)}", started)
-        elapsed = time.monotonic() - started
-        before = self._states.get(spec.target, AgentState())
-        state = read_agent(line, before)
-        if state is None:
-            return _silent(f"the agent sent '{one_line(line)}'", started)
-        self._states[spec.target] = state
-        if not state.up:
-            return ProbeResult(Phase.STATUS, f"the agent says: {one_line(state.reason)}", elapsed)
-        return ProbeResult(Phase.DONE, "", elapsed, weight=state.weight(spec.agent.weight))
+_LINE_END: Final = re.compile(rb"[\r\n]")
 
 
-def _silent(detail: str, started: float) -> ProbeResult:
-    return ProbeResult(Phase.SILENT, detail, time.monotonic() - started)
+async def probe_agent(states: dict[str, AgentState], spec: CheckSpec) -> ProbeResult:
+    """Ask once, and keep the answer in *states*."""
+    assert spec.agent is not None
+    started, phase, detail = time.monotonic(), Phase.SILENT, ""
+    try:
+        async with asyncio.timeout(spec.connect_timeout):
+            answer = await _ask(spec, spec.agent.send)
+    except TimeoutError:
+        detail = timeout_detail("asking the agent", spec.connect_timeout)
+    except ProbeError as error:
+        phase, detail = error.phase, error.detail
+    except OSError as error:
+        phase, detail = os_error_phase(error, phase), f"the agent: {describe_os_error(error)}"
+    else:
+        before = states.get(spec.agent_name, SILENCE)
+        if (new := read_agent(answer.decode("latin-1"), before, time.time())) is None:
+            detail = f"the agent sent '{one_line(without_echo(answer, spec.agent.send))}'"
+        else:
+            states[spec.agent_name], phase = new, Phase.DONE
+    state = states.get(spec.agent_name, SILENCE)
+    if not state.up and phase is not Phase.INTERNAL:
+        reason = one_line(without_echo(state.reason.encode("latin-1", "replace"), spec.agent.send))
+        said = f"the agent said: {reason}; now {detail}" if detail else f"the agent says: {reason}"
+        phase, detail = Phase.STATUS, said
+    weight = state.weight(spec.agent.weight)
+    return ProbeResult(phase, detail, time.monotonic() - started, weight=weight, agent=state)
 
 
-async def _ask(spec: CheckSpec, question: bytes) -> str:
+async def _ask(spec: CheckSpec, question: bytes) -> bytes:
     """Return the first line that the agent sends. Raises ``OSError`` and :class:`ProbeError`."""
     loop = asyncio.get_running_loop()
     opened = open_socket(spec.address, spec.source, socket.SOCK_STREAM)
@@ -63,8 +61,8 @@ async def _ask(spec: CheckSpec, question: bytes) -> str:
         if question:
             await loop.sock_sendall(sock, question)
         answer = b""
-        while b"\n" not in answer and len(answer) < LONGEST:
-            if not (data := await loop.sock_recv(sock, LONGEST)):
+        while not _LINE_END.search(answer) and len(answer) < LONGEST:
+            if not (data := await loop.sock_recv(sock, LONGEST - len(answer))):
                 break
             answer += data
-    return answer.partition(b"\n")[0].decode("latin-1")
+    return _LINE_END.split(answer, 1)[0]

@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import asynccontextmanager
+from functools import partial
 from itertools import chain, islice
 from math import inf
 from time import monotonic
@@ -17,7 +18,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, final
 
 import msgspec
 
-from lvskeeper.daemon.director.checks.agent_check import AgentProber
+from lvskeeper.daemon.director.checks.agent_check import probe_agent
 from lvskeeper.daemon.director.checks.bfd_check import BfdProber
 from lvskeeper.daemon.director.checks.certificate_expiry import CertificateExpiry
 from lvskeeper.daemon.director.checks.full_tables import FullTables
@@ -26,6 +27,7 @@ from lvskeeper.daemon.director.checks.script_check import ScriptProber
 from lvskeeper.daemon.ipc.bfd import SessionChanged
 from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
+from lvskeeper.health.agent import AgentState
 from lvskeeper.health.checker import SILENT_INTERVALS, Checker
 from lvskeeper.health.pool import Pool, PoolEffect
 from lvskeeper.health.schedule import TICKS, Wheel, first_delay, start_span
@@ -112,7 +114,14 @@ class Probe(msgspec.Struct, eq=False):
 class HealthLoop:
     """The timer and the probes of a director. The pools make the decisions."""
 
-    def __init__(self, on_effects: OnEffects, on_offer: OnOffer, emit: Emit) -> None:
+    def __init__(
+        self,
+        on_effects: OnEffects,
+        on_offer: OnOffer,
+        emit: Emit,
+        agents: dict[str, AgentState] | None = None,
+    ) -> None:
+        """Keep in *agents* what the agents say."""
         self._on_effects = on_effects
         self._on_offer = on_offer
         self._pools: Mapping[str, Pool[DestKey]] = {}
@@ -125,7 +134,6 @@ class HealthLoop:
         self._emit = emit
         self._files: FileProber | None = None
         self._sessions = BfdProber()
-        self._agents = AgentProber()
         self._expiry = CertificateExpiry(emit)
         self._incomplete = IncompletePages(emit)
         self._full_tables = FullTables()
@@ -136,7 +144,7 @@ class HealthLoop:
                 CheckKind.MISC: self._scripts.probe,
                 CheckKind.FILE: self._probe_file,
                 CheckKind.BFD: self._sessions.probe,
-                CheckKind.AGENT: self._agents.probe,
+                CheckKind.AGENT: partial(probe_agent, {} if agents is None else agents),
             },
         )
         self._paused: frozenset[str] = frozenset()
@@ -205,7 +213,6 @@ class HealthLoop:
         self._expiry.follow(pools)
         self._incomplete.follow(pools)
         self._by_address, self._hurried = {}, {}
-        self._agents.follow({spec.target for spec in self._targets if spec.agent is not None})
         self._arm()
 
     async def _part(self, same: AbstractSet[str]) -> dict[Target, None]:

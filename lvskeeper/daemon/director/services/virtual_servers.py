@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Iterable, Iterator, Mapping
+from types import MappingProxyType
 from typing import Final, NamedTuple, final
 
 from msgspec import Struct
@@ -26,6 +27,7 @@ from lvskeeper.daemon.director.services.notifications import DirectorNotifier
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.errors import OperatorError
+from lvskeeper.health.agent import AgentState
 from lvskeeper.health.pool import Pool, PoolEffect, Serving
 from lvskeeper.health.slow_start import STEPS, Load, WlcStart, reduce_weights, steps_of
 from lvskeeper.ipvs.overrides import Book, Orders
@@ -102,8 +104,15 @@ class Adoption(NamedTuple):
 class VirtualServers:
     """The virtual servers of the active configuration; reports what happens to them."""
 
-    def __init__(self, emit: Emit, notifier: DirectorNotifier, book: Book | None = None) -> None:
-        """*book* contains the operators' orders, and may change at any time."""
+    def __init__(
+        self,
+        emit: Emit,
+        notifier: DirectorNotifier,
+        book: Book | None = None,
+        agents: Mapping[str, AgentState] = MappingProxyType({}),
+    ) -> None:
+        """*book* has the operators' orders, *agents* the agents' words; both change at any time."""
+        self._agents = agents
         self._emit = emit
         self._notifier = notifier
         self._book = book or Book()
@@ -173,7 +182,7 @@ class VirtualServers:
                 made.append(before)  # the usual case in a big reload: its health continues
             else:
                 prior = priors.get(item.name)
-                pool = make_pool(item, now, prior, self._orders(item))
+                pool = make_pool(item, now, prior, self._orders(item), self._agents)
                 made.append(VirtualServerState(item, pool, _wlc_start(item, before)))
             await time_slice.yield_if_used()
         self._notifier.configure(spec)
@@ -288,7 +297,7 @@ class VirtualServers:
             was, now = (steps.get(key, STEPS) < STEPS for steps in (old, new))
             if now and not was:
                 self._emit(SlowStartBegan(name, str(key), takes))
-            elif was and not now and server.up:
+            elif was and not now and server.up and server.weight:
                 self._emit(SlowStartEnded(name, str(key)))
 
     async def reorder(self, names: Iterable[str]) -> None:

@@ -9,6 +9,7 @@ from support.director_site import PORTS, listening, site
 from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace
 
+from lvskeeper.daemon.ipc.requests import GetSnapshot
 from lvskeeper.ipvs.dialect import MAINLINE
 
 pytestmark = [pytest.mark.root, pytest.mark.steady_clock]
@@ -59,3 +60,43 @@ async def test_a_server_drains_itself_and_comes_back(tmp_path: Path) -> None:
         server.close()
         await asyncio.sleep(0.5)
         assert weights() == [10], "an agent that is away changes nothing"
+
+
+@pytest.mark.usefixtures("namespace")
+@pytest.mark.asyncio
+@pytest.mark.parametrize(("says", "first", "heavier"), [("50%", [5], [10]), ("down", [], [])])
+async def test_silence_is_no_opinion_and_words_outlive_reloads_and_restarts(
+    tmp_path, says, first, heavier
+):
+    async def agent(reader, writer):
+        writer.write(f"{says}\r".encode())
+        await reader.read()
+        writer.close()
+
+    def weights():
+        return [
+            one.weight for entry in kernel.table.values() for one in entry.destinations.values()
+        ]
+
+    async def after_silence():
+        await here.until(lambda: "refused" in str(here.director._reconciler.health._latest))
+        return weights()
+
+    text = (
+        "virtual_server 198.51.100.1 80 {\nprotocol TCP\nlb_algo wrr\nlb_kind NAT\nalpha\n"
+        f"delay_loop 0.1\nreal_server 127.0.0.1 {PORTS[0]} {{\nweight 10\n"
+        f"AGENT_CHECK {{\nconnect_port {PORTS[1]}\n}}\n}}\n}}\n"
+    )
+    kernel = FakeIpvs(MAINLINE)
+    async with site(kernel, tmp_path) as here:
+        await here.applied(text)
+        assert await after_silence() == [10]
+        async with await asyncio.start_server(agent, "127.0.0.1", PORTS[1]):
+            await here.until(lambda: weights() == first)
+        await here.applied(text := text.replace("weight 10", "weight 20"))
+        assert weights() == heavier
+    kernel = FakeIpvs(MAINLINE)
+    async with site(kernel, tmp_path) as here:
+        await here.applied(text)
+        assert weights() == heavier == await after_silence()
+        assert f'"said":{{"{says}":' in bytes((await here.question(GetSnapshot())).body).decode()
