@@ -7,7 +7,7 @@ PYTHON := .venv/bin/python
 KEPT := $(foreach name,$(filter CI LVSKEEPER_% PYTEST_ADDOPTS,$(.VARIABLES)),$(name)="$$$(name)")
 AS_ROOT := $(SUDO) env $(KEPT)
 
-.PHONY: help demo test quick kernels lint bench boots schedules services twins chaos soak fuzz lock package bundle package-test releases ready-build ready-demo ready-test ready-package clean
+.PHONY: help demo test quick kernels lint bench boots schedules services twins chaos soak fuzz lock package bundle package-test releases ready-build ready-demo ready-test ready-servers ready-package clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -21,7 +21,7 @@ test: ready-test ## lint, the tests of the host, and those on a kernel with ip_v
 quick: ready-test ## lint, and the tests that need neither root nor a VM, with few examples (a minute)
 	@packaging/quick.sh
 
-kernels: ready-test ## the long tests, and all that need ip_vs, on the oldest and newest Debian kernel (an hour)
+kernels: ready-servers ## the long tests, and all that need ip_vs, on the oldest and newest Debian kernel (an hour)
 	@$(AS_ROOT) packaging/test.sh kernels
 
 lint: ready-test ## ruff, mypy, import-linter
@@ -76,6 +76,9 @@ ready-demo:
 
 ready-test:
 	@packaging/bootstrap.sh test
+
+ready-servers:
+	@packaging/bootstrap.sh servers
 
 ready-package:
 	@packaging/bootstrap.sh package

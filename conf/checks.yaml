@@ -98,6 +98,7 @@ virtual_servers:
     lb_algo: wlc
     lb_kind: NAT
     delay_loop: 5
+    weight: 100 # an agent reports a share of it
     slow_start: 60 # a server that returns gets its share step by step
     on_server_down: reset 5 # clients of a failed server connect to another one
     failover_threshold: 50 # the backup server serves if half of the others fail

@@ -1,11 +1,12 @@
 #!/bin/bash
 # Makes a machine ready for `make package` (bootstrap.sh build), `make demo` (bootstrap.sh demo),
-# `make test` (bootstrap.sh test) or `make package-test` (bootstrap.sh package): missing Debian
-# packages, then the virtual environment in .venv. Quick where nothing is missing.
+# `make test` (bootstrap.sh test), `make kernels` (bootstrap.sh servers) or `make package-test`
+# (bootstrap.sh package): missing Debian packages, then the virtual environment in .venv.
+# Quick where nothing is missing.
 # It changes nothing on the machine but packages, and no service is started or left enabled.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-purpose=${1:?build, demo, test or package}
+purpose=${1:?build, demo, test, servers or package}
 python=/usr/bin/python3
 
 say() { echo "bootstrap: $*"; }
@@ -24,8 +25,7 @@ needs_vm() {
 wanted_packages() {
     local purposes="python build" architecture
     [ "$purpose" = build ] || purposes+=" all"
-    case $purpose in test | package) purposes+=" test test-host" ;; esac
-    [ "$purpose" = package ] && purposes+=" package"
+    case $purpose in test | package | servers) purposes+=" test test-host $purpose" ;; esac
     if [ "$purpose" != build ] && needs_vm; then
         architecture=$(dpkg --print-architecture)
         purposes+=" vm vm-$architecture kernel-$(. /etc/os-release && [[ "$ID ${ID_LIKE:-}" = *ubuntu* ]] &&
@@ -68,6 +68,7 @@ install_packages() {
             nginx-light) service=nginx ;;
             bird2) service=bird ;;
             ipvsadm | nftables | frr | conntrackd | prometheus | haproxy) service=$package ;;
+            postgresql | redis-server | slapd | vsftpd) service=$package ;;
             *) continue ;;
         esac
         if command -v systemctl >/dev/null; then
@@ -94,7 +95,7 @@ debian_packages() {
 other_system() {
     local tool missing=() tools=("$python")
     [ "$purpose" = build ] || tools+=(ip nft conntrack conntrackd ipvsadm modprobe)
-    case $purpose in test | package) tools+=(keepalived haproxy nginx tshark vrrpd bird) ;; esac
+    case $purpose in test | package | servers) tools+=(keepalived haproxy nginx tshark vrrpd bird) ;; esac
     [ "$purpose" = package ] && tools+=(buildah debootstrap dpkg-deb rpmbuild rpmlint)
     [ "$purpose" != build ] && needs_vm && tools+=("qemu-system-$(uname -m)" busybox)
     PATH=$PATH:/usr/sbin:/sbin:/usr/lib/frr:/usr/libexec/frr

@@ -2,6 +2,7 @@
 
 import errno
 import os
+import re
 from typing import Final, final
 
 from lvskeeper.health.spec import Phase
@@ -29,6 +30,11 @@ OWN_SHORTAGE: Final = frozenset(
 
 ``EAGAIN`` from a datagram socket means that it found no free port.
 """
+
+_ECHO: Final = 4
+"""Bytes in a row that count as a repetition, because a server may quote only a part."""
+_SHOWN: Final = 320
+"""Bytes; :func:`one_line` reads no more."""
 
 
 @final
@@ -62,3 +68,16 @@ def one_line(text: str, most: int = 80) -> str:
     """Return the start of *text* as one line for the log, with ``?`` for unprintable characters."""
     line = " ".join(text[: 4 * most].split())[:most].rstrip(": ^")
     return "".join(char if char.isprintable() else "?" for char in line)
+
+
+def without_echo(answer: bytes | bytearray, sent: bytes) -> str:
+    """Return the start of *answer* with stars for all that repeats *sent*: it may be a password."""
+    start, words = bytes(answer[:_SHOWN]), sent.split()
+    shown = bytearray(start)
+    for at in range(len(start) - _ECHO + 1):
+        if any(start[at : at + _ECHO] in word for word in words):
+            shown[at : at + _ECHO] = b"*" * _ECHO
+    for short in re.finditer(rb"\b\w{1,3}\b", start):
+        if short[0] in words:
+            shown[short.start() : short.end()] = b"*" * len(short[0])
+    return shown.decode("latin-1")

@@ -1,15 +1,19 @@
-"""TCP_CHECK with ``send``, ``expect`` or ``regex``: one question, and the answer to it."""
+"""TCP_CHECK with ``send``, ``expect`` or ``regex``: one question, and the answer to it.
+
+``regex`` searches the first line, and then the whole answer. That ends with the connection or the
+timeout, but never with a packet: the verdict must not depend on how the answer is cut.
+"""
 
 from typing import Final, final
 
 from lvskeeper.health.spec import CheckSpec, Exchange, Phase
-from lvskeeper.probes.errors import ProbeError, one_line
+from lvskeeper.probes.errors import ProbeError, one_line, without_echo
 from lvskeeper.probes.stream import Step
 
 MAX_LINE: Final = 4096
 """Bytes. Longest first line for ``regex``."""
 MAX_ANSWER: Final = 65_536
-"""Bytes in which ``expect`` must be."""
+"""Bytes of an answer that count."""
 
 
 @final
@@ -30,11 +34,12 @@ class ExchangeTalk:
 
     def receive(self, data: bytes) -> bytes:
         """Process a part of the answer; send nothing more."""
-        self.answer.extend(data)
-        self.done = self._is_complete()
+        self.answer.extend(data[: MAX_ANSWER - len(self.answer)])
+        full, expected = len(self.answer) == MAX_ANSWER, self._exchange.expect in self.answer
+        if full and not expected:
+            raise ProbeError(Phase.BODY, f"the answer lacks {self._wanted}: {self._received}")
+        self.done = expected and (full or self._exchange.regex is None)
         if not self.done:
-            if len(self.answer) > MAX_ANSWER:
-                raise ProbeError(Phase.BODY, f"the answer lacks {self._wanted}: {self._received}")
             self.doing = f"waiting for {self._wanted} after {self._received}"
         return b""
 
@@ -49,31 +54,30 @@ class ExchangeTalk:
     @property
     def may_end(self) -> bool:
         """Whether the answer is there."""
-        return self.done
+        return self.done or self.may_pass
 
     @property
     def may_pass(self) -> bool:
-        """Whether an endless answer passes: it never does."""
-        return False
+        """Whether ``regex`` may judge an answer that does not end."""
+        return bool(self.first_line()) and self._exchange.expect in self.answer
+
+    def first_line(self) -> bytes:
+        """Return the first line with its end; empty until it is complete."""
+        end = self.answer.find(b"\n", 0, MAX_LINE) + 1 or MAX_LINE
+        return bytes(self.answer[:end]) if end <= len(self.answer) else b""
 
     @property
     def _wanted(self) -> str:
         expect = self._exchange.expect
-        return _shown(expect) if expect else "the end of the first line"
+        return _shown(expect.decode("latin-1")) if expect else "the end of the first line"
 
     @property
     def _received(self) -> str:
-        return _shown(self.answer)
-
-    def _is_complete(self) -> bool:
-        if self._exchange.expect not in self.answer:
-            return False
-        line = b"\n" in self.answer or len(self.answer) >= MAX_LINE
-        return line or self._exchange.regex is None
+        return _shown(without_echo(self.answer, self._exchange.send))
 
 
-def _shown(data: bytes | bytearray) -> str:
-    return f"'{one_line(data.decode('latin-1'), 60)}'"
+def _shown(text: str) -> str:
+    return f"'{one_line(text, 60)}'"
 
 
 def exchange_steps(spec: CheckSpec, exchange: Exchange) -> list[Step]:
@@ -82,6 +86,6 @@ def exchange_steps(spec: CheckSpec, exchange: Exchange) -> list[Step]:
     return [
         Step(
             spec.address, spec.port, spec.source, spec.connect_timeout, talk,
-            regex=exchange.regex, text=talk.answer,
+            regex=exchange.regex, text=talk.answer, first_line=talk.first_line,
         )
     ]  # fmt: skip

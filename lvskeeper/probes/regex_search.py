@@ -1,7 +1,7 @@
 """Searches responses for a regex in threads, because a search can take long."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, final
 
@@ -28,11 +28,11 @@ class Searcher:
     def search(
         self,
         regex: Regex,
-        text: bytes,
+        texts: Sequence[bytes],
         on_begin: Callable[[], None],
         on_done: Callable[[ProbeError | None], None],
     ) -> Callable[[], None]:
-        """Search *text*, and call *on_done* with the failure, or with None if *regex* is satisfied.
+        """Search *texts* up to a match, and call *on_done* with the failure, or with None.
 
         Returns a function that cancels the search; after that *on_done* is not called.
         """
@@ -45,7 +45,7 @@ class Searcher:
 
         def work() -> ProbeError | None:
             loop.call_soon_threadsafe(begin)
-            return _judge(regex, text, lambda: wanted)
+            return _judge(regex, texts, lambda: wanted)
 
         def done(future: "asyncio.Future[ProbeError | None]") -> None:
             if wanted:
@@ -61,9 +61,9 @@ class Searcher:
         return cancel
 
 
-def _judge(regex: Regex, text: bytes, wanted: Callable[[], bool]) -> ProbeError | None:
+def _judge(regex: Regex, texts: Sequence[bytes], wanted: Callable[[], bool]) -> ProbeError | None:
     try:
-        found = _search(regex, text, wanted)
+        found = any(_search(regex, text, wanted) for text in texts)
     except PcreError as error:
         return ProbeError(Phase.BODY, f"the regex search failed: {error}")
     if found is not regex.forbidden:

@@ -52,6 +52,8 @@ class Step(msgspec.Struct, eq=False):
     """Whether it connects to the real server itself."""
     header: bool = False
     """Whether a PROXY header comes first, even before TLS."""
+    first_line: Callable[[], bytes] | None = None
+    """Returns a part that is searched first; a match there decides without the rest."""
 
 
 @final
@@ -152,6 +154,8 @@ class StreamFlow(ConnectedFlow):
         """
         if self.phase is Phase.INTERNAL:
             self.end(Phase.INTERNAL, f"{self.doing} takes too long")
+        elif self._step.first_line and self._sock is not None and self._talk.may_pass:
+            self._disconnect()  # the server keeps the connection open
         elif monotonic() >= self._ends:
             self.end(Phase.TIMEOUT, timeout_detail(self.doing, self._longest))
         else:
@@ -246,9 +250,23 @@ class StreamFlow(ConnectedFlow):
             talk.end()
         elif (answer := talk.receive(data)) or not (talk.done or self._has_enough(talk)):
             self._send(sock, talk, answer)
+            self._search_first_line()
             return
         if talk.done or data:
             self._disconnect()
+
+    def _search_first_line(self) -> None:
+        """Begin that search once, and go on reading meanwhile."""
+        step = self._step
+        if step.regex and step.first_line and self._cancel_search is None and self._talk.may_pass:
+            self._cancel_search = self._tools.searcher.search(
+                step.regex, [step.first_line()], lambda: None, self._on_first_line
+            )
+
+    def _on_first_line(self, error: ProbeError | None) -> None:
+        regex = self._step.regex
+        if regex is not None and (error is None) is not regex.forbidden:
+            self._on_found(error)
 
     def _has_enough(self, talk: Talk) -> bool:
         """Return whether an answer has gone on for so long that its end does not matter.
@@ -275,8 +293,13 @@ class StreamFlow(ConnectedFlow):
             return
         self._wait()
         self.phase, self.doing = Phase.INTERNAL, "waiting for other regex searches"
+        if self._cancel_search is not None:
+            self._cancel_search()
+        texts = [bytes(step.text or b"")]
+        if step.first_line and (line := step.first_line()):
+            texts.insert(0, line)
         self._cancel_search = self._tools.searcher.search(
-            step.regex, bytes(step.text or b""), self._on_search, self._on_found
+            step.regex, texts, self._on_search, self._on_found
         )
 
     def _on_search(self) -> None:

@@ -25,6 +25,10 @@ async def ask(exchange: Exchange, reply: bytes) -> ProbeResult:
         await reader.read()
         writer.close()
 
+    return await ask_server(exchange, serve)
+
+
+async def ask_server(exchange, serve):
     async with serving(serve) as port:
         return await probed(replace(tcp(port, limit=0.3), exchange=exchange))
 
@@ -52,6 +56,37 @@ async def test_a_server_that_cannot_serve_is_down_with_its_own_words() -> None:
     result = await ask(Exchange(b"PING\r\n", b"", Regex("PONG")), loading)
     assert result.phase is Phase.BODY
     assert "does not match" in result.detail
+
+
+@pytest.mark.parametrize("closes", [True, False])
+@pytest.mark.parametrize("forbidden", [True, False])
+@pytest.mark.parametrize(
+    ("pattern", "found"),
+    [("not synced", True), ("^HTTP.* 503\\s+$", True), ("is synced", False), ("^The", False)],
+)
+async def test_the_verdict_does_not_depend_on_the_packets(pattern, found, forbidden, closes):
+    async def serve(reader, writer):
+        rest = reply
+        while rest:
+            writer.write(rest[:size])
+            rest = rest[size:]
+            await asyncio.sleep(0.001)
+        if not closes:
+            await reader.read()
+        writer.close()
+
+    reply = b"HTTP/1.1 503\r\n\r\nThe node is not synced.\r\n"
+    exchange = Exchange(regex=Regex(pattern, forbidden=forbidden))
+    for size in (len(reply), 14, 5):  # noqa: B007 - serve() reads it
+        result = await ask_server(exchange, serve)
+        assert result.phase is (Phase.DONE if found is not forbidden else Phase.BODY)
+
+
+@pytest.mark.parametrize("quoted", [b"'tiger9'", b"tige", b"x" * 52 + b"tiger9"])
+async def test_a_server_that_quotes_the_question_shows_no_password(quoted):
+    result = await ask(Exchange(b"AUTH tiger9\r\n", b"+OK"), b"-ERR " + quoted)
+    assert "-ERR" in result.detail
+    assert "tig" not in result.detail
 
 
 async def test_a_closed_connection_names_what_came() -> None:
