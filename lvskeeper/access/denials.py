@@ -1,7 +1,8 @@
 """What ``lvskeeper deny`` has ordered on this director and on the others.
 
-For each network the latest order holds. An ended order is kept for a while, so that a node that
-was away does not bring an older one back. Times are seconds since 1970, because nodes compare them.
+For each network the latest order holds; a shorter one for another reason is not given. An ended
+order is kept for a while, so that a node that was away does not bring an older one back. Times are
+seconds since 1970, because nodes compare them.
 """
 
 from collections.abc import Iterable
@@ -75,6 +76,16 @@ class Denials(Struct, frozen=True):
         found = [one for one in self.orders.values() if one.holds(now)]
         return sorted(found, key=lambda one: (one.given, one.network))
 
+    def outlasts(self, order: Denial, now: float) -> bool:
+        """Return whether *order* would end an order for another reason early.
+
+        An ``undeny`` without a reason ends any order.
+        """
+        known = self.orders.get(order.network)
+        if known is None or not known.holds(now) or known.reason == stored(order.reason):
+            return False
+        return bool(order.reason) if order.lifted else known.end > order.end
+
     def latest(self, order: Denial) -> Denial:
         """Return *order* so that it replaces the known one, even if another clock is ahead."""
         known = self.orders.get(order.network)
@@ -89,7 +100,7 @@ class Denials(Struct, frozen=True):
             known = found.get(one.network)
             if _is_later(one, known) if known else _is_network(one.network):
                 found[one.network] = replace(
-                    one, by=_plain(one.by), node=_plain(one.node), reason=_plain(one.reason)
+                    one, by=stored(one.by), node=stored(one.node), reason=stored(one.reason)
                 )
         holding = [one for one in found.values() if one.holds(now)]
         ended = [one for one in found.values() if not one.holds(now) and one.end > now - KEPT]
@@ -114,5 +125,6 @@ def _is_network(text: str) -> bool:
         return False
 
 
-def _plain(text: str) -> str:
+def stored(text: str) -> str:
+    """Return *text* as an order keeps it."""
     return escape_controls(text)[:MAX_REASON]

@@ -1,5 +1,6 @@
 """The access rules of a virtual server, and lists of networks."""
 
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from enum import StrEnum
 from typing import Final, NamedTuple, Self, TypeAlias, final
@@ -30,6 +31,13 @@ class Prefixes(NamedTuple):
         size, packed = self.size, self.packed
         return (Address(packed[at : at + size]) for at in range(0, len(packed), size))
 
+    def has(self, first: bytes) -> bool:
+        """Return whether a network begins at *first*."""
+        size, packed = self.size, self.packed
+        places = range(0, len(packed), size)
+        number = bisect_left(places, first, key=lambda at: packed[at : at + size])
+        return packed.startswith(first, number * size)
+
 
 @final
 class Networks(Struct, frozen=True):
@@ -44,6 +52,16 @@ class Networks(Struct, frozen=True):
         for address, length in networks:
             found.setdefault((len(address), length), set()).add(address)
         return cls(tuple(Prefixes(*kind, b"".join(sorted(found[kind]))) for kind in sorted(found)))
+
+    def around(self, address: Address, longest: int) -> Network | None:
+        """Return the widest network with *address*, among prefix lengths up to *longest*."""
+        for part in self.parts:
+            if part.size == len(address) and part.length <= longest:
+                rest = 8 * part.size - part.length
+                first = (int.from_bytes(address) >> rest << rest).to_bytes(part.size)
+                if part.has(first):
+                    return first, part.length
+        return None
 
     def with_fewer_lengths(self) -> "Networks":
         """Return the same addresses; if there are many prefix lengths, rare ones are split up.

@@ -3,6 +3,7 @@
 import argparse
 import sys
 
+from lvskeeper.access.denials import stored
 from lvskeeper.cli import orders
 from lvskeeper.cli.client import Client
 from lvskeeper.cli.output import print_json
@@ -16,16 +17,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_networks(parser)
     parser.add_argument(
         "--for", dest="lasts", type=_lasting, metavar="TIME",
-        help="serve it again after this time, such as 1h (default: never)",
+        help="serve it again after this time, such as 1h; -1 means never, as in fail2ban (default)",
     )  # fmt: skip
-    parser.add_argument(
-        "--why", "--reason", default="", metavar="TEXT", help="text that status shows with it"
-    )
+    orders.add_reason(parser)
     parser.add_argument(
         "--force", action="store_true", help="accept a network larger than /8 (IPv6: /16)"
     )
     orders.add_daemon(parser)
     parser.epilog = (
+        "A longer order for another reason stays. "
         "Its open connections end too. Other ports of this machine, such as SSH, stay open. The "
         "order survives restarts, and reaches the nodes of the block `cluster`. Exit status: 0 all "
         "nodes have it, 10 this one has it, and another one gets it when it answers again."
@@ -40,7 +40,9 @@ def add_networks(parser: argparse.ArgumentParser) -> None:
     )  # fmt: skip
 
 
-def _lasting(text: str) -> float:
+def _lasting(text: str) -> float | None:
+    if text == "-1":
+        return None
     if not (seconds := orders.duration(text)):
         raise argparse.ArgumentTypeError("the time must be above 0")
     return seconds
@@ -48,20 +50,25 @@ def _lasting(text: str) -> float:
 
 def run(args: argparse.Namespace) -> int:
     """Deny; return the exit status."""
-    return send(args, for_seconds=args.lasts, reason=args.why, force=args.force)
+    return send(args, for_seconds=args.lasts, force=args.force)
 
 
 def send(args: argparse.Namespace, **fields: object) -> int:
     """Send the order, and print where it holds; return the exit status."""
     client = Client(args.run_dir)
-    result = client.post("/denials", {"networks": args.networks, **fields}, DenyResult)
+    result = client.post(
+        "/denials", {"networks": args.networks, "reason": args.reason, **fields}, DenyResult
+    )
     if args.output == "json":
         print_json(result)
     else:
         reached = [name for name, problem in result.nodes.items() if not problem]
         where = f"here and on {', '.join(reached)}" if reached else "on this director"
         for one in result.denials:
-            if "lift" in fields:
+            if one.reason != stored(args.reason):
+                other = f"the order for '{one.reason}'" if one.reason else "an earlier order"
+                print(f"{one.network}: {other} stays, and ends {ends_text(one)}")
+            elif "lift" in fields:
                 print(f"{one.network}: no longer denied {where}")
             else:
                 print(f"{one.network}: denied {where}, ends {ends_text(one)}")

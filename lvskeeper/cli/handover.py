@@ -6,7 +6,7 @@ import time
 from typing import Final
 
 from lvskeeper.cli.client import Client
-from lvskeeper.cli.orders import add_daemon, duration
+from lvskeeper.cli.orders import add_daemon, add_reason, duration
 from lvskeeper.cli.output import print_json
 from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.status.text_table import in_words
@@ -29,9 +29,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--limit", type=duration, default=300.0, metavar="TIME",
         help="wait at most this long until no client uses this director (default: 5m)",
     )  # fmt: skip
-    parser.add_argument(
-        "--reason", default="", metavar="TEXT", help="text that status shows with it"
-    )
+    add_reason(parser)
     add_daemon(parser)
     parser.epilog = (
         "It removes the addresses of `announce` and `vip_bind_dev`, so that the routers send all "

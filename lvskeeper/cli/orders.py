@@ -75,9 +75,14 @@ def add_time(parser: argparse.ArgumentParser) -> None:
         "--for", dest="lasts", type=duration, metavar="TIME",
         help="put it back into service after this time, such as 30m (default: never)",
     )  # fmt: skip
-    parser.add_argument(
-        "--reason", default="", metavar="TEXT", help="text that status shows with it"
-    )
+    add_reason(parser)
+
+
+def add_reason(
+    parser: argparse.ArgumentParser, meaning: str = "text that status shows with it"
+) -> None:
+    """Declare why an order is given."""
+    parser.add_argument("--reason", "--why", default="", metavar="TEXT", help=meaning)
 
 
 def add_force(parser: argparse.ArgumentParser) -> None:

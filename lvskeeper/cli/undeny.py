@@ -8,6 +8,7 @@ from lvskeeper.cli import deny, orders
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declare the options of ``undeny``."""
     deny.add_networks(parser)
+    orders.add_reason(parser, "end only an order with this text; it is no error if there is none")
     orders.add_daemon(parser)
 
 

@@ -15,7 +15,7 @@ _lvskeeper_names() {
 }
 _lvskeeper() {
     local cur=${COMP_WORDS[COMP_CWORD]} prev=${COMP_WORDS[COMP_CWORD - 1]} path= word
-    local codes='LK0101 LK0102 LK0103 LK0104 LK0105 LK0106 LK0107 LK0108 LK0109 LK0110 LK0111 LK0112 LK0113 LK0114 LK0115 LK0116 LK0201 LK0202 LK0203 LK0204 LK0205 LK0206 LK0207 LK0208 LK0209 LK0210 LK0211 LK0212 LK0213 LK0215 LK0216 LK0217 LK0218 LK0219 LK0301 LK0302 LK0303 LK0304 LK0305 LK0306 LK0307 LK0308 LK0309 LK0311 LK0312 LK0313 LK0314 LK0315 LK0316 LK0317 LK0318 LK0319 LK0320 LK0321 LK0322 LK0323 LK0324 LK0325 LK0326 LK0327 LK0328 LK0329 LK0330 LK0331 LK0332 LK0333 LK0334 LK0335 LK0336 LK0337 LK0338 LK0339 LK0340 LK0341 LK0342 LK0343 LK0344 LK0345 LK0346 LK0347 LK0348 LK0349 LK0350 LK0351 LK0352 LK0353 LK0354 LK0355 LK0356 LK0357 LK0358 LK0360 LK0364 LK0365 LK0366 LK0367 LK0368 LK0369 LK0370 LK0371 LK0401 LK0402 LK0403 LK0404 LK0405 LK0406 LK0407 LK0408 LK0409 LK0410 LK0411 LK0412 LK0413 LK0414 LK0415 LK0416 LK0417 LK0418 LK0419 LK0420 LK0421 LK0422 LK0423 LK0424 LK0425 LK0426 LK0427 LK0428 LK0429 LK0431 LK0432 LK0433 LK0434 LK0435 LK0436 LK0437 LK0438 LK0440 LK0441 LK0442 LK0430'
+    local codes='LK0101 LK0102 LK0103 LK0104 LK0105 LK0106 LK0107 LK0108 LK0109 LK0110 LK0111 LK0112 LK0113 LK0114 LK0115 LK0116 LK0201 LK0202 LK0203 LK0204 LK0205 LK0206 LK0207 LK0208 LK0209 LK0210 LK0211 LK0212 LK0213 LK0215 LK0216 LK0217 LK0218 LK0219 LK0301 LK0302 LK0303 LK0304 LK0305 LK0306 LK0307 LK0308 LK0309 LK0311 LK0312 LK0313 LK0314 LK0315 LK0316 LK0317 LK0318 LK0319 LK0320 LK0321 LK0322 LK0323 LK0324 LK0325 LK0326 LK0327 LK0328 LK0329 LK0330 LK0331 LK0332 LK0333 LK0334 LK0335 LK0336 LK0337 LK0338 LK0339 LK0340 LK0341 LK0342 LK0343 LK0344 LK0345 LK0346 LK0347 LK0348 LK0349 LK0350 LK0351 LK0352 LK0353 LK0354 LK0355 LK0356 LK0357 LK0358 LK0360 LK0364 LK0365 LK0366 LK0367 LK0368 LK0369 LK0370 LK0371 LK0372 LK0373 LK0374 LK0375 LK0401 LK0402 LK0403 LK0404 LK0405 LK0406 LK0407 LK0408 LK0409 LK0410 LK0411 LK0412 LK0413 LK0414 LK0415 LK0416 LK0417 LK0418 LK0419 LK0420 LK0421 LK0422 LK0423 LK0424 LK0425 LK0426 LK0427 LK0428 LK0429 LK0431 LK0432 LK0433 LK0434 LK0435 LK0436 LK0437 LK0438 LK0440 LK0441 LK0442 LK0430'
     COMPREPLY=()
     # --option=value comes as three words
     if [[ $cur == = ]]; then
@@ -100,7 +100,7 @@ _lvskeeper() {
         'drain:--vs') _lvskeeper_names vs; return ;;
         'drain:--deadline') :; return ;;
         'drain:--for') :; return ;;
-        'drain:--reason') :; return ;;
+        'drain:--reason' | 'drain:--why') :; return ;;
         'drain:-o' | 'drain:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'drain:--run-dir') _lvskeeper_files -d; return ;;
         'undrain:--vs') _lvskeeper_names vs; return ;;
@@ -108,24 +108,25 @@ _lvskeeper() {
         'undrain:--run-dir') _lvskeeper_files -d; return ;;
         'weight:--vs') _lvskeeper_names vs; return ;;
         'weight:--for') :; return ;;
-        'weight:--reason') :; return ;;
+        'weight:--reason' | 'weight:--why') :; return ;;
         'weight:-o' | 'weight:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'weight:--run-dir') _lvskeeper_files -d; return ;;
         'disable:--deadline') :; return ;;
         'disable:--for') :; return ;;
-        'disable:--reason') :; return ;;
+        'disable:--reason' | 'disable:--why') :; return ;;
         'disable:-o' | 'disable:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'disable:--run-dir') _lvskeeper_files -d; return ;;
         'enable:-o' | 'enable:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'enable:--run-dir') _lvskeeper_files -d; return ;;
         'deny:--for') :; return ;;
-        'deny:--why' | 'deny:--reason') :; return ;;
+        'deny:--reason' | 'deny:--why') :; return ;;
         'deny:-o' | 'deny:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'deny:--run-dir') _lvskeeper_files -d; return ;;
+        'undeny:--reason' | 'undeny:--why') :; return ;;
         'undeny:-o' | 'undeny:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'undeny:--run-dir') _lvskeeper_files -d; return ;;
         'handover:--limit') :; return ;;
-        'handover:--reason') :; return ;;
+        'handover:--reason' | 'handover:--why') :; return ;;
         'handover:-o' | 'handover:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'handover:--run-dir') _lvskeeper_files -d; return ;;
         'explain:-o' | 'explain:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
@@ -292,7 +293,7 @@ _lvskeeper() {
             ;;
         'drain')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --vs --deadline --wait --for --reason --force -o --output --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --vs --deadline --wait --for --reason --why --force -o --output --run-dir' -- "$cur"))
             else
                 _lvskeeper_names rs
             fi
@@ -306,14 +307,14 @@ _lvskeeper() {
             ;;
         'weight')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --vs --for --reason --force -o --output --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --vs --for --reason --why --force -o --output --run-dir' -- "$cur"))
             else
                 _lvskeeper_names rs
             fi
             ;;
         'disable')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --deadline --wait --for --reason -o --output --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --deadline --wait --for --reason --why -o --output --run-dir' -- "$cur"))
             else
                 _lvskeeper_names vs
             fi
@@ -327,21 +328,21 @@ _lvskeeper() {
             ;;
         'deny')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --for --why --reason --force -o --output --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --for --reason --why --force -o --output --run-dir' -- "$cur"))
             else
                 :
             fi
             ;;
         'undeny')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help -o --output --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --reason --why -o --output --run-dir' -- "$cur"))
             else
                 :
             fi
             ;;
         'handover')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --cancel --limit --reason -o --output --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --cancel --limit --reason --why -o --output --run-dir' -- "$cur"))
             else
                 :
             fi

@@ -36,6 +36,19 @@ def test_the_latest_order_holds_in_any_sequence():
         assert denials.holding(50) == []
 
 
+@pytest.mark.parametrize(
+    ("until", "reason", "lifted", "stays"),
+    [
+        (20, "passwords", False, True), (20, "", False, True), (20, "repeats", False, False),
+        (None, "passwords", False, False),
+        (10, "passwords", True, True), (10, "repeats", True, False), (10, "", True, False),
+    ],
+)  # fmt: skip
+def test_an_order_for_another_reason_does_not_end_a_longer_one(until, reason, lifted, stays):
+    denials = Denials().merged([Denial(A, 1, 1000, reason="repeats")], 1)
+    assert denials.outlasts(Denial(A, 10, until, reason=reason, lifted=lifted), 10) is stays
+
+
 def test_a_node_that_was_away_does_not_bring_a_lifted_order_back():
     old, lifted = Denial(A, 1, None), Denial(A, 2, 2)
     assert Denials().merged([lifted], KEPT).merged([old], KEPT).holding(KEPT) == []

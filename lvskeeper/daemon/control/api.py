@@ -33,8 +33,8 @@ from lvskeeper.daemon.runtime.name_lookup import look_up
 from lvskeeper.observe.status.nodes import ClusterView
 from lvskeeper.observe.status.snapshot import API_VERSION, CODES, Failure, Problem
 
-MAX_BODY: Final = 64 * 1024
-"""Bytes. Longest body of a request."""
+MAX_BODY: Final = 512 * 1024
+"""Bytes. Longest body of a request: `deny` may have 10,000 IPv6 networks."""
 ANSWER_LIMIT: Final = 10.0
 """Seconds. Time limit for a response; the limit for a role's part is shorter."""
 ORDER_LIMIT: Final = 18.0

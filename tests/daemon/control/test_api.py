@@ -245,7 +245,7 @@ async def test_requests_are_accepted_while_the_group_is_unknown(tmp_path: Path) 
 @pytest.mark.parametrize(
     ("method", "path", "body", "status", "words"),
     [
-        ("POST", "/overrides", b"x" * 100_000, 413, "Too Large"),
+        ("POST", "/overrides", b"x" * 600_000, 413, "Too Large"),
         ("POST", "/overrides", b"{", 400, "the body of the request"),
         ("POST", "/overrides", b'{"action": "explode"}', 400, "Invalid enum value 'explode'"),
         ("POST", "/reload", b'{"now": true}', 400, "unknown field `now`"),

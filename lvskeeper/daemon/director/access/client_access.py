@@ -150,7 +150,7 @@ class ClientAccess(Component):
                 self.denials.latest(Denial(name, now, until, by, node, asked.reason, asked.lift))
                 for name in names
             ]
-            await self._adopt(orders, now)
+            await self._adopt([one for one in orders if not self.denials.outlasts(one, now)], now)
             return tuple(
                 _view(self.denials.orders.get(order.network, order), now) for order in orders
             )
@@ -167,7 +167,7 @@ class ClientAccess(Component):
         except ValueError as error:
             raise RequestError("bad_request", str(error)) from None
         network = ip_network(name)
-        if asked.lift and name not in self._holding:
+        if asked.lift and not asked.reason and name not in self._holding:
             hint = "`lvskeeper status denials` lists the orders; name one as it stands there."
             raise RequestError("not_found", f"no order denies {name}", hint)
         if not (asked.lift or asked.force) and network.prefixlen < WIDEST[network.version]:
