@@ -13,7 +13,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from lvskeeper.daemon.director.base.sysctls import required_by_fast_path
+from lvskeeper.daemon.director.base.sysctls import required_by_fast_path, required_by_udp
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.dialect import Dialect, Traits
@@ -237,6 +237,7 @@ def sysctls(needs: Needs, root: Path = ROOT) -> Iterator[Finding]:
     wanted += required_for_replies(needs.forwards - needs.fullnat)
     wanted += (CHECKSUMS,) if needs.checksums else ()
     wanted += required_by_fast_path(needs.director) if needs.director else ()
+    wanted += required_by_udp(needs.director) if needs.director and needs.fullnat else ()
     kept = wanted if needs.manages_sysctls else ()
     found = ensure(wanted, set_allowed=False, root=root)
     if needs.fullnat:

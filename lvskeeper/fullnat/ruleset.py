@@ -74,13 +74,18 @@ class Source(Struct, frozen=True):
     """Name of the pool of LIPs; empty keeps the clients' addresses."""
     ports: tuple[int, int] | None = None
     """First and last port on the LIPs; with None the kernel chooses (1024 to 65535)."""
+    per_client: bool = False
+    """Whether all connections of a client get one LIP, as persistence needs it for FTP."""
 
     def chain(self, family: Family) -> str:
         """Return the chain that translates to it: ``lip4.NAME``, with a range ``.FIRST-LAST``.
 
-        If NAME is not a valid nft identifier, a hash keeps the chain's name unique.
+        With :attr:`per_client`, the name ends with ``.client``. If NAME is not a valid nft
+        identifier, a hash keeps the chain's name unique.
         """
-        return _chain_name(self.pool, self.ports, family) if self.pool else PLAIN
+        if not self.pool:
+            return PLAIN
+        return _chain_name(self.pool, self.ports, family) + ".client" * self.per_client
 
 
 @lru_cache(maxsize=1024)  # cached because there are far more services than pools
@@ -174,13 +179,15 @@ class Ruleset(Struct, frozen=True):
         )
 
     def _pool_chains(self) -> Iterator[Chain]:
-        ranged: dict[str, set[tuple[int, int]]] = {}
+        special: dict[str, set[Source]] = {}
         for source in self.services.values():
-            if source.ports:
-                ranged.setdefault(source.pool, set()).add(source.ports)
+            if source.ports or source.per_client:
+                special.setdefault(source.pool, set()).add(source)
         for pool in self.pools:
             sources = [Source(pool.name)]
-            sources += [Source(pool.name, ports) for ports in sorted(ranged.get(pool.name, ()))]
+            sources += sorted(
+                special.get(pool.name, ()), key=lambda one: (one.ports or (0, 0), one.per_client)
+            )
             for source in sources:
                 for family in Family:
                     if pool.addresses(family):
@@ -337,10 +344,8 @@ def _pool_chain(source: Source, family: Family, pool: Pool) -> Chain:
     choice = addresses[0]
     if len(addresses) > 1:
         numbered = ", ".join(f"{number} : {text}" for number, text in enumerate(addresses))
-        choice = (
-            f"jhash {protocol} saddr . th sport mod {len(addresses)}"
-            f" seed {HASH_SEED:#x} map {{ {numbered} }}"
-        )
+        hashed = f"{protocol} saddr{'' if source.per_client else ' . th sport'}"
+        choice = f"jhash {hashed} mod {len(addresses)} seed {HASH_SEED:#x} map {{ {numbered} }}"
     elif source.ports and family is Family.INET6:
         choice = f"[{choice}]"
     references = addresses

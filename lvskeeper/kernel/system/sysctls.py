@@ -116,6 +116,12 @@ RESETS: Final = Requirement(
 )
 """Needed for ``on_server_down reset``."""
 
+TEMPLATES: Final = Requirement(
+    "net/ipv4/vs/expire_quiescent_template",
+    1,
+    "persistent clients stay with a backup server after the other servers have returned",
+)
+
 LOOSE: Final = "net/netfilter/nf_conntrack_tcp_loose"
 
 
@@ -185,6 +191,13 @@ def required_for_missed_packets(idle: int) -> tuple[Requirement, ...]:
         Requirement(f"{tcp}_timeout_unacknowledged", idle, lost, at_least=True),
         Requirement(f"{tcp}_timeout_max_retrans", idle, lost, at_least=True),
     )
+
+
+def required_for_datagrams(idle: int) -> tuple[Requirement, ...]:
+    """Return what FULLNAT requires to keep UDP flows for the *idle* seconds that IPVS allows."""
+    lost = "with FULLNAT, what a UDP server sends after a silence is lost"
+    udp = "net/netfilter/nf_conntrack_udp_timeout"
+    return tuple(Requirement(name, idle, lost, at_least=True) for name in (udp, f"{udp}_stream"))
 
 
 CHECKSUMS: Final = Requirement(

@@ -55,7 +55,7 @@ def ruleset_of(
         translated, pool = uses_fullnat(virtual), groups.get(virtual.pool)
         for key in virtual.keys:
             if translated and local_addresses(pool, key.family):
-                fullnat[key] = Source(virtual.pool, virtual.ports)
+                fullnat[key] = Source(virtual.pool, virtual.ports, bool(virtual.persistence))
             if virtual.syn_proxy is not None and is_tcp(key):
                 proxied[key] = _cookie_options(key, virtual.syn_proxy, measured or {})
     used = {source.pool for source in fullnat.values()}

@@ -7,13 +7,14 @@ from typing import Final, final
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from lvskeeper.daemon.director.base.desired_ipvs import uses_fullnat
 from lvskeeper.daemon.director.base.desired_ruleset import needs_conntrack, returns_through_director
 from lvskeeper.daemon.director.base.ping_range import PING_RANGE, allow_ping, pings
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.dialect import Dialect, Traits
-from lvskeeper.ipvs.types import TRANSLATING, Family, Forward
+from lvskeeper.ipvs.types import TRANSLATING, Family, Forward, Protocol, ServiceFlag
 from lvskeeper.kernel.network.rtnetlink import RouteClient, index_of
 from lvskeeper.kernel.system.sysctls import (
     ASYMMETRIC,
@@ -23,12 +24,14 @@ from lvskeeper.kernel.system.sysctls import (
     RESETS,
     ROOT,
     SYNCED,
+    TEMPLATES,
     VISIBLE,
     Finding,
     Requirement,
     State,
     ensure,
     recommended_for_fullnat,
+    required_for_datagrams,
     required_for_fullnat,
     required_for_missed_packets,
     required_for_replies,
@@ -51,6 +54,11 @@ MAX_WAYS: Final = 64
 
 TCP_TIMEOUT: Final = 900
 """Seconds for which IPVS keeps an idle connection, unless `lvs_timeouts` changes that."""
+
+UDP_TIMEOUT: Final = 300
+"""The same for UDP."""
+
+DNS: Final = 53
 
 ASKED_FOR: Final = "it differs from `ipvs_sysctls`"
 
@@ -77,6 +85,7 @@ class _Needs(Struct, frozen=True):
     checksums: bool = False
     """Whether the kernel must compute checksums itself (FULLNAT kernels)."""
     fast_path: tuple[Requirement, ...] = ()
+    datagrams: tuple[Requirement, ...] = ()
 
 
 @final
@@ -130,6 +139,8 @@ class ManagedSysctls:
         needed += (RESETS,) if self._needs.resets else ()
         needed += SYNCED if self._needs.syncs else ()
         needed += (CHECKSUMS,) if self._needs.checksums else ()
+        needed += (TEMPLATES,) if spec.expires_templates else ()
+        needed += self._needs.datagrams
         names = {item.name for item in needed}
         needed += tuple(item for item in self._needs.fast_path if item.name not in names)
         self._report_all(self._ensure(needed, set_allowed=spec.manage_sysctls))
@@ -246,8 +257,22 @@ def _needs_of(spec: DirectorSpec, traits: Traits) -> _Needs:
     )
     return _Needs(
         frozenset(families), cookies, frozenset(forwards - families), servers, pings(spec), shares,
-        syncs, resets, fast_path=required_by_fast_path(spec),
+        syncs, resets, fast_path=required_by_fast_path(spec), datagrams=required_by_udp(spec),
     )  # fmt: skip
+
+
+def required_by_udp(spec: DirectorSpec) -> tuple[Requirement, ...]:
+    """Return the sysctls for UDP with FULLNAT on a stock kernel.
+
+    DNS needs none: its servers only answer, and its many flows would hold their ports for longer.
+    """
+    needed = any(
+        uses_fullnat(virtual) and not virtual.flags & ServiceFlag.ONE_PACKET
+        for virtual in spec.virtual_servers
+        for key in virtual.keys
+        if key.fwmark or (key.protocol is Protocol.UDP and key.port != DNS)
+    )
+    return required_for_datagrams(spec.timeouts.udp or UDP_TIMEOUT) if needed else ()
 
 
 def required_by_fast_path(spec: DirectorSpec) -> tuple[Requirement, ...]:
