@@ -8,9 +8,12 @@ from a file descriptor: that needs no signal handler, and no thread if the kerne
 import asyncio
 import contextlib
 import ctypes
+import errno
 import grp
 import os
 import pwd
+import re
+import shutil
 import signal
 import subprocess
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -34,7 +37,17 @@ STALL: Final = 0.1
 """Seconds. If a timeout fires later than this, this process was stalled, and the child gets more
 time."""
 PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+"""Where the program of a script is searched, as by `check`. The script gets more folders."""
 FACT_PREFIX: Final = "LVSKEEPER_"
+_INHERITED: Final = "LVSKEEPER_FOR_SCRIPTS_"
+
+_OF_SYSTEMD: Final = re.compile(
+    r"NOTIFY_SOCKET|WATCHDOG_(PID|USEC)|LISTEN_(PID|PIDFDID|FDS|FDNAMES)|FDSTORE|INVOCATION_ID"
+    r"|JOURNAL_STREAM|LOG_NAMESPACE|SYSTEMD_EXEC_PID|MAINPID|MANAGERPID|PIDFILE|SERVICE_RESULT"
+    r"|EXIT_(CODE|STATUS)|MEMORY_PRESSURE_(WATCH|WRITE)"
+    r"|(RUNTIME|STATE|CACHE|LOGS|CONFIGURATION|CREDENTIALS)_DIRECTORY"
+)
+"""The variables with which systemd speaks to the service itself (systemd.exec(5))."""
 
 F = TypeVar("F", bound="asyncio.Future[Any]")
 """A future of any type, because only its end matters."""
@@ -77,9 +90,18 @@ def identity(user: str, group: str) -> Identity:
     return Identity(entry.pw_uid, gid, tuple(groups))
 
 
+def for_scripts() -> dict[str, str]:
+    """Return the daemon's environment under names that do not affect the script host itself."""
+    names = (name for name in os.environ if not _OF_SYSTEMD.fullmatch(name))
+    return {_INHERITED + name: os.environ[name] for name in names}
+
+
 def environment(facts: Mapping[str, str]) -> dict[str, str]:
-    """Return the complete environment of a script: a path, a locale and the *facts*."""
-    env = {"PATH": PATH, "LANG": "C.UTF-8"}
+    """Return the environment of a script: the daemon's, a path, a locale and the *facts*."""
+    names = (name for name in os.environ if name.startswith(_INHERITED))
+    env = {"LANG": "C.UTF-8"} | {name.removeprefix(_INHERITED): os.environ[name] for name in names}
+    folders = filter(None, f"{env.get('PATH', '')}:{PATH}".split(":"))
+    env["PATH"] = ":".join(dict.fromkeys(folders))
     env.update({FACT_PREFIX + name.upper(): value for name, value in facts.items()})
     return env
 
@@ -183,10 +205,15 @@ def start_child(
     error; without it the child shares this process's. *rights* are the capabilities that the
     program inherits. With *tied* the kernel sends it SIGTERM when this process ends for any reason.
     """
+    # Not in the script's own path: the program must be the one whose owner was checked
+    program = argv[0] if "/" in argv[0] else shutil.which(argv[0], path=PATH)
+    if program is None:
+        raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))
     # This does not wait for the program: Popen returns when it runs or could not be started.
     with without_ambient(keep=rights):
         process = subprocess.Popen(  # noqa: S603 - no shell
             argv,
+            executable=program,
             stdin=source,
             stdout=output,
             stderr=output,

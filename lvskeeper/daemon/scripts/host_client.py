@@ -15,7 +15,14 @@ from msgspec import Struct
 
 from lvskeeper.daemon.ipc.packets import MAX_PACKET, PacketSocket, packet_pair
 from lvskeeper.daemon.runtime.backoff import Backoff
-from lvskeeper.daemon.scripts.child import PATH, STALL, ChildProcess, explain, signal_group
+from lvskeeper.daemon.scripts.child import (
+    PATH,
+    STALL,
+    ChildProcess,
+    explain,
+    for_scripts,
+    signal_group,
+)
 from lvskeeper.daemon.scripts.host import (
     Abandon,
     Ended,
@@ -283,7 +290,7 @@ def _start_host() -> tuple[socket.socket, ChildProcess]:
     argv = (sys.executable, "-P", "-m", "lvskeeper.daemon.scripts.host_process", str(HOST_SOCKET))
     paths = os.pathsep.join(path for path in sys.path if path)
     # Without HOME Python looks up the user, and a directory service may hang.
-    env = {"PATH": PATH, "LANG": "C.UTF-8", "HOME": "/", "PYTHONPATH": paths}
+    env = {"PATH": PATH, "LANG": "C.UTF-8", "HOME": "/", "PYTHONPATH": paths, **for_scripts()}
     try:
         with host_end, Path(os.devnull).open("rb") as nothing, ahead_of_children() as priority:
             files = (nothing.fileno(), 1, 2, host_end.fileno())

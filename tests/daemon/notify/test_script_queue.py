@@ -123,18 +123,22 @@ async def test_a_script_that_cannot_start_says_why(
     assert following.ok
 
 
-async def test_environment_is_the_facts_and_little_else(
+async def test_environment_is_the_daemons_with_the_facts(
     runner: ScriptQueue, outcomes: Outcomes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("SECRET", "of the daemon")
+    of_systemd = dict.fromkeys(("NOTIFY_SOCKET", "INVOCATION_ID", "RUNTIME_DIRECTORY"), "x")
+    own = {"PORT": "80", "PYTHONHOME": "/nowhere", "PATH": "/opt/bin:/bin"}
+    monkeypatch.setattr(os, "environ", own | of_systemd)
     facts = {"event": "real server down", "reason": "x; rm -rf $HOME `id`"}
-    runner.submit("a", [Script(("/usr/bin/env",))], facts)
+    runner.submit("a", [Script(("env",))], facts)
     [outcome] = await outcomes.wait_for(1)
     assert sorted(outcome.output.splitlines()) == [
         "LANG=C.UTF-8",
         "LVSKEEPER_EVENT=real server down",
         "LVSKEEPER_REASON=x; rm -rf $HOME `id`",
-        "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+        "PATH=/opt/bin:/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin",
+        "PORT=80",
+        "PYTHONHOME=/nowhere",
     ]
 
 

@@ -237,7 +237,8 @@ async def test_a_script_that_cannot_be_started_has_failed_and_says_why_once(
 
 
 @pytest.mark.root
-async def test_user_session_class_and_environment_of_a_script(world: World) -> None:
+async def test_user_session_class_and_environment_of_a_script(world: World, monkeypatch) -> None:
+    monkeypatch.setattr(os, "environ", {"PORT": "80"})
     text = (
         "echo $(id -un) $(id -Gn) $(cut -d' ' -f1,5,6,19,41 /proc/$$/stat)"
         " $(ls -l /proc/self/fd | wc -l); env -u PWD -u OLDPWD -u _ | sort; exit 1"
@@ -252,6 +253,7 @@ async def test_user_session_class_and_environment_of_a_script(world: World) -> N
     assert env == [
         "LANG=C.UTF-8",
         "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+        "PORT=80",
     ]
 
 
