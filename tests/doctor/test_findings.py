@@ -14,6 +14,7 @@ import msgspec
 import pytest
 from support.fake_ipvs import FakeIpvs
 from support.vrrp_net import DEVICE, THERE4, inside, two_hosts
+from support.waiting import wait_until
 
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.specs.director import (
@@ -710,7 +711,8 @@ def test_conntrackd_with_its_sample_configuration(tmp_path: Path) -> None:
     config.write_text("General {\n}\n# Sync {\nStats {\n\t# a comment\n\tLogFile on\n}\n")
     shell = subprocess.Popen(["sh", "-c", "read line", str(config)], stdin=subprocess.PIPE)
     try:
-        assert doctor_kernel._logs_connections(config)
+        # Popen returns before the kernel has set the command line
+        wait_until(lambda: doctor_kernel._logs_connections(config))
         config.write_text("Sync {\n}\nStats {\n\t# LogFile on\n}\n")
         assert not doctor_kernel._logs_connections(config)
     finally:
