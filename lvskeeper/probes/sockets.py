@@ -13,6 +13,7 @@ import struct
 from typing import Final
 
 from lvskeeper.health.spec import ANYWHERE, Phase, Source
+from lvskeeper.kernel.system.descriptors import out_of_reserve
 from lvskeeper.kernel.system.namespace import ipvs_is_separate, outside_ipvs
 from lvskeeper.probes.errors import ProbeError, describe_os_error
 from lvskeeper.units import Address, format_address
@@ -50,6 +51,7 @@ def open_socket(
             sock = socket.SocketType(family, kind_and_flags, protocol)
     except OSError as error:
         raise ProbeError(Phase.INTERNAL, describe_os_error(error)) from error
+    sock = out_of_reserve(sock)
     if source is ANYWHERE:
         return sock  # the usual case
     try:

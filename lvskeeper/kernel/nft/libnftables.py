@@ -11,6 +11,7 @@ import weakref
 from typing import Final, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.system.descriptors import has_low_descriptor
 
 LIBRARY: Final = "libnftables.so.1"
 
@@ -24,12 +25,12 @@ class Context:
     and refusals).
 
     Raises :class:`OperatorError`: UNSUPPORTED if *library* is missing or not libnftables, KERNEL if
-    the kernel refuses the socket.
+    the kernel refuses the socket, or it would get a descriptor at which the library aborts.
     """
 
     def __init__(self, library: str = LIBRARY) -> None:
         self._library: Final = _load(library)
-        context = self._library.nft_ctx_new(0)
+        context = self._library.nft_ctx_new(0) if has_low_descriptor() else None
         if not context:
             raise OperatorError(
                 "libnftables cannot open a netlink socket", status=ExitStatus.KERNEL

@@ -1,0 +1,36 @@
+"""Keeps low descriptors free: libnftables uses select(), and aborts the process at a high one."""
+
+import fcntl
+import os
+import socket
+from typing import Final
+
+SELECT_LIMIT: Final = 1024
+"""``FD_SETSIZE``."""
+FIRST_RESERVED: Final = 896
+"""Sockets of which there may be thousands leave the descriptors from here to the limit free."""
+_MARGIN: Final = 32
+"""Descriptors that other threads may open meanwhile."""
+
+
+def out_of_reserve(sock: socket.SocketType) -> socket.SocketType:
+    """Return *sock*; if its descriptor is a reserved one, close it and return a copy."""
+    if not FIRST_RESERVED <= sock.fileno() < SELECT_LIMIT:
+        return sock
+    try:
+        number = fcntl.fcntl(sock, fcntl.F_DUPFD_CLOEXEC, SELECT_LIMIT)
+    except OSError:  # the process may have no higher one
+        return sock
+    copy = socket.SocketType(sock.family, sock.type | socket.SOCK_NONBLOCK, sock.proto, number)
+    sock.close()
+    return copy
+
+
+def has_low_descriptor() -> bool:
+    """Return whether select() can take the next descriptor of this process."""
+    try:
+        number = os.open("/", os.O_PATH)
+    except OSError:
+        return False
+    os.close(number)
+    return number < SELECT_LIMIT - _MARGIN
