@@ -31,7 +31,7 @@ from lvskeeper.vrrp import backup, lifecycle, master
 from lvskeeper.vrrp import effects as fx
 from lvskeeper.vrrp import events as ev
 from lvskeeper.vrrp.contention import Claim, Contention
-from lvskeeper.vrrp.instance_state import Record
+from lvskeeper.vrrp.instance_state import LATE_FLOOR, Record
 from lvskeeper.vrrp.recording import Checkpoint
 from lvskeeper.vrrp.spec import InstanceSpec
 from lvskeeper.vrrp.states import Fault, FaultKind, IllegalTransitionError, State
@@ -356,6 +356,21 @@ class Instance:
         record.deadline = now + last.wait
         return True
 
+    def repeats(self, now: float) -> fx.SendAdvert | None:
+        """Handle the timer of a master that is on time and undisturbed; otherwise return ``None``.
+
+        This is the fast path for nearly all timers: it only moves the deadline.
+        """
+        record = self._record
+        if record.repetition is None:
+            return None
+        interval, late = record.spec.interval, now - record.deadline
+        if not 0 <= late < LATE_FLOOR or late >= interval / 2:
+            return None
+        record.seen = record.sent = now
+        record.deadline += interval
+        return record.repetition
+
     def on_timer(self, now: float) -> list[fx.Effect]:
         """Act if the deadline is reached; otherwise do nothing."""
         return self.on(ev.TimerFired(), now)
@@ -376,6 +391,8 @@ class Instance:
         transition.handler(record, event, now)
         record.follow_master()
         out, record.out = record.out, []
+        usual = type(event) is ev.TimerFired and out == [record.own_advert]
+        record.repetition = master.repetition(record) if usual else None
         return out
 
     def _refuse(self, event: ev.Event) -> None:

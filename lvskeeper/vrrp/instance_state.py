@@ -104,6 +104,8 @@ class Record(Struct, eq=False):
     out: list[fx.Effect] = field(default_factory=list)
     own_advert: fx.SendAdvert | None = None
     """The last advert sent, used again while the priority stays the same."""
+    repetition: fx.SendAdvert | None = None
+    """Set while a master's timer only sends this advert."""
 
     @property
     def key(self) -> InstanceKey:

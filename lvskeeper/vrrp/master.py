@@ -125,6 +125,12 @@ def on_timer(r: Record, _event: ev.TimerFired, now: float) -> None:
         r.report_end(r.watch.end(now), now)
 
 
+def repetition(r: Record) -> fx.SendAdvert | None:
+    """Return the advert that a timer has just sent, if time alone cannot make the next do more."""
+    waits = r.faults or r.owner_since or r.watch.current or r.spec.timer_expired_backup
+    return None if waits or r.grouped or r.advertised != r.priority else r.own_advert
+
+
 def _offer(r: Record, now: float) -> None:
     """Offer the role to healthy routers."""
     r.out.append(fx.SendAdvert(r.key, 0))

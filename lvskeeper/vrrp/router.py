@@ -226,7 +226,15 @@ class Router:
         fired = ev.TimerFired()
         self._note(now, TIMER)
         # A timer leads to backup or master only, and both ignore a call before their deadline
-        return [effect for key in self._deadlines.take(now) for effect in self._on(key, fired, now)]
+        effects: Effects = []
+        for key in self._deadlines.take(now):
+            instance = self._instances[key]
+            if (advert := instance.repeats(now)) is None:
+                effects += self._on(key, fired, now)
+            else:
+                effects.append(advert)
+                self._deadlines.set(key, instance.deadline())
+        return effects
 
     def on_status(self, track: TrackId, status: Status, now: float) -> Effects:
         """Handle a new status of a tracked object."""

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.vrrp import HIGH, KEY, LOW, advert, spec
+from support.vrrp import HIGH, KEY, LOW, advert, master, spec
 
 from lvskeeper.units import NO_ADDRESS, Address
 from lvskeeper.vrrp import effects as fx
@@ -64,3 +64,25 @@ def test_the_same_advert_again_takes_the_short_way() -> None:
     assert not instance.renews(same, LOW, 103.5)
     assert not instance.renews(advert(200), HIGH, 103.5)
     assert not instance.renews(same, HIGH, 102.5)
+
+
+@given(st.lists(st.sampled_from([0.0, 0.004, 0.02, 0.6, 3.0, "weaker", "resigned"]), max_size=20))
+def test_the_fast_path_of_a_master_does_what_its_timer_does(steps):
+    fast, plain = master(spec()), master(spec())
+    for step in (0.0, *steps):
+        now = max(plain.deadline(), plain.checkpoint().seen)
+        if isinstance(step, str):
+            heard = advert(50 if step == "weaker" else 0)
+            assert fast.on_advert(heard, LOW, now) == plain.on_advert(heard, LOW, now)
+        else:
+            repeated = fast.repeats(now + step)
+            assert ([repeated] if repeated else fast.on_timer(now + step)) == plain.on_timer(
+                now + step
+            )
+        assert fast.checkpoint() == plain.checkpoint()
+
+
+def test_an_undisturbed_master_takes_the_fast_path():
+    instance = master(spec())
+    (sent,) = instance.on_timer(instance.deadline())
+    assert instance.repeats(instance.deadline()) is sent

@@ -159,7 +159,26 @@ class AdvertSockets:
         master that is *leaving* may have a source address that was already removed. The link-local
         source of a virtual device may belong to the interface below.
         """
-        self._send(runtime, runtime.messages(priority, wall), leaving=leaving)
+        runtime.usual, messages = None, [*runtime.messages(priority, wall)]
+        self._send(runtime, messages, leaving=leaving)
+        varies = runtime.signed or runtime.config.rules.hmac is not None
+        if len(messages) == 1 and runtime.key.family == 4 and not (leaving or varies):
+            runtime.usual = priority, runtime.source, *messages[0]
+
+    def repeat(self, runtime: InstanceRuntime, priority: int) -> bool:
+        """Send the last advert again, if it is the same; else, or after a failure, return False."""
+        wire = self._advert_sockets.get(runtime.wire)
+        if runtime.usual is None or wire is None:
+            return False
+        last_priority, source, destination, message = runtime.usual
+        if last_priority != priority or source != runtime.source:
+            return False
+        try:
+            wire.sender.send(message, source, destination, runtime.ttl)
+        except OperatorError:
+            return False
+        runtime.cut_off = False
+        return True
 
     def send_report(self, runtime: InstanceRuntime, source: Address, message: bytes) -> None:
         """Send a report on services to the peers that can be reached."""

@@ -430,9 +430,10 @@ class VrrpDriver:
         held: dict[InstanceKey, Fault | None] = {}
         looks_again = False
         for effect in effects:
+            if type(effect) is fx.SendAdvert:  # a class pattern takes a microsecond
+                self._send(self.runtimes[effect.key], effect.priority)
+                continue
             match effect:
-                case fx.SendAdvert(key, priority):
-                    self._send(self.runtimes[key], priority)
                 case fx.HoldAddresses(key):
                     held[key] = self._callbacks.hold(self.runtimes[key])
                 case fx.ReleaseAddresses(key):
@@ -514,8 +515,9 @@ class VrrpDriver:
         if runtime.source == NO_ADDRESS:
             return
         try:
-            leaving = self.state(runtime.key) is not State.MASTER
-            self.advert_sockets.send(runtime, priority, time.time(), leaving=leaving)
+            if not self.advert_sockets.repeat(runtime, priority):
+                leaving = self.state(runtime.key) is not State.MASTER
+                self.advert_sockets.send(runtime, priority, time.time(), leaving=leaving)
         except OperatorError as error:
             # A resignation over a missing link always fails, and the fault is already reported.
             if priority and not runtime.mute:

@@ -129,6 +129,8 @@ class InstanceRuntime:
         self.config = config
         self._messages.clear()
         self._memo = None
+        self.usual: tuple[int, Address, Address, bytes] | None = None
+        """Priority, source, destination and bytes of the last advert, if it can be repeated."""
         group = config.group or (GROUP6 if config.spec.key.family == 6 else GROUP4)
         peers = tuple(peer.address for peer in config.rules.peers)
         self.destinations: tuple[Address, ...] = peers or (group,)
@@ -249,6 +251,7 @@ class InstanceRuntime:
             seen = self.peers[accepted.source] = PeerSeen(priority, 0, now, accepted.checksum)
         seen.priority, seen.heard = priority, now
         seen.checksum = self.checksum = accepted.checksum
+        self.usual = None
         seen.adverts += 1
 
     def transition(self, change: StateChanged) -> None:
