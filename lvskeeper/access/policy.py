@@ -1,6 +1,7 @@
 """What the access rules of a director must do, and the names of their parts in nftables."""
 
 from collections.abc import Mapping
+from functools import lru_cache
 from hashlib import sha256
 from re import sub
 from typing import Final, NamedTuple, final
@@ -67,9 +68,7 @@ class Gate(Struct, frozen=True):
 
     def named(self, purpose: str, family: Family | None = None) -> str:
         """Return the name of one of its chains, counters or sets."""
-        plain = sub(r"[^A-Za-z0-9.]+", "_", self.name)[:60]
-        digit = family.protocol[-1] if family else ""
-        return f"{purpose}{digit}.{plain}.{sha256(self.name.encode()).hexdigest()[:8]}"
+        return f"{purpose}{family.protocol[-1] if family else ''}.{_label(self.name)}"
 
     @property
     def chain(self) -> str:
@@ -110,6 +109,12 @@ class Policy(Struct, frozen=True):
     def refusing(self) -> tuple[Gate, ...]:
         """The gates, with one for the other services while a command denies someone."""
         return (*self.gates, Gate(OTHERS, self.others)) if self.denied else self.gates
+
+
+@lru_cache(maxsize=1 << 14)
+def _label(name: str) -> str:
+    plain = sub(r"[^A-Za-z0-9.]+", "_", name)[:60]
+    return f"{plain}.{sha256(name.encode()).hexdigest()[:8]}"
 
 
 def size_of(key: ServiceKey) -> int:

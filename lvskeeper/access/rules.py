@@ -8,9 +8,9 @@ the rules count stay as they are.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from hashlib import sha256
-from typing import Final, final
+from typing import Final, TypeAlias, final
 
 from msgspec import Struct
 
@@ -32,6 +32,9 @@ MOST_OPEN: Final = 262_144
 FULL_TIME: Final = 60
 """Seconds for which a client stays at its limit unless the daemon counts again."""
 
+_Map: TypeAlias = tuple[str, list[str]]
+"""The type of its keys, and its elements."""
+
 
 @final
 class Present(Struct, frozen=True):
@@ -52,13 +55,17 @@ class Table:
         self._sets: dict[str, str] = {}
         self._lists: dict[str, Prefixes] = {}
         self._names: dict[Prefixes, str] = {}
-        self._maps: dict[str, tuple[str, list[str]]] = {}
+        self._maps: dict[str, _Map] = {}
         self._chains: dict[str, list[str]] = {}
         self._hooks: dict[str, str] = {}
         self._counters: list[str] = []
-        for gate in policy.refusing:
+        for gate in policy.gates:
             self._add_gate(gate)
-        self._add_services()
+        self._add_services("services", "", [(gate, gate.chain) for gate in policy.gates])
+        if policy.denied:  # in one place, so that an order does not change each gate
+            self._add_refusal(policy.refusing[-1], Cause.COMMAND)
+            refusals = [(gate, gate.counter(Cause.COMMAND)) for gate in policy.refusing]
+            self._add_services("denied", _DENIED, refusals)
         self._add_input()
         if policy.synced and policy.denied:
             self._add_forward()
@@ -72,22 +79,50 @@ class Table:
         """Return whether a table with the names *present* has all its lists and limits."""
         return self._sets.keys() <= present.sets and self._chains.keys() <= present.chains
 
+    @property
+    def names(self) -> Present:
+        """The names that the kernel has once this table is loaded."""
+        sets = frozenset((*self._sets, *self._maps))
+        return Present(frozenset(self._chains), sets, frozenset(self._counters))
+
     def transaction(self, present: Present) -> str:
-        """Return the text that turns the table with the names *present* into this one."""
+        """Return the text that turns any table with the names *present* into this one."""
         here = f"inet {numbered(TABLE)}"
-        lines = [f"add table {here}", f"flush table {here}"]
-        lines += [f"flush map {here} {name}" for name in _MAPS if name in present.sets]
-        lines += [f"add counter {here} {one}" for one in self._counters]
+        return f"add table {here}\nflush table {here}\n{self._changes(present, {}, {})}"
+
+    def transaction_to(self, new: "Table") -> str:
+        """Return the text that turns this table into *new*; what is equal stays."""
+        return Table._changes(new, self.names, self._chains, self._maps)
+
+    def _changes(
+        self, present: Present, old_chains: Mapping[str, list[str]], old_maps: Mapping[str, _Map]
+    ) -> str:
+        here = f"inet {numbered(TABLE)}"
+        lines = [
+            f"flush chain {here} {name}"
+            for name, rules in old_chains.items()
+            if rules != self._chains.get(name)
+        ]
+        chains = {name: new for name, new in self._chains.items() if new != old_chains.get(name)}
+        maps = {name: new for name, new in self._maps.items() if new != old_maps.get(name)}
+        lines += [
+            f"flush map {here} {name}"
+            for name in (*_MAPS, *(_DENIED + name for name in _MAPS))
+            if name in present.sets and (name in maps or name not in self._maps)
+        ]
+        lines += [
+            f"add counter {here} {name}" for name in self._counters if name not in present.counters
+        ]
         for name in sorted(self._sets.keys() - present.sets):
             lines.append(f"add set {here} {name} {{ {self._sets[name]}; }}")
             if name in self._lists:
                 addresses = map(format_address, self._lists[name].addresses())
                 lines.append(f"add element {here} {name} {{ {','.join(addresses)} }}")
-        lines += [f"add chain {here} {name} {self._hooks.get(name, '')}" for name in self._chains]
-        for name, (kind, elements) in self._maps.items():
+        lines += [f"add chain {here} {name} {self._hooks.get(name, '')}" for name in chains]
+        for name, (kind, elements) in maps.items():
             lines.append(f"add map {here} {name} {{ type {kind} : verdict; }}")
             lines.append(f"add element {here} {name} {{ {', '.join(elements)} }}")
-        for name, rules in self._chains.items():
+        for name, rules in chains.items():
             lines += [f"add rule {here} {name} {rule}" for rule in rules]
         for kind, gone in (
             ("set", present.sets - self._sets.keys() - self._maps.keys()),
@@ -122,9 +157,7 @@ class Table:
 
     def _add_gate(self, gate: Gate) -> None:
         access, limits = gate.access, gate.named("limits")
-        denied = self._matches([self._policy.denied], gate.families)
-        rules = [f"{match} goto {gate.counter(Cause.COMMAND)}" for match in denied]
-        rules += self._passing(gate)
+        rules = [*self._passing(gate)]
         rules += self._listed(gate, access.no_track, "accept")
         rules += self._listed(gate, access.deny, f"goto {gate.counter(Cause.DENY)}")
         rules += self._listed(gate, access.allow, f"goto {limits}")
@@ -206,12 +239,12 @@ class Table:
             rules.append(f"counter name {name} reject")
         self._chains[name] = rules
 
-    def _add_services(self) -> None:
-        """Add the chain that finds the service of a packet, in the order in which IPVS does."""
+    def _add_services(self, chain: str, prefix: str, targets: list[tuple[Gate, str]]) -> None:
+        """Add a chain that finds the service of a packet, in the order in which IPVS does."""
         policy = self._policy
         verdicts = dict.fromkeys(policy.others, "accept")
-        for gate in policy.refusing:
-            verdicts |= dict.fromkeys(gate.keys, f"goto {gate.chain}")
+        for gate, target in targets:
+            verdicts |= dict.fromkeys(gate.keys, f"goto {target}")
         elements: dict[str, list[str]] = {}
         for key, verdict in verdicts.items():
             name, element = _element(key)
@@ -220,14 +253,14 @@ class Table:
         rules += [f"{one} accept" for one in self._matches([policy.trusted], FAMILIES.values())]
         for name, (kind, match) in _MAPS.items():
             if name in elements:
-                self._maps[name] = kind, elements[name]
-                rules.append(f"{match} vmap @{name}")
-        self._chains["services"] = rules
+                self._maps[prefix + name] = kind, elements[name]
+                rules.append(f"{match} vmap @{prefix}{name}")
+        self._chains[chain] = rules
 
     def _add_input(self) -> None:
         gates = self._policy.gates
         denied = self._matches([self._policy.denied], FAMILIES.values())
-        rules = [f"{match} goto services" for match in denied]
+        rules = [f"{match} goto denied" for match in denied]
         if not any(gate.cookies or gate.polled for gate in gates):
             rules.append("tcp flags & syn == 0 accept")
         if any(gate.tracked for gate in gates):
@@ -275,6 +308,7 @@ def full_clients(gate: Gate, clients: Iterable[Address]) -> str:
 _HANDSHAKE, _IDLE, _FLOW = "timeout 5s", "timeout 15m", "timeout 30s"
 """When a connection without packets counts as closed: after its SYN, later, and without TCP."""
 
+_DENIED: Final = "denied_"
 _MAPS: Final = {
     f"{name}{family.protocol[-1]}": (kind, match)
     for family in FAMILIES.values()

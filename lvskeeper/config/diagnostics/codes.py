@@ -286,7 +286,7 @@ class Code(Enum):
         "A list of clients is undefined or unreadable, has an invalid entry, or allows no client.",
         "Write one address, network or range per line.",
     )
-    ACCESS = "LK0368", "`allow` has no network of the address family of its virtual server."
+    ACCESS = "LK0368", "`allow` lacks an address family, or very many services have access rules."
     FAST_PATH = "LK0369", "No connection of the virtual server can use `fast_path`."
     NO_PROGRAMS = (
         "LK0370",

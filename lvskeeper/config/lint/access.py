@@ -1,6 +1,7 @@
 """Rules for access lists and limits per client."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
 
 from lvskeeper.access.spec import Networks
 from lvskeeper.config.diagnostics.codes import Code
@@ -10,12 +11,16 @@ from lvskeeper.config.lint.host import Host
 from lvskeeper.config.values.access import list_name
 from lvskeeper.units import Address, format_address
 
+MOST_RULED: Final = 2000
+"""Virtual servers with access rules. The time to load them grows with the square."""
+
 
 def lint_access(
-    sites: Iterable[Site], lists: Mapping[str, Networks], host: Host | None
+    sites: Sequence[Site], lists: Mapping[str, Networks], host: Host | None
 ) -> Iterator[Diagnostic]:
     """Find lists that refuse a whole address family, or the clients next to the director."""
     reported: set[str] = set()
+    yield from _too_many(sites)
     for site in sites:
         server = site.server
         allowed = {part.size for name in server.allow for part in lists[name].parts}
@@ -31,6 +36,25 @@ def lint_access(
                 line = next(one for one in site.at.children or () if _names(one.words, name))
                 hint = "Remove it from the list, or name your own networks in `no_track`."
                 yield warning(Code.OWN_NETWORK, line.span(1), found, hint)
+
+
+def _too_many(sites: Sequence[Site]) -> Iterator[Diagnostic]:
+    ruled = (
+        [
+            site
+            for site in sites
+            if (it := site.server).allow or it.deny or it.client_rate or it.client_connections
+        ]
+        if len(sites) > MOST_RULED
+        else []
+    )
+    if len(ruled) > MOST_RULED:
+        message = (
+            f"{len(ruled):,} virtual servers have access rules; above {MOST_RULED:,}, the kernel "
+            "needs long to load them, and at about 5,000 the start fails"
+        )
+        hint = "Join services with the same real servers in a virtual_server_group."
+        yield warning(Code.ACCESS, ruled[MOST_RULED].name, message, hint)
 
 
 def _names(words: Sequence[str], name: str) -> bool:

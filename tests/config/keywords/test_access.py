@@ -146,3 +146,11 @@ def test_convert_changes_between_the_names(read, tmp_path, capsys):
     assert "allow office\n    deny bad\n" in own
     back = converted(own, "--to", "keepalived", "--dpvs-names")
     assert "waddr_group_name office\n    daddr_group_name bad\n" in back
+
+
+def test_very_many_services_with_rules_get_a_warning(read, monkeypatch):
+    monkeypatch.setattr("lvskeeper.config.lint.access.MOST_RULED", 2)
+    ruled = [service("client_rate 5/s", f"192.0.2.{number}") for number in (1, 2, 3)]
+    assert not read("".join(ruled[:2]) + service("")).warnings
+    (found,) = read("".join(ruled)).warnings
+    assert found.message.startswith("3 virtual servers have access rules")

@@ -92,7 +92,7 @@ class AccessTable:
         self._nft: Nft | None = None
         self._lock = asyncio.Lock()
         self._watch = RulesetWatch()
-        self._rules: Counter[str] = Counter()
+        self._loaded: Table | None = None
         self._handle = 0
         self._generation = -1
         self._next_count = 0.0
@@ -124,7 +124,7 @@ class AccessTable:
     async def check_drift(self) -> None:
         """Restore the table if another program has removed or replaced it, or some of its rules."""
         async with self._lock:
-            if self._nft is None or not self.policy.used:
+            if self._nft is None or self._loaded is None or not self.policy.used:
                 return
             started, generation = time.monotonic(), self._nft.generation()
             if generation == self._generation:
@@ -134,7 +134,7 @@ class AccessTable:
                 return
             found = await asyncio.to_thread(_count_rules)
             self._next_count = started + min((time.monotonic() - started) / SHARE, MAX_PAUSE)
-            if found == self._rules and not replaced:
+            if found == self._loaded.rules and not replaced:
                 self._generation = generation
             elif replaced or self._nft.generation() == generation:  # else the dump may lack some
                 makers = self._watch.makers(self._generation)
@@ -154,6 +154,7 @@ class AccessTable:
     def close(self) -> None:
         """Close the connections to the kernel, and leave the table."""
         self._watch.stop()
+        self._loaded = None
         if self._nft is not None:
             self._nft.close()
             self._nft = None
@@ -168,14 +169,24 @@ class AccessTable:
         nft, table = self._open(), await asyncio.to_thread(Table, policy)
         if not replacing:
             try:
-                text = await asyncio.to_thread(lambda: table.transaction(read_names()))
-                self._generation = await nft.apply(text)
+                await self._change_to(table, nft)
             except OperatorError:
                 replacing = True  # another program or version may have changed the table
         if replacing:
             text = await asyncio.to_thread(table.transaction, Present())
             self._generation = await nft.apply(removal(TABLE) + text)
-        self._rules, self._handle = table.rules, _handle()
+        self._loaded, self._handle = table, _handle()
+
+    async def _change_to(self, table: Table, nft: Nft) -> None:
+        if self._loaded is None or _handle() != self._handle:
+            text = await asyncio.to_thread(lambda: table.transaction(read_names()))
+            self._generation = await nft.apply(text)
+            return
+        text = await asyncio.to_thread(self._loaded.transaction_to, table)
+        # The changes of other programs stay, so check_drift() must still see them.
+        known = nft.generation() == self._generation
+        if text.strip() and (generation := await nft.apply(text)) and known:
+            self._generation = generation
 
 
 def _handle() -> int:
