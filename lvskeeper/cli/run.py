@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from lvskeeper.daemon.specs.role_name import RoleName
-    from lvskeeper.observe.logs.log_file import Writable
     from lvskeeper.observe.logs.setup import Log, LogSettings
 
 LOG_PATIENCE: Final = 1.0
@@ -107,29 +106,17 @@ def run(args: argparse.Namespace) -> int:
     # A reload or a dump that is asked for during the imports would end the process.
     for number in (SIGNALS["RELOAD"], SIGNALS["STATS"], SIGNALS["STATS_CLEAR"], SIGNALS["JSON"]):
         signal.signal(number, signal.SIG_IGN)
+    if not args.log_file:
+        return _serve(args, -1, None)
     from lvskeeper.observe.logs.log_file import LogFile, await_writer, start_writer
 
-    with contextlib.ExitStack() as stack:
-
-        def pipe_to(file: "Writable") -> int:
-            writer, pid = start_writer(file)
-            stack.callback(await_writer, pid)
-            stack.callback(os.close, writer)
-            return writer
-
-        file = LogFile(args.log_file) if args.log_file else None
-        log = pipe_to(file) if file else -1
-        store = None if args.dry_run else _event_store(args)
-        return _serve(args, log, pipe_to(store) if store else -1, file.trouble if file else None)
-
-
-def _event_store(args: argparse.Namespace) -> "Writable | None":
-    """Return where events are kept."""
-    if (folder := _state_dir(args)) is None:
-        return None
-    from lvskeeper.observe.logs.event_store import EventStore
-
-    return EventStore(folder)
+    file = LogFile(args.log_file)
+    writer, pid = start_writer(file)
+    try:
+        return _serve(args, writer, file.trouble)
+    finally:
+        os.close(writer)
+        await_writer(pid)
 
 
 def _state_dir(args: argparse.Namespace) -> Path | None:
@@ -149,9 +136,7 @@ def _state_dir(args: argparse.Namespace) -> Path | None:
     return None
 
 
-def _serve(
-    args: argparse.Namespace, writer: int, event_pipe: int, log_trouble: OperatorError | None
-) -> int:
+def _serve(args: argparse.Namespace, writer: int, log_trouble: OperatorError | None) -> int:
     from lvskeeper.daemon.runtime.gc_pause import GC
 
     with GC.paused():  # modules stay
@@ -223,7 +208,7 @@ def _serve(
             pid_file=None if args.dry_run else args.pid,
             web=args.web,
             dump_dir=args.dump_dir,
-            event_pipe=event_pipe,
+            state_dir=state_dir,
         ),
         {
             RoleName.DIRECTOR: dry_run if args.dry_run else director,

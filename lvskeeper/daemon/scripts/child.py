@@ -13,7 +13,6 @@ import grp
 import os
 import pwd
 import re
-import shutil
 import signal
 import subprocess
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -206,7 +205,7 @@ def start_child(
     program inherits. With *tied* the kernel sends it SIGTERM when this process ends for any reason.
     """
     # Not in the script's own path: the program must be the one whose owner was checked
-    program = argv[0] if "/" in argv[0] else shutil.which(argv[0], path=PATH)
+    program = find_script(argv[0])
     if program is None:
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))
     # This does not wait for the program: Popen returns when it runs or could not be started.
@@ -303,3 +302,12 @@ class Output:
         self._tail += data
         del self._tail[:-MAX_OUTPUT]
         return len(data)
+
+
+def find_script(name: str) -> str | None:
+    """Return *name* if it is a path, else the program of this name in :data:`PATH`."""
+    if "/" in name:
+        return name
+    import shutil  # it loads three compressors, a megabyte in each role
+
+    return shutil.which(name, path=PATH)

@@ -6,12 +6,11 @@ the check and the start the script stays safe, because only root could change th
 
 import os
 import re
-import shutil
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from lvskeeper.daemon.scripts.child import PATH
+from lvskeeper.daemon.scripts.child import find_script
 from lvskeeper.kernel.system.weak_place import weak_place
 
 _INTERPRETER: Final = re.compile(r"(ba|da|k|z)?sh|busybox|(perl|php|python|ruby)[\d.]*")
@@ -35,7 +34,7 @@ def weak_command(argv: Sequence[str]) -> str:
 
 def _weak_file(name: str) -> str:
     # Scripts start in the root directory, so a relative path starts there too.
-    path = os.path.join("/", name) if "/" in name else shutil.which(name, path=PATH)  # noqa: PTH118 - must not be normalised
+    path = os.path.join("/", name) if "/" in name else find_script(name)  # noqa: PTH118 - must not be normalised
     try:
         return weak_place(path) if path else ""
     except (OSError, ValueError):

@@ -1,8 +1,8 @@
 """Keeps the latest events of all processes of the daemon, and lets readers wait for new ones."""
 
 import asyncio
-import contextlib
 import os
+from pathlib import Path
 from typing import TYPE_CHECKING, Final, final
 
 import msgspec
@@ -10,9 +10,9 @@ import msgspec
 from lvskeeper.daemon.ipc.channel import EventBatch
 from lvskeeper.daemon.ipc.event_forwarder import forwarded
 from lvskeeper.daemon.ipc.requests import ReadEvents
+from lvskeeper.daemon.supervisor.event_writer import EventWriter
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.event_ring import Entry, EventRing, EventsView
-from lvskeeper.observe.logs.nonblocking_stream import RoleStream
 from lvskeeper.observe.logs.render import Emit
 
 if TYPE_CHECKING:
@@ -28,9 +28,9 @@ MAX_WAITING: Final = 8
 class EventHistory:
     """The latest events, and the readers that wait for the next one."""
 
-    def __init__(self, pipe: int = -1) -> None:
-        """Make it; *pipe* leads to the process that stores the events, if there is one."""
-        self._store = RoleStream(pipe) if pipe >= 0 else None
+    def __init__(self, state_dir: Path | None = None) -> None:
+        """Make it; *state_dir* keeps the events over a reboot."""
+        self._store = EventWriter(state_dir) if state_dir else None
         self.ring: Final = EventRing()
         self.on_entry: Callable[[Entry], None] = lambda _entry: None
         """Called with each new entry."""
@@ -53,16 +53,13 @@ class EventHistory:
             entry = self.ring.note(role, event)
             self.on_entry(entry)
             if self._store is not None and entry.level != "debug":
-                with contextlib.suppress(OSError):  # the process was killed
-                    self._store.write(msgspec.json.encode(entry).decode() + "\n")
+                self._store.write(msgspec.json.encode(entry) + b"\n")
         self._news.set()
 
-    def close(self) -> None:
+    async def close(self) -> None:
         """Store no further events."""
         if self._store is not None:
-            self._store.push()
-            self._store.close()
-            self._store = None
+            await self._store.close()
 
     async def read(self, asked: ReadEvents) -> EventsView:
         """Return the events that *asked* selects; wait for a new one if *asked* says so."""

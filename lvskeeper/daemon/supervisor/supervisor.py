@@ -106,8 +106,8 @@ class Settings(Struct, frozen=True):
     """Seconds. How long the start is retried if the kernel lacks something, such as a module."""
     dump_dir: Path | None = None
     """Folder of the dumps in keepalived's format; the runtime directory if ``None``."""
-    event_pipe: int = -1
-    """The pipe to the process that stores the events; -1 if none does."""
+    state_dir: Path | None = None
+    """Keeps the events over a reboot."""
 
 
 @final
@@ -123,7 +123,7 @@ class Supervisor:
     ) -> None:
         """Make it; *mains* has each role's main function, which gets an end of a channel."""
         self._settings = settings
-        self._event_history = EventHistory(settings.event_pipe)
+        self._event_history = EventHistory(settings.state_dir)
         emit = self._event_history.tee("supervisor", emit)
         self._emit = emit
         self._report = report
@@ -190,7 +190,7 @@ class Supervisor:
             await self._loader.close()
             remove_pid_file(self._settings.pid_file)
             self._systemd_status.close()
-            self._event_history.close()
+            await self._event_history.close()
             if self._claim is not None:
                 self._claim.close()
             lock.close()

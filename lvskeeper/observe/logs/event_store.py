@@ -1,16 +1,15 @@
 """The events and recordings in the state directory, where they survive a reboot.
 
 ``events.jsonl`` has a line with its format, then one event per line. Older events are in
-``events.jsonl.1`` and so on. A process of its own writes them, so a slow disk delays nothing.
+``events.jsonl.1`` and so on.
 """
 
 import contextlib
 import os
-import shutil
 from collections.abc import Iterator
 from itertools import pairwise
 from pathlib import Path
-from typing import Final, final
+from typing import Final
 
 import msgspec
 
@@ -31,54 +30,45 @@ MODE: Final = 0o640
 _DECODER: Final = msgspec.json.Decoder(Entry)
 
 
-@final
-class EventStore:
-    """Writes into *folder*. What the disk refuses is lost; the log still has it."""
+def store_events(folder: Path, lines: bytes) -> None:
+    """Append the events in *lines*, and copy the recordings that they announce.
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
-        self._rest = b""
-        """The beginning of a line."""
+    What the disk refuses is lost; the log still has it.
+    """
+    with contextlib.suppress(OSError):
+        _append(folder, lines)
+    for line in lines.splitlines() if FlightRecorded.NAME.encode() in lines else ():
+        with contextlib.suppress(OSError, msgspec.DecodeError):
+            if (entry := _DECODER.decode(line)).event == FlightRecorded.NAME:
+                _keep(folder, Path(msgspec.json.decode(entry.fields)["file"]))
 
-    def write(self, data: bytes) -> None:
-        """Append the events in *data*, and copy the recordings that they announce."""
-        lines, end, self._rest = (self._rest + data).rpartition(b"\n")
-        if not end:
-            return
-        with contextlib.suppress(OSError):
-            self._append(lines + end)
-        for line in lines.splitlines() if FlightRecorded.NAME.encode() in lines else ():
-            with contextlib.suppress(OSError, msgspec.DecodeError):
-                if (entry := _DECODER.decode(line)).event == FlightRecorded.NAME:
-                    self._keep(Path(msgspec.json.decode(entry.fields)["file"]))
 
-    def close(self) -> None:
-        """Do nothing: no file stays open."""
+def _append(folder: Path, lines: bytes) -> None:
+    paths = _files(folder)
+    if _is_finished(paths[0]):
+        for newer, older in reversed([*pairwise(paths)]):
+            with contextlib.suppress(FileNotFoundError):
+                newer.replace(older)
+    with open(paths[0], "a+b", opener=lambda path, flags: os.open(path, flags, MODE)) as file:
+        if not (size := file.seek(0, os.SEEK_END)):
+            file.write(HEAD)
+        elif os.pread(file.fileno(), 1, size - 1) != b"\n":
+            file.write(b"\n")  # a power failure or a full disk has cut the last line
+        file.write(lines)
+        file.flush()
+        os.fdatasync(file.fileno())
 
-    def _append(self, lines: bytes) -> None:
-        paths = _files(self._folder)
-        if _is_finished(paths[0]):
-            for newer, older in reversed([*pairwise(paths)]):
-                with contextlib.suppress(FileNotFoundError):
-                    newer.replace(older)
-        with open(paths[0], "a+b", opener=lambda path, flags: os.open(path, flags, MODE)) as file:
-            if not (size := file.seek(0, os.SEEK_END)):
-                file.write(HEAD)
-            elif os.pread(file.fileno(), 1, size - 1) != b"\n":
-                file.write(b"\n")  # a power failure or a full disk has cut the last line
-            file.write(lines)
-            file.flush()
-            os.fdatasync(file.fileno())
 
-    def _keep(self, recording: Path) -> None:
-        folder = self._folder / RECORDINGS
-        folder.mkdir(mode=0o750, exist_ok=True)
-        new = Path(shutil.copy(recording, folder))
-        total = new.stat().st_size
-        for old in sorted({*recordings(self._folder)} - {new}, reverse=True):
-            total += old.stat().st_size
-            if total > RECORDINGS_SIZE:
-                old.unlink()
+def _keep(folder: Path, recording: Path) -> None:
+    import shutil
+
+    (folder / RECORDINGS).mkdir(mode=0o750, exist_ok=True)
+    new = Path(shutil.copy(recording, folder / RECORDINGS))
+    total = new.stat().st_size
+    for old in sorted({*recordings(folder)} - {new}, reverse=True):
+        total += old.stat().st_size
+        if total > RECORDINGS_SIZE:
+            old.unlink()
 
 
 def stored_events(folder: Path) -> Iterator[Entry]:

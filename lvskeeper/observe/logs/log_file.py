@@ -11,7 +11,7 @@ import select
 import signal
 import time
 from pathlib import Path
-from typing import Final, Protocol, final
+from typing import Final, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.older_kernels import open_exit_descriptor
@@ -26,16 +26,6 @@ MAX_KEPT: Final = 1 << 20
 MODE: Final = 0o640
 DISK_TROUBLE: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EIO})
 """Errors that are no mistake in the options, and may end."""
-
-
-class Writable(Protocol):
-    """What a writer process writes to."""
-
-    def write(self, data: bytes) -> None:
-        """Append *data*."""
-
-    def close(self) -> None:
-        """Close what is open."""
 
 
 @final
@@ -99,7 +89,7 @@ class LogFile:
             self._open()
 
 
-def start_writer(file: Writable) -> tuple[int, int]:
+def start_writer(file: LogFile) -> tuple[int, int]:
     """Start the process that writes *file*; return the write end of its pipe and its process ID.
 
     The process exits when every copy of the write end is closed.
@@ -128,7 +118,7 @@ def await_writer(pid: int, patience: float = 2.0) -> None:
         os.close(descriptor)
 
 
-def _write_all(reader: int, file: Writable) -> None:
+def _write_all(reader: int, file: LogFile) -> None:
     # The supervisor handles these signals and stops its roles, which still log while they stop
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
