@@ -10,7 +10,6 @@ from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-import msgspec
 import yaml
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
@@ -145,7 +144,7 @@ def test_a_name_arrives_whole_or_is_refused(name: str) -> None:
     assert seen.router is not None
     router = replace(seen.router, instances=(replace(seen.router.instances[0], name=name),))
     seen = replace(seen, router=router)
-    shown = json.loads(without_commands(msgspec.json.encode(seen)))
+    shown = json.loads(without_commands(seen))
     assert shown["router"]["instances"][0]["name"] == name
     (state,) = (
         family

@@ -52,9 +52,18 @@ class Client:
     def __init__(self, run_dir: Path) -> None:
         self._path = run_dir / SOCKET_NAME
 
-    def snapshot(self) -> Snapshot:
-        """Return the state of the daemon; its problems name the roles that did not answer."""
-        status, body = self.exchange("GET", "/snapshot")
+    def snapshot(self, virtual_server: str | None = None) -> Snapshot:
+        """Return the state of the daemon; its problems name the roles that did not answer.
+
+        With *virtual_server*, it may lack all others, and the kernel's data.
+        """
+        query = ""
+        if virtual_server is not None:
+            escaped = "".join(f"%{byte:02X}" for byte in virtual_server.encode(errors="replace"))
+            query = f"?virtual_server={escaped}"
+        status, body = self.exchange("GET", f"/snapshot{query}")
+        if status == 400 and query:
+            return self.snapshot()  # the daemon runs since before an upgrade
         # With problems, the status differs, but the snapshot is there.
         if status == 200 or b'"daemon"' in body[:64]:
             return _decode(body, Snapshot)

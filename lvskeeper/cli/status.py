@@ -71,7 +71,7 @@ def run(args: argparse.Namespace) -> int:
         print("\n".join(_names(client.snapshot(), args.names)))
         return ExitStatus.OK
     if args.is_master is not None or args.is_serving is not None:
-        return _answer(client.snapshot(), args.is_master, args.is_serving)
+        return _answer(client.snapshot(args.is_serving or ""), args.is_master, args.is_serving)
     if args.watch is None:
         return _show_cluster(client, args) if args.cluster else _show(client.snapshot(), args)
     if args.watch <= 0:

@@ -6,7 +6,8 @@ An idle client sends nothing. So it gets two acknowledgements with impossible nu
 of the virtual server, and answers one of them (RFC 9293, 3.10.7.4).
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
+from collections.abc import Set as AbstractSet
 from struct import pack
 from typing import Final, NamedTuple
 
@@ -43,21 +44,31 @@ class FailedServer(NamedTuple):
         return self.forward in TRANSLATING
 
 
+def _elements(failed: Iterable[FailedServer], digit: str) -> str:
+    return ", ".join(
+        f"{format_address(one.service.address)} . {one.service.port} . "
+        f"{format_address(one.server.address)} . {one.server.port}"
+        for one in sorted(failed)
+        if one.translated and one.service.protocol is Protocol.TCP and one.service.port
+        if (one.service.family is Family.INET) is (digit == "4")
+    )
+
+
+def changes_text(old: AbstractSet[FailedServer], new: AbstractSet[FailedServer]) -> str:
+    """Return the commands that turn the table for *old* into the one for *new*."""
+    return "".join(
+        f"{verb} element inet {numbered(TABLE)} failed{digit} {{ {found} }}\n"
+        for verb, failed in (("delete", old - new), ("add", new - old))
+        for digit in "46"
+        if (found := _elements(failed, digit))
+    )
+
+
 def resets_text(failed: Collection[FailedServer]) -> str:
     """Return the table that resets the clients of *failed*."""
     sets, rules = "", ""
-    known = sorted(
-        one
-        for one in failed
-        if one.translated and one.service.protocol is Protocol.TCP and one.service.port
-    )
     for family, digit, kind in (("ip", "4", "ipv4_addr"), ("ip6", "6", "ipv6_addr")):
-        found = ", ".join(
-            f"{format_address(one.service.address)} . {one.service.port} . "
-            f"{format_address(one.server.address)} . {one.server.port}"
-            for one in known
-            if (one.service.family is Family.INET) is (digit == "4")
-        )
+        found = _elements(failed, digit)
         elements = f" elements = {{ {found} }};" if found else ""
         sets += (
             f"\tset failed{digit} {{ type {kind} . inet_service . {kind} . inet_service;"

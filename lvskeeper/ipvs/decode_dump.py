@@ -38,6 +38,9 @@ _FORM: Final = Struct("=I2s2xIII")
 _TAIL: Final = _HEAD_END + 16 + _FORM.size + 4
 """Offset of the bytes after the weight."""
 
+_DONE_SIZE: Final = HEADER_SIZE + 4
+"""The message that ends a dump may follow the last destination in its datagram."""
+
 _TUNNEL_KINDS: Final = frozenset(TunnelType)
 _MARKS: Final = {family: pack("=HHH2x", 6, 11, family) for family in Family}
 """The attribute with a destination's own family, by family."""
@@ -60,6 +63,7 @@ class DestinationReader:
         self._tail_end: Final = _NEST + whole
         self._mark: Final = traits.destination_family and _NEST + traits.destination_family
         self._layouts: dict[tuple[int, bytes, Family], Struct | None] = {}
+        self._settings: dict[int, Struct | None] = {}
         self._forms: dict[bytes, _Form] = {}
         self._tails: dict[bytes, _Tail] = {}
 
@@ -79,6 +83,37 @@ class DestinationReader:
                     destination = read_destination(data, start, end, family)
                     found[destination.key] = destination
         return found
+
+    def fingerprint(self, datagrams: Iterable[bytes]) -> int | None:
+        """Return a hash of the settings in a dump, without its counters, which change all the time.
+
+        Returns ``None`` if the messages of a datagram differ in length.
+        """
+        settings: list[tuple[int, bytes, bytes]] = []
+        for data in datagrams:
+            length, kind, _, _, _ = HEADER.unpack_from(data)
+            if kind < NLMSG_MIN_TYPE:
+                continue
+            if length not in self._settings:
+                self._settings[length] = self._settings_in(length)
+            layout, rest = self._settings[length], len(data) % length
+            if layout is None or rest not in (0, _DONE_SIZE):
+                return None
+            found = [*layout.iter_unpack(data[: len(data) - rest])]
+            if found[-1][0] != length:
+                return None
+            settings += found
+        return hash(tuple(settings))
+
+    def _settings_in(self, length: int) -> Struct | None:
+        """Return the format with a message's length, its settings and its own family."""
+        mark, size = (self._mark, len(_MARKS[Family.INET])) if self._mark else (self._tail_end, 0)
+        if length < mark + size:
+            return None
+        return Struct(
+            f"=I{HEADER_SIZE - 4}x{self._tail_end - HEADER_SIZE}s{mark - self._tail_end}x{size}s"
+            f"{length - mark - size}x"
+        )
 
     def _read_alike(
         self, data: bytes, sequence: int, family: Family, found: dict[DestKey, Destination]

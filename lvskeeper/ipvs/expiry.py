@@ -26,6 +26,24 @@ class Expiry(NamedTuple):
     """Whether a hash may choose a server with weight 0 meanwhile, and so reject a client."""
 
 
+def services_of_expiry(
+    desired: Table, idle: Table, failed: AbstractSet[tuple[ServiceKey, DestKey]]
+) -> set[ServiceKey]:
+    """Return the services that :func:`plan_expiry` needs.
+
+    One deletion ends the connections of all absent servers. So of the services whose idle servers
+    have all failed and left, one is enough.
+    """
+    needed, enough = set(), set[ServiceKey]()
+    for key in idle.keys() & desired.keys():
+        present = desired[key].destinations
+        if any(name in present or (key, name) not in failed for name in idle[key].destinations):
+            needed.add(key)
+        elif not enough:
+            enough.add(key)
+    return needed | enough
+
+
 def plan_expiry(
     actual: Table, idle: Table, failed: AbstractSet[tuple[ServiceKey, DestKey]]
 ) -> Expiry:

@@ -49,7 +49,7 @@ class SyncDaemon(Struct, frozen=True):
 
 
 @final
-class Counters(Struct, frozen=True):
+class Counters(Struct, frozen=True, gc=False):
     """Totals since the last zeroing, and the kernel's rates per second if it computes them."""
 
     connections: int = 0
@@ -65,7 +65,7 @@ class Counters(Struct, frozen=True):
 
 
 @final
-class DestinationStats(Struct, frozen=True):
+class DestinationStats(Struct, frozen=True, gc=False):
     """Current connections of one destination, and its counters."""
 
     key: DestKey

@@ -194,6 +194,8 @@ class Engine:
         """Probes that begin in the next turn."""
         self._ended: list[Flow] = []
         self._reporting = False
+        self._more_ready = False
+        """Whether more sockets were ready than one turn handles."""
         self._woken = -inf
         """When sockets were last handled."""
         self._pause: asyncio.TimerHandle | None = None
@@ -210,6 +212,11 @@ class Engine:
         for timer in (self._alarm, self._pause):
             if timer is not None:
                 timer.cancel()
+
+    @property
+    def backlog(self) -> int:
+        """Number of probes that wait for lvskeeper, and not for their server."""
+        return len(self._beginning) + len(self._fresh) + (MAX_EVENTS if self._more_ready else 0)
 
     def begin_soon(self, flow: Flow) -> None:
         """Let *flow* begin in the next turn, right after others.
@@ -284,11 +291,13 @@ class Engine:
             self._pause = self._loop.call_at(now + PAUSE, self._on_pause)
         else:
             self._woken = now
-            self._wake_ready()
+            if self._wake_ready() == MAX_EVENTS:
+                self._loop.remove_reader(self._epoll.fileno())
+                self._pause = self._loop.call_later(0, self._on_pause)
 
     def _on_pause(self) -> None:
         if self._wake_ready():
-            self._pause = self._loop.call_later(PAUSE, self._on_pause)
+            self._pause = self._loop.call_later(0 if self._more_ready else PAUSE, self._on_pause)
         else:
             self._pause = None
             self._loop.add_reader(self._epoll.fileno(), self._on_ready)
@@ -325,6 +334,7 @@ class Engine:
     def _wake_ready(self) -> int:
         """Wake the probes whose sockets are ready; return their number."""
         events = self._epoll.poll(0, MAX_EVENTS)
+        self._more_ready = len(events) == MAX_EVENTS
         self._wake(events, self._flows)
         return len(events)
 

@@ -86,6 +86,11 @@ class ProbeRunner(Generic[Id]):
         """Number of probes that wait for others to end. If it stays above 0, raise the limit."""
         return len(self._waiting)
 
+    @property
+    def backlog(self) -> int:
+        """Number of running probes that wait for their turn in the event loop."""
+        return self._engine.backlog
+
     def started(self) -> list[Id]:
         """Return the ids of all probes, running or waiting."""
         return [*self._running, *self._waiting]

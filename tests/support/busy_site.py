@@ -3,11 +3,10 @@
 import math
 import time
 
-import msgspec
 from msgspec.structs import replace
 from support.incidents import SITE, Incident
 
-from lvskeeper.daemon.ipc.requests import RequestError, Response
+from lvskeeper.daemon.ipc.requests import RequestError
 from lvskeeper.health.spec import Phase
 from lvskeeper.observe.page.history import HOUR, History, Reading
 from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
@@ -52,7 +51,7 @@ class BusySite:
     def fail(self) -> None:
         self.incident.probe(DOWN, Phase.CONNECT, "connection refused")
 
-    async def ask(self, *_: object) -> Response:
+    async def look(self, _question):
         if self.dead:
             raise RequestError("unavailable", "the daemon is about to stop")
         seen = await self.incident.snapshot()
@@ -63,5 +62,4 @@ class BusySite:
         }
         held = dict.fromkeys(("192.0.2.100", "192.0.2.101", f"{LONG}:10"), "eth0")
         seen = with_kernel(seen, KernelState(held, held, traffic))
-        seen = replace(seen, daemon=replace(seen.daemon, time=time.time()))
-        return Response(1, msgspec.Raw(msgspec.json.encode(seen)))
+        return replace(seen, daemon=replace(seen.daemon, time=time.time()))

@@ -13,7 +13,7 @@ from aiohttp import web
 from msgspec import Struct
 
 from lvskeeper.daemon.control.http_server import BoundedHttpServer
-from lvskeeper.daemon.control.status_page import Pages
+from lvskeeper.daemon.control.status_page import Looker, Pages
 from lvskeeper.daemon.ipc.requests import (
     Confirm,
     Deny,
@@ -77,18 +77,21 @@ ROUTES: Final = (
 
 
 async def serve(
-    listener: socket.socket, ask: Asker, view_cluster: Callable[[], Awaitable[ClusterView]]
+    listener: socket.socket,
+    ask: Asker,
+    look: Looker,
+    view_cluster: Callable[[], Awaitable[ClusterView]],
 ) -> None:
     """Serve the API on *listener* forever.
 
-    *ask* forwards the requests, and *view_cluster* asks all nodes.
+    *ask* forwards the requests, *look* serves the pages, and *view_cluster* asks all nodes.
     """
 
     async def cluster(_request: web.Request) -> web.Response:
         return _answer(200, msgspec.json.encode(await view_cluster()))
 
     app = web.Application(client_max_size=MAX_BODY, middlewares=[_in_json])
-    Pages(ask).add_to(app)
+    Pages(look).add_to(app)
     for route in ROUTES:
         app.router.add_route(route.method, f"/v{API_VERSION}{route.path}", _handler(route, ask))
     app.router.add_get(f"/v{API_VERSION}/cluster", cluster)

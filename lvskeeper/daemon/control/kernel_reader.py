@@ -45,12 +45,12 @@ class KernelReader:
         self._make_client = make_client
         self._reading = asyncio.Lock()
 
-    async def complete(self, body: bytes, cluster: ClusterSummary | None = None) -> bytes:
-        """Return the snapshot *body* as JSON with the kernel's data and *cluster* added."""
+    async def complete(self, body: msgspec.Raw, cluster: ClusterSummary | None = None) -> Snapshot:
+        """Return the snapshot in *body* with the kernel's data and *cluster* added."""
         async with self._reading:
             return await asyncio.to_thread(self._complete, body, cluster)
 
-    def _complete(self, body: bytes, cluster: ClusterSummary | None) -> bytes:
+    def _complete(self, body: msgspec.Raw, cluster: ClusterSummary | None) -> Snapshot:
         snapshot = msgspec.json.decode(body, type=Snapshot)
         addresses = addresses_of(snapshot)
         devices = of_vrrp = _devices(addresses)
@@ -58,8 +58,7 @@ class KernelReader:
             with outside_ipvs():
                 of_vrrp = _devices(addresses)
         state = KernelState(devices, of_vrrp, self._traffic(snapshot))
-        whole = msgspec.structs.replace(with_kernel(snapshot, state), cluster=cluster)
-        return msgspec.json.encode(whole)
+        return msgspec.structs.replace(with_kernel(snapshot, state), cluster=cluster)
 
     def _traffic(self, snapshot: Snapshot) -> Traffic | None:
         virtual_servers = snapshot.director.virtual_servers if snapshot.director else ()

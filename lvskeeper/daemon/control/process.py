@@ -21,6 +21,7 @@ import msgspec
 from lvskeeper.daemon.ipc.channel import Channel, Heartbeat
 from lvskeeper.daemon.ipc.pending_requests import PendingRequests
 from lvskeeper.daemon.ipc.requests import (
+    NOTHING,
     AccessRules,
     ControlProblem,
     Deny,
@@ -32,11 +33,12 @@ from lvskeeper.daemon.ipc.requests import (
     Response,
     ToControl,
 )
+from lvskeeper.daemon.runtime.gc_pause import GC
 from lvskeeper.daemon.runtime.name_lookup import SILENCE, look_up
 from lvskeeper.errors import ExitStatus
 from lvskeeper.kernel.system.namespace import separate_ipvs
 from lvskeeper.observe.status.access_views import DenyResult
-from lvskeeper.observe.status.snapshot import SOCKET_NAME
+from lvskeeper.observe.status.snapshot import SOCKET_NAME, Snapshot
 
 if TYPE_CHECKING:
     from lvskeeper.daemon.control.cluster import Cluster
@@ -50,6 +52,8 @@ MAX_FILES: Final = 256
 """Files that this process may open: for the connections of both listeners, and some more."""
 BEAT_INTERVAL: Final = 5.0
 """Seconds between two heartbeats to the supervisor."""
+PAGE_LIMIT: Final = 8.0
+"""Seconds. Time limit for the snapshot of a page."""
 NICE: Final = 5
 """Nice value: importing aiohttp takes up to a second of a core, and the roles come first."""
 
@@ -169,18 +173,10 @@ class ControlServer:
         A snapshot gets the kernel's data too, and an order reaches the other nodes. Raises
         :class:`RequestError`, also after *limit* seconds.
         """
-        try:
-            reply = await self._requests.send(question, limit, by)
-        except TimeoutError:
-            raise RequestError(
-                "timed_out",
-                f"the daemon did not answer within {limit:g} s",
-                "See its log: it may be busy or stuck.",
-            ) from None
-        except ConnectionError:
-            raise RequestError("unavailable", "the daemon is about to stop") from None
-        if isinstance(question, GetSnapshot) and question.roles and bytes(reply.body) != b"null":
-            return await self._with_kernel(reply)
+        reply = await self._forward(question, limit, by)
+        if question == GetSnapshot() and reply.body != NOTHING:
+            body = await asyncio.to_thread(msgspec.json.encode, await self._with_kernel(reply))
+            return msgspec.structs.replace(reply, body=msgspec.Raw(body))
         if isinstance(question, Deny) and reply.problem is None and self._cluster is not None:
             here = msgspec.json.decode(reply.body, type=DenyResult)
             result = msgspec.structs.replace(here, nodes=await self._cluster.spread())
@@ -190,20 +186,41 @@ class ControlServer:
             return msgspec.structs.replace(reply, body=msgspec.Raw(body))
         return reply
 
-    async def _with_kernel(self, reply: Response) -> Response:
+    async def look(self, question: GetSnapshot) -> Snapshot:
+        """Return a snapshot for a page. Raises :class:`RequestError`."""
+        reply = await self._forward(question, PAGE_LIMIT, "")
+        if reply.problem is not None and reply.body == NOTHING:
+            raise RequestError(reply.problem.code, reply.problem.message, reply.problem.hint)
+        if question == GetSnapshot():
+            return await self._with_kernel(reply)
+        return msgspec.json.decode(reply.body, type=Snapshot)
+
+    async def _forward(self, question: Question, limit: float, by: str) -> Response:
+        try:
+            return await self._requests.send(question, limit, by)
+        except TimeoutError:
+            raise RequestError(
+                "timed_out",
+                f"the daemon did not answer within {limit:g} s",
+                "See its log: it may be busy or stuck.",
+            ) from None
+        except ConnectionError:
+            raise RequestError("unavailable", "the daemon is about to stop") from None
+
+    async def _with_kernel(self, reply: Response) -> Snapshot:
         if self._kernel is None:
             from lvskeeper.daemon.control.kernel_reader import KernelReader
 
             self._kernel = KernelReader(self._run_dir)
         cluster = self._cluster.summary() if self._cluster is not None else None
-        body = await self._kernel.complete(bytes(reply.body), cluster)
-        return msgspec.structs.replace(reply, body=msgspec.Raw(body))
+        with GC.paused():  # collections would double the time for a big table
+            return await self._kernel.complete(reply.body, cluster)
 
     async def _serve(self, listener: socket.socket) -> None:
         await _first_connection(listener)
         from lvskeeper.daemon.control.api import serve
 
-        await serve(listener, self.ask, self.view_cluster)
+        await serve(listener, self.ask, self.look, self.view_cluster)
 
     async def _serve_web(self, listener: socket.socket) -> None:
         from lvskeeper.daemon.control.sampler import sample_forever
@@ -215,7 +232,7 @@ class ControlServer:
             await _first_connection(listener)
             from lvskeeper.daemon.control.status_page import serve_web
 
-            await serve_web(listener, self.ask, history)
+            await serve_web(listener, self.look, history)
 
 
 def listen(path: Path) -> socket.socket:

@@ -16,7 +16,8 @@ import msgspec
 from aiohttp import web
 
 from lvskeeper.daemon.control.http_server import BoundedHttpServer
-from lvskeeper.daemon.ipc.requests import GetSnapshot, Question, RequestError, Response
+from lvskeeper.daemon.ipc.requests import GetSnapshot, RequestError
+from lvskeeper.daemon.runtime.gc_pause import GC
 from lvskeeper.kernel.ipvs.proc import read_traffic
 from lvskeeper.observe.metrics.metric import Facts, Suite
 from lvskeeper.observe.status.snapshot import Snapshot
@@ -25,8 +26,6 @@ from lvskeeper.observe.status.views import STALE_AFTER
 if TYPE_CHECKING:
     from lvskeeper.observe.page.history import History
 
-LIMIT: Final = 8.0
-"""Seconds. Time limit for a response."""
 MAX_READERS: Final = 32
 """Connections to the status page at the same time."""
 FILES: Final = {
@@ -42,17 +41,18 @@ HEADERS: Final = {
 }
 SUITES: Final = {"keepalived": Suite.KEEPALIVED, "node": Suite.NODE}
 
-Asker: TypeAlias = Callable[[Question, float, str], Awaitable[Response]]
+Looker: TypeAlias = Callable[[GetSnapshot], Awaitable[Snapshot]]
+"""Returns a current snapshot, or raises :class:`RequestError`."""
 Handler: TypeAlias = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 @final
 class Pages:
-    """The pages; *ask* returns the snapshots."""
+    """The pages; *look* returns the snapshots."""
 
-    def __init__(self, ask: Asker) -> None:
-        self._ask = ask
-        self._asking: asyncio.Task[bytes] | None = None
+    def __init__(self, look: Looker) -> None:
+        self._look = look
+        self._looking: asyncio.Future[Snapshot] | None = None
 
     def add_to(self, app: web.Application, history: "History | None" = None) -> None:
         """Add the routes to *app*; the status page only with the *history* of its graphs."""
@@ -65,21 +65,15 @@ class Pages:
             for path, (name, kind) in FILES.items():
                 app.router.add_get(path, _file(name, kind))
 
-    async def _body(self) -> bytes:
-        """Return the JSON of a current snapshot; raise :class:`RequestError`."""
-        if self._asking is None or self._asking.done():
-            self._asking = asyncio.create_task(self._question())
-        return await asyncio.shield(self._asking)
-
-    async def _question(self, *, roles: bool = True) -> bytes:
-        reply = await self._ask(GetSnapshot(roles), LIMIT, "")
-        if reply.body == b"null":
-            assert reply.problem is not None
-            raise RequestError(reply.problem.code, reply.problem.message, reply.problem.hint)
-        return bytes(reply.body)
-
     async def _snapshot(self) -> Snapshot:
-        return msgspec.json.decode(await self._body(), type=Snapshot)
+        """Return a whole snapshot; raise :class:`RequestError`."""
+        if self._looking is None:
+            self._looking = asyncio.ensure_future(self._look(GetSnapshot()))
+            self._looking.add_done_callback(self._forget)
+        return await asyncio.shield(self._looking)
+
+    def _forget(self, _done: object) -> None:
+        self._looking = None
 
     async def _page(self, history: "History", request: web.Request) -> web.Response:
         from lvskeeper.observe.page.history import DAY, HOUR
@@ -96,7 +90,7 @@ class Pages:
 
     async def _status(self, _request: web.Request) -> web.Response:
         try:
-            return _answer(200, without_commands(await self._body()), "application/json")
+            return _answer(200, without_commands(await self._snapshot()), "application/json")
         except RequestError as error:
             body = msgspec.json.encode({"error": error.problem})
             return _answer(503, body, "application/json")
@@ -107,19 +101,21 @@ class Pages:
         names = [name for text in request.query.getall("names", []) for name in text.split(",")]
         if unknown := [name for name in names if name not in SUITES]:
             return _answer(400, f"unknown names '{unknown[0]}'; use keepalived or node\n".encode())
-        try:
-            snapshot = await self._snapshot()
-        except RequestError as error:
-            return _answer(503, f"{error.problem.message}\n".encode())
-        facts = Facts(snapshot, time.monotonic(), await asyncio.to_thread(read_traffic))
         suites = (Suite.OWN, *(SUITES[name] for name in names))
-        body = await asyncio.to_thread(expose, facts, suites)
+        with GC.paused():  # collections would double the time for a big table
+            try:
+                snapshot = await self._snapshot()
+            except RequestError as error:
+                return _answer(503, f"{error.problem.message}\n".encode())
+            facts = Facts(snapshot, time.monotonic(), await asyncio.to_thread(read_traffic))
+            body = await asyncio.to_thread(expose, facts, suites)
+            del facts, snapshot
         return web.Response(body=body, headers=HEADERS | {"Content-Type": CONTENT_TYPE})
 
     async def _health(self, _request: web.Request) -> web.Response:
         """Return 200 if the supervisor answers and every running role sends heartbeats."""
         try:
-            snapshot = msgspec.json.decode(await self._question(roles=False), type=Snapshot)
+            snapshot = await self._look(GetSnapshot(roles=False))
         except RequestError as error:
             return _answer(503, f"{error.problem.message}\n".encode())
         silent = [
@@ -132,7 +128,7 @@ class Pages:
     async def _ready(self, _request: web.Request) -> web.Response:
         """Return 200 if a configuration is applied, every role answers, and nothing is blocked."""
         try:
-            snapshot = await self._snapshot()
+            snapshot = await self._look(GetSnapshot(virtual_server=""))
         except RequestError as error:
             return _answer(503, f"{error.problem.message}\n".encode())
         why = [f"{problem.message}\n" for problem in snapshot.problems]
@@ -143,16 +139,16 @@ class Pages:
         return _answer(503 if why else 200, "".join(why or ["ok\n"]).encode())
 
 
-async def serve_web(listener: socket.socket, ask: Asker, history: "History") -> None:
+async def serve_web(listener: socket.socket, look: Looker, history: "History") -> None:
     """Serve the pages on *listener* forever."""
     app = web.Application(client_max_size=0, middlewares=[_guard])
-    Pages(ask).add_to(app, history)
+    Pages(look).add_to(app, history)
     await BoundedHttpServer(MAX_READERS).serve(listener, app)
 
 
-def without_commands(body: bytes) -> bytes:
+def without_commands(whole: Snapshot) -> bytes:
     """Return the JSON of a snapshot without the commands of checks, for every local user."""
-    snapshot = msgspec.json.decode(body)
+    snapshot = msgspec.to_builtins(whole)
     for virtual in (snapshot["director"] or {}).get("virtual_servers", ()):
         for server in virtual["servers"]:
             for check in server["checks"]:

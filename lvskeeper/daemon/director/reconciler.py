@@ -215,20 +215,22 @@ class Reconciler:
         traits = table.traits
         await self._add_before_table(spec, table)
 
-        # Any earlier, and checks or a change of health would use what is not there yet.
-        keys = await self._adopt(spec, table, new_traits=table.traits != traits)
+        # The first table comes before all probes, of which there may be too many.
+        async with contextlib.nullcontext() if self._adopted else self.health.postpone():
+            # Any earlier, and checks or a change of health would use what is not there yet.
+            keys = await self._adopt(spec, table, new_traits=table.traits != traits)
 
-        # Any earlier, and it is not known which services will have no real server.
-        ready = await self._withdraw_unserved()
+            # Any earlier, and it is not known which services will have no real server.
+            ready = await self._withdraw_unserved()
 
-        # Any earlier, and new services would lack LIPs or rules, and old ones attract clients.
-        outcome = await table.sync()
+            # Any earlier, and new services would lack LIPs or rules, and old ones attract clients.
+            outcome = await table.sync()
 
-        # Any earlier, and new services would attract clients, and old ones lack LIPs or rules.
-        await self._finish_after_table(spec, table, keys=keys, ready=ready)
+            # Any earlier, and new services would attract clients, and old ones lack LIPs or rules.
+            await self._finish_after_table(spec, table, keys=keys, ready=ready)
 
-        # Any earlier, and the file would lack the virtual addresses that were just added.
-        await self.ownership.note_changes(table)
+            # Any earlier, and the file would lack the virtual addresses that were just added.
+            await self.ownership.note_changes(table)
         return outcome
 
     async def _prepare_ruleset(self, spec: DirectorSpec) -> None:
@@ -411,7 +413,9 @@ class Reconciler:
     async def _flush(
         self, changed: list[VirtualServerState], since: float, table: IpvsTable
     ) -> None:
-        await self.retrying.guarded("resets of clients", self._client_resets.spare)
+        await self.retrying.guarded(
+            "resets of clients", partial(self._client_resets.spare, changed)
+        )
         await self.virtual_servers.want(changed, table)
         keys = {key for virtual in changed for key in virtual.spec.keys}
         self.vips.hold(changed, table.unserved(keys))

@@ -51,6 +51,7 @@ from lvskeeper.daemon.ipc.requests import (
     GetNode,
     GetRecording,
     GetServed,
+    GetSnapshot,
     ListOverrides,
     MergeDenials,
     MergeOverrides,
@@ -212,8 +213,12 @@ class DirectorRole:
             case Withdraw():
                 view = len(reconciler.vips.here)
                 await reconciler.retrying.guarded("virtual addresses", reconciler.handover.withdraw)
+            case GetSnapshot(virtual_server=str(name)):
+                chosen = reconciler.virtual_servers.named(name, reconciler.table)
+                view = await view_director(chosen, now, table=reconciler.table)
             case _:
-                view = await self._describe(now)
+                with GC.paused():  # the views make no cycles, and collections would double the time
+                    view = await self._describe(now)
         return view
 
     async def _describe_node(self, now: float) -> DirectorHealth:
@@ -242,7 +247,7 @@ class DirectorRole:
 
         for component in reconciler.components:
             await reconciler.retrying.guarded(component.describe, partial(add, component))
-        return replace(view, refusals=reconciler.problems())
+        return replace(view, refusals=reconciler.problems(), checks_late=reconciler.health.late)
 
     async def _hand_over(self, asked: OrderHandover, by: str) -> HandoverProgressView:
         """Execute *asked*; return when the kernel has it. Raises :class:`RequestError`."""

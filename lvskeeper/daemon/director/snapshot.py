@@ -1,7 +1,6 @@
 """The director's state as values: virtual servers, real servers, checks."""
 
 import time
-from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from math import isfinite
 from typing import Final
@@ -125,7 +124,8 @@ def _served(
     """Return whether *virtual* serves; *addresses* has those that it lacks, with the reasons."""
     spec, pool = virtual.spec, virtual.pool
     state, serving = _state(virtual, table)
-    lacks = [why for address in spec.addresses if (why := addresses.get(format_address(address)))]
+    own = map(format_address, spec.addresses) if addresses else ()
+    lacks = [addresses[address] for address in own if address in addresses]
     available = state != "down" and not lacks
     # One healthy server is enough to decide. That all have failed needs the results of all.
     results = (
@@ -317,11 +317,11 @@ def _view_server(
 
 def _view_checks(checkers: Iterable[Checker], now: float) -> tuple[CheckView, ...]:
     """Return the checks of a server; equal names get numbers, because metrics need unique ones."""
-    seen: Counter[str] = Counter()
+    seen: dict[str, int] = {}
     views = []
     for checker in checkers:
         name = str(checker.spec)
-        seen[name] += 1
+        seen[name] = seen.get(name, 0) + 1
         views.append(
             _view_check(checker, f"{name} ({seen[name]})" if seen[name] > 1 else name, now)
         )
@@ -352,5 +352,5 @@ def _view_check(checker: Checker, name: str, now: float) -> CheckView:
         every=spec.delay_loop,
         command=" ".join(spec.script.argv) if spec.script else "",
         cause=checker.cause,
-        said={one.word: max(0.0, time.time() - one.since) for one in words},
+        said={one.word: max(0.0, time.time() - one.since) for one in words} if words else {},
     )

@@ -9,6 +9,7 @@ from typing import Final, final
 from lvskeeper.daemon.director.base.component import Job
 from lvskeeper.daemon.director.reconciler import Reconciler
 from lvskeeper.daemon.director.services.overrides import OVERRIDE_INTERVAL
+from lvskeeper.daemon.runtime.time_slice import in_step
 from lvskeeper.kernel.nft.watch import RulesetWatch
 
 RULESET_PAUSE: Final = 0.01
@@ -34,6 +35,10 @@ DRAIN_SHARE: Final = 0.5
 
 STEP_INTERVAL: Final = 0.5
 """Seconds between two new weights of real servers in a ``slow_start``."""
+STEP_SHARE: Final = 0.5
+"""Pause after these steps: their time divided by this."""
+STEPS_AT_ONCE: Final = 4
+"""Virtual servers that take a step together; a verdict of a check waits only for so many."""
 
 
 @final
@@ -44,6 +49,8 @@ class Upkeep:
         self._reconciler = reconciler
         self._ruleset_watch = RulesetWatch()
         self._tables_checked = False
+        self._flushing = asyncio.Lock()
+        """Keeps the steps of ``slow_start`` from taking time from verdicts."""
         self.rounds = 0
         """Number of completed table checks, for the watchdog."""
 
@@ -63,12 +70,12 @@ class Upkeep:
             if job.when():
                 await self._reconciler.retrying.guarded(job.name, job.work)
             earned = min((time.monotonic() - started) / job.share, job.longest)
-            await asyncio.sleep(max(job.every, earned))
+            await asyncio.sleep(in_step(max(job.every, earned), time.monotonic()))
 
     def _jobs(self) -> Iterator[Job]:
         reconciler = self._reconciler
         ruleset, is_steady = reconciler.nft_ruleset, reconciler.is_steady
-        yield Job("health", reconciler.flush, wait=self._wait_for_health)
+        yield Job("health", self._apply_verdicts, wait=self._wait_for_health)
         yield Job("table", self._check_table, DRIFT_INTERVAL, share=DRIFT_SHARE, longest=DRIFT_MOST)
         yield Job(
             "replies",
@@ -91,7 +98,7 @@ class Upkeep:
         )
         yield Job("flows without LIP", ruleset.forget_untranslated, wait=ruleset.gap_ended.wait)
         yield Job("addresses", self._follow_network, wait=reconciler.host.changed)
-        yield Job("slow start", self._raise_weights, STEP_INTERVAL)
+        yield Job("slow start", self._raise_weights, STEP_INTERVAL, STEP_SHARE, SLOW_TURN)
         yield Job(
             "drains",
             self._poll_overrides,
@@ -119,10 +126,14 @@ class Upkeep:
         await self._reconciler.flush_wanted.wait()
         self._reconciler.flush_wanted.clear()
 
+    async def _apply_verdicts(self) -> None:
+        async with self._flushing:
+            await self._reconciler.flush()
+
     async def _check_table(self) -> None:
         reconciler = self._reconciler
         try:
-            await reconciler.flush()
+            await self._apply_verdicts()
             # A reload changes the table step by step, which is no drift, and checks all of it.
             if reconciler.table is None or reconciler.changing.locked():
                 return
@@ -184,8 +195,14 @@ class Upkeep:
             await reconciler.ownership.note_changes(reconciler.table)
 
     async def _raise_weights(self) -> None:
-        if self._reconciler.virtual_servers.take_steps(asyncio.get_running_loop().time()):
-            self._reconciler.flush_wanted.set()
+        reconciler = self._reconciler
+        names = reconciler.virtual_servers.starting()
+        for first in range(0, len(names), STEPS_AT_ONCE):
+            async with self._flushing:
+                now = asyncio.get_running_loop().time()
+                reconciler.virtual_servers.take_steps(names[first : first + STEPS_AT_ONCE], now)
+                await reconciler.flush()
+            await asyncio.sleep(0)
 
     async def _remove_unused_lips(self) -> None:
         addresses = self._reconciler.addresses
@@ -204,5 +221,5 @@ class Upkeep:
             changed = await overrides.poll(reconciler.virtual_servers, reconciler.client, now)
             await reconciler.virtual_servers.reorder(changed)
             await reconciler.retrying.guarded("overrides", overrides.save)
-        await reconciler.flush()
+        await self._apply_verdicts()
         await overrides.finish_drains()

@@ -27,6 +27,11 @@ class GetSnapshot(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=T
 
     roles: bool = True
     """Include the roles; False returns the supervisor's part only."""
+    virtual_server: str | None = None
+    """Of the director, only the virtual servers of this name, and those that are blocked.
+
+    That costs the same with any table. Nothing is read from the kernel.
+    """
 
 
 @final

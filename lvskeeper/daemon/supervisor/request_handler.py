@@ -202,16 +202,16 @@ class RequestHandler:
     async def _state(self, number: int, question: GetSnapshot | GetNode) -> Response:
         if isinstance(question, GetNode):
             return await self._node(number)
-        return await self._snapshot(number, roles=question.roles)
+        return await self._snapshot(number, question)
 
-    async def _snapshot(self, number: int, *, roles: bool) -> Response:
-        if not roles:
+    async def _snapshot(self, number: int, question: GetSnapshot) -> Response:
+        if not question.roles:
             alone = _Snapshot(self._daemon(), NOTHING, NOTHING, NOTHING, ())
             return Response(number, msgspec.Raw(msgspec.json.encode(alone)))
         manager = self._role_manager
         found = await asyncio.gather(
             *(
-                self._view(slot, GetSnapshot())
+                self._view(slot, question)
                 for slot in (manager.director, manager.router, manager.bfd)
             )
         )

@@ -46,8 +46,10 @@ from lvskeeper.kernel.network.netlink import (
 )
 from lvskeeper.units import Address
 
-ReadDump: TypeAlias = Callable[[ServiceKey, Sequence[bytes]], None]
-"""Reads more from the datagrams of a dump."""
+Dump: TypeAlias = tuple[bytes, ...]
+"""The datagrams with the destinations of a service."""
+DUMP_SEQUENCE: Final = 1 << 31
+"""Of all these dumps, so that equal ones have equal bytes. No other request has it."""
 
 BATCH: Final = 1_000
 """Requests per send; the kernel handles them all before the send returns."""
@@ -190,24 +192,26 @@ class IpvsClient:
         read = self._services.read
         return (service for part in parts if (service := read(*part)) is not None)
 
-    def destinations(
-        self, key: ServiceKey, read: ReadDump | None = None
-    ) -> dict[DestKey, Destination]:
-        """Return the destinations of a service, none if it does not exist; one dump.
+    def destinations(self, key: ServiceKey, dump: Dump | None = None) -> dict[DestKey, Destination]:
+        """Return the destinations of a service, none if it does not exist; from *dump*, if any."""
+        dump = dump or self.dump_destinations(key)
+        return self._destinations.read(dump, DUMP_SEQUENCE, key.family)
 
-        *read* gets the dump, too.
-        """
-        sequence = self._channel.sequence()
-        request = self._ready().dump_destinations(key, sequence)
+    def dump_destinations(self, key: ServiceKey) -> Dump:
+        """Return the destinations of a service without decoding them."""
+        request = self._ready().dump_destinations(key, DUMP_SEQUENCE)
         try:
-            datagrams = self._channel.dump_datagrams(request, sequence)
+            return tuple(self._channel.dump_datagrams(request, DUMP_SEQUENCE))
         except NetlinkError as error:
             raise _refused(f"destinations of {key}", error) from error
         except NetlinkLostError as error:
             raise LostAnswerError(f"destinations of {key}", error) from error
-        if read is not None:
-            read(key, datagrams)
-        return self._destinations.read(datagrams, sequence, key.family)
+
+    def fingerprint(self, dump: Dump) -> int | None:
+        """Return a number that changes with what :meth:`entry` makes of *dump*, if there is one."""
+        if self.traits.native_fullnat:
+            return None  # the local addresses are in another dump
+        return self._destinations.fingerprint(dump)
 
     def local_address_stats(self, key: ServiceKey) -> list[LocalAddressStats]:
         """Return local addresses with their use; empty if the dialect has none."""
@@ -222,13 +226,10 @@ class IpvsClient:
         """Return the local addresses of a service; empty if the dialect has none."""
         return frozenset(each.address for each in self.local_address_stats(key))
 
-    def entry(self, service: Service, read: ReadDump | None = None) -> Entry:
-        """Return *service* with its destinations and local addresses in the kernel.
-
-        *read* gets the dump of the destinations.
-        """
+    def entry(self, service: Service, dump: Dump | None = None) -> Entry:
+        """Return *service* with its destinations, from *dump* or a new one, and local addresses."""
         key = service.key
-        return Entry(service, self.destinations(key, read), self.local_addresses(key))
+        return Entry(service, self.destinations(key, dump), self.local_addresses(key))
 
     def find(self, keys: Iterable[ServiceKey]) -> dict[ServiceKey, Service]:
         """Return the services of *keys* that exist; looks up each one.

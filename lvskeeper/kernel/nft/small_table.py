@@ -1,10 +1,11 @@
-"""A small nftables table that is always written as a whole.
+"""A small nftables table that is written as a whole.
 
 No socket owns it, because the kernel would refuse a saved ruleset that has a copy of it.
 """
 
 import threading
-from typing import Final, final
+from collections.abc import Callable
+from typing import Final, TypeAlias, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.nft_parts import removal
@@ -12,6 +13,9 @@ from lvskeeper.kernel.nft.client import table_handle
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.libnftables import Context
 from lvskeeper.kernel_names import numbered
+
+Text: TypeAlias = str | Callable[[], str]
+"""A table, or what makes a long one when it is needed."""
 
 
 @final
@@ -23,25 +27,37 @@ class SmallTable:
         self._purpose: Final = purpose
         self._lock: Final = threading.Lock()
         self._context: Context | None = None
-        self._text = ""
+        self._text: Text = ""
         self._written: tuple[object, ...] = ()
 
-    def write(self, text: str) -> None:
-        """Replace the table by *text*; an empty one removes it."""
+    def write(self, text: Text, edit: str | None = None) -> None:
+        """Replace the table by *text*; an empty one removes it.
+
+        If the table is as it was written, the commands in *edit* are enough to get there.
+        """
         with self._lock:
-            self._write(text)
+            if edit is not None and self._is_intact() and not (edit and self._run(edit)):
+                self._text = text
+            else:
+                self._write(text)
 
     def restore(self) -> None:
         """Undo a flush of the ruleset, or the loading of a saved copy."""
         with self._lock:
             self._write(self._text)
 
-    def _write(self, text: str) -> None:
+    def _is_intact(self) -> bool:
         found = self._fingerprint()
-        if text == self._text and found == self._written and bool(found) is bool(text):
-            return
+        return found == self._written and bool(found) is bool(self._text)
+
+    def _run(self, commands: str) -> str:
         self._context = self._context or Context()
-        if errors := self._context.run(removal(self._name) + text):
+        return self._context.run(commands)
+
+    def _write(self, text: Text) -> None:
+        if text == self._text and self._is_intact():
+            return
+        if errors := self._run(removal(self._name) + (text if isinstance(text, str) else text())):
             message = f"nftables cannot {self._purpose}: {errors.strip().splitlines()[0]}"
             raise OperatorError(message, status=ExitStatus.KERNEL)
         self._text, self._written = text, self._fingerprint()

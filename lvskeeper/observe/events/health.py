@@ -17,6 +17,24 @@ class RealServerUp(Event, frozen=True):
 
 
 @final
+class ChecksLate(Event, frozen=True):
+    """The director cannot make all checks in time, so it notices a failure later."""
+
+    NAME: ClassVar = "checks_late"
+    LEVEL: ClassVar = Level.WARNING
+    CURE: ClassVar = "Raise `delay_loop`, or use cheaper checks: `SSL_GET` costs the most."
+    late: Annotated[str, "how late the checks start now"]
+
+
+@final
+class ChecksOnTime(Event, frozen=True):
+    """The checks start in time again."""
+
+    NAME: ClassVar = "checks_on_time"
+    LEVEL: ClassVar = Level.NOTICE
+
+
+@final
 class RealServerDown(Event, frozen=True):
     """A real server failed a check and receives no new connections."""
 

@@ -57,9 +57,9 @@ def _traffic(name: str, text: str, values: Mapping[str, Callable[[TrafficView], 
             for it in virtual.servers:
                 if it.traffic is None:
                     continue
+                names = virtual.name, it.name
                 for direction, value in values.items():
-                    labels = (virtual.name, it.name, *filter(None, (direction,)))
-                    yield labels, float(value(it.traffic))
+                    yield (*names, direction) if direction else names, float(value(it.traffic))
 
     labels = ("virtual_server", "real_server", *(("direction",) if "" not in values else ()))
     return Metric(f"lvskeeper_real_server_{name}_total", text, labels, read, Kind.COUNTER)

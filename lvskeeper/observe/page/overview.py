@@ -7,7 +7,7 @@ from typing import Final, NamedTuple, final
 from xml.etree.ElementTree import Element
 
 from lvskeeper.observe.page.markup import state, tag
-from lvskeeper.observe.status.causes import causes
+from lvskeeper.observe.status.causes import causes, late_checks
 from lvskeeper.observe.status.nodes import ClusterSummary
 from lvskeeper.observe.status.router_views import InstanceView
 from lvskeeper.observe.status.snapshot import Snapshot
@@ -146,6 +146,7 @@ def _of_director(director: DirectorView) -> Iterator[Trouble]:
         if number := services.pop((one.name, why_down(one)), 0):
             where = virtual.name + (f" and {number - 1} more" if number > 1 else "")
             yield Trouble(one.name, f"is down in {where}: {why_down(one)}", one.for_seconds)
+    yield from (Trouble("checks", text) for text in late_checks(director))
     for pool in director.pools:
         if pool.state != "roomy":
             yield Trouble(f"local addresses {pool.name}", f"are {pool.state} toward {pool.place}")

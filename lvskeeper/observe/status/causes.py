@@ -3,8 +3,9 @@
 from collections.abc import Iterator
 
 from lvskeeper.health.spec import Phase
-from lvskeeper.observe.status.text_table import count, in_words
-from lvskeeper.observe.status.views import ServerView, VirtualView
+from lvskeeper.observe.events.health import ChecksLate
+from lvskeeper.observe.status.text_table import count, format_age, in_words
+from lvskeeper.observe.status.views import DirectorView, ServerView, VirtualView
 
 
 def causes(virtual: VirtualView) -> Iterator[str]:
@@ -31,6 +32,13 @@ def causes(virtual: VirtualView) -> Iterator[str]:
             f"UDP clients of {in_words(down)} stay on a server that is down until they pause; "
             "to move them at once, add `on_server_down reset`"
         )
+
+
+def late_checks(director: DirectorView | None) -> Iterator[str]:
+    """Yield a sentence if the director cannot make all checks in time."""
+    if director is not None and director.checks_late:
+        late = format_age(director.checks_late)
+        yield f"start {late} late, because there are too many. {ChecksLate.CURE}"
 
 
 def _unchecked(virtual: VirtualView) -> Iterator[str]:

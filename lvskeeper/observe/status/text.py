@@ -7,7 +7,7 @@ with the reason, not as they were before.
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
-from lvskeeper.observe.status.causes import causes
+from lvskeeper.observe.status.causes import causes, late_checks
 from lvskeeper.observe.status.explain_vrrp import priority_text
 from lvskeeper.observe.status.kernel_state import missing_addresses
 from lvskeeper.observe.status.override_text import state_of
@@ -92,6 +92,7 @@ def render_daemon(snapshot: Snapshot, now: float) -> str:
     lines += [f"PROBLEM: {problem.message}" for problem in snapshot.problems]
     lines += [f"PROBLEM: {text}" for text in snapshot.mismatches]
     lines += [f"PROBLEM: {one.heading} {one}" for one in snapshot.refusals]
+    lines += [f"PROBLEM: checks {text}" for text in late_checks(snapshot.director)]
     lines += cluster_lines(snapshot.cluster)
     return "\n".join(lines) + "\n"
 

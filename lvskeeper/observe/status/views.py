@@ -95,7 +95,7 @@ class OverridesView(Struct, frozen=True):
 
 
 @final
-class CheckView(Struct, frozen=True):
+class CheckView(Struct, frozen=True, gc=False):
     """One check of a real server."""
 
     name: str
@@ -141,7 +141,7 @@ class CheckView(Struct, frozen=True):
 
 
 @final
-class TrafficView(Struct, frozen=True):
+class TrafficView(Struct, frozen=True, gc=False):
     """The kernel's counters of a real server, as in ``ipvsadm -Ln --stats`` and ``--rate``."""
 
     active: int = 0
@@ -163,7 +163,7 @@ class TrafficView(Struct, frozen=True):
 
 
 @final
-class ServerView(Struct, frozen=True):
+class ServerView(Struct, frozen=True, gc=False):
     """One real server of a virtual server."""
 
     name: str
@@ -428,3 +428,5 @@ class DirectorView(Struct, frozen=True):
     """``None`` without access rules and orders of ``lvskeeper deny``."""
     programs: dict[str, tuple[str, ...]] | None = None
     """By keyword: the virtual and real servers for which its eBPF programs are at the devices."""
+    checks_late: float = 0.0
+    """Seconds by which checks start too late, because there are too many; otherwise 0."""

@@ -61,7 +61,7 @@ async def seen(*, with_ipvs: bool = True) -> Snapshot:
         return IpvsClient(ipvs.socket, load=lambda: None, sysctls=ipvs.sysctls)
 
     body = msgspec.json.encode(await it.snapshot())
-    return msgspec.json.decode(await KernelReader(NO_FILES, client).complete(body), type=Snapshot)
+    return await KernelReader(NO_FILES, client).complete(body)
 
 
 async def test_addresses_are_where_the_kernel_has_them() -> None:
@@ -80,7 +80,7 @@ async def test_virtual_servers_that_no_client_reaches_are_named_in_one_line() ->
     it = Incident(SITE[SITE.index("virtual_server ") :])
     it.devices = {}
     body = msgspec.json.encode(await it.snapshot())
-    snapshot = msgspec.json.decode(await KernelReader(NO_FILES).complete(body), type=Snapshot)
+    snapshot = await KernelReader(NO_FILES).complete(body)
     (mismatch,) = snapshot.mismatches
     assert mismatch.startswith(
         f"clients cannot reach tcp {VIP}:80: this machine does not have {VIP},"

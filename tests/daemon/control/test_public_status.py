@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 from pathlib import Path
 
-import msgspec
 import pytest
 from msgspec.structs import replace
 from support.incidents import Incident
@@ -12,7 +11,6 @@ from support.scraping import get
 
 from lvskeeper.daemon.control.listen import open_web
 from lvskeeper.daemon.control.status_page import serve_web
-from lvskeeper.daemon.ipc.requests import Question, Response
 from lvskeeper.health.spec import Phase
 from lvskeeper.observe.page.history import History
 
@@ -31,10 +29,10 @@ async def test_the_status_page_has_no_arguments_of_a_check(tmp_path: Path) -> No
     virtual = replace(virtual, servers=(replace(server, checks=(check,)), *others))
     seen = replace(seen, director=replace(seen.director, virtual_servers=(virtual,)))
 
-    async def ask(_question: Question, _limit: float, _by: str) -> Response:
-        return Response(1, msgspec.Raw(msgspec.json.encode(seen)))
+    async def look(_question):
+        return seen
 
-    serving = asyncio.create_task(serve_web(open_web(f"unix:{tmp_path}/web"), ask, History()))
+    serving = asyncio.create_task(serve_web(open_web(f"unix:{tmp_path}/web"), look, History()))
     for page in ("/", "/status.json", "/metrics"):
         status, _, body = await asyncio.to_thread(get, tmp_path / "web", page)
         assert status == 200

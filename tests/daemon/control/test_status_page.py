@@ -64,7 +64,7 @@ async def it(chromium):
 async def served(site):
     listener = open_web("127.0.0.1:0")
     port = listener.getsockname()[1]
-    serving = asyncio.create_task(serve_web(listener, site.ask, site.history))
+    serving = asyncio.create_task(serve_web(listener, site.look, site.history))
     try:
         yield f"http://127.0.0.1:{port}/"
     finally:

@@ -4,6 +4,7 @@ import json
 import re
 
 import pytest
+from msgspec.structs import replace
 from prometheus_client.parser import text_string_to_metric_families
 from support.incidents import SITE, Incident
 from support.paths import ROOT
@@ -160,3 +161,10 @@ async def test_the_exporter_names_each_address_with_its_own_interface() -> None:
             ("excluded_state", "eth1", "198.51.100.7/24"),
         )
     ]
+
+
+@pytest.mark.asyncio
+async def test_a_label_stays_text():
+    seen, name = await (await incident()).snapshot(), 'a"} 1\n\\n{0}'
+    seen = replace(seen, daemon=replace(seen.daemon, host=name))
+    assert value(scrape(seen, 0.0), "lvskeeper_host_info", name) == 1

@@ -4,7 +4,6 @@ import re
 import time
 from math import isnan, nan
 
-import msgspec
 import pytest
 from msgspec.structs import replace
 from support.busy_site import DROPPED, BusySite
@@ -15,7 +14,7 @@ from lvskeeper.observe.page.graphs import graph, last_drop, number
 from lvskeeper.observe.page.history import DAY, HOUR, History, Reading
 from lvskeeper.observe.page.page import render_page
 from lvskeeper.observe.page.services import Choice
-from lvskeeper.observe.status.snapshot import Problem, Snapshot
+from lvskeeper.observe.status.snapshot import Problem
 from lvskeeper.observe.status.views import OverrideView
 
 
@@ -25,7 +24,7 @@ def words(snapshot, history=None):
 
 
 async def snapshot_of(site):
-    return msgspec.json.decode((await site.ask()).body, type=Snapshot)
+    return await site.look(None)
 
 
 @pytest.mark.asyncio

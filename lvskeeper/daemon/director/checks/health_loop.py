@@ -26,7 +26,7 @@ from lvskeeper.daemon.director.checks.incomplete_pages import IncompletePages
 from lvskeeper.daemon.director.checks.script_check import ScriptProber
 from lvskeeper.daemon.ipc.bfd import SessionChanged
 from lvskeeper.daemon.runtime.open_files import allow_open_files
-from lvskeeper.daemon.runtime.time_slice import TimeSlice
+from lvskeeper.daemon.runtime.time_slice import TimeSlice, in_step
 from lvskeeper.health.agent import AgentState
 from lvskeeper.health.checker import SILENT_INTERVALS, Checker
 from lvskeeper.health.pool import Pool, PoolEffect
@@ -34,26 +34,28 @@ from lvskeeper.health.schedule import TICKS, Wheel, first_delay, start_span
 from lvskeeper.health.spec import CheckKind, CheckSpec, ClientsWay, Phase, ProbeResult, TcpOffer
 from lvskeeper.health.tally import ProbeTally
 from lvskeeper.ipvs.types import DestKey
-from lvskeeper.observe.events.health import ClientRefused
+from lvskeeper.observe.events.health import ChecksLate, ChecksOnTime, ClientRefused
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.probe_records import DirectorFlight, ProbeRecord
 from lvskeeper.probes.closing import MAX_CLOSING
 from lvskeeper.probes.runner import MAX_PROBES, ProbeRunner
-from lvskeeper.units import Address, format_address
+from lvskeeper.units import Address, format_address, format_duration
 
 if TYPE_CHECKING:
     from lvskeeper.daemon.director.checks.file_check import FileProber
 
-START_RATE: Final = 6400
-"""Most probes per second; after a stall of the machine, all are due at once."""
-MAX_STARTS: Final = 256
-"""Most probes that start in one turn of the event loop, however late it runs."""
+MAX_STARTS: Final = 64
+"""Most probes that wait for a turn of the event loop; the others stay due until there is room."""
+LATE: Final = 2.0
+"""Seconds. If probes start later than that, there are too many."""
 PIECE: Final = 16
 """Probes that start between two readings of the clock."""
 TURN: Final = 0.004
 """Seconds after which a turn starts no more probes."""
 LOOK_INTERVAL: Final = 0.1
 """Seconds between two searches for checks without results."""
+CALM_LOOK_INTERVAL: Final = 0.5
+"""The same while one search covers all checks."""
 OTHER_FILES: Final = 256 + MAX_CLOSING
 """Open files that the director needs apart from its running probes."""
 MAX_LOOKS: Final = 250
@@ -165,6 +167,10 @@ class HealthLoop:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = inf
         self._last_tick = 0.0
+        self._postponed = False
+        self._late_since = inf
+        self.late = 0.0
+        """Seconds by which probes start too late, while they cannot keep up; otherwise 0."""
         self._unlooked: Iterator[Member] = iter(())
         self._looking = self._loop.call_later(LOOK_INTERVAL, self._look)
 
@@ -180,6 +186,23 @@ class HealthLoop:
             for probe, result in held:
                 self._on_result(probe, result)
                 await time_slice.yield_if_used()
+
+    @asynccontextmanager
+    async def postpone(self) -> AsyncIterator[None]:
+        """Start no probe in the block, and spread the first ones from its end on."""
+        self._postponed = True
+        try:
+            yield
+        finally:
+            self._postponed = False
+            targets = list(self._targets.values())
+            await _spread([member.checker for target in targets for member in target.members])
+            time_slice = TimeSlice()
+            for number, target in enumerate(targets):
+                self._arrange(target)
+                if number % STEPS == 0:
+                    await time_slice.yield_if_used()
+            self._arm()
 
     async def replace(
         self, pools: Mapping[str, Pool[DestKey]], at_once: Callable[[], None] = lambda: None
@@ -197,15 +220,17 @@ class HealthLoop:
         same = {name for name, pool in pools.items() if self._complete and before.get(name) is pool}
         self._complete = False
         changed = await self._part(same)
-        await _spread(await self._gather(before, same, changed))
+        fresh = await self._gather(before, same, changed)
+        if not self._postponed:
+            await _spread(fresh)
         time_slice = TimeSlice()
         for number, target in enumerate(changed):
-            if target.members:
-                self._arrange(target)
-            else:
+            if not target.members:
                 del self._targets[target.spec]
                 self._wheel.remove(target)
                 self._again.discard(target)
+            elif not self._postponed:
+                self._arrange(target)
             if number % STEPS == 0:
                 await time_slice.yield_if_used()
         self._complete = True
@@ -351,7 +376,7 @@ class HealthLoop:
             due = max(due, self._last_tick + 1 / TICKS)
         # Otherwise the loop is behind, and a sleep would waste time. Other tasks run in between
         # anyway.
-        if due >= self._timer_at:
+        if due >= self._timer_at or self._postponed:
             return
         if self._timer is not None:
             self._timer.cancel()
@@ -360,8 +385,8 @@ class HealthLoop:
 
     def _on_timer(self) -> None:
         now = monotonic()
+        most = MAX_STARTS - self._runner.backlog
         # A loop timer may fire a clock tick early: its probes count as due in any case.
-        most = min(max(1, int((now - self._last_tick) * START_RATE)), MAX_STARTS)
         due = max(now, self._timer_at)
         while most > 0 and (targets := self._wheel.pop_due(due, min(most, PIECE))):
             for target in targets:
@@ -515,6 +540,7 @@ class HealthLoop:
     def _look(self) -> None:
         """Report checks that have had no result for long; a limited number per call."""
         now = monotonic()
+        self._note_lateness(now)
         looked = list(islice(self._unlooked, MAX_LOOKS))
         if not looked:
             targets = list(self._targets.values())
@@ -528,7 +554,22 @@ class HealthLoop:
                 continue
             if effects := member.pool.on_silence(member.key, member.checker, now):
                 self._on_effects(member.name, effects)
-        self._looking = self._loop.call_later(LOOK_INTERVAL, self._look)
+        pause = LOOK_INTERVAL if len(self._targets) > MAX_LOOKS else CALM_LOOK_INTERVAL
+        self._looking = self._loop.call_later(in_step(pause, now), self._look)
+
+    def _note_lateness(self, now: float) -> None:
+        """Report that probes cannot keep up; after a single stall they soon do."""
+        late = 0.0 if self._postponed else now - self._wheel.next_due()
+        if late < (LATE / 2 if self.late else LATE):
+            if self.late:
+                self._emit(ChecksOnTime())
+            self.late, self._late_since = 0.0, inf
+            return
+        self._late_since = min(self._late_since, now)
+        if now - self._late_since > LATE:
+            if not self.late:
+                self._emit(ChecksLate(format_duration(late)))
+            self.late = late
 
 
 def room_for_probes() -> int:

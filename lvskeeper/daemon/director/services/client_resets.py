@@ -4,20 +4,23 @@ import asyncio
 import contextlib
 import time
 from collections import ChainMap
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Set as AbstractSet
+from functools import partial
+from itertools import chain
 from typing import Final, final
 
 from msgspec.structs import replace
 from typing_extensions import override
 
 from lvskeeper.daemon.director.base.component import Component, Director, Job
-from lvskeeper.daemon.director.base.desired_ipvs import idle_entries, server_key
+from lvskeeper.daemon.director.base.desired_ipvs import idle_entries
 from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
-from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
+from lvskeeper.daemon.director.services.virtual_servers import VirtualServers, VirtualServerState
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.fullnat.client_resets import TABLE, FailedServer, resets_text
+from lvskeeper.fullnat.client_resets import TABLE, FailedServer, changes_text, resets_text
 from lvskeeper.ipvs.types import DestKey, Entry, Protocol, ServiceKey
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.proc import LISTING_TIME, clients_of
@@ -31,6 +34,12 @@ from lvskeeper.observe.status.views import DirectorView
 
 INTERVAL: Final = 0.25
 """Seconds between two searches for servers whose clients must be reset."""
+MOST_LISTINGS: Final = 2
+"""Groups of failed servers whose clients are looked for at a time; each takes a thread."""
+MANY: Final = 200
+"""With more failed servers than this, that search takes at most :data:`SHARE` of the time."""
+SHARE: Final = 0.1
+LONGEST_PAUSE: Final = 10.0
 ANSWER_TIME: Final = 0.2
 """Seconds in which idle clients answer. After that the kernel forgets which server they had."""
 AGAIN: Final = (0.3, 1.0)
@@ -56,6 +65,11 @@ class ClientResets(Component):
         self._may_set_sysctls = True
         self._rules = SmallTable(TABLE, "reset the clients of failed servers")
         self._failed: frozenset[FailedServer] = frozenset()
+        self._by_name: dict[str, tuple[FailedServer, ...]] = {}
+        """The same by virtual server."""
+        self._unsettled: set[str] = set()
+        """The virtual servers whose failed servers may have changed."""
+        self._listings = 0
         self._ended: frozenset[FailedServer] = frozenset()
         """The failed servers whose connections this director has ended."""
         self._lock = asyncio.Lock()
@@ -72,8 +86,13 @@ class ClientResets(Component):
             if server.reset_after is not None
         )
         self._may_set_sysctls = spec.manage_sysctls
+        self._unsettled |= self._names | self._by_name.keys()
         if self._names:  # a killed director's rules may name servers that are about to return
             await self.check_tables()
+
+    @override
+    async def after_table(self, spec: DirectorSpec) -> None:
+        self._unsettled |= self._names | self._by_name.keys()
 
     @override
     async def check_tables(self) -> None:
@@ -90,9 +109,14 @@ class ClientResets(Component):
     async def _reset_failed(self) -> None:
         """Reset the clients of servers that have been down for long enough, and of no others."""
         async with self._lock:
-            failed = frozenset(self._find_failed())
+            names, self._unsettled = self._unsettled, set()
+            for name in names:
+                self._by_name[name] = tuple(self._find_failed(name))
+                if not self._by_name[name]:
+                    del self._by_name[name]
+            failed = frozenset(chain.from_iterable(self._by_name.values()))
             await self._reject(failed)
-            news = failed - self._ended
+            news = failed - self._ended if self._listings < MOST_LISTINGS else frozenset()
             spec = self._director.spec
             if news and (spec.sync or spec.state_sync):
                 # A backup keeps its copies: the master may still reach the server.
@@ -100,22 +124,30 @@ class ClientResets(Component):
             self._ended |= news
         if news:
             # Rules that must change meanwhile do not wait for idle clients.
+            self._listings += 1
             task = asyncio.create_task(self._end_connections(news))
             self._ending.add(task)
             task.add_done_callback(self._ending.discard)
 
-    async def spare(self) -> None:
+    async def spare(self, changed: Iterable[VirtualServerState]) -> None:
         """Only stop to reset the clients of servers that are about to return to the IPVS table.
 
         A server that has just failed must leave that table first. Raises :class:`OperatorError`.
         """
-        if self._failed or self._lock.locked():
+        names = self._names.intersection(virtual.spec.name for virtual in changed)
+        self._unsettled |= names
+        back = {
+            failure
+            for name in names & self._by_name.keys()
+            for failure in {*self._by_name[name]}.difference(self._find_failed(name))
+        }
+        if back:
             async with self._lock:
-                await self._reject(self._failed.intersection(self._find_failed()))
+                await self._reject(self._failed - back)
 
     @override
     async def remove(self) -> None:
-        self._names = frozenset()
+        self._names, self._by_name = frozenset(), {}
         async with self._lock:
             await self.close()
 
@@ -127,23 +159,47 @@ class ClientResets(Component):
         await asyncio.gather(*self._ending, return_exceptions=True)
         await self._reject(frozenset())
 
-    def _find_failed(self) -> Iterator[FailedServer]:
-        now = asyncio.get_running_loop().time()
-        for virtual in self._virtual_servers if self._names else ():
-            for server in virtual.spec.real_servers if virtual.spec.name in self._names else ():
-                state = virtual.pool.servers[server_key(server)]
-                if state.up or server.reset_after is None or now - state.since < server.reset_after:
-                    continue
-                for key in virtual.spec.keys:
-                    name = server.key_in(key)
-                    yield FailedServer(key, name, server.forward)
+    def _find_failed(self, name: str) -> Iterator[FailedServer]:
+        virtual, now = self._virtual_servers.get(name), asyncio.get_running_loop().time()
+        if virtual is None or name not in self._names:
+            return
+        for server, state in zip(
+            virtual.spec.real_servers, virtual.pool.servers.values(), strict=True
+        ):
+            if state.up or server.reset_after is None:
+                continue
+            if now - state.since < server.reset_after:
+                self._unsettled.add(name)
+                continue
+            for key in virtual.spec.keys:
+                yield FailedServer(key, server.key_in(key), server.forward)
 
     async def _reject(self, failed: frozenset[FailedServer]) -> None:
-        if failed != self._failed:
-            await asyncio.to_thread(self._rules.write, resets_text(failed) if failed else "")
-            self._failed, self._ended = failed, self._ended & failed
+        if failed == self._failed:
+            return
+        whole = partial(resets_text, failed) if failed else ""
+        edit = changes_text(self._failed, failed) if failed and self._failed else None
+        await asyncio.to_thread(self._rules.write, whole, edit)
+        self._failed, self._ended = failed, self._ended & failed
 
     async def _end_connections(self, failed: frozenset[FailedServer]) -> None:
+        loop, began = asyncio.get_running_loop(), time.monotonic()
+        try:
+            clients = await self._wake_and_forget(failed)
+        finally:
+            # Verdicts wait while the kernel forgets, so many failures make few, large groups.
+            pause = (time.monotonic() - began) / SHARE if len(self._failed) > MANY else 0
+            loop.call_later(min(pause, LONGEST_PAUSE), self._end_listing)
+        for pause in AGAIN:
+            await asyncio.sleep(pause)
+            await self._wake(clients)
+
+    def _end_listing(self) -> None:
+        self._listings -= 1
+
+    async def _wake_and_forget(
+        self, failed: frozenset[FailedServer]
+    ) -> dict[FailedServer, list[DestKey]]:
         # They come from two lists of the kernel, and IPVS's is slow.
         translated = frozenset(failure for failure in failed if failure.translated)
         groups = filter(None, (translated, failed - translated))
@@ -155,9 +211,7 @@ class ClientResets(Component):
             await self._forget(failed, await self._open_table())
         except OperatorError as error:
             self._emit(UpkeepFailed(error.message, error.hint))
-        for pause in AGAIN:
-            await asyncio.sleep(pause)
-            await self._wake(clients)
+        return clients
 
     async def _find_and_wake(
         self, failed: frozenset[FailedServer]
@@ -205,8 +259,27 @@ class ClientResets(Component):
         for virtual in list(self._virtual_servers):
             idle |= idle_entries(virtual.spec, virtual.pool.serving())
             await time_slice.yield_if_used()
-        await table.expire({(failure.service, failure.server) for failure in self._ended}, idle)
+        news, earlier = (
+            {(failure.service, failure.server) for failure in part}
+            for part in (self._ended & failed, self._ended - failed)
+        )
+        await table.expire(news, _without(idle, earlier))
         await asyncio.to_thread(_forget_flows, failed & self._failed)
+
+
+def _without(
+    idle: Mapping[ServiceKey, Entry], servers: AbstractSet[tuple[ServiceKey, DestKey]]
+) -> dict[ServiceKey, Entry]:
+    """Return *idle* without *servers*, whose connections need no protection any more."""
+    return {
+        key: replace(entry, destinations=left)
+        for key, entry in idle.items()
+        if (
+            left := {
+                name: it for name, it in entry.destinations.items() if (key, name) not in servers
+            }
+        )
+    }
 
 
 def _served_here(failed: Collection[FailedServer]) -> frozenset[FailedServer]:

@@ -22,7 +22,7 @@ from lvskeeper.daemon.specs.director import VirtualServerSpec
 from lvskeeper.ipvs.desired import render_entry
 from lvskeeper.ipvs.dialect import Traits
 from lvskeeper.ipvs.diff import diff
-from lvskeeper.ipvs.expiry import plan_expiry
+from lvskeeper.ipvs.expiry import plan_expiry, services_of_expiry
 from lvskeeper.ipvs.operation import (
     AddDest,
     AddLocal,
@@ -35,7 +35,7 @@ from lvskeeper.ipvs.operation import (
     SetService,
 )
 from lvskeeper.ipvs.types import DestKey, Entry, Forward, Service, ServiceKey, Table
-from lvskeeper.kernel.ipvs.client import LOOKUPS, Failure, IpvsClient, LostAnswerError, ReadDump
+from lvskeeper.kernel.ipvs.client import LOOKUPS, Failure, IpvsClient, LostAnswerError
 from lvskeeper.kernel.ipvs.local_marks import wrong_local_marks
 from lvskeeper.kernel.system.sysctls import read_number, switched_on
 from lvskeeper.observe.events import catalogue as events
@@ -48,11 +48,12 @@ if TYPE_CHECKING:
 SLICE: Final = 256
 """Operations per send; the event loop runs between two slices (5 to 10 ms)."""
 
-DRIFT_BUDGET: Final = 0.1
-"""Seconds. Time limit of one drift check; a bigger table is checked in parts, in turn.
-
-Only destinations are divided like that; each check covers all services.
-"""
+DRIFT_PART: Final = 5000
+"""Real servers that one drift check reads; a bigger table is checked in parts, in turn."""
+DRIFT_PARTS: Final = 6
+"""Most parts: the reply watch needs the counters of each service every 2.5 s."""
+DUMP_COST: Final = 10
+"""A service counts as so many real servers."""
 
 SHOWN: Final = 3
 """Most repairs that one event describes."""
@@ -89,6 +90,13 @@ class Outcome(Struct, frozen=True):
     """Number of operations by kind."""
 
 
+class _Hashes(NamedTuple):
+    """Of a dump with and without its counters."""
+
+    whole: int
+    settings: int
+
+
 class _Done(NamedTuple):
     """The result of sending changes."""
 
@@ -120,7 +128,10 @@ class IpvsTable:
         """Services whose desired state has changed since the last :meth:`sync`."""
         self._rejected = RejectedChanges()
         self._lock = asyncio.Lock()
-        self._turn = 0
+        self._parts: list[list[ServiceKey]] = []
+        """What the next drift checks read."""
+        self._right: dict[ServiceKey, _Hashes] = {}
+        """Of the last dump of each service whose real servers were as desired."""
         self.blocked: Mapping[str, Mapping[DestKey, str]] = {}
         """By virtual server: the real servers that this director keeps clients from, and why."""
         self.replies: ReplyWatch | None = None
@@ -196,6 +207,7 @@ class IpvsTable:
                 rendered = replace(rendered, ordered=False)
             self._desired[key] = rendered
             self._removing.discard(key)
+            self._right.pop(key, None)
 
     def forget(self, keys: Iterable[ServiceKey]) -> None:
         """Schedule the removal of *keys*, which must be owned; :meth:`sync` applies it."""
@@ -205,6 +217,7 @@ class IpvsTable:
         self._rejected.forget(removed)
         for key in removed:
             self._desired.pop(key, None)
+            self._right.pop(key, None)
 
     async def read(
         self,
@@ -265,17 +278,17 @@ class IpvsTable:
         """
         async with self._lock:
             started = time.monotonic()
-            services = await self._own_services()
-            self._removing &= services.keys()
             refused = set(self._rejected.services)
-            suspects = await self._changed_services(services)
-            suspects |= await self._next_turn(started, services)
-            if suspects - refused:
-                # A flush during the comparison has also removed the services that came before it.
+            self._parts = self._parts or self._divide()
+            suspects = await self._changed_servers(self._parts.pop())
+            services: dict[ServiceKey, Service] = {}
+            # Any part shows a flush, which has also removed the services of the others.
+            if not self._parts or suspects - refused:
                 services = await self._own_services()
                 suspects |= await self._changed_services(services)
             suspects |= self._removing | refused
-            actual = await self._entries(services[key] for key in suspects & services.keys())
+            actual = await self.read(suspects, services)
+            self._removing -= suspects - actual.keys()
             # Leave out services whose desired state has changed: their sync() waits for the lock.
             suspects -= self._unsynced
             operations = await self._compare(suspects, actual)
@@ -294,8 +307,9 @@ class IpvsTable:
         Raises :class:`OperatorError`.
         """
         async with self._lock:
-            rendered = {key: render_entry(entry, self.traits) for key, entry in idle.items()}
-            steps = plan_expiry(await self.read(idle.keys()), rendered, failed)
+            keys = services_of_expiry(self._desired, idle, failed)
+            rendered = {key: render_entry(idle[key], self.traits) for key in keys}
+            steps = plan_expiry(await self.read(keys), rendered, failed)
             if not steps.deleting:
                 return
             with self._reject_filter if steps.rejects else nullcontext():
@@ -324,25 +338,28 @@ class IpvsTable:
             await time_slice.yield_if_used()
         return wrong
 
-    async def _next_turn(
-        self, started: float, services: Mapping[ServiceKey, Service]
-    ) -> set[ServiceKey]:
-        """Compare destinations while time allows; return the keys that differ.
+    def _divide(self) -> list[list[ServiceKey]]:
+        size = sum([DUMP_COST + len(entry.destinations) for entry in self._desired.values()])
+        count, keys = min(1 + size // DRIFT_PART, DRIFT_PARTS), list(self._desired)
+        return [keys[first::count] for first in range(count)]
 
-        The next call continues after the last service.
-        """
-        order = list(self._desired)
+    async def _changed_servers(self, keys: Iterable[ServiceKey]) -> set[ServiceKey]:
+        """Return the *keys* whose real servers or local addresses are not as desired."""
         wrong: set[ServiceKey] = set()
-        time_slice = TimeSlice()
-        for step in range(len(order)):
-            key = order[(self._turn + step) % len(order)]
-            service = services.get(key)
-            read = self.replies.read if self.replies and self.replies.wants(key) else None
-            if service is not None and self._differs(key, service, read):
-                wrong.add(key)
-            if time.monotonic() - started > DRIFT_BUDGET:
-                self._turn = (self._turn + step + 1) % len(order)
-                break
+        time_slice, client, replies = TimeSlice(), self._client, self.replies
+        for key in keys:
+            if (wanted := self._desired.get(key)) is None:
+                continue
+            dump = client.dump_destinations(key)
+            whole, right = hash(dump), self._right.get(key)
+            if right is None or right.whole != whole:  # else not even a counter has changed
+                counted = replies is None or replies.read(key, dump)
+                settings = client.fingerprint(dump)
+                known = right is not None and right.settings == settings
+                if not known and self._differs(key, client.entry(wanted.service, dump)):
+                    wrong.add(key)
+                elif settings is not None:
+                    self._right[key] = _Hashes(whole if counted else 0, settings)
             await time_slice.yield_if_used()
         return wrong
 
@@ -356,16 +373,14 @@ class IpvsTable:
         wrong = set()
         time_slice = TimeSlice()
         for key in keys:
-            if self._differs(key, services.get(key)):
+            if self._differs(key, self._client.entry(services[key]) if key in services else None):
                 wrong.add(key)
             await time_slice.yield_if_used()
         return wrong
 
-    def _differs(
-        self, key: ServiceKey, service: Service | None, read: ReadDump | None = None
-    ) -> bool:
-        """Read the entry of *key*, whose service is *service*; return whether it is wrong."""
-        actual = {} if service is None else {key: self._client.entry(service, read)}
+    def _differs(self, key: ServiceKey, entry: Entry | None) -> bool:
+        """Return whether *entry*, which the kernel has for *key*, is wrong."""
+        actual = {} if entry is None else {key: entry}
         wanted = self._desired.get(key)
         if wanted is not None and not wanted.ordered and actual.get(key) == wanted:
             return False  # the usual case; the other way takes longer

@@ -63,13 +63,14 @@ class ReplyWatch:
             place: found for place, found in self._silent.items() if place[0] in self._names
         }
 
-    def wants(self, key: ServiceKey) -> bool:
-        """Return whether :meth:`read` needs the next dump of *key*."""
-        return key in self._names and time.monotonic() >= self._due.get(key, 0.0)
+    def read(self, key: ServiceKey, datagrams: Iterable[bytes]) -> bool:
+        """Read the counters in *datagrams*, a dump of the real servers of *key*.
 
-    def read(self, key: ServiceKey, datagrams: Iterable[bytes]) -> None:
-        """Read the counters in *datagrams*, a dump of the real servers of *key*."""
+        Return whether it needs the same dump no more; it leaves out those that come too soon.
+        """
         started = time.monotonic()
+        if key not in self._names or started < self._due.get(key, 0.0):
+            return key not in self._names
         before, after = self._known.get(key, {}), {}
         streams, suspects = key.protocol is not Protocol.UDP, self._judge.suspects
         traffic, replied = self._reader.traffic, False
@@ -96,6 +97,7 @@ class ReplyWatch:
         self._known[key] = after
         now = time.monotonic()
         self._due[key] = started + min(max(INTERVAL, (now - started) / SHARE), LONGEST)
+        return True
 
     async def judge_servers(self) -> None:
         """Decide which real servers leave clients without a reply, and report changes."""

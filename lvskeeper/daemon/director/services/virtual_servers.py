@@ -36,10 +36,11 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events.health import SlowStartBegan, SlowStartEnded
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.units import format_duration
+from lvskeeper.observe.status.virtual_names import names_of
+from lvskeeper.units import format_address, format_duration
 
 MOST_MEASURED: Final = 16
-"""Services of a group whose connections a slow start looks at."""
+"""Services of a group, and virtual servers of one change, whose connections a slow start reads."""
 
 
 @final
@@ -74,19 +75,26 @@ class VirtualServerState(Struct, frozen=True):
         )
         return next((blocked[key] for key in serving if key in blocked), "")
 
-    def measure(self, client: IpvsClient, now: float) -> None:
-        """Adjust a slow start with ``wlc`` to the connections that the real servers have now."""
+    def measure(self, client: IpvsClient | None, now: float) -> None:
+        """Adjust a slow start with ``wlc`` to the connections that the real servers have now.
+
+        Without a *client*, new servers get the least weight until the next step.
+        """
         if self.wlc is None or not ((steps := self.steps(now)) or self.wlc.parts):
+            return
+        if client is None:
+            self.wlc.parts = {key: 0.0 for key in steps if steps[key] < STEPS} | self.wlc.parts
             return
         loads: dict[DestKey, Load] = {}
         for key in self.spec.keys[:MOST_MEASURED]:
             with contextlib.suppress(OperatorError):  # the service is not in the kernel yet
                 found = {dest.key: dest for dest in client.destination_stats(key)}
                 for server, name in names_in_kernel(self.spec, key, found).items():
-                    own, before = found[name], loads.get(server, Load())
+                    own = found[name]
+                    active, inactive, scheduled = loads.get(server, (0, 0, 0))
                     loads[server] = Load(
-                        before.active + own.active, before.inactive + own.inactive,
-                        before.scheduled + own.counters.connections,
+                        active + own.active, inactive + own.inactive,
+                        scheduled + own.counters.connections,
                     )  # fmt: skip
         self.wlc.update(self.pool.serving().servers, steps, loads)
 
@@ -117,6 +125,12 @@ class VirtualServers:
         self._notifier = notifier
         self._book = book or Book()
         self._items: dict[str, VirtualServerState] = {}
+        self._by_name: dict[str, list[str]] = {}
+        """By all that operators may call them; filled when first needed after a reload."""
+        self._up: dict[str, int] = {}
+        """The number of real servers that are up, by name; absent after a change."""
+        self._stirred: set[str] = set()
+        """The only ones that may be in a ``slow_start``."""
         self._groups: LocalPools = {}
         self._changed: set[str] = set()
         self._changed_since = 0.0
@@ -140,6 +154,22 @@ class VirtualServers:
     def pool(self, name: str) -> Pool[DestKey]:
         """Return the health of the virtual server *name*."""
         return self._items[name].pool
+
+    def get(self, name: str) -> VirtualServerState | None:
+        """Return the virtual server *name*, if there is one."""
+        return self._items.get(name)
+
+    def named(self, name: str, table: IpvsTable | None) -> list[VirtualServerState]:
+        """Return those that an operator means by *name*, and those that *table* blocks."""
+        if name and not self._by_name:
+            for item in self._items.values():
+                spec = item.spec
+                for known in names_of(
+                    spec.name, map(str, spec.keys), map(format_address, spec.addresses)
+                ):
+                    self._by_name.setdefault(known, []).append(spec.name)
+        names = dict.fromkeys((*self._by_name.get(name, ()), *(table.blocked if table else ())))
+        return [self._items[each] for each in names if each in self._items]
 
     @property
     def past(self) -> dict[str, LastKnownHealth]:
@@ -198,7 +228,8 @@ class VirtualServers:
         leaving = [item for name, item in self._items.items() if name not in items]
         groups = local_pools(spec)
         changed = self._changed_by(items, groups)
-        self._items, self._groups = items, groups
+        self._items, self._groups, self._by_name, self._up = items, groups, {}, {}
+        self._stirred = {name for name, item in items.items() if item.spec.slow_start}
         self._changed.clear()
         return Adoption(leaving, changed)
 
@@ -243,7 +274,9 @@ class VirtualServers:
         Those that the kernel refuses in *table* are not up.
         """
         pools = [item.pool for item in self._items.values()]
-        up = sum([server.up for pool in pools for server in pool.servers.values()])
+        for name in self._items.keys() - self._up.keys():
+            self._up[name] = sum([server.up for server in self.pool(name).servers.values()])
+        up = sum(self._up.values())
         if table is not None and table.refuses:
             for item in self:
                 servers = item.pool.servers
@@ -259,35 +292,43 @@ class VirtualServers:
     def clear(self) -> list[VirtualServerState]:
         """Remove and return all virtual servers."""
         leaving = list(self)
-        self._items, self._groups = {}, {}
+        self._items, self._groups, self._up = {}, {}, {}
         self._changed.clear()
         return leaving
 
     def on_effects(self, name: str, effects: list[PoolEffect[DestKey]]) -> bool:
         """Report *effects* on the virtual server *name*; return whether they change who serves."""
         changes = changes_service(effects)
+        self._up.pop(name, None)
         if changes:
-            if not self._changed:
-                self._changed_since = time.monotonic()
-            self._changed.add(name)
+            self._mark_changed(name)
         self._notifier.report(self._items[name].spec, effects)
         return changes
 
-    def take_steps(self, now: float) -> bool:
-        """Return whether any real server must take its next step of ``slow_start``."""
-        found = {name: steps for name, state in self._items.items() if (steps := state.steps(now))}
-        moved = {
-            name for name in found.keys() | self._steps.keys()
-            if found.get(name) != self._steps.get(name) and name in self._items
-        }  # fmt: skip
-        for name in sorted(moved):
-            self._report_steps(self._items[name], self._steps.get(name, {}), found.get(name, {}))
-        self._steps = found
-        moved |= {name for name, state in self._items.items() if state.wlc and state.wlc.parts}
-        if moved and not self._changed:
+    def starting(self) -> list[str]:
+        """Return the names of all that may be in a ``slow_start``."""
+        return sorted(self._stirred | self._steps.keys())
+
+    def take_steps(self, names: Iterable[str], now: float) -> None:
+        """Mark those of *names* as changed that must take their next step of ``slow_start``."""
+        for name in names:
+            before = self._steps.pop(name, {})
+            self._stirred.discard(name)
+            if (item := self._items.get(name)) is None:
+                continue
+            if steps := item.steps(now):
+                self._steps[name] = steps
+            if steps != before:
+                self._report_steps(item, before, steps)
+            if steps != before or (item.wlc and item.wlc.parts):
+                self._mark_changed(name)
+
+    def _mark_changed(self, name: str) -> None:
+        if not self._changed:
             self._changed_since = time.monotonic()
-        self._changed |= moved
-        return bool(moved)
+        self._changed.add(name)
+        if self._items[name].spec.slow_start:
+            self._stirred.add(name)
 
     def _report_steps(
         self, virtual: VirtualServerState, old: Mapping[DestKey, int], new: Mapping[DestKey, int]
@@ -313,9 +354,7 @@ class VirtualServers:
             if virtual is None:
                 continue
             effects = virtual.pool.order(self._orders(virtual.spec).weights, now)
-            if not self._changed:
-                self._changed_since = time.monotonic()
-            self._changed.add(name)
+            self._mark_changed(name)
             self._notifier.report(virtual.spec, effects)
 
     def take_changed(self) -> tuple[list[VirtualServerState], float]:
@@ -340,11 +379,13 @@ class VirtualServers:
         """
         time_slice = TimeSlice()
         now = asyncio.get_running_loop().time()
-        for item in virtual_servers:
+        items = list(virtual_servers)
+        client = table.client if len(items) <= MOST_MEASURED else None
+        for item in items:
             if self._items.get(item.spec.name) is item:
                 group = self._groups.get(item.spec.pool)
                 gone = self._orders(item.spec).gone
-                item.measure(table.client, now)
+                item.measure(client, now)
                 table.want(entries(item.spec, item.serving(now), group, gone))
             await time_slice.yield_if_used()
 

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-import secrets
+import os
 from collections.abc import Iterable, Iterator
 from itertools import takewhile
 from math import inf
@@ -34,7 +34,7 @@ class IpvsLink:
     def __init__(self, daemon: SyncDaemon) -> None:
         self.daemon = daemon
         self._socket = SyncSocket(daemon)
-        self._peers = SyncPeers(secrets.randbits(64), _now())
+        self._peers = SyncPeers(int.from_bytes(os.urandom(8)), _now())
         self._closed = False
         self._cut_at = -inf
 

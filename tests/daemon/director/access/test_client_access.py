@@ -398,3 +398,36 @@ async def test_plan_compares_the_rules_with_the_kernel(clients, tmp_path):
             assert changed.startswith("set access rules")
         (removed,) = await asyncio.to_thread(planned, service(""))
         assert removed.startswith("remove access rules")
+
+
+async def test_an_order_leaves_the_rules_of_services_in_place(clients, tmp_path):
+    def rules():
+        listed = run(f"nft -a list table inet {TABLE}").splitlines()
+        return [line for line in listed if "goto limits" in line or "update @rate" in line]
+
+    async with director(tmp_path) as here:
+        await here.applied(service("client_rate 100/s"))
+        before = rules()
+        assert len(before) == 2
+        for order, result in (
+            (Deny((A,)), REFUSED),
+            (Deny((B,)), REFUSED),
+            (Deny((A,), lift=True), SERVED),
+        ):
+            await here.question(order)
+            assert clients.connect(A) == result
+        assert rules() == before, "with their handles"
+        assert not here.named("ruleset_repaired")
+
+
+@pytest.mark.usefixtures("clients")
+async def test_a_question_about_one_service_gets_only_that(tmp_path):
+    async def names(name):
+        body = (await here.question(GetSnapshot(virtual_server=name))).body
+        return [it.name for it in msgspec.json.decode(body, type=DirectorView).virtual_servers]
+
+    async with director(tmp_path) as here:
+        await here.applied(service(""))
+        assert (await names(VIP4), await names("")) == ([f"tcp {VIP4}:80"], [])
+        await here.applied(service("") + service("", port=81))
+        assert await names(f"{VIP4}:81") == [f"tcp {VIP4}:81"]

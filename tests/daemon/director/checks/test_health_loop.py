@@ -250,7 +250,7 @@ async def test_after_a_stall_no_turn_starts_more_than_its_share(
 
 
 async def test_a_check_without_a_result_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(health, "LOOK_INTERVAL", 0.05)
+    monkeypatch.setattr(health, "CALM_LOOK_INTERVAL", 0.05)
     async with running() as (loop, emitted):
         # The probe never runs: the file is not watched any more.
         file = FileNumber("/proc/self/none")
@@ -550,3 +550,30 @@ async def test_results_wait_until_new_pools_have_taken_over() -> None:
         assert [effect.key for _, effect in emitted if isinstance(effect, ServerDown)] == [KEY_0]
         assert not second.servers[KEY_0].up
         assert first.servers[KEY_0].up
+
+
+async def test_no_probe_starts_before_the_first_table():
+    times, handle = counting()
+    async with serving(handle) as port, running() as (loop, _):
+        pool = pool_of(replace(tcp(port), delay_loop=0.01))
+        async with loop.postpone():
+            await loop.replace({"a": pool})
+            (_, checker), began = next(iter(pool.checkers)), time.monotonic()
+            await until(lambda: time.monotonic() > began + 0.1)
+            assert checker.fresh
+        await until(lambda: times)
+
+
+async def test_checks_that_cannot_keep_up_are_late_and_reported_once(monkeypatch):
+    monkeypatch.setattr(health, "LATE", 0.1)
+    monkeypatch.setattr(health, "CALM_LOOK_INTERVAL", 0.02)
+    events = []
+    async with serving(answer(b"")) as port, running() as (loop, emitted):
+        loop._emit = events.append
+        with monkeypatch.context() as busy:
+            busy.setattr(health.ProbeRunner, "backlog", health.MAX_STARTS)
+            await loop.replace({"a": pool_of(tcp(port))})
+            await until(lambda: loop.late > 0.3)
+        await until(lambda: not loop.late)
+    assert [event.NAME for event in events] == ["checks_late", "checks_on_time"]
+    assert not any(isinstance(effect, ServerDown) for _, effect in emitted)

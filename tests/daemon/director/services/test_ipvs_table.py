@@ -10,11 +10,12 @@ from support.bigtable import big_table
 from support.fake_ipvs import FakeIpvs
 from support.ipvs_strategies import KEYS
 
+from lvskeeper.daemon.director.services import ipvs_table
 from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
 from lvskeeper.daemon.runtime import time_slice
 from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.ipvs.encode import Command
-from lvskeeper.ipvs.operation import AddService, DelDest, DelService
+from lvskeeper.ipvs.operation import AddService, DelDest, DelService, SetDest
 from lvskeeper.ipvs.types import SCHEDULERS, Destination, DestKey, Entry, Forward, Service
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events.event import Event
@@ -168,7 +169,7 @@ async def test_what_the_kernel_takes_at_last_was_not_changed_by_others(
     assert len(site.named("drift_repaired")) == 1
 
 
-@pytest.mark.parametrize("dumps", [0, 1, 2], ids=["before", "after the services", "half compared"])
+@pytest.mark.parametrize("dumps", [0, 1, 2], ids=["before", "half compared", "before the services"])
 async def test_all_of_a_flushed_table_is_repaired_at_once(dumps: int) -> None:
     site = Site()
     site.keeper.want(WANTED)
@@ -253,3 +254,30 @@ async def test_the_desired_state_of_a_service_costs_the_same_beside_many_others(
     unsynced = table._unsynced
     table.want(WANTED)
     assert table._unsynced is unsynced, "the set was copied"
+
+
+async def test_a_big_table_is_read_in_parts_and_decoded_only_after_a_change(monkeypatch):
+    site, wanted = Site(), big_table(12, 3)
+    monkeypatch.setattr(ipvs_table, "DRIFT_PART", 1)
+    site.keeper.want(wanted)
+    await site.keeper.sync()
+
+    async def cycle():
+        for _ in range(ipvs_table.DRIFT_PARTS):
+            await site.keeper.check_drift()
+
+    await cycle()
+    key, entry = next(iter(wanted.items()))
+    server = next(iter(entry.destinations.values()))
+    with monkeypatch.context() as patch:
+        patch.delattr(IpvsClient, "entry")
+        site.kernel.traffic[server.key] = (9, 9, 9, 9, 9)
+        before = site.kernel.answered
+        await cycle()
+        assert site.kernel.answered - before == len(wanted) + 1, "a dump each, and all services"
+    site.kernel.apply([SetDest(key, server._replace(weight=77), server)])
+    await cycle()
+    assert site.kernel.table == wanted
+    site.kernel.load({})
+    await site.keeper.check_drift()
+    assert site.kernel.table == wanted

@@ -66,8 +66,7 @@ class Site:
     async def look(self) -> list[str]:
         """Read the counters, decide, and return the names of the new events."""
         self.now += UPDATE
-        if self.watch.wants(KEY):
-            self.client.destinations(KEY, self.watch.read)
+        self.watch.read(KEY, self.client.dump_destinations(KEY))
         self.events.clear()
         await self.watch.judge_servers()
         return [event.NAME for event in self.events]
