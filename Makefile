@@ -7,7 +7,7 @@ PYTHON := .venv/bin/python
 KEPT := $(foreach name,$(filter CI LVSKEEPER_% PYTEST_ADDOPTS,$(.VARIABLES)),$(name)="$$$(name)")
 AS_ROOT := $(SUDO) env $(KEPT)
 
-.PHONY: help demo test quick kernels lint bench boots schedules services twins chaos soak fuzz lock package bundle package-test releases ready-build ready-demo ready-test ready-servers ready-package clean
+.PHONY: help demo test quick kernels lint bench bench-long boots schedules services twins chaos soak fuzz lock package bundle package-test releases ready-build ready-demo ready-test ready-servers ready-package clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -27,8 +27,11 @@ kernels: ready-servers ## the long tests, and all that need ip_vs, on the oldest
 lint: ready-test ## ruff, mypy, import-linter
 	@packaging/lint.sh
 
-bench: ready-test ## comparisons with ipvsadm and keepalived
-	@PYTHONPATH=tests $(PYTHON) -m bench
+bench: ready-test ## CPU time and memory of the whole daemon, beside keepalived (15 minutes)
+	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m bench
+
+bench-long: ready-test ## fail-over times, and the kernel's part in a VM (2 hours)
+	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m bench long
 
 boots: ready-test ## boot the laboratory's VM 20 times and check each
 	@$(PYTHON) tests/lab/boots.py 20

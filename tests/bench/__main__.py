@@ -1,5 +1,6 @@
-"""``make bench``: prints how lvskeeper compares with keepalived and ipvsadm, side by side.
+"""``make bench`` and ``make bench-long``: lvskeeper beside keepalived and ipvsadm.
 
+The exit status is 1 if a figure misses its limit.
 All figures are taken in one run: CPU seconds (user and system), for VRRP fail-over times too.
 VRRP runs on this host in network namespaces, in SCHED_RR on both sides. Programming and the data
 path run in a VM that counts instructions as time, so that other load of the machine does not show.
@@ -10,6 +11,7 @@ line in it no ratio is printed.
 
 import compileall
 import os
+import platform
 import subprocess
 import sys
 import tempfile
@@ -19,70 +21,86 @@ from pathlib import Path
 from bench import (
     access_list,
     bfd_sessions,
+    big_table,
     check,
     checks,
     cluster,
+    footprint,
     ipvs_tool,
     loop_waits,
     lost_time,
-    memory,
     nft_elements,
-    reload,
     vrrp_failover,
     vrrp_fast,
     vrrp_outage,
     vrrp_scale,
 )
-from bench.measure import CONSOLE, HEADING, with_console_file
+from bench.measure import CONSOLE, HEADING, MISSED, with_console_file
+from support.keepalived_program import keepalived_version
 from support.paths import TESTS
 
 from lvskeeper.lab.machine import Machine
 from lvskeeper.lab.vm import run_where_ipvs_is
 
 
-def main() -> int:
-    """Run all benchmarks; return the exit status of what runs in the VM."""
-    started = time.monotonic()
-    tests = TESTS
-    os.environ["PYTHONPATH"] = str(tests)
-    # As installed: no source is compiled at a start, whatever was edited since the last one.
-    for folder in (tests.parent / "lvskeeper", tests / "bench", tests / "support"):
-        compileall.compile_dir(folder, quiet=1)
-    print("Seconds, of CPU unless it says so: ours, the anchor's, their ratio; less is better.")
-    print(HEADING, flush=True)
+def short() -> int:
+    """Run the benchmarks of CPU time and memory."""
     check.main()
     ipvs_tool.start()
-    ipvs_tool.connections()
     nft_elements.main()
     access_list.main()
-    loop_waits.main()
-    reload.main()
+    footprint.main()
     checks.main()
+    print("     20,000 real servers, unless a row says otherwise")
+    big_table.main()
     print("     VRRP: both daemons read the same file, with vrrp_rt_priority 20 (SCHED_RR)")
-    memory.main()
+    vrrp_scale.main()
+    return 0
+
+
+def long() -> int:
+    """Run those of fail-overs and of the kernel; return the exit status of what runs in the VM."""
+    ipvs_tool.connections()
+    loop_waits.main()
+    checks.beside_load()
+    print("     VRRP: both daemons read the same file, with vrrp_rt_priority 20 (SCHED_RR)")
     vrrp_failover.main()
     vrrp_outage.main()
     vrrp_fast.main()
-    vrrp_scale.main()
     print("     BFD: all programs in SCHED_RR")
     bfd_sessions.main()
     print("     state sync: all links of a director are cut; conntrackd on both sides")
     lost_time.main()
     print("     cluster: time from a failure to the last failed request, and open connections")
     cluster.main()
-    module = ["env", f"PYTHONPATH={tests}", sys.executable, "-m"]
-    status = run_where_ipvs_is([*module, "bench.server_failure"], Machine(timeout=1800))
+    module = ["env", f"PYTHONPATH={TESTS}", sys.executable, "-m"]
+    status = run_where_ipvs_is([*module, "bench.server_failure"], Machine(timeout=3600))
     machine = Machine(cpus=1, memory_mib=2048, icount=True, timeout=3600)
-    status |= run_where_ipvs_is([*module, "bench.counted"], machine)
-    print(f"took {time.monotonic() - started:.0f} s")
-    return status
+    return status | run_where_ipvs_is([*module, "bench.counted"], machine)
+
+
+def main() -> int:
+    """Run the benchmarks that the command line chooses; return the exit status."""
+    started = time.monotonic()
+    os.environ["PYTHONPATH"] = str(TESTS)
+    # As installed: no source is compiled at a start, whatever was edited since the last one.
+    for folder in (TESTS.parent / "lvskeeper", TESTS / "bench", TESTS / "support"):
+        compileall.compile_dir(folder, quiet=1)
+    version = ".".join(map(str, keepalived_version()))
+    print(f"keepalived {version}, Python {platform.python_version()}, Linux {platform.release()}")
+    print("Seconds, of CPU unless it says so: ours, the anchor's, their ratio; less is better.")
+    print(HEADING, flush=True)
+    status = long() if sys.argv[1:] == ["long"] else short()
+    print(f"took {time.monotonic() - started:.0f} s; {len(MISSED)} above their limits")
+    print(*MISSED, sep="\n", end="\n" * bool(MISSED))
+    return status or int(bool(MISSED))
 
 
 def main_with_console_file() -> int:
     """Run all benchmarks in a mount namespace that has a file as its console."""
     with tempfile.TemporaryDirectory() as folder:
         command, environment = with_console_file(
-            [sys.executable, "-m", "bench"], Path(folder, "console")
+            [sys.executable, "-m", "bench", *sys.argv[1:]], Path(folder, "console")
         )
         return subprocess.run(command, env=environment, check=False).returncode
 

@@ -6,7 +6,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from bench.measure import Row
+from bench.measure import Row, show
 from bench.throughput import long_list
 from support.fullnat_net import empty_namespace
 
@@ -57,7 +57,7 @@ def main() -> None:
         rules.write_text(by_hand % ",".join(networks))
         own = least(lambda: asyncio.run(load(file)))
         anchor = least(lambda: subprocess.run(["nft", "-f", rules], check=True))
-    print(Row("A1", "check and load 100,000 networks", own, "nft -f", anchor, 1.5, 1), flush=True)
+    show(Row("A1", "check and load 100,000 networks", own, "nft -f", anchor, 1.5, 1))
 
 
 if __name__ == "__main__":

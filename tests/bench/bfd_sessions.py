@@ -14,7 +14,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from bench.measure import Row, cpu_of_tree
+from bench.measure import Row, cpu_of_tree, show
 from support.bfd_peers import HAS_BFDD, HAS_KEEPALIVED, Bfdd, Keepalived, Role, ending
 from support.vrrp_net import two_hosts
 from support.waiting import wait_until
@@ -110,9 +110,9 @@ def main() -> None:
     own = _measure(_lvskeeper)
     what = f"{SESSIONS} BFD sessions at 50 ms for {SECONDS:g} s"
     if HAS_KEEPALIVED:
-        print(Row("BFD", what, own, "keepalived", _measure(_keepalived), 1.5, 1), flush=True)
+        show(Row("BFD", what, own, "keepalived", _measure(_keepalived), 1.5, 1))
     if HAS_BFDD:
-        print(Row("BFD", what, own, "FRR bfdd", _measure(_bfdd), 0.5, 0.2), flush=True)
+        show(Row("BFD", what, own, "FRR bfdd", _measure(_bfdd), 0.5, 0.2))
 
 
 if __name__ == "__main__":

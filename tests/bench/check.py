@@ -5,7 +5,7 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from bench.measure import Bound, Row, alternately, cpu_of
+from bench.measure import Bound, Row, alternately, cpu_of, show
 from support.bigconf import generate
 
 LVSKEEPER = ("env", "-u", "PYTHONDONTWRITEBYTECODE", sys.executable, "-m", "lvskeeper")
@@ -48,10 +48,10 @@ def linear(real_servers: int, times: int, *, limit: float) -> Bound:
 
 def main() -> None:
     """Print the rows."""
-    print(compare("P7", 1_000, aim=4, floor=15), flush=True)
-    print(compare("P6", 10_000, aim=1.5, floor=3.5), flush=True)
+    show(compare("P7", 1_000, aim=4, floor=15))
+    show(compare("P6", 10_000, aim=1.5, floor=3.5))
     # Ten times would be it; caches take their part of both programs. A quadratic step makes it 100.
-    print(linear(10_000, 10, limit=15), flush=True)
+    show(linear(10_000, 10, limit=15))
 
 
 if __name__ == "__main__":

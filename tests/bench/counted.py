@@ -1,16 +1,20 @@
 """What is measured in the VM that counts instructions, in one boot of it."""
 
+import sys
+
 from bench import fast_path, forged_syns, ipvs_tool, program, throughput
+from bench.measure import MISSED
 
 
-def main() -> None:
-    """Print the rows of all."""
+def main() -> int:
+    """Print the rows of all; return 1 if one misses its limit."""
     program.main()
     ipvs_tool.main()
     throughput.main()
     fast_path.main()
     forged_syns.main()
+    return int(bool(MISSED))
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

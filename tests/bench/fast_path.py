@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from bench import throughput
-from bench.measure import Row
+from bench.measure import Row, show
 from bench.throughput import CLIENTS, PORT, PRECISE_SECONDS, SERVER_PORT, Cost, Mode
 
 from lvskeeper.kernel.bpf.fast_path import FastPathPrograms, devices_with_addresses
@@ -76,9 +76,9 @@ def main() -> None:
     """Print the rows, and the director's share."""
     costs = dict(measure())
     fast, cable = costs[FAST], costs.pop(CABLE)
-    print(Row("D1", f"kept: {FAST}", fast.kept, ROUTER, costs[ROUTER].kept, KEPT_LIMIT, KEPT_LIMIT))
+    show(Row("D1", f"kept: {FAST}", fast.kept, ROUTER, costs[ROUTER].kept, KEPT_LIMIT, KEPT_LIMIT))
     fresh = costs[FULLNAT].fresh
-    print(Row("D1", f"new: {FAST}", fast.fresh, FULLNAT, fresh, FRESH_LIMIT, FRESH_LIMIT))
+    show(Row("D1", f"new: {FAST}", fast.fresh, FULLNAT, fresh, FRESH_LIMIT, FRESH_LIMIT))
     print("     D1 in 1,000 instructions a request: new connection, kept one; the director alone")
     for name, cost in costs.items():
         figures = (cost.fresh, cost.kept, cost.fresh - cable.fresh, cost.kept - cable.kept)

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
-from bench.measure import Row
+from bench.measure import Row, show
 from bench.throughput import MSS, PATIENCE, fullnat, service
 from support.flood import Kind, forged_sources, packets
 from support.xdp import receiving_xdp
@@ -76,7 +76,7 @@ def main() -> None:
             with peer, in_xdp(lab, driver=driver) as program:
                 cost = spent(lab, link["address"]) - spent(lab, OTHER_HOST)
                 assert program.answered()[service(0)] > 0.99 * COUNT
-            print(Row("D2", f"1,000 forged SYNs, XDP {mode}", cost, "nftables", rules, 1.0, aim))
+            show(Row("D2", f"1,000 forged SYNs, XDP {mode}", cost, "nftables", rules, 1.0, aim))
 
 
 if __name__ == "__main__":

@@ -7,7 +7,7 @@ import subprocess
 import sys
 import tempfile
 
-from bench.measure import Bound, Row, cpu_of
+from bench.measure import Bound, Row, cpu_of, show
 from bench.program import DESTINATIONS, SERVICES, namespace
 from support.bigtable import restore_lines
 
@@ -40,7 +40,7 @@ def start() -> None:
     """Print the row of the start."""
     own = min(cpu_of([*TOOL, "--version"]) for _ in range(RUNS))
     bare = min(cpu_of([*PYTHON, "pass"]) for _ in range(RUNS))
-    print(Bound("I1", "start of lvskeeper ipvs", own, bare, 0.06, "Python alone"), flush=True)
+    show(Bound("I1", "start of lvskeeper ipvs", own, bare, 0.06, "Python alone"))
 
 
 def connections() -> None:
@@ -76,7 +76,7 @@ def main() -> None:
     limits = (("-R", 0.5, 0.3), ("-Ln", 1.5, 1), ("-Sn", 1.5, 1))
     for (option, floor, aim), own, anchor in zip(limits, *seconds, strict=True):
         what = f"lvskeeper ipvs {option} of {size}"
-        print(Row("I2", what, own, f"ipvsadm {option}", anchor, floor, aim), flush=True)
+        show(Row("I2", what, own, f"ipvsadm {option}", anchor, floor, aim))
 
 
 if __name__ == "__main__":

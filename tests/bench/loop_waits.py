@@ -13,7 +13,7 @@ import time
 from collections.abc import Coroutine, Iterator
 from typing import Final
 
-from bench.measure import Bound
+from bench.measure import Bound, show
 from support.fullnat_net import empty_namespace, run
 
 from lvskeeper.daemon.director.role import SWITCH_INTERVAL
@@ -124,7 +124,7 @@ def main() -> None:
     for what, late in found:
         late.sort()
         usual = late[int(SHARE * (len(late) - 1))]
-        print(Bound("N2", f"loop waits: {what}", usual, late[-1], LIMIT, "the longest"), flush=True)
+        show(Bound("N2", f"loop waits: {what}", usual, late[-1], LIMIT, "the longest"))
 
 
 if __name__ == "__main__":

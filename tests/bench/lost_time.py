@@ -31,7 +31,7 @@ from bench.lost_time_files import (
     notify_script,
     our_conf,
 )
-from bench.measure import Bound, Row
+from bench.measure import Bound, Row, show
 from support.keepalived_program import pid_files
 
 from lvskeeper.lab.longlived import connect_in
@@ -321,13 +321,13 @@ def main(phases: Sequence[float] = PHASES) -> None:
     ):
         for word, of in (("median", statistics.median), ("longest", max)):
             row = Row("S1", f"cut: {what}, {word}", of(mine), anchor, of(other), FLOOR, AIM)
-            print(row, flush=True)
+            show(row)
     for what, count, their_count in (
         ("RSTs that clients see", own.resets, theirs.resets),
         ("connections that do not go on", own.died, theirs.died),
     ):
         of_all = f"{len(phases)} cuts: {what}"
-        print(Bound("S1", of_all, count, their_count, 0, anchor), flush=True)
+        show(Bound("S1", of_all, count, their_count, 0, anchor))
 
 
 if __name__ == "__main__":

@@ -31,6 +31,10 @@ class Row:
     """The ratio that a release must not exceed."""
     aim: float
 
+    @property
+    def holds(self) -> bool:
+        return not console_text() and self.own <= self.floor * self.anchor
+
     def __str__(self) -> str:
         if logged := console_text():
             return f"{self.goal:4} {self.what}: no ratio, a program logs to the console: {logged}"
@@ -54,12 +58,27 @@ class Bound:
     limit: float
     anchor_name: str = "keepalived"
 
+    @property
+    def holds(self) -> bool:
+        return self.own <= self.limit
+
     def __str__(self) -> str:
-        verdict = "ok" if self.own <= self.limit else "ABOVE"
+        verdict = "ok" if self.holds else "ABOVE"
         return (
             f"{self.goal:4} {self.what:40} {self.own:8.4f}  {self.anchor_name:22}"
             f" {self.anchor:8.4f}  limit {self.limit:g}  {verdict}"
         )
+
+
+MISSED: Final[list[Row | Bound]] = []
+"""What :func:`show` has printed above its limit."""
+
+
+def show(row: Row | Bound) -> None:
+    """Print *row*, and remember it if it misses its limit."""
+    print(row, flush=True)
+    if not row.holds:
+        MISSED.append(row)
 
 
 def with_console_file(argv: Sequence[str], file: Path) -> tuple[list[str], dict[str, str]]:

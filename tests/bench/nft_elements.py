@@ -7,7 +7,7 @@ import asyncio
 import resource
 from typing import Final
 
-from bench.measure import Row, alternately
+from bench.measure import Row, alternately, show
 from support.fullnat_net import empty_namespace
 
 from lvskeeper.kernel.nft.client import Nft
@@ -59,7 +59,7 @@ def main() -> None:
         library.close()
         program.close()
     what = f"1,000 changes of one of {ELEMENTS:,} elements"
-    print(Row("N1", what, own, "nft program", anchor, floor=0.25, aim=0.15), flush=True)
+    show(Row("N1", what, own, "nft program", anchor, floor=0.25, aim=0.15))
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from bench.measure import Bound, Row, cpu_of, cpu_of_tree, wait_until
+from bench.measure import Bound, Row, cpu_of, cpu_of_tree, show, wait_until
 from support.bigconf import generate
 from support.keepalived_program import pid_files
 from support.paths import TESTS
@@ -136,7 +136,7 @@ def main() -> None:
         Bound("-", "graphs of the page, share of a core", sampling / pause, saving / pause,
               0.0025, f"{save}, as often"),
     ):  # fmt: skip
-        print(row)
+        show(row)
     for who, seconds in (("ours", whole), ("keepalived's", theirs)):
         parts = " + ".join(f"{part:.2f}" for part in seconds.values())
         print(f"     P3 by process, {who}: {parts} s", flush=True)

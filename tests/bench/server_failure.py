@@ -1,4 +1,4 @@
-"""Benchmark of a real server that fails and returns, as 160 clients see it. It needs ip_vs.
+"""Benchmark of a real server that fails and returns, as 80 clients see it. It needs ip_vs.
 
 Three services, with NAT, FULLNAT and DR, have three servers each, and ``wlc``. A client connects,
 asks, asks again two seconds later, closes, and rests for two seconds. After an error it comes back
@@ -14,7 +14,6 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -29,13 +28,13 @@ from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import Namespace, inside
 from lvskeeper.lab.topology import VIPS4, Laboratory
 
-CLIENTS: Final = 160
+CLIENTS: Final = 80
 PAUSE: Final = 2.0
 AFTER_ERROR: Final = 0.5
 PATIENCE: Final = 20.0
 """Seconds after which a client gives up."""
 SLOW_START: Final = 20
-WINDOW: Final = 80
+WINDOW: Final = 40
 """How many new connections count for the share of a returning server: two seconds' worth."""
 OPTIONS: Final = f"on_server_down reset\nslow_start {SLOW_START}\n"
 NGINX: Final = """\
@@ -239,10 +238,7 @@ def director(lab: Laboratory, who: str, services: list[Service], folder: Path) -
 
 
 def column(who: str) -> dict[Service, dict[str, str]]:
-    """Measure all services that *who* can serve, at the same time."""
-    # Each thread that waits for the interpreter wakes up at this interval. With the default,
-    # hundreds of them take all processors of an emulated machine from the director.
-    sys.setswitchinterval(1.0)
+    """Measure all services that *who* can serve, one at a time: the clients share its machine."""
     services = [one for one in SERVICES if who != "keepalived" or one.kind != "FNAT"]
     with tempfile.TemporaryDirectory() as name, flat_network(3) as lab:
         folder = Path(name)
@@ -253,8 +249,7 @@ def column(who: str) -> dict[Service, dict[str, str]]:
 
         def measure_all() -> list[dict[str, str]]:
             ramp = SLOW_START if "options" in who else 0
-            with ThreadPoolExecutor(len(services)) as threads:
-                return list(threads.map(partial(measure, ramp=ramp), services, first))
+            return [measure(*pair, ramp) for pair in zip(services, first, strict=True)]
 
         with director(lab, who, services, folder):
             found = inside(lab.client.name, measure_all)

@@ -18,7 +18,7 @@ from pathlib import Path
 from random import Random
 from typing import final
 
-from bench.measure import Row
+from bench.measure import Row, show
 
 from lvskeeper.access.policy import Gate, Policy
 from lvskeeper.access.rules import Present, Table
@@ -344,7 +344,7 @@ def main() -> None:
             for what, spent, anchor, aim in zip(
                 ("new", "kept"), astuple(cost), astuple(base), PROXIED_AIMS, strict=True
             ):
-                print(Row("D1", f"{what}: {name}", spent, "FULLNAT", anchor, aim + 0.05, aim))
+                show(Row("D1", f"{what}: {name}", spent, "FULLNAT", anchor, aim + 0.05, aim))
         if name.startswith("FULLNAT"):
             print_rows(name, cost, costs["NAT"])
     router = costs["router"]
@@ -370,7 +370,7 @@ def print_pair(name: str, cost: Cost, other: Cost, floor: float, aim: float) -> 
         name, "IPVS NAT, 1,000 times"
     )
     for what, spent, anchor in (("new", cost.fresh, other.fresh), ("kept", cost.kept, other.kept)):
-        print(Row("D1", f"{what}: {name}", spent, against, anchor, floor, aim), flush=True)
+        show(Row("D1", f"{what}: {name}", spent, against, anchor, floor, aim))
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, final
 
-from bench.measure import Bound, Row
+from bench.measure import Bound, Row, show
 from bench.vrrp_link import Frame, Kind, Link, link, wait_for
 
 LIMIT, AIM = 1.02, 1.01
@@ -133,18 +133,18 @@ def main(rounds: dict[float, tuple[int, int]] = ROUNDS) -> None:
             what = f"kill -9 of {dead.value}, {interval:g} s, {count} rounds"
             row = Row("P11", what, median(own.killed), "keepalived takes over",
                       median(theirs.killed), LIMIT, AIM)  # fmt: skip
-            print(row, flush=True)
+            show(row)
         mine, others = _of(cases, interval, Kind.LVSKEEPER), _of(cases, interval, keepalived)
         stops = [gap - SKEW * interval for case in mine for gap in case.stopped]
         anchors = [gap - SKEW * interval for case in others for gap in case.stopped]
         for word, of in (("median", median), ("longest", max)):
             what = f"SIGTERM, {interval:g} s: beyond the skew, {word}"
-            print(Bound("P11", what, of(stops), of(anchors), STOP_LIMIT), flush=True)
+            show(Bound("P11", what, of(stops), of(anchors), STOP_LIMIT))
         garps = [gap for case in mine for gap in case.garps]
         anchors = [gap for case in others for gap in case.garps]
         for word, of in (("median", median), ("longest", max)):
             what = f"advert to first GARP, {interval:g} s, {word}"
-            print(Bound("P11", what, of(garps), of(anchors), GARP_LIMIT), flush=True)
+            show(Bound("P11", what, of(garps), of(anchors), GARP_LIMIT))
 
 
 if __name__ == "__main__":

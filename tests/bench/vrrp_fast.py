@@ -17,7 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
-from bench.measure import HEADING, Bound
+from bench.measure import HEADING, Bound, show
 from bench.vrrp_link import Kind, Link, link, wait_for
 
 from lvskeeper.lab import netns
@@ -154,7 +154,7 @@ def main() -> None:
     for fault, mine, others in zip(FAULTS, own, theirs, strict=True):
         for word, of in (("median", statistics.median), ("longest", max)):
             what = f"{fault.what} to the first GARP, {word}"
-            print(Bound("P11", what, of(mine), of(others), LIMIT, "keepalived, 0.1 s"), flush=True)
+            show(Bound("P11", what, of(mine), of(others), LIMIT, "keepalived, 0.1 s"))
     with tempfile.TemporaryDirectory() as name:
         alarms = _false_alarms(Path(name))
     verdict = "ABOVE" if alarms else "ok"

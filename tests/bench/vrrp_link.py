@@ -15,6 +15,7 @@ from pathlib import Path
 from struct import Struct
 from typing import TYPE_CHECKING, Final, final
 
+from bench.whole_daemon import tree
 from support.fullnat_net import namespace
 from support.keepalived_program import pid_files
 
@@ -152,7 +153,8 @@ class Router:
         file, folder = str(self._file), self._folder
         if self.kind is Kind.LVSKEEPER:
             argv = [sys.executable, "-m", "lvskeeper", "run", "-f", file,
-                    "--run-dir", str(folder / "run"), "--log-format", "json"]  # fmt: skip
+                    "--run-dir", str(folder / "run"), "--log-format", "json",
+                    "--state-dir", str(folder)]  # fmt: skip
         else:
             argv = [
                 "keepalived",
@@ -174,12 +176,7 @@ class Router:
 
     def tree(self) -> list[int]:
         """Return all its processes, parents first."""
-        found = [self._running.pid]
-        for parent in found:
-            for children in Path(f"/proc/{parent}/task").glob("*/children"):
-                with contextlib.suppress(OSError):
-                    found += map(int, children.read_text().split())
-        return found
+        return tree(self._running.pid)
 
     def speaker(self) -> int:
         """Return the process that does VRRP, the one in SCHED_RR; wait for it after a start."""
@@ -196,9 +193,9 @@ class Router:
 
     def kill(self) -> None:
         """End all processes at once: no process sees another die."""
-        tree = self.tree()
+        pids = self.tree()
         for number in (signal.SIGSTOP, signal.SIGKILL):
-            for pid in tree:
+            for pid in pids:
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, number)
         self._running.wait()

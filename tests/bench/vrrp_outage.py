@@ -19,7 +19,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
-from bench.measure import HEADING, Bound
+from bench.measure import HEADING, Bound, show
 from bench.vrrp_link import Capture, Kind, Router, config, wait_for
 
 from lvskeeper.lab import netns
@@ -240,7 +240,7 @@ def main() -> None:
             ]
             own, theirs = (statistics.median(one.result()) for one in running)
             what = f"{incident.what}: no answer"
-            print(Bound("P11", what, own, theirs, theirs + SLACK), flush=True)
+            show(Bound("P11", what, own, theirs, theirs + SLACK))
 
 
 if __name__ == "__main__":

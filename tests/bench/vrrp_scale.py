@@ -2,8 +2,8 @@
 
 Pairs of routers run one after the other, A B A B: lvskeeper with lvskeeper, keepalived with
 keepalived, and each with the other as peer, so that a role is also measured in the very same
-company. Both daemons get the same file, with ``vrrp_rt_priority``. CPU is that of the VRRP
-process, by ``/proc/PID/schedstat``.
+company. Both daemons get the same file, with ``vrrp_rt_priority``. CPU is that of all their
+processes.
 """
 
 import subprocess
@@ -17,17 +17,18 @@ from pathlib import Path
 from statistics import fmean
 from typing import Final, final
 
-from bench.measure import Bound, Row
+from bench.measure import Bound, Row, show
 from bench.vrrp_link import Capture, Kind, Link, Router, link, wait_for
+from bench.whole_daemon import cpu_seconds
 
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
 
 VRIDS: Final = range(1, 256)
 INTERVAL: Final = 0.1
-SECONDS: Final = 60.0
+SECONDS: Final = 10.0
 """How long each pair is measured, in all."""
-SLICES: Final = 2
+SLICES: Final = 1
 CHECKS: Final = 2000
 """TCP connects a second beside them."""
 CALM: Final = 7.0
@@ -49,8 +50,6 @@ class Measured:
     master: float
     """CPU seconds a second."""
     backup: float
-    whole: tuple[float, float]
-    """The same of all processes of master and backup."""
     alarms: int
     """Instances that became master, and adverts of the backup: all of them false."""
     late: int
@@ -63,13 +62,8 @@ class Measured:
     """Longest time from the first advert of an instance to its gratuitous ARP."""
 
 
-def cpu(pid: int) -> float:
-    """Return the CPU seconds of a process so far."""
-    return int(Path(f"/proc/{pid}/schedstat").read_text().split()[0]) / 1e9
-
-
 def _whole(router: Router) -> float:
-    return sum(map(cpu, router.tree()))
+    return sum(map(cpu_seconds, router.tree()))
 
 
 def _speak(capture: Capture, since: float) -> bool:
@@ -86,11 +80,10 @@ def _measure(pair: Link, seconds: float) -> Measured:
     pair.from_first.close()  # it would cost as much as what is measured
     time.sleep(CALM)
     capture, taken = len(pair.from_second.adverts()), second.took_over()
-    speakers = (first.speaker(), second.speaker())
-    began, before = time.monotonic(), [*map(cpu, speakers), _whole(first), _whole(second)]
+    began, before = time.monotonic(), [_whole(first), _whole(second)]
     time.sleep(seconds)
     lasted = time.monotonic() - began
-    after = [*map(cpu, speakers), _whole(first), _whole(second)]
+    after = [_whole(first), _whole(second)]
     used = [(new - old) / lasted for old, new in zip(before, after, strict=True)]
     alarms = len(pair.from_second.adverts()) - capture + second.took_over() - taken
     late = sum(router.log.read_text().count("vrrp_late") for router in (first, second))
@@ -99,7 +92,7 @@ def _measure(pair: Link, seconds: float) -> Measured:
     wait_for(lambda: _speak(pair.from_second, since), "not all were taken over", second)
     time.sleep(1)
     spread, latest, garp = _take_over(pair.from_second, since)
-    return Measured(used[0], used[1], (used[2], used[3]), alarms, late, spread, latest, garp)
+    return Measured(used[0], used[1], alarms, late, spread, latest, garp)
 
 
 def _take_over(capture: Capture, since: float) -> tuple[float, float, float]:
@@ -156,15 +149,15 @@ def _print_cpu(found: dict[tuple[Kind, Kind], list[Measured]]) -> None:
     name = "keepalived, same"
     for row in (
         Row("P12", "master of 255 (s/s), backup of its kind", master(LVSKEEPER, LVSKEEPER), name,
-            master(THEIRS, THEIRS), 1.2, 0.9),
+            master(THEIRS, THEIRS), 1.3, 0.9),
         Row("P12", "same, keepalived as backup", master(LVSKEEPER, THEIRS), name,
-            master(THEIRS, THEIRS), 1.2, 0.9),
+            master(THEIRS, THEIRS), 1.3, 0.9),
         Row("P13", "backup of 255 (s/s), master of its kind", backup(LVSKEEPER, LVSKEEPER), name,
             backup(THEIRS, THEIRS), 2.5, 1.5),
         Row("P13", "same, keepalived as master", backup(THEIRS, LVSKEEPER), name,
             backup(THEIRS, THEIRS), 2.5, 1.5),
     ):  # fmt: skip
-        print(row, flush=True)
+        show(row)
 
 
 def main(seconds: float = SECONDS) -> None:
@@ -174,19 +167,17 @@ def main(seconds: float = SECONDS) -> None:
     own, theirs = found[LVSKEEPER, LVSKEEPER], found[THEIRS, THEIRS]
     alarms = sum(each.alarms for kinds in PAIRS if LVSKEEPER in kinds for each in found[kinds])
     anchors = sum(each.alarms for each in theirs)
-    print(Bound("P14", f"false master-downs in 3 x {seconds:g} s", alarms, anchors, 0))
+    show(Bound("P14", f"false master-downs in 3 x {seconds:g} s", alarms, anchors, 0))
     for what, mine, others, limit in (
         ("take-over of 255, first to last, s", [m.spread for m in own],
          [m.spread for m in theirs], SPREAD_LIMIT),
         ("then the latest advert, s late", [m.latest for m in own],
          [m.latest for m in theirs], LATE_LIMIT),
     ):  # fmt: skip
-        print(Bound("P14", what, max(mine), max(others), limit))
+        show(Bound("P14", what, max(mine), max(others), limit))
     for who, each in (("ours", own), ("keepalived's", theirs)):
-        whole = [fmean(m.whole[role] for m in each) for role in (0, 1)]
         print(
-            f"     {who}: all processes {whole[0]:.3f} s/s (master) and {whole[1]:.3f} (backup); "
-            f"late {sum(m.late for m in each)} times; "
+            f"     {who}: late {sum(m.late for m in each)} times; "
             f"last first GARP {max(m.garp for m in each) * 1000:.0f} ms after its advert",
             flush=True,
         )
