@@ -6,3 +6,6 @@ try:
         __version__ = _file.read().decode()
 except FileNotFoundError:
     __version__ = "0.1.0+source"
+
+KEEPALIVED_VERSION = f"Keepalived v2.3.4 (lvskeeper-{__version__})"
+"""For programs that choose keywords by keepalived's version. Some take all up to the last blank."""

@@ -12,6 +12,7 @@ from typing import Final, TypeVar, final
 import msgspec
 
 from lvskeeper.cli.defaults import DEFAULT_RUN_DIR
+from lvskeeper.cli.running_daemons import further_daemons
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.observe.status.snapshot import API_VERSION, SOCKET_NAME, Failure, Problem, Snapshot
 
@@ -115,9 +116,18 @@ class Client:
             raise OperatorError(
                 f"no daemon answers at {self._path}: {reason}",
                 status=ExitStatus.NO_DAEMON,
-                hint="Start it with `systemctl start lvskeeper` or `lvskeeper run`, or give its "
-                "--run-dir.",
+                hint=_where_else(),
             ) from error
+
+
+def _where_else() -> str:
+    others = [
+        f"\n  --run-dir {folder}  for keepalived {' '.join(words)}"
+        for folder, words in further_daemons().items()
+    ]
+    if others:
+        return f"Choose one of these:{''.join(others)}"
+    return "Start it with `systemctl start lvskeeper` or `lvskeeper run`, or give its --run-dir."
 
 
 def _connect(connection: socket.socket, path: Path, limit: float) -> None:

@@ -6,6 +6,8 @@ from typing import Final
 
 DEFAULT_FILE: Final = Path("/etc/lvskeeper/lvskeeper.conf")
 DEFAULT_RUN_DIR: Final = Path("/run/lvskeeper")
+FURTHER_RUN_DIR: Final = "/run/lvskeeper-keepalived-{}"
+"""Of a daemon under the name keepalived with an unusual pid file."""
 DEFAULT_STATE_DIR: Final = Path("/var/lib/lvskeeper")
 
 

@@ -1,7 +1,7 @@
 """Starts the command: ``lvskeeper ipvs`` and ``ipvsadm`` at once, the others through argparse.
 
-Scripts call ipvsadm often, so it must start fast: nothing else is imported for it, nor for
-``--version``.
+Under the names ``keepalived`` and ``genhash`` it behaves as these programs do. Scripts call ipvsadm
+often, so it must start fast: nothing else is imported for it, nor for ``--version``.
 """
 
 import os
@@ -37,6 +37,15 @@ def _run() -> int:
         if called == "ipvsadm":
             return ipvs_tool.main(called, words)
         return ipvs_tool.main("lvskeeper ipvs", words[1:])
+    # keepalived has no commands, so `keepalived run` is lvskeeper's
+    if called in {"keepalived", "genhash"} and (not words or words[0].startswith("-")):
+        _ignore_requests()
+        _import_msgspec()
+        from lvskeeper.cli.as_keepalived import main as keepalived
+
+        return keepalived.main(called, words)
+    if words[:1] == ["run"]:
+        _ignore_requests()
     if words[:1] in (["-V"], ["--version"]):
         print(f"lvskeeper {__version__}")
         return 0
@@ -44,6 +53,17 @@ def _run() -> int:
     from lvskeeper.cli import main as commands
 
     return commands.main()
+
+
+def _ignore_requests() -> None:
+    """Ignore the signals for a reload or a dump until the daemon handles them."""
+    import signal
+
+    from lvskeeper.cli.signals import SIGNALS
+
+    for name, number in SIGNALS.items():
+        if name != "STOP":
+            signal.signal(number, signal.SIG_IGN)
 
 
 def _import_msgspec() -> None:

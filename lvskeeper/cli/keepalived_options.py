@@ -1,24 +1,16 @@
 """keepalived's options for ``lvskeeper run``: a unit file needs only another program name."""
 
 import argparse
-import signal
 import sys
 from pathlib import Path
 from typing import Final
 
-SIGNALS: Final = {
-    "STOP": signal.SIGTERM,
-    "RELOAD": signal.SIGHUP,
-    "DATA": signal.SIGUSR1,
-    "STATS": signal.SIGUSR2,
-    "STATS_CLEAR": signal.SIGRTMAX - 1,
-    "JSON": signal.SIGRTMIN + 2,
-}
-"""keepalived's words for its signals; the numbers are the same."""
+from lvskeeper.cli.signals import SIGNALS
 
 _IGNORED: Final = {
     ("-n", "--dont-fork"): "run never forks into the background",
     ("-G", "--no-syslog"): "there is no syslog without --log-facility",
+    ("--all",): "a role runs whenever it has work",
 }
 
 
@@ -72,6 +64,10 @@ def add_keepalived(parser: argparse.ArgumentParser) -> None:
     group.add_argument(
         "-V", "--dont-release-vrrp", action="store_true",
         help="leave virtual addresses in place at a stop, and do not inform the peers",
+    )  # fmt: skip
+    group.add_argument(
+        "-s", "--namespace", default="", metavar="NAME",
+        help="network namespace of the daemon, instead of the file's net_namespace",
     )  # fmt: skip
     group.add_argument("-p", "--pid", type=Path, metavar="FILE", help="an additional pid file")
     group.add_argument("-r", "--vrrp_pid", type=Path, metavar="FILE", help="pid file of the router")

@@ -95,8 +95,8 @@ def build_parser(only: str | None = None) -> argparse.ArgumentParser:
     return parser
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the command line and return its exit status."""
+def main(arguments: Sequence[str] | None = None, **settings: object) -> int:
+    """Run the command line and return its exit status; *settings* are those without an option."""
     _open_closed_streams()
     if isinstance(sys.stdout, io.TextIOWrapper):
         # A terminal that cannot show a character gets an escape in its place
@@ -106,6 +106,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     # A word before the command is wrong, and the error lists all commands.
     parser = build_parser(only=named if named in {"", arguments[0]} else None)
     args, unknown = parser.parse_known_args(arguments)
+    vars(args).update(settings)
+    if "--all" in arguments and "all" not in args and getattr(args, "allow_empty", False):
+        unknown.append("--all")  # argparse takes it for --allow-empty, which may remove everything
     if unknown:
         args.refuse(f"unknown arguments: {' '.join(unknown)}")
     try:
@@ -130,10 +133,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def _choose_daemon(args: argparse.Namespace) -> None:
     """Let the command use the folder and the kernel names of the daemon of its ``--run-dir``."""
+    from lvskeeper.cli.defaults import DEFAULT_RUN_DIR
+    from lvskeeper.cli.running_daemons import usual_run_dir
     from lvskeeper.daemon.runtime.daemon_number import stored_number
     from lvskeeper.daemon.runtime.spare_dir import dir_in_use
     from lvskeeper.kernel_names import choose_number
 
+    if args.command != "run" and args.run_dir == DEFAULT_RUN_DIR:
+        args.run_dir = usual_run_dir()
     args.named_run_dir, args.run_dir = args.run_dir, dir_in_use(args.run_dir)
     choose_number(stored_number(args.run_dir))
 

@@ -4,7 +4,6 @@ import argparse
 import asyncio
 import contextlib
 import os
-import signal
 import socket
 import sys
 from pathlib import Path
@@ -14,7 +13,7 @@ from msgspec.structs import replace
 
 from lvskeeper.cli.check import add_reading, load_options
 from lvskeeper.cli.defaults import DEFAULT_FILE, DEFAULT_RUN_DIR, add_state_dir, state_dir_of
-from lvskeeper.cli.keepalived_options import SIGNALS, add_keepalived
+from lvskeeper.cli.keepalived_options import add_keepalived
 from lvskeeper.cli.service_view import host_for
 from lvskeeper.daemon.runtime.spare_dir import dir_for_start, is_read_only
 from lvskeeper.errors import ExitStatus, OperatorError
@@ -59,6 +58,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_reading(parser)
     _add_log(parser)
     add_keepalived(parser)
+    parser.set_defaults(console=True, on_ready=None)
     parser.epilog = (
         "SIGHUP reloads the file; a file with errors changes nothing. SIGUSR1 logs the state of "
         "every VRRP instance and the counters of SYN cookies. SIGTERM and SIGINT stop the daemon "
@@ -103,9 +103,6 @@ def run(args: argparse.Namespace) -> int:
         raise OperatorError(
             "--dry-run has no VRRP, and -P serves only VRRP", status=ExitStatus.CONFIG
         )
-    # A reload or a dump that is asked for during the imports would end the process.
-    for number in (SIGNALS["RELOAD"], SIGNALS["STATS"], SIGNALS["STATS_CLEAR"], SIGNALS["JSON"]):
-        signal.signal(number, signal.SIG_IGN)
     if not args.log_file:
         return _serve(args, -1, None)
     from lvskeeper.observe.logs.log_file import LogFile, await_writer, start_writer
@@ -188,6 +185,7 @@ def _serve(args: argparse.Namespace, writer: int, log_trouble: OperatorError | N
     options = replace(
         load_options(args),
         only=_only(args, RoleName.DIRECTOR, RoleName.ROUTER),
+        namespace=args.namespace,
         no_bfd=args.no_bfd or args.dry_run,  # a daemon beside it may use the ports
     )
     log = Log("supervisor", settings)
@@ -209,6 +207,7 @@ def _serve(args: argparse.Namespace, writer: int, log_trouble: OperatorError | N
             web=args.web,
             dump_dir=args.dump_dir,
             state_dir=state_dir,
+            on_ready=args.on_ready,
         ),
         {
             RoleName.DIRECTOR: dry_run if args.dry_run else director,
@@ -265,6 +264,7 @@ def _log_settings(args: argparse.Namespace, writer: int) -> "LogSettings":
     return LogSettings(
         LogFormat("console" if args.log_console else args.log_format),
         Level.DEBUG if args.log_detail else Level[args.log_level.upper()],
+        console=args.console,
         file=writer,
         file_format=LogFormat(args.log_file_format),
         syslog=-1 if args.log_facility is None else facility(args.log_facility),
@@ -276,7 +276,8 @@ def _test(args: argparse.Namespace) -> int:
     """Examine what ``check`` examines; like ``keepalived -t``, print nothing about a good file."""
     from lvskeeper.daemon.compile.load import load_file
 
-    loaded = load_file(str(args.file), load_options(args), host=host_for(args))
+    options = replace(load_options(args), namespace=args.namespace)
+    loaded = load_file(str(args.file), options, host=host_for(args))
     if args.config_test:
         try:
             Path(args.config_test).write_text(loaded.report, encoding="utf-8")

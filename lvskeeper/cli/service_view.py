@@ -23,8 +23,9 @@ def host_for(args: argparse.Namespace) -> "LocalHost":
     from lvskeeper.daemon.compile.service_files import ServiceFiles
 
     host = LocalHost()
-    service = host.service
-    given = _parse(service.options if service else ())
+    replacing = _replacing_options(args) if args.file is None else ()
+    service = None if replacing else host.service
+    given = _parse(service.options if service else replacing)
     own = Path("/", given.file if given else DEFAULT_FILE)
     if args.file is None:
         args.file = str(own)
@@ -41,6 +42,18 @@ def host_for(args: argparse.Namespace) -> "LocalHost":
         # Otherwise the file is probably for a daemon that root starts in another way.
         host.files = ServiceFiles(service, str(args.file), moves=True)
     return host
+
+
+def _replacing_options(args: argparse.Namespace) -> tuple[str, ...]:
+    """Return the file and the options of a daemon that runs in the place of keepalived."""
+    from lvskeeper.cli.as_keepalived.options import file_of, parse, reading
+    from lvskeeper.cli.running_daemons import keepalived_words, usual_run_dir
+
+    words = keepalived_words(getattr(args, "run_dir", None) or usual_run_dir())
+    if words is None:
+        return ()
+    given = parse(words)
+    return f"--file={file_of(given, Path.cwd())}", *reading(given)
 
 
 def _parse(options: tuple[str, ...]) -> argparse.Namespace | None:

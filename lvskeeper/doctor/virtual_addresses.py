@@ -13,9 +13,8 @@ from lvskeeper.ipvs.types import Forward
 from lvskeeper.kernel.network.address_probe import find_holders
 from lvskeeper.kernel.network.addresses import Network
 from lvskeeper.kernel.network.rtnetlink import ways_out
-from lvskeeper.kernel.nft.vip_firewall import FAMILY, TABLE
+from lvskeeper.kernel.nft.vip_firewall import FAMILY, own_tables
 from lvskeeper.kernel.system.programs import find_program
-from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.units import Address, format_address
 
@@ -102,10 +101,10 @@ def silent(needs: Needs, network: Network) -> Iterator[Finding]:
 def _blocked() -> frozenset[str]:
     """Return the addresses whose packets the router's nftables table drops now."""
     program = find_program("nft")
-    if program is None:
+    if program is None or not (tables := own_tables()):
         return frozenset()
     done = subprocess.run(  # noqa: S603 - fixed arguments, no shell
-        [program, "-j", "list", "table", FAMILY, numbered(TABLE)],
+        [program, "-j", "list", "table", FAMILY, tables[0]],
         check=False, capture_output=True, text=True, timeout=NFT_PATIENCE,
     )  # fmt: skip
     if done.returncode:

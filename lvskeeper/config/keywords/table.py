@@ -9,7 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from lvskeeper.config.diagnostics.suppressed import codes_off
-from lvskeeper.config.keywords import access, checks, cluster, fullnat, state_sync, vrrp
+from lvskeeper.config.keywords import access, checks, cluster, fullnat, own_names, state_sync, vrrp
 from lvskeeper.config.keywords import keyword as k
 from lvskeeper.config.keywords import unsupported as unserved
 from lvskeeper.config.keywords.control import CONTROL_SOCKET
@@ -62,6 +62,7 @@ _ROOT: Final = (
         "namespace of the machine's first process. A change needs a restart.", "K", name,
         default="that of the daemon",
     ),
+    *own_names.ROOT,
 )  # fmt: skip
 
 _NO_FLUSH_ON_STOP: Final = (
@@ -126,6 +127,7 @@ _GLOBAL: Final = (
         "L", codes_off, least=2, most=99, many=True,
     ),
     CONTROL_SOCKET,
+    *own_names.GLOBALS,
     *fullnat.GLOBALS,
     *vrrp.GLOBALS,
     k.refused(

@@ -24,9 +24,6 @@ _MICROSECONDS: Final = v.integer(1, 2**31 - 1, "us")
 
 _NO_SNMP: Final = "lvskeeper does not support SNMP; use its metrics or `lvskeeper status`"
 _NO_DBUS: Final = "lvskeeper does not support D-Bus; use the control socket"
-_NO_PIDS: Final = (
-    "systemd tracks the processes, so lvskeeper needs neither instance names nor a PID folder"
-)
 _PROCESSES: Final = "lvskeeper names its processes after their roles"
 _BUFFERS: Final = (
     "lvskeeper sets the size of its buffers itself, and reads the state again after an overflow"
@@ -36,7 +33,6 @@ _LINKS: Final = "the kernel reports link changes, so polling is not needed"
 _RELOAD: Final = "each reload checks the whole file first"
 _TIMED: Final = "use a systemd timer with `systemctl reload lvskeeper`"
 _COPY: Final = "lvskeeper writes no copy of the configuration"
-_DUMP: Final = "use `lvskeeper status`; lvskeeper writes no state files"
 _UNIT: Final = "set it in the systemd unit, for example with Nice=, CPUAffinity= or LimitRTTIME="
 
 
@@ -50,8 +46,6 @@ def _several(name: str, args: str, doc: str, read: v.Reader) -> Keyword:
 
 _ROOT: Final = (
     noted(k.bare("namespace_with_ipsets", "Also use ipsets in a network namespace."), _TABLES),
-    noted(k.bare("use_pid_dir", "Keep pid files in a folder of their own."), _NO_PIDS),
-    noted(k.value("instance", "NAME", "Name of this daemon among several.", v.text), _NO_PIDS),
     noted(k.value("child_wait_time", "SECONDS", "Time limit for processes to end.",
                   v.integer(0, 86_400, "s"), default="5"),
           "lvskeeper has a fixed time limit for each process"),
@@ -107,9 +101,7 @@ _FIREWALL: Final = (
                   u.names, least=1, most=3), _TABLES),
     noted(Keyword("vrrp_ipsets", "[NAME ...]", "Names of ipsets for `no_accept`.", "K", u.names,
                   most=99), _TABLES),
-    noted(Keyword("nftables", "[NAME]", "Table of nftables for `no_accept`.", "K", u.name),
-          _TABLES),
-    noted(k.value("nftables_priority", "N", "Priority of its chains.", w.signed(-400, 400),
+    noted(k.value("nftables_priority", "N", "Priority of the chains of VRRP.", w.signed(-400, 400),
                   default="-1"), _TABLES),
     noted(k.bare("nftables_ifindex", "Identify interfaces by number in rules."), _TABLES),
     noted(k.bare("nftables_counters", "Add packet counters to rules."), _TABLES),
@@ -165,12 +157,8 @@ _RELOADS: Final = (
 )  # fmt: skip
 
 _FILES: Final = (
-    noted(k.flag("data_use_instance", "Add the instance name to the names of dumps."), _DUMP),
     noted(k.value("json_version", "1|2", "Format of the JSON dump.", v.choice("1", "2"),
-                  default="1"), _DUMP),
-    noted(k.value("state_dump_file", "PATH", "File of the dump.", v.text), _DUMP),
-    noted(k.value("stats_dump_file", "PATH", "File of counters.", v.text), _DUMP),
-    noted(k.value("json_dump_file", "PATH", "File of the JSON dump.", v.text), _DUMP),
+                  default="1"), "lvskeeper always writes version 1"),
     noted(Keyword("umask", "MASK|BIT ...", "Permissions of written files.", "K", u.umask,
                   least=2, most=99, default="0177"),
           "lvskeeper writes files with fixed, restrictive permissions"),

@@ -55,6 +55,11 @@ class GlobalDefs(Protection, frozen=True):
     warnings_off: tuple[tuple[str, ...], ...] = ()
     include_checks: tuple[tuple[str, ...], ...] = ()
     compat: Literal["keepalived"] | None = None
+    nftables: str = ""
+    data_use_instance: bool = False
+    state_dump_file: str = ""
+    stats_dump_file: str = ""
+    json_dump_file: str = ""
 
 
 @final
@@ -402,6 +407,8 @@ class Config(Model, frozen=True):
     net_namespace: str = ""
     net_namespace_ipvs: str | None = None
     """Empty: the namespace of the machine's first process."""
+    instance: str = ""
+    use_pid_dir: bool = False
 
     def broken(self) -> Iterator[Refusal]:
         """Yield the broken rules of the virtual servers and of ``state_sync``."""

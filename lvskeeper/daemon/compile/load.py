@@ -17,12 +17,13 @@ from msgspec.structs import replace
 from lvskeeper.daemon.compile.local_host import LocalHost, compile_regex
 from lvskeeper.daemon.ipc.channel import HEAD, Loaded, LoadFile, encode
 from lvskeeper.daemon.ipc.requests import NOTHING, AccessRules
-from lvskeeper.daemon.specs.common import LifetimeScripts, Namespaces
+from lvskeeper.daemon.specs.common import Namespaces
 from lvskeeper.daemon.specs.load_options import DEFAULT_OPTIONS, LoadOptions
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.errors import ExitStatus
 
 if TYPE_CHECKING:
+    from lvskeeper.config.model.config import Config
     from lvskeeper.daemon.compile.director import LastCompilation
 
 LARGEST_REQUEST: Final = 256
@@ -53,14 +54,11 @@ def load_file(
     from lvskeeper.config.every_node import load_for_every_node
     from lvskeeper.config.load import Loaded as ConfigLoaded
     from lvskeeper.config.load import load, unless_all_go
-    from lvskeeper.daemon.compile.bfd import compile_bfd, without_bfd
-    from lvskeeper.daemon.compile.cluster import compile_cluster
-    from lvskeeper.daemon.compile.director import compile_message
-    from lvskeeper.daemon.compile.notify import lifetime_scripts
-    from lvskeeper.daemon.specs.director_message import DirectorMessage
     from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 
-    off, only = options.off, options.only
+    off = options.off
+    if host is not None:
+        host.namespace = options.namespace
     if os.geteuid() != 0:
         off = (*off, Code.SCRIPT_SECURITY.number)  # no script of this process runs as root
 
@@ -76,48 +74,65 @@ def load_file(
     # A start must not wait for what other nodes read.
     loaded = read(own, True) if host is None else load_for_every_node(read, own, off=off)
     loaded = unless_all_go(path, loaded, 0 if options.allow_empty else running)
-    spec = router = bfd = NOTHING
-    control, scripts, namespaces = AccessRules(), LifetimeScripts(), Namespaces()
-    stop_delay, fingerprint, virtual_servers = 0.0, "", 0
-    if loaded.config is not None:
-        virtual_servers = len(loaded.config.served)
-        if (wanted := loaded.config.global_defs.control_socket) is not None:
-            control = AccessRules(*wanted)
-        if cluster := compile_cluster(loaded.config, own):
-            control = replace(control, cluster=cluster)
-            fingerprint = loaded.fingerprint
-        scripts = lifetime_scripts(loaded.config)
-        namespaces = Namespaces(loaded.config.net_namespace, loaded.config.net_namespace_ipvs)
-        config = without_bfd(loaded.config) if options.no_bfd else loaded.config
-        idle = only is RoleName.ROUTER
-        of_ipvs = DirectorMessage() if idle else compile_message(config, last)
-        spec = msgspec.Raw(msgspec.json.encode(of_ipvs))
-        announces = any(virtual.announce for virtual in of_ipvs.spec.virtual_servers)
-        if announces and not of_ipvs.spec.keep_on_stop:
-            stop_delay = config.global_defs.announce_stop_delay
-        if only is not RoleName.DIRECTOR and config.vrrp is not None and not config.vrrp.idle:
-            from lvskeeper.daemon.compile.router import compile_router
-
-            router = msgspec.Raw(msgspec.json.encode(compile_router(config)))
-        if of_bfd := compile_bfd(config, vrrp_runs=only is not RoleName.DIRECTOR):
-            bfd = msgspec.Raw(msgspec.json.encode(of_bfd))
     report = [render_text(item) for item in loaded.diagnostics]
     if loaded.relaxable:
         report.append(f"{path}: note: {HINT}")
-    return Loaded(
-        spec=spec,
+    findings = Loaded(
+        spec=NOTHING,
         errors=tuple(map(str, loaded.errors)),
         warnings=tuple(map(str, loaded.warnings)),
         report="".join(f"{part}\n" for part in report),
-        router=router,
-        bfd=bfd,
-        control=control,
-        stop_delay=stop_delay,
-        scripts=scripts,
-        namespaces=namespaces,
-        virtual_servers=virtual_servers,
-        fingerprint=fingerprint,
     )
+    if loaded.config is None:
+        return findings
+    result = _with_specs(findings, loaded.config, options, own, last)
+    return replace(result, fingerprint=loaded.fingerprint) if result.control.cluster else result
+
+
+def _with_specs(
+    findings: Loaded,
+    config: "Config",
+    options: LoadOptions,
+    node: str,
+    last: "LastCompilation | None",
+) -> Loaded:
+    """Return *findings* with all that the processes need of *config*."""
+    from lvskeeper.daemon.compile.bfd import compile_bfd, without_bfd
+    from lvskeeper.daemon.compile.cluster import compile_cluster
+    from lvskeeper.daemon.compile.director import compile_message
+    from lvskeeper.daemon.compile.dump_files import dump_files
+    from lvskeeper.daemon.compile.notify import lifetime_scripts
+    from lvskeeper.daemon.specs.director_message import DirectorMessage
+
+    defs, only = config.global_defs, options.only
+    control = AccessRules(*defs.control_socket or ())
+    if cluster := compile_cluster(config, node):
+        control = replace(control, cluster=cluster)
+    namespace = options.namespace or config.net_namespace
+    config = without_bfd(config) if options.no_bfd else config
+    of_ipvs = DirectorMessage() if only is RoleName.ROUTER else compile_message(config, last)
+    announces = any(virtual.announce for virtual in of_ipvs.spec.virtual_servers)
+    of_vrrp = None
+    if only is not RoleName.DIRECTOR and config.vrrp is not None and not config.vrrp.idle:
+        from lvskeeper.daemon.compile.router import compile_router
+
+        of_vrrp = compile_router(config)
+    return replace(
+        findings,
+        spec=_encoded(of_ipvs),
+        router=_encoded(of_vrrp),
+        bfd=_encoded(compile_bfd(config, vrrp_runs=only is not RoleName.DIRECTOR) or None),
+        control=control,
+        stop_delay=defs.announce_stop_delay if announces and not of_ipvs.spec.keep_on_stop else 0.0,
+        scripts=lifetime_scripts(config),
+        namespaces=Namespaces(namespace, config.net_namespace_ipvs),
+        virtual_servers=len(config.served),
+        dumps=dump_files(config, namespace),
+    )
+
+
+def _encoded(spec: object) -> msgspec.Raw:
+    return msgspec.Raw(msgspec.json.encode(spec))
 
 
 def loader_main(

@@ -40,6 +40,8 @@ class LocalHost:
 
         self.files: Files = LocalFiles()
         """The files, as the daemon can read them."""
+        self.namespace = ""
+        """Replaces ``net_namespace``."""
         self._running = running
         self._moved = False
         self._ipvs: str | None = None
@@ -51,6 +53,7 @@ class LocalHost:
 
     def enter_namespace(self, name: str) -> None:
         """Change to the network namespace *name*, unless a daemon runs in its own already."""
+        name = self.namespace or name
         if self._running is not None and name != self._running.daemon:
             there = self._running.daemon or "the one in which it was started"
             raise _needs_restart("net_namespace", there)

@@ -58,6 +58,7 @@ def compile_router(config: Config) -> r.RouterSpec | None:
     device = settings.default_interface
     return r.RouterSpec(
         router_id=config.global_defs.router_id,
+        table_name=config.global_defs.nftables,
         static_addresses=tuple(
             held_address(entry, device=device) for entry in vrrp.static_ipaddress
         ),

@@ -62,7 +62,6 @@ from lvskeeper.ipvs.types import DestKey, Forward, ServiceKey
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.nft import vip_firewall
 from lvskeeper.kernel.nft.reject_filter import RejectFilter
-from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events.health import HealthApplied
 from lvskeeper.observe.logs.render import Emit
@@ -494,7 +493,7 @@ class Reconciler:
 
     async def _remove_leftovers(self) -> None:
         # The router removes its own table.
-        found = await asyncio.to_thread(find_leftovers, {numbered(vip_firewall.TABLE)})
+        found = await asyncio.to_thread(find_leftovers, vip_firewall.own_tables())
         await remove_leftovers(found, self.run_dir)
 
     async def _remove_addresses(self) -> None:

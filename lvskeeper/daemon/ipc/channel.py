@@ -191,6 +191,8 @@ class Loaded(msgspec.Struct, frozen=True, tag=True):
     virtual_servers: int = 0
     fingerprint: str = ""
     """Equal for equal files; empty without a cluster, whose nodes compare it."""
+    dumps: dict[str, str] = {}
+    """The files of the dumps in keepalived's format, by their usual names."""
 
 
 ToDirector: TypeAlias = Apply | Stop | SyncRole | CheckServices | Report | Request

@@ -8,9 +8,8 @@ from lvskeeper.daemon.runtime.retry import Retrying
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.router import RouterSpec, VmacKind
 from lvskeeper.errors import OperatorError
-from lvskeeper.kernel.nft.vip_firewall import TABLE, VipFirewall
+from lvskeeper.kernel.nft.vip_firewall import VipFirewall
 from lvskeeper.kernel.nft.watch import RulesetWatch
-from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.status.views import ProblemView
@@ -34,6 +33,7 @@ class VipFirewallManager:
         self._watch = RulesetWatch()
         self._retrying = Retrying(emit)
         self._wanted: tuple[list[HeldAddress], list[str]] = [], []
+        self._name = ""
         self._pending = False
         """Whether the table could not be changed to :attr:`_wanted`."""
 
@@ -44,7 +44,7 @@ class VipFirewallManager:
 
     async def configure(self, spec: RouterSpec) -> None:
         """Block the addresses that *spec* names, even if they are not installed at present."""
-        self._wanted = blocked_by(spec)
+        self._wanted, self._name = blocked_by(spec), spec.table_name
         self._watch.start()
         self._pending = True
         await self._retrying.guarded("table", self._renew)
@@ -62,7 +62,7 @@ class VipFirewallManager:
     async def _renew(self) -> None:
         if self._pending:
             blocked, vmacs = self._wanted
-            await self._firewall.set(blocked=blocked, vmacs=vmacs)
+            await self._firewall.set(blocked=blocked, vmacs=vmacs, name=self._name)
             await self._firewall.sweep()
             self._pending = False
         elif await self._firewall.renew():
@@ -78,7 +78,7 @@ class VipFirewallManager:
             self._emit(events.UpkeepFailed(error.message, error.hint))
         except TimeoutError:
             problem = f"nft did not remove our table within {format_duration(patience)}"
-            self._emit(events.UpkeepFailed(problem, f"nft delete table inet {numbered(TABLE)}"))
+            self._emit(events.UpkeepFailed(problem, "Run `lvskeeper cleanup`."))
         self._watch.stop()
 
 

@@ -21,6 +21,8 @@ class LoadOptions(Struct, frozen=True, kw_only=True):
     """Be as lenient with the file as keepalived."""
     only: RoleName | None = None
     """Serve only this part of the configuration, as with keepalived's ``-P`` and ``-C``."""
+    namespace: str = ""
+    """Replaces ``net_namespace``, as with keepalived's ``-s``."""
     no_bfd: bool = False
     """Run no BFD session, as with keepalived's ``-B``."""
 

@@ -184,6 +184,8 @@ class RouterSpec(Struct, frozen=True):
     static_addresses: tuple[HeldAddress, ...] = ()
     static_routes: tuple[Route, ...] = ()
     static_policies: tuple[Rule, ...] = ()
+    table_name: str = ""
+    """``nftables``."""
     fence: float = 0.0
     """``vrrp_fence``: lifetime of VIPs in the kernel unless they are refreshed; 0 for unlimited."""
     director_timeout: float = 0.0

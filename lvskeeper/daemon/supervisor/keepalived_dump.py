@@ -6,6 +6,7 @@ with one object per instance, in which each value has keepalived's type, number 
 """
 
 import json
+import os
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -241,18 +242,18 @@ def _address(held: HeldAddress, view: InstanceView) -> str:
 
 @final
 class KeepalivedDumper:
-    """Writes a dump into *folder* when a signal requests it."""
+    """Writes a dump to *path* when a signal requests it."""
 
     def __init__(
-        self, request_handler: RequestHandler, router: RoleSlot, folder: Path, emit: Emit
+        self, request_handler: RequestHandler, router: RoleSlot, path: Path, emit: Emit
     ) -> None:
         self._request_handler = request_handler
         self._router = router
-        self._folder = folder
+        self._path = path
         self._emit = emit
 
     async def write(self, name: str, wall: float) -> None:
-        """Write the dump with the file name *name*; *wall* is the time of day."""
+        """Write the dump with the usual file name *name*; *wall* is the time of day."""
         if name == STATS_FILE:
             await self._write(name, render_stats, "")
             return
@@ -274,6 +275,8 @@ class KeepalivedDumper:
                 return
             text = nothing  # keepalived's dump without VRRP is empty too
         try:
-            write_whole(self._folder / name, text.encode(), mode=MODE)
+            write_whole(self._path, text.encode(), mode=MODE)
+            # Readers wait for inotify's IN_CLOSE_WRITE of this name, which a rename does not cause.
+            os.close(os.open(self._path, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK))
         except OSError as error:
-            self._emit(events.DumpFailed(name, f"{self._folder}: {error.strerror}"))
+            self._emit(events.DumpFailed(name, f"{self._path.parent}: {error.strerror}"))

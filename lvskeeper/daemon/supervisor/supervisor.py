@@ -108,6 +108,8 @@ class Settings(Struct, frozen=True):
     """Folder of the dumps in keepalived's format; the runtime directory if ``None``."""
     state_dir: Path | None = None
     """Keeps the events over a reboot."""
+    on_ready: Callable[[], None] | None = None
+    """Is called when the first configuration is served."""
 
 
 @final
@@ -188,12 +190,12 @@ class Supervisor:
             return status
         finally:
             await self._loader.close()
-            remove_pid_file(self._settings.pid_file)
             self._systemd_status.close()
             await self._event_history.close()
             if self._claim is not None:
                 self._claim.close()
             lock.close()
+            remove_pid_file(self._settings.pid_file)  # last: callers then start the next daemon
 
     def _catch_signals(self) -> None:
         loop = asyncio.get_running_loop()
@@ -222,8 +224,10 @@ class Supervisor:
         from lvskeeper.daemon.supervisor.keepalived_dump import KeepalivedDumper
 
         folder = self._settings.dump_dir or self._settings.run_dir
+        running = self._reloads.running
+        path = folder / (running.dumps.get(name, name) if running else name)
         dumper = KeepalivedDumper(
-            self._request_handler, self._role_manager.router, folder, self._emit
+            self._request_handler, self._role_manager.router, path, self._emit
         )
         self._role_manager.start_task(dumper.write(name, time.time()))
 
@@ -275,6 +279,8 @@ class Supervisor:
                 self._reloads.on_applied(loaded)
                 await self._apply_access_rules()  # `status` must work once the start has returned
                 self._systemd_status.on_ready(answer)
+                if self._settings.on_ready is not None:
+                    self._settings.on_ready()
                 self._emit(
                     events.DaemonReady(
                         answer.virtual_servers,

@@ -11,13 +11,14 @@ The interface below the VMAC joins the groups instead.
 
 import asyncio
 import contextlib
+import re
 from collections.abc import Collection, Iterable
 from typing import Final, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.nft_parts import removal
-from lvskeeper.kernel.nft.client import Nft, RunProgram, table_handle
-from lvskeeper.kernel.nft.dumps import TableReader
+from lvskeeper.kernel.nft.client import Nft, RunProgram
+from lvskeeper.kernel.nft.dumps import TableReader, lasting_tables
 from lvskeeper.kernel_names import numbered
 from lvskeeper.units import format_address
 from lvskeeper.vrrp.virtual_resources import HeldAddress
@@ -53,6 +54,7 @@ class VipFirewall:
         self._run: Final = run
         self._nft: Nft | None = None
         self._lock: Final = asyncio.Lock()
+        self._table = TABLE
         self._text = ""
         self._known = 0
         """Generation of the ruleset that contains the table as it was written here."""
@@ -60,18 +62,21 @@ class VipFirewall:
         """Its fingerprint, if that is known."""
 
     async def set(
-        self, *, blocked: Collection[HeldAddress] = (), vmacs: Collection[str] = ()
+        self, *, blocked: Collection[HeldAddress] = (), vmacs: Collection[str] = (), name: str = ""
     ) -> None:
         """Drop everything but ARP and ND for *blocked* addresses, and the group reports of *vmacs*.
 
         This replaces the table in one transaction, so no packet sees a partial table. It does
         nothing if the table already has this content. Addresses may be blocked before this host has
-        them, so that a take-over need not wait for nft (10 to 30 ms).
+        them, so that a take-over need not wait for nft (10 to 30 ms). The table's name ends with
+        *name*.
         """
-        text = table_text(blocked, vmacs)
+        table = re.sub(r"\W", "_", f"{TABLE}_{name[:200]}", flags=re.ASCII) if name else TABLE
+        text = table_text(blocked, vmacs, table)
         async with self._lock:
             if text == self._text:
                 return
+            self._table = table
             await self._apply(text)
             self._text = text
 
@@ -82,7 +87,7 @@ class VipFirewall:
                 return False
             generation = self._nft.generation()
             # Otherwise two daemons would answer each other's transactions for ever
-            if self._written and _fingerprint() == self._written:
+            if self._written and _fingerprint(self._table) == self._written:
                 self._known = generation
                 return False
             await self._apply(self._text)
@@ -91,7 +96,7 @@ class VipFirewall:
     async def sweep(self) -> None:
         """Remove the table of an earlier process or a saved ruleset, unless one is in use here."""
         async with self._lock:
-            if not self._text and table_handle(numbered(TABLE)):
+            if not self._text and own_tables():
                 await self._apply("")
 
     async def close(self) -> None:
@@ -106,15 +111,28 @@ class VipFirewall:
     async def _apply(self, text: str) -> None:
         if self._nft is None:
             self._nft = _open(self._run)
-        self._known = await self._nft.apply(removal(TABLE) + text)
+        old = [table.replace(numbered(TABLE), TABLE, 1) for table in own_tables()]
+        self._known = await self._nft.apply("".join(map(removal, {self._table, *old})) + text)
         self._written = ()
         with contextlib.suppress(OperatorError):
-            if text and (found := _fingerprint()) and self._nft.generation() == self._known:
+            if (
+                text
+                and (found := _fingerprint(self._table))
+                and self._nft.generation() == self._known
+            ):
                 self._written = found
 
 
-def _fingerprint() -> tuple[object, ...]:
-    with TableReader(numbered(TABLE)) as table:
+def own_tables() -> list[str]:
+    """Return this daemon's tables of VRRP in the kernel, whatever name a file gave them."""
+    with contextlib.suppress(OperatorError):  # a kernel without nftables, or no right to read it
+        pattern = re.compile(rf"{numbered(TABLE)}(_\w+)?", re.ASCII)
+        return list(filter(pattern.fullmatch, lasting_tables()))
+    return []
+
+
+def _fingerprint(name: str) -> tuple[object, ...]:
+    with TableReader(numbered(name)) as table:
         return table.fingerprint(sorted(table.sets()))
 
 
@@ -132,7 +150,7 @@ def _open(run: RunProgram | None) -> Nft:
         ) from error
 
 
-def table_text(blocked: Collection[HeldAddress], vmacs: Collection[str]) -> str:
+def table_text(blocked: Collection[HeldAddress], vmacs: Collection[str], table: str = TABLE) -> str:
     """Return the table as text for nft, empty if there is nothing to block.
 
     Raises ``ValueError`` if nft could misread the name of a device.
@@ -145,7 +163,7 @@ def table_text(blocked: Collection[HeldAddress], vmacs: Collection[str]) -> str:
     near = [f"{format_address(address)} . {_quoted(device)}" for address, device in sorted(local)]
     return "\n".join(
         [
-            f"table {FAMILY} {numbered(TABLE)} {{",
+            f"table {FAMILY} {numbered(table)} {{",
             _set("vips4", "ipv4_addr", map(format_address, sorted(four))),
             _set("vips6", "ipv6_addr", map(format_address, sorted(six))),
             _set("link_local", "ipv6_addr . ifname", near),

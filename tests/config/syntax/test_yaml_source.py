@@ -141,14 +141,14 @@ def test_whatever_the_text_there_is_an_answer(text: str) -> None:
 
 def test_what_is_not_served_is_known_in_yaml_as_well() -> None:
     loaded = read(
-        "instance: a\nlinkbeat_interfaces: [eth0 MII]\n"
-        "deny_address_group: {bad: [192.0.2.1-9]}\nglobal_defs: {snmp_socket: x, umask: '022'}\n",
+        "child_wait_time: 5\nlinkbeat_interfaces: [eth0 MII]\n"
+        "deny_address_group: {bad: [192.0.2.1-9]}\nglobal_defs: {random_seed: 1, umask: '022'}\n",
         allow_empty=True,
     )
     assert loaded.config is not None, loaded.errors
     reported = {one.message.split("'")[1] for one in loaded.diagnostics}
     assert reported == {
-        "instance", "linkbeat_interfaces", "deny_address_group", "snmp_socket", "umask",
+        "child_wait_time", "linkbeat_interfaces", "deny_address_group", "random_seed", "umask",
     }  # fmt: skip
     assert {one.code.number for one in loaded.diagnostics} == {"LK0203"}
     _, wrong = read("global_defs: {checker_priority: 99}\n", allow_empty=True).warnings

@@ -1,0 +1,1 @@
+"""What lvskeeper does if it is started under the name ``keepalived`` or ``genhash``."""

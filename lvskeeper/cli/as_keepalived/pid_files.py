@@ -1,0 +1,70 @@
+"""Where keepalived has its pid files. Callers tell daemons apart by them."""
+
+import json
+import os
+import zlib
+from pathlib import Path
+from typing import Final
+
+from lvskeeper.cli.as_keepalived.options import Given
+from lvskeeper.cli.defaults import DEFAULT_RUN_DIR, FURTHER_RUN_DIR
+
+RUN: Final = Path("/run")
+USUAL: Final = RUN / "keepalived.pid"
+_STEMS: Final = {
+    "pid": "keepalived", "vrrp_pid": "vrrp", "checkers_pid": "checkers", "bfd_pid": "bfd",
+}  # fmt: skip
+_KEYWORDS: Final = ("instance", "use_pid_dir", "net_namespace")
+
+
+def pid_files(given: Given, file: Path) -> dict[str, Path]:
+    """Return the pid files of the daemon for *file*, by their options."""
+    chosen = {name: Path(given[name]).absolute() for name in _STEMS if name in given}
+    if "pid" in chosen and chosen["pid"].resolve() != USUAL:
+        return chosen  # the usual files of the roles belong to the usual daemon
+    found = _read_keywords(file, given.get("config-id"))
+    namespace = given.get("namespace") or found.get("net_namespace", "")
+    folder = RUN / "keepalived" / namespace if found or namespace else RUN
+    suffix = f"_{found['instance']}" if "instance" in found else ""
+    return {name: folder / f"{stem}{suffix}.pid" for name, stem in _STEMS.items()} | chosen
+
+
+def run_dir_of(pid_file: Path) -> Path:
+    """Return the runtime directory of the daemon with *pid_file*."""
+    path = pid_file.resolve()
+    if path == USUAL:
+        return DEFAULT_RUN_DIR
+    return Path(FURTHER_RUN_DIR.format(f"{zlib.crc32(bytes(path)):08x}"))
+
+
+def is_running(pid_file: Path) -> bool:
+    """Return whether *pid_file* names another living keepalived, be it the real one."""
+    try:
+        pid = int(pid_file.read_bytes())
+        state = Path(f"/proc/{pid}/stat").read_bytes()
+    except (OSError, ValueError):
+        return False
+    return pid != os.getpid() and b"(keepalived) " in state and b"(keepalived) Z" not in state
+
+
+def _read_keywords(file: Path, config_id: str | None) -> dict[str, str]:
+    """Return the values of those :data:`_KEYWORDS` that *file* has.
+
+    A child reads it, so that the daemon's processes do not keep the parser.
+    """
+    reader, writer = os.pipe()
+    if not (child := os.fork()):
+        try:
+            from lvskeeper.config.syntax.tree import parse_file
+            from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
+
+            tree = parse_file(str(file), LocalFiles(), local_surroundings(config_id))
+            lines = [one.words for one in tree.directives if one.words[0] in _KEYWORDS]
+            os.write(writer, json.dumps({one[0]: "".join(one[1:2]) for one in lines}).encode())
+        finally:
+            os._exit(0)
+    os.close(writer)
+    with os.fdopen(reader, "rb") as pipe:
+        found: dict[str, str] = json.loads(pipe.read() or b"{}")  # the start reports a bad file
+    os.waitpid(child, 0)
+    return found
