@@ -12,6 +12,7 @@ if [ -z "$wheel" ]; then
     wheel=$(echo dist/lvskeeper-*.whl)
 fi
 version=$(basename "$wheel" | cut -d- -f2)
+packaging/keepalived-deb.sh dist "$version"
 architecture=$(dpkg --print-architecture)
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT

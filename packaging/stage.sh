@@ -35,6 +35,7 @@ for script in "$stage$home"/bin/*; do
     fi
 done
 ln -s lvskeeper "$stage$home/bin/ipvsadm" # the same program under the name of an alternative
+ln -s lvskeeper "$stage$home/bin/keepalived" # for links, and for the package lvskeeper-keepalived
 sed -i "s,$stage,,g; /^command/d" "$stage$home/pyvenv.cfg"
 rm -rf "$stage$home/include" "$stage$home/.gitignore"
 rm "$stage$home"/lib/python*/site-packages/lvskeeper-*.dist-info/direct_url.json

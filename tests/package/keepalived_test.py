@@ -1,0 +1,163 @@
+"""A keepalived pair is switched to lvskeeper and back by apt alone. ``make package-test``."""
+
+import contextlib
+import platform
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from support.conf_sites import Site
+from support.debian_disk import disk_with
+from support.debian_vm import TEST_SECONDS, DebianVm
+from support.installed_director import installed_director, set_up_machine, who
+from support.joined_pair import VIP
+
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.timeout(TEST_SECONDS),
+    pytest.mark.skipif(platform.machine() != "x86_64", reason="needs an x86-64 host"),
+]
+
+FILE = "/etc/keepalived/keepalived.conf"
+PREPARE = "apt-get install -y --no-install-recommends keepalived 'libpython3.*[0-9]$'"
+SWITCH = "apt-get install -y /root/lvskeeper-keepalived_*.deb"
+BACK = "apt-get remove -y lvskeeper-keepalived"
+SERVICE = f"tcp {VIP} 80"
+GATEWAY = "198.51.100.1"
+SERVERS = ("198.51.100.21", "198.51.100.22")
+REAL_SERVERS = "".join(
+    f" real_server {address} 80 {{\n  TCP_CHECK {{\n   connect_timeout 20\n  }}\n }}\n"
+    for address in SERVERS
+)
+# With sh, each director chooses the same server, and sloppy_tcp lets it take a connection over.
+CONFIGURATION = f"""
+vrrp_instance web {{
+ interface eth0
+ virtual_router_id 51
+ @lb1 priority 150
+ advert_int 3
+ virtual_ipaddress {{
+  {VIP}/24
+  {GATEWAY}/24 dev eth1
+ }}
+}}
+virtual_server {VIP} 80 {{
+ protocol TCP
+ lb_algo sh
+ lb_kind NAT
+ delay_loop 10
+{REAL_SERVERS}}}
+"""
+
+
+def site(number):
+    return Site(
+        (SERVICE,),
+        (f"eth0 192.0.2.{number + 1}/24", f"eth1 198.51.100.{number + 1}/24"),
+        tuple(f"{address}/24" for address in SERVERS),
+        host_name=f"lb{number}",
+        servers=(f"route add default via {GATEWAY}",),
+        commands="modprobe ip_vs; sysctl -w net.ipv4.ip_forward=1 net.ipv4.vs.sloppy_tcp=1",
+    )
+
+
+@pytest.fixture
+def pair(package, release):
+    """Yield the network with its client, the master and the backup, both with keepalived."""
+    (replacement,) = package.parent.glob("lvskeeper-keepalived_*.deb")
+    disk = disk_with(package, release, PREPARE)
+    with installed_director(disk, site(1)) as network, DebianVm(disk, beside=network.vm) as two:
+        set_up_machine(two, site(2))
+
+        def start(machine):
+            machine.write({FILE: CONFIGURATION})
+            machine.copy(replacement, "/root")
+            machine.run("systemctl start keepalived")
+
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(start, (network.vm, two)))
+        network.wait(lambda: is_master(network.vm) and not is_master(two), "lb1 is not master")
+        network.serves()
+        yield network, network.vm, two
+        for machine in (network.vm, two):
+            sys.stdout.write(machine.run("journalctl -b -u keepalived -o short-precise"))
+
+
+def is_master(machine):
+    return f" {VIP}/" in machine.run("ip address")
+
+
+def runs_lvskeeper(machine):
+    machine.run("systemctl is-active keepalived")
+    return "lvs:router" in machine.run("cat /proc/[0-9]*/comm 2>/dev/null || true")
+
+
+def connections_counted(machine):
+    """Return the counter of the service, which begins at 0 if that is made anew."""
+    return int(machine.run("ipvsadm -Ln --stats --exact").splitlines()[3].split()[2])
+
+
+@contextlib.contextmanager
+def clients(network):
+    """Yield the outcomes of clients that come one after the other."""
+    outcomes, done = [], threading.Event()
+
+    def come():
+        while not done.wait(0.2):
+            try:
+                outcomes.append(network.ask(SERVICE)["server"])
+            except OSError as error:
+                outcomes.append(error)
+
+    with ThreadPoolExecutor() as pool:
+        coming = pool.submit(come)
+        try:
+            yield outcomes
+        finally:
+            done.set()
+        coming.result()
+
+
+def test_apt_switches_a_pair_and_back_while_clients_are_served(pair):
+    network, master, backup = pair
+    backup.write({FILE: CONFIGURATION.replace("lb_kind NAT", "lb_kind FNAT")})
+    status, output = backup.call(SWITCH)
+    assert status, output
+    assert f"{FILE}:" in output
+    assert "nothing was changed" in output
+    assert not backup.run("dpkg-divert --list '*keepalived*'")
+    backup.write({FILE: CONFIGURATION})
+
+    with contextlib.ExitStack() as stack:
+        held = [stack.enter_context(network.connect(SERVICE)) for _ in range(20)]
+        outcomes = stack.enter_context(clients(network))
+        for command in (SWITCH, BACK):
+            for machine in (backup, master):
+                counted, failed = connections_counted(machine), len(outcomes)
+                sys.stdout.write(machine.run(command))
+                assert runs_lvskeeper(machine) == (command == SWITCH)
+                network.wait(lambda: is_master(master) and not is_master(backup), "no master")
+                assert connections_counted(machine) >= counted
+                assert all(who(connection)["server"] for connection in held)
+                errors = [one for one in outcomes[failed:] if isinstance(one, OSError)]
+                sys.stdout.write(f"{len(outcomes) - failed} clients, errors: {errors}\n")
+                # Only the client of the moment of a fail-over, there and back
+                assert len(errors) <= (2 if machine is master else 0)
+            if command == SWITCH:
+                assert "PROBLEM" not in master.run("lvskeeper status")
+                assert "nothing to do" in master.run("lvskeeper plan")
+
+    # The eBPF features work under keepalived's unit, and its folders suit lvskeeper.service
+    backup.run("systemctl stop keepalived")
+    master.run(SWITCH)
+    master.write({FILE: CONFIGURATION.replace("lb_kind NAT", "lb_kind NAT\n proxy_protocol")})
+    master.run("lvskeeper reload")
+    network.wait(lambda: is_master(master), "no master")
+    network.serves()
+    seen = network.ask(SERVICE)
+    assert seen["proxy"] == seen["client"], seen
+    master.run(f"lvskeeper drain {SERVERS[0]}; systemctl stop keepalived")
+    master.run(f"cat {FILE} >/etc/lvskeeper/lvskeeper.conf; systemctl start lvskeeper")
+    network.serves()
+    assert "drain" in network.is_well()
