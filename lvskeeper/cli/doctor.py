@@ -120,6 +120,7 @@ def _needs(
     from lvskeeper.daemon.specs.director import DirectorSpec
     from lvskeeper.daemon.specs.director_message import read_director
     from lvskeeper.daemon.specs.router import RouterSpec
+    from lvskeeper.daemon.specs.snmp import SnmpSpec
     from lvskeeper.doctor.needs import needs_of
 
     read = partial(load_file, str(args.file), load_options(args))
@@ -142,6 +143,7 @@ def _needs(
     bfd = None
     if loaded.bfd != NOTHING:
         bfd = msgspec.json.decode(loaded.bfd, type=BfdSpec)
+    snmp = msgspec.json.decode(loaded.snmp, type=SnmpSpec | None)
     empty = not director.virtual_servers and router is None and bfd is None
     here = director if namespaces.ipvs is None else DirectorSpec()
     needs = Needs() if empty and namespaces.ipvs is None else needs_of(here, router, bfd)
@@ -151,6 +153,7 @@ def _needs(
     needs = replace(
         needs,
         cluster=loaded.control.cluster,
+        snmp_socket=snmp.socket if snmp else "",
         weak_files=_with_code(diagnostics, Code.WEAK_FILE),
         refused=_with_code(diagnostics, Code.KERNEL_REFUSES),
         unreadable=_with_code(errors, Code.UNREADABLE, Code.ADDRESS_LIST, Code.INCLUDE_MISSING)

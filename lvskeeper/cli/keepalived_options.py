@@ -69,6 +69,11 @@ def add_keepalived(parser: argparse.ArgumentParser) -> None:
         "-s", "--namespace", default="", metavar="NAME",
         help="network namespace of the daemon, instead of the file's net_namespace",
     )  # fmt: skip
+    group.add_argument("-x", "--snmp", action="store_true", help="serve all MIBs to snmpd")
+    group.add_argument(
+        "-A", "--snmp-agent-socket", default="", metavar="SOCKET",
+        help="AgentX socket of snmpd, instead of the file's snmp_socket",
+    )  # fmt: skip
     group.add_argument("-p", "--pid", type=Path, metavar="FILE", help="an additional pid file")
     group.add_argument("-r", "--vrrp_pid", type=Path, metavar="FILE", help="pid file of the router")
     group.add_argument(

@@ -186,6 +186,8 @@ def _serve(args: argparse.Namespace, writer: int, log_trouble: OperatorError | N
         load_options(args),
         only=_only(args, RoleName.DIRECTOR, RoleName.ROUTER),
         namespace=args.namespace,
+        snmp=args.snmp,
+        snmp_socket=args.snmp_agent_socket,
         no_bfd=args.no_bfd or args.dry_run,  # a daemon beside it may use the ports
     )
     log = Log("supervisor", settings)

@@ -24,7 +24,9 @@ def host_for(args: argparse.Namespace) -> "LocalHost":
 
     host = LocalHost()
     replacing = _replacing_options(args) if args.file is None else ()
-    service = None if replacing else host.service
+    if replacing:
+        host.service = None  # that daemon runs as root, and sees all files
+    service = host.service
     given = _parse(service.options if service else replacing)
     own = Path("/", given.file if given else DEFAULT_FILE)
     if args.file is None:

@@ -31,6 +31,8 @@ def running(snapshot: Snapshot) -> Iterator[Finding]:
     yield from (problem("daemon", one.message, _LOG) for one in snapshot.problems)
     for one in snapshot.refusals:
         yield problem("daemon", f"it runs, but {one.text}", f"({one.hint})" if one.hint else "")
+    if daemon.snmp_problem:
+        yield problem("SNMP", f"the daemon reports: {daemon.snmp_problem}", _LOG)
     for text in misplaced_vips(snapshot):
         yield problem("VIPs", text, "(lvskeeper explain instance NAME)")
     if snapshot.router is not None:

@@ -116,6 +116,7 @@ class Needs:
     announces: bool = False
     """Whether a routing daemon must announce virtual addresses."""
     lips: tuple[Place, ...] = ()
+    snmp_socket: str = ""
     speaks_bfd: bool = False
     """Whether there may be BFD sessions: configured ones, or sessions for fast fail-over."""
     bfd: tuple[tuple[Address, int], ...] = ()

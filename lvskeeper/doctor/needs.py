@@ -31,6 +31,7 @@ from lvskeeper.doctor.firewalls import firewalls
 from lvskeeper.doctor.programs import programs as ebpf_programs
 from lvskeeper.doctor.proxy_protocol import proxy_servers
 from lvskeeper.doctor.scripts import scripts
+from lvskeeper.doctor.snmp import snmpd
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.types import Family, Forward
 from lvskeeper.kernel.network.addresses import read_network
@@ -180,6 +181,8 @@ def examine(
     found += (problem("VIPs", one) for one in needs.refused)
     found += scripts(needs, service)
     found += cluster.nodes(needs)
+    if needs.snmp_socket:
+        found += snmpd(needs.snmp_socket, service.user if service else "")
     found += doctor_kernel.clock()
     found += leftovers(run_dir)
     found += others()

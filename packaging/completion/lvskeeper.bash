@@ -47,6 +47,8 @@ _lvskeeper() {
         'run:-S' | 'run:--log-facility') :; return ;;
         'run:--log-compat') COMPREPLY=($(compgen -W 'keepalived keepalived-only' -- "$cur")); return ;;
         'run:-t' | 'run:--config-test') _lvskeeper_files -f; return ;;
+        'run:-s' | 'run:--namespace') :; return ;;
+        'run:-A' | 'run:--snmp-agent-socket') _lvskeeper_files -f; return ;;
         'run:-p' | 'run:--pid') _lvskeeper_files -f; return ;;
         'run:-r' | 'run:--vrrp_pid') _lvskeeper_files -f; return ;;
         'run:-c' | 'run:--checkers_pid') _lvskeeper_files -f; return ;;
@@ -202,7 +204,7 @@ _lvskeeper() {
             ;;
         'run')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help -f --file --use-file --run-dir --state-dir --allow-empty --web --dry-run -i --config-id --off --compat --log-format --log-level -g --log-file --log-file-format -S --log-facility --log-compat -t --config-test -l --log-console -D --log-detail -P --vrrp -C --check -B --no_bfd -I --dont-release-ipvs -V --dont-release-vrrp -p --pid -r --vrrp_pid -c --checkers_pid -b --bfd_pid --dump-dir --signum' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help -f --file --use-file --run-dir --state-dir --allow-empty --web --dry-run -i --config-id --off --compat --log-format --log-level -g --log-file --log-file-format -S --log-facility --log-compat -t --config-test -l --log-console -D --log-detail -P --vrrp -C --check -B --no_bfd -I --dont-release-ipvs -V --dont-release-vrrp -s --namespace -x --snmp -A --snmp-agent-socket -p --pid -r --vrrp_pid -c --checkers_pid -b --bfd_pid --dump-dir --signum' -- "$cur"))
             else
                 :
             fi

@@ -2,12 +2,15 @@
 
 import contextlib
 import platform
+import re
 import sys
+import textwrap
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from support.conf_sites import Site
+from support.debian_box import ROOT
 from support.debian_disk import disk_with
 from support.debian_vm import TEST_SECONDS, DebianVm
 from support.installed_director import installed_director, set_up_machine, who
@@ -20,7 +23,7 @@ pytestmark = [
 ]
 
 FILE = "/etc/keepalived/keepalived.conf"
-PREPARE = "apt-get install -y --no-install-recommends keepalived 'libpython3.*[0-9]$'"
+PREPARE = "apt-get install -y --no-install-recommends keepalived 'libpython3.[0-9]+$' snmpd snmp"
 SWITCH = "apt-get install -y /root/lvskeeper-keepalived_*.deb"
 BACK = "apt-get remove -y lvskeeper-keepalived"
 SERVICE = f"tcp {VIP} 80"
@@ -58,15 +61,19 @@ def site(number):
         tuple(f"{address}/24" for address in SERVERS),
         host_name=f"lb{number}",
         servers=(f"route add default via {GATEWAY}",),
-        commands="modprobe ip_vs; sysctl -w net.ipv4.ip_forward=1 net.ipv4.vs.sloppy_tcp=1",
+        commands="modprobe ip_vs; echo 1 | tee /proc/sys/net/ipv4/{ip_forward,vs/sloppy_tcp}",
     )
 
 
+@pytest.fixture(scope="module")
+def disk(package, release):
+    return disk_with(package, release, f"{PREPARE}; systemctl disable snmpd")
+
+
 @pytest.fixture
-def pair(package, release):
+def pair(package, disk):
     """Yield the network with its client, the master and the backup, both with keepalived."""
     (replacement,) = package.parent.glob("lvskeeper-keepalived_*.deb")
-    disk = disk_with(package, release, PREPARE)
     with installed_director(disk, site(1)) as network, DebianVm(disk, beside=network.vm) as two:
         set_up_machine(two, site(2))
 
@@ -161,3 +168,24 @@ def test_apt_switches_a_pair_and_back_while_clients_are_served(pair):
     master.run(f"cat {FILE} >/etc/lvskeeper/lvskeeper.conf; systemctl start lvskeeper")
     network.serves()
     assert "drain" in network.is_well()
+
+
+def test_snmpd_gets_answers_from_the_service_with_the_lines_of_the_manual(disk):
+    section = (ROOT / "docs/monitoring.md").read_text().partition("\n## SNMP\n")[2]
+    blocks = re.findall(r"(?:^    .*\n)+", section, re.MULTILINE)
+    enabling, for_snmpd, commands = map(textwrap.dedent, blocks[:3])
+    with installed_director(disk, site(1)) as network:
+        vm = network.vm
+        vm.write({"/etc/lvskeeper/lvskeeper.conf": enabling + CONFIGURATION})
+        assert "no snmpd answers" in vm.call("lvskeeper doctor --listen 0")[1]
+        vm.run("systemctl start snmpd lvskeeper")
+        assert "does not let lvskeeper use" in vm.call("lvskeeper doctor --listen 0")[1]
+        vm.write({"/etc/snmp/snmpd.conf.d/lvskeeper.conf": for_snmpd})
+        network.serves()
+        *preparation, walk = commands.splitlines()
+        vm.run("\n".join(preparation))
+        network.wait(lambda: "INTEGER: 2" in vm.call(walk)[1], "no MASTER over SNMP")
+        counted = vm.run(walk.replace(".2.3.1.4", ".3.3.1.27"))
+        assert int(counted.split()[-1]) == connections_counted(vm) > 0
+        assert "snmpd accepts" in vm.call("lvskeeper doctor --listen 0")[1]
+        network.is_well()

@@ -11,7 +11,10 @@ from lvskeeper import KEEPALIVED_VERSION
 from lvskeeper.cli.as_keepalived.options import Given, file_of, parse, passed, reading, usage
 from lvskeeper.errors import ExitStatus, OperatorError
 
-FEATURES: Final = "NFTABLES LVS REGEX VRRP VRRP_AUTH VRRP_VMAC JSON BFD SYSTEMD_NOTIFY"
+FEATURES: Final = (
+    "NFTABLES LVS REGEX VRRP VRRP_AUTH VRRP_VMAC JSON BFD SNMP_VRRP SNMP_CHECKER SNMP_RFCV2 "
+    "SNMP_RFCV3 SYSTEMD_NOTIFY"
+)
 """In keepalived's words; callers look for them in ``--version``."""
 TEST_FAILED: Final = 5
 """keepalived's exit status for a file that ``-t`` refuses."""

@@ -9,7 +9,16 @@ from typing import Final
 from msgspec.structs import replace
 
 from lvskeeper.config.diagnostics.suppressed import codes_off
-from lvskeeper.config.keywords import access, checks, cluster, fullnat, own_names, state_sync, vrrp
+from lvskeeper.config.keywords import (
+    access,
+    checks,
+    cluster,
+    fullnat,
+    own_names,
+    snmp,
+    state_sync,
+    vrrp,
+)
 from lvskeeper.config.keywords import keyword as k
 from lvskeeper.config.keywords import unsupported as unserved
 from lvskeeper.config.keywords.control import CONTROL_SOCKET
@@ -128,6 +137,7 @@ _GLOBAL: Final = (
     ),
     CONTROL_SOCKET,
     *own_names.GLOBALS,
+    *snmp.GLOBALS,
     *fullnat.GLOBALS,
     *vrrp.GLOBALS,
     k.refused(
@@ -208,6 +218,7 @@ _VIRTUAL: Final = (
     *checks.TIMING,
     k.bare("inhibit_on_failure", _INHIBIT),
     checks.VIRTUALHOST,
+    snmp.NAME,
     k.bare("alpha", checks.ALPHA),
     k.bare("omega", "Run `notify_down` and `quorum_down` at a clean stop."),
     k.value(
@@ -288,6 +299,7 @@ _VIRTUAL: Final = (
 )  # fmt: skip
 
 _REAL: Final = (
+    snmp.NAME,
     k.value("weight", "N", "Weight.", v.integer(0, 2**31 - 1), default="1"),
     Keyword(
         "lvs_method", "METHOD", "Forwarding method, if different from the virtual server's.",

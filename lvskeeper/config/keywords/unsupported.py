@@ -22,7 +22,7 @@ _NICE: Final = w.signed(-20, 19)
 _REAL_TIME: Final = v.integer(1, 99)
 _MICROSECONDS: Final = v.integer(1, 2**31 - 1, "us")
 
-_NO_SNMP: Final = "lvskeeper does not support SNMP; use its metrics or `lvskeeper status`"
+_COUNTERS: Final = "lvskeeper reads the counters when a monitor asks"
 _NO_DBUS: Final = "lvskeeper does not support D-Bus; use the control socket"
 _PROCESSES: Final = "lvskeeper names its processes after their roles"
 _BUFFERS: Final = (
@@ -114,16 +114,8 @@ _FIREWALL: Final = (
 )  # fmt: skip
 
 _SNMP: Final = tuple(
-    noted(one, _NO_SNMP)
+    noted(one, _COUNTERS)
     for one in (
-        k.value("snmp_socket", "SOCKET", "Socket of the SNMP agent.", v.text),
-        k.bare("enable_traps", "Send SNMP traps."),
-        k.bare("enable_snmp_vrrp", "Serve the KEEPALIVED-MIB of VRRP."),
-        k.old(k.bare("enable_snmp_vrrp", ""), "enable_snmp_keepalived"),
-        k.bare("enable_snmp_rfc", "Serve the MIBs of both RFCs."),
-        k.bare("enable_snmp_rfcv2", "Serve the MIB of RFC 2787."),
-        k.bare("enable_snmp_rfcv3", "Serve the MIB of RFC 6527."),
-        k.bare("enable_snmp_checker", "Serve the KEEPALIVED-MIB of checks."),
         k.value("snmp_vs_stats_update_interval", "SECONDS", "Age of counters of virtual servers.",
                 w.seconds(0.001, 30), default="5"),
         k.value("snmp_rs_stats_update_interval", "SECONDS", "Age of counters of real servers.",
@@ -210,7 +202,6 @@ _VIRTUAL: Final = (
                    "quorum.", most=2),
            "write its real servers as backup_real_server"),
     noted(k.bare("flag-3", "Third flag of the scheduler."), "no scheduler uses this flag"),
-    noted(k.value("snmp_name", "NAME", "Name in the MIB.", v.text), _NO_SNMP),
     noted(k.value("nat_mask", "NETMASK", "Netmask of NAT in IPVS of Linux 2.2.", v.granularity,
                   origin="T"), "IPVS no longer has it since Linux 2.4"),
     *_DPVS_VIRTUAL,
@@ -237,9 +228,6 @@ TABLES: Final[dict[str, tuple[Keyword, ...]]] = {
     "": _ROOT,
     "global_defs": _GLOBAL,
     "virtual_server": _VIRTUAL,
-    "real_server": (
-        noted(k.value("snmp_name", "NAME", "Name in the MIB.", v.text), _NO_SNMP),
-    ),
     "vrrp_instance": _INSTANCE,
     "vrrp_sync_group": _GROUP,
     "HTTP_GET": (

@@ -60,6 +60,19 @@ class GlobalDefs(Protection, frozen=True):
     state_dump_file: str = ""
     stats_dump_file: str = ""
     json_dump_file: str = ""
+    enable_snmp_vrrp: bool = False
+    enable_snmp_checker: bool = False
+    enable_snmp_rfc: bool = False
+    enable_snmp_rfcv2: bool = False
+    enable_snmp_rfcv3: bool = False
+    enable_traps: bool = False
+    snmp_socket: str = ""
+
+    @property
+    def enables_snmp(self) -> bool:
+        """Whether any MIB is enabled."""
+        own = self.enable_snmp_vrrp or self.enable_snmp_checker
+        return own or self.enable_snmp_rfc or self.enable_snmp_rfcv2 or self.enable_snmp_rfcv3
 
 
 @final
@@ -132,6 +145,7 @@ class ServerSettings(Model, frozen=True):
     toa: int | None = None
     """Kind of the TCP option for IPv6, 0 for none."""
     proxy_protocol: bool | None = None
+    snmp_name: str = ""
     checks: tuple[AnyCheck, ...] = ()
 
     def broken(self) -> tuple[Broken, ...]:
@@ -236,6 +250,7 @@ class VirtualServer(Protection, frozen=True):
     client_connections: int = 0
     client_rate: tuple[int, str] | None = None
     client_refusal: Literal["reject", "drop"] = "reject"
+    snmp_name: str = ""
     real_servers: tuple[RealServer, ...] = ()
 
     def sends_header(self, settings: ServerSettings) -> bool:

@@ -70,7 +70,7 @@ from lvskeeper.units import NO_ADDRESS
 PERSISTENCE: Final = 360
 """Seconds. Persistence timeout if the configuration sets a granularity but no timeout."""
 
-_FORWARD: Final = {
+FORWARD: Final = {
     "NAT": Forward.NAT,
     "DR": Forward.DR,
     "TUN": Forward.TUN,
@@ -309,7 +309,7 @@ def _virtual_server(
     """Return the spec of a *server* without addresses; :func:`_named` adds the rest."""
     real_servers = tuple(_real_server(server, one, members, common) for one in server.real_servers)
     sorry = _sorry_server(server)
-    forwards = {_FORWARD[server.lb_kind.method], *(one.forward for one in real_servers)}
+    forwards = {FORWARD[server.lb_kind.method], *(one.forward for one in real_servers)}
     if sorry is not None:
         forwards.add(sorry.forward)
     timeout = server.persistence_timeout or PERSISTENCE
@@ -355,7 +355,7 @@ def _sorry_server(server: VirtualServer) -> RealServerSpec | None:
     return RealServerSpec(
         server.sorry_server.address,
         server.sorry_server.port,
-        _FORWARD[kind.method],
+        FORWARD[kind.method],
         tunnel=_tunnel(kind),
         inhibit_on_failure=server.sorry_server_inhibit,
         toa=server.toa if _carries_toa(server, kind) else 0,
@@ -422,7 +422,7 @@ def _real_server(
     return RealServerSpec(
         address=one.address,
         port=one.port,
-        forward=_FORWARD[kind.method],
+        forward=FORWARD[kind.method],
         weight=first(given.weight, default=server.weight),
         upper=given.uthreshold,
         lower=given.lthreshold,

@@ -117,11 +117,17 @@ def _with_specs(
         from lvskeeper.daemon.compile.router import compile_router
 
         of_vrrp = compile_router(config)
+    of_snmp = None
+    if options.snmp or defs.enables_snmp:
+        from lvskeeper.daemon.compile.snmp import compile_snmp
+
+        of_snmp = compile_snmp(config, options)
     return replace(
         findings,
         spec=_encoded(of_ipvs),
         router=_encoded(of_vrrp),
         bfd=_encoded(compile_bfd(config, vrrp_runs=only is not RoleName.DIRECTOR) or None),
+        snmp=_encoded(of_snmp),
         control=control,
         stop_delay=defs.announce_stop_delay if announces and not of_ipvs.spec.keep_on_stop else 0.0,
         scripts=lifetime_scripts(config),

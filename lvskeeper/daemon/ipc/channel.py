@@ -181,6 +181,8 @@ class Loaded(msgspec.Struct, frozen=True, tag=True):
     """The encoded ``RouterSpec``; JSON's ``null`` if the router role has nothing to do."""
     bfd: msgspec.Raw = msgspec.Raw(b"null")
     """The encoded ``BfdSpec``; JSON's ``null`` if no BFD session can exist."""
+    snmp: msgspec.Raw = msgspec.Raw(b"null")
+    """The encoded ``SnmpSpec``; JSON's ``null`` if no MIB is served."""
     control: AccessRules = AccessRules()
     """Who may use the control socket."""
     stop_delay: float = 0.0

@@ -149,6 +149,18 @@ async def wait_for_exit(pid: int) -> int:
     return os.waitpid(pid, 0)[1]  # noqa: ASYNC222 - it has ended
 
 
+async def end_child(child: ForkedChild, patience: float) -> int:
+    """Wait until *child* exits, kill it after *patience* seconds, and return its status.
+
+    The caller has closed its channel, which makes it exit.
+    """
+    waiting = asyncio.ensure_future(wait_for_exit(child.pid))
+    await asyncio.wait({waiting}, timeout=patience)
+    if not waiting.done():
+        os.kill(child.pid, signal.SIGKILL)
+    return await waiting
+
+
 def describe_status(status: int) -> str:
     """Return how a process ended, from its ``waitpid`` status."""
     code = os.waitstatus_to_exitcode(status)

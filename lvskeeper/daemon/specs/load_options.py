@@ -23,6 +23,10 @@ class LoadOptions(Struct, frozen=True, kw_only=True):
     """Serve only this part of the configuration, as with keepalived's ``-P`` and ``-C``."""
     namespace: str = ""
     """Replaces ``net_namespace``, as with keepalived's ``-s``."""
+    snmp: bool = False
+    """Serve all MIBs, as with keepalived's ``-x``."""
+    snmp_socket: str = ""
+    """Replaces the file's, as with keepalived's ``-A``."""
     no_bfd: bool = False
     """Run no BFD session, as with keepalived's ``-B``."""
 

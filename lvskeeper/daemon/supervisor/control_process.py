@@ -31,10 +31,10 @@ from lvskeeper.daemon.runtime.backoff import Backoff
 from lvskeeper.daemon.runtime.fork import (
     ForkedChild,
     describe_status,
+    end_child,
     fork_child,
     keep_private,
     share,
-    wait_for_exit,
 )
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
@@ -172,7 +172,7 @@ class ControlProcess:
                 self._channel.close()
                 self._channel = None
             child.release()
-            status = await _ended(child)
+            status = await end_child(child, END_LIMIT)
         return status
 
     async def _kill_when_stuck(self, child: ForkedChild) -> None:
@@ -188,15 +188,3 @@ class ControlProcess:
         reply = await self._answer(asked)
         with contextlib.suppress(ConnectionError):
             await channel.send(reply)
-
-
-async def _ended(child: ForkedChild) -> int:
-    """Wait until *child* exits, kill it if it is stuck, and return its status.
-
-    The caller has closed its channel, which makes it exit.
-    """
-    waiting = asyncio.ensure_future(wait_for_exit(child.pid))
-    await asyncio.wait({waiting}, timeout=END_LIMIT)
-    if not waiting.done():
-        os.kill(child.pid, signal.SIGKILL)
-    return await waiting

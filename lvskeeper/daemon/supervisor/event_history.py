@@ -73,15 +73,19 @@ class EventHistory:
         last = entries[-1].number if entries else self.ring.last
         return EventsView(os.getpid(), last, missed, entries)
 
+    async def until_after(self, number: int) -> None:
+        """Wait until there is an event with a number above *number*."""
+        while self.ring.last <= number:
+            self._news.clear()
+            await self._news.wait()
+
     async def _wait(self, seconds: float, number: int) -> None:
         if seconds <= 0 or self._waiting >= MAX_WAITING:
             return
         self._waiting += 1
         try:
             async with asyncio.timeout(seconds):
-                while self.ring.last <= number:
-                    self._news.clear()
-                    await self._news.wait()
+                await self.until_after(number)
         except TimeoutError:
             return
         finally:

@@ -23,8 +23,8 @@ from lvskeeper.daemon.supervisor.request_handler import RequestHandler
 from lvskeeper.daemon.supervisor.role_manager import RoleSlot
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.status.keepalived_counters import stats_of
 from lvskeeper.observe.status.router_views import InstanceView, RouterView
-from lvskeeper.vrrp.packet_verdict import RejectKind
 from lvskeeper.vrrp.tracking import TrackKind
 from lvskeeper.vrrp.virtual_resources import HeldAddress
 
@@ -34,21 +34,6 @@ MODE: Final = 0o640
 _STATES: Final = {"INIT": 0, "BACKUP": 1, "MASTER": 2, "FAULT": 3}
 _SCOPES: Final = {0: "global", 200: "site", 253: "link", 254: "host", 255: "nowhere"}
 """``RT_SCOPE_*``."""
-
-_PACKET_ERRORS: Final[Mapping[str, tuple[RejectKind, ...]]] = {
-    "packet_len_err": (RejectKind.LENGTH, RejectKind.IP_LENGTH),
-    "advert_interval_err": (RejectKind.INTERVAL,),
-    "ip_ttl_err": (RejectKind.TTL,),
-    "invalid_type_rcvd": (RejectKind.TYPE,),
-    "addr_list_err": (),
-    "invalid_authtype": (RejectKind.AUTH_TYPE,),
-    "authtype_mismatch": (RejectKind.AUTH_MISMATCH,),
-    "auth_failure": (RejectKind.AUTH_FAILURE, RejectKind.REPLAY),
-}
-"""Which rejected packets each of keepalived's error counters counts.
-
-``addr_list_err`` stays 0, because lvskeeper accepts adverts with unexpected addresses.
-"""
 
 _LINES: Final = (
     ("  Advertisements:", ""), ("    Received", "advert_rcvd"), ("    Sent", "advert_sent"),
@@ -123,24 +108,6 @@ def _instance_lines(config: InstanceConfig, view: InstanceView, wall: float) -> 
     if others:
         lines += ["   Virtual IP Excluded :", *(f"     {one}" for one in others)]
     return lines
-
-
-def stats_of(view: InstanceView) -> dict[str, int]:
-    """Return the counters of an instance under keepalived's names."""
-    counters = view.counters
-    rejected = counters.rejected or {}
-    return {
-        "advert_rcvd": counters.received,
-        "advert_sent": counters.sent,
-        "become_master": counters.became_master,
-        "release_master": counters.released_master,
-        **{
-            name: sum(rejected.get(kind.value, 0) for kind in kinds)
-            for name, kinds in _PACKET_ERRORS.items()
-        },
-        "pri_zero_rcvd": counters.zero_received,
-        "pri_zero_sent": counters.zero_sent,
-    }
 
 
 def _data(

@@ -108,6 +108,7 @@ class RequestHandler:
             self._flight_parts, event_history.ring, run_dir, emit
         )
         event_history.on_entry = self.flight_recorder.on_entry
+        self.snmp_problem = ""
         self._file = file
         self._started = time.monotonic()
         self._generation = 0
@@ -277,6 +278,7 @@ class RequestHandler:
             ),
             dry_run=self._dry_run,
             host=os.uname().nodename,
+            snmp_problem=self.snmp_problem,
         )
 
 

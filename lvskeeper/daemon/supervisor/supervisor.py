@@ -75,6 +75,7 @@ from lvskeeper.units import format_duration
 
 if TYPE_CHECKING:
     from lvskeeper.daemon.supervisor.mail_queue import MailQueue
+    from lvskeeper.daemon.supervisor.snmp_process import SnmpProcess
 
 START_PAUSE: Final = 0.5
 """Seconds between two attempts to apply the first configuration."""
@@ -130,6 +131,7 @@ class Supervisor:
         self._emit = emit
         self._report = report
         self._mails: MailQueue | None = None
+        self._snmp: SnmpProcess | None = None
         self._claim: socket.socket | None = None
         """Holds the daemon's number."""
         self._stop_reason = ""
@@ -184,6 +186,7 @@ class Supervisor:
                     self._request_handler.flight_recorder.close()
                     await self._control_process.close()
                     status = await self._stop(remove=True, keep_services=keeps)
+                    await self._apply_snmp(None)
                     await self._run_last_script()
                     return status
                 await self._stop(remove=False)
@@ -278,6 +281,7 @@ class Supervisor:
             case Applied():
                 self._reloads.on_applied(loaded)
                 await self._apply_access_rules()  # `status` must work once the start has returned
+                await self._apply_snmp(loaded)
                 self._systemd_status.on_ready(answer)
                 if self._settings.on_ready is not None:
                     self._settings.on_ready()
@@ -413,6 +417,7 @@ class Supervisor:
             return None
         self._reloads.on_applied(loaded, order)
         await self._apply_access_rules()
+        await self._apply_snmp(loaded, after=self._event_history.ring.last)
         took = time.monotonic() - started
         for event in applied_events(order, answer, took):
             self._emit(event)
@@ -442,6 +447,20 @@ class Supervisor:
             # The other nodes must see the daemon that serves.
             rules = msgspec.structs.replace(rules, cluster=None)
         await self._control_process.apply_access_rules(rules, self._tasks)
+
+    async def _apply_snmp(self, loaded: Loaded | None, after: int = 0) -> None:
+        """Run the SNMP process if *loaded* needs it; a new one sends the events above *after*."""
+        if loaded is None or loaded.snmp == NOTHING or self._settings.dry_run:
+            snmp, self._snmp = self._snmp, None
+            if snmp is not None:
+                await snmp.close()
+            return
+        from lvskeeper.daemon.supervisor.snmp_process import SnmpProcess
+
+        self._snmp = self._snmp or SnmpProcess(
+            self._settings.run_dir, self._role_manager, self._request_handler, self._emit, after
+        )
+        self._snmp.apply(loaded, self._tasks)
 
     def _warn(self, loaded: Loaded) -> None:
         if loaded.warnings:

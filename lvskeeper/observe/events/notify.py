@@ -72,3 +72,23 @@ class MailFailed(Event, frozen=True):
     LEVEL: ClassVar = Level.WARNING
     CURE: ClassVar = "Check `smtp_server` and the error in `detail`."
     detail: Annotated[str, "subject of the mail, and the error"]
+
+
+@final
+class SnmpConnected(Event, frozen=True):
+    """snmpd has accepted lvskeeper as the sub-agent for all enabled MIBs."""
+
+    NAME: ClassVar = "snmp_connected"
+    LEVEL: ClassVar = Level.INFO
+    socket: Annotated[str, "the AgentX socket"]
+
+
+@final
+class SnmpFailed(Event, frozen=True):
+    """Monitors get no answer over SNMP. lvskeeper keeps the latest traps, and tries again."""
+
+    NAME: ClassVar = "snmp_failed"
+    LEVEL: ClassVar = Level.WARNING
+    CURE: ClassVar = "Start snmpd with `master agentx`, and let lvskeeper's user use its socket."
+    socket: Annotated[str, "the AgentX socket"]
+    reason: Annotated[str, "why"]

@@ -68,6 +68,8 @@ class DaemonView(msgspec.Struct, frozen=True):
     """One of :data:`RELOAD_RESULTS`; empty before the first reload."""
     reload_age: float | None = None
     """Seconds since the last reload ended."""
+    snmp_problem: str = ""
+    """Why snmpd gets no answers from the SNMP process."""
 
 
 @final

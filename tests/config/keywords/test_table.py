@@ -120,6 +120,12 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
     "global_defs": [
         ("router_id", "lvs1", "lvs1"),
         ("nftables", "ha", "ha"),
+        ("snmp_socket", "tcp:705", "tcp:705"),
+        ("enable_traps", "", True),
+        *(
+            (f"enable_snmp_{mib}", "", True)
+            for mib in ("vrrp", "keepalived", "checker", "rfc", "rfcv2", "rfcv3")
+        ),
         ("data_use_instance", "", True),
         *((f"{kind}_dump_file", "/run/a", "/run/a") for kind in ("state", "stats", "json")),
         ("compat", "keepalived", "keepalived"),
@@ -171,6 +177,7 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         ("share_orders", "", True),
     ],
     "virtual_server": [
+        ("snmp_name", "web", "web"),
         ("protocol", "udp", "UDP"),
         ("lb_algo", "mh", "mh"),
         ("lvs_sched", "twos", "twos"),
@@ -238,6 +245,7 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         ("announce", "", True),
     ],
     "real_server": [
+        ("snmp_name", "web", "web"),
         ("weight", "0", 0),
         ("on_server_down", "keep", "keep"),
         ("on_server_down", "reset 10", 10.0),

@@ -1,0 +1,31 @@
+"""The manual's list of the served OIDs."""
+
+from collections.abc import Iterator
+from typing import Any
+
+from lvskeeper.daemon.snmp import common, lvs_tables, rfc_tables, vrrp_tables
+from lvskeeper.snmp.tables import Table
+
+
+def all_tables() -> list[Table[Any]]:
+    """Return the tables of all MIBs, in the order of their OIDs."""
+    modules = (common, vrrp_tables, lvs_tables, rfc_tables)
+    found = [one for module in modules for one in vars(module).values() if isinstance(one, Table)]
+    return sorted(found, key=lambda table: table.entry)
+
+
+def render() -> str:
+    """Return the section in Markdown."""
+    return "\n".join(_lines()) + "\n"
+
+
+def _lines() -> Iterator[str]:
+    yield "\n## SNMP\n"
+    yield "[monitoring.md](monitoring.md#snmp) says how to enable it. The name of an object is its"
+    yield "prefix and its column.\n"
+    yield "| OID | prefix | columns |"
+    yield "|---|---|---|"
+    for table in all_tables():
+        columns = sorted(table.columns.items())
+        names = ", ".join(f"{number} {name}" for number, (name, _) in columns)
+        yield f"| {'.'.join(map(str, table.entry))} | {table.prefix} | {names} |"

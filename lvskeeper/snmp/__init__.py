@@ -1,0 +1,1 @@
+"""The side of an SNMP sub-agent, without input or output."""

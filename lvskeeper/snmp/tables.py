@@ -1,0 +1,81 @@
+"""The tables of a MIB, and the search in them. A cell is computed only when it is asked for."""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any, Generic, TypeAlias, TypeVar, final
+
+from lvskeeper.snmp.values import END_OF_VIEW, NO_INSTANCE, NO_OBJECT, Oid, Value
+
+Row = TypeVar("Row")
+Binding: TypeAlias = tuple[Oid, Value]
+Column: TypeAlias = tuple[str, Callable[[Row], Value | None]]
+"""Its name without the table's prefix, and how a row gives its value."""
+Columns: TypeAlias = dict[int, Column[Row]]
+
+
+@final
+@dataclass(frozen=True)
+class Table(Generic[Row]):
+    """A table, or a group of scalars with the only row ``(0,)``."""
+
+    prefix: str
+    """How the names of its columns begin."""
+    entry: Oid
+    columns: Columns[Row]
+
+    def cells(self, row: Row, *numbers: int, index: Oid = ()) -> list[Binding]:
+        """Return those of the columns *numbers* that *row* has, for a trap."""
+        values = ((number, self.columns[number][1](row)) for number in numbers)
+        return [((*self.entry, number, *index), value) for number, value in values if value]
+
+    def filled(self, rows: Mapping[Oid, Row]) -> "Filled":
+        """Return the table with its *rows*, by their indexes."""
+        return self, rows
+
+
+Filled: TypeAlias = tuple[Table[Any], Mapping[Oid, Any]]
+
+
+def numbered(rows: Iterable[Row], parent: Oid = ()) -> dict[Oid, Row]:
+    """Return *rows* with indexes from 1, below the index *parent*."""
+    return {(*parent, number): row for number, row in enumerate(rows, 1)}
+
+
+@final
+class Tree:
+    """The cells of some tables, in the order of their OIDs."""
+
+    def __init__(self, tables: Iterable[Filled]) -> None:
+        columns = {}
+        for table, rows in tables:
+            indexes = sorted(rows)
+            for number, (_, cell) in table.columns.items():
+                columns[*table.entry, number] = cell, rows, indexes
+        self._names = sorted(columns)
+        self._columns = [columns[name] for name in self._names]
+
+    def get(self, oid: Oid) -> Value:
+        """Return the value of *oid*, or why it has none."""
+        place = bisect_right(self._names, oid) - 1
+        if place < 0 or oid[: len(name := self._names[place])] != name:
+            return NO_OBJECT
+        cell, rows, _ = self._columns[place]
+        index = oid[len(name) :]
+        return (cell(rows[index]) if index in rows else None) or NO_INSTANCE
+
+    def after(self, start: Oid, include: bool, end: Oid) -> Binding:
+        """Return the first cell after *start*, or with *include* at it, and before any *end*."""
+        names = self._names
+        for place in range(max(0, bisect_right(names, start) - 1), len(names)):
+            name, (cell, rows, indexes) = names[place], self._columns[place]
+            first = 0
+            if start[: len(name)] == name:
+                first = (bisect_left if include else bisect_right)(indexes, start[len(name) :])
+            elif name < start:
+                continue
+            for row in range(first, len(indexes)):
+                if value := cell(rows[indexes[row]]):
+                    oid = name + indexes[row]
+                    return (start, END_OF_VIEW) if end and oid >= end else (oid, value)
+        return start, END_OF_VIEW
