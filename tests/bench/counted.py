@@ -2,7 +2,7 @@
 
 import sys
 
-from bench import fast_path, forged_syns, ipvs_tool, program, throughput
+from bench import fast_path, forged_syns, ipvs_tool, program, snmp_walk, throughput
 from bench.measure import MISSED
 
 
@@ -10,6 +10,7 @@ def main() -> int:
     """Print the rows of all; return 1 if one misses its limit."""
     program.main()
     ipvs_tool.main()
+    snmp_walk.main()
     throughput.main()
     fast_path.main()
     forged_syns.main()

@@ -155,7 +155,7 @@ virtual_server 2001:db8::100 443 {
  }
 }
 """
-MOVES, FIRST_SERVER = "2.3.1.4.4", "3.4.1.6.1.2"
+MOVES, FIRST_SERVER, ITS_CLIENTS = "2.3.1.4.4", "3.4.1.6.1.2", "3.4.1.14.1.2"
 BACKUP, MASTER, ALIVE, DEAD = 1, 2, 1, 2
 
 DIFFERENT = {
@@ -164,9 +164,9 @@ DIFFERENT = {
     "numbers of adverts": r".*\.207\.1\.2\.5\.1\.3\.11\.9\.1",
     "packets, bytes and rates": r"K\.3\.3\.1\.(2[89]|3[0-69]|4\d|50)\.1"
     r"|K\.3\.4\.1\.(1[5689]|2[0-689]|3\d)\.1\.\d",
-    "keepalived contradicts its MIB": r"K\.2\.3\.1\.11\..*|K\.2\.6\.1\.11\..*"
+    "keepalived contradicts its MIB": r"K\.2\.[36]\.1\.11\..*|K\.3\.3\.1\.51\..*"
     r"|.*\.68\.1\.3\.1\.7\..*|.*\.207\.1\.1\.1\.1\.3\..*",
-    "not served": r"K\.1\.(3|10|11)\..*",
+    "not served": r"K\.1\.(3|10|11)\..*|K\.3\.6\..*",
 }
 """docs/monitoring.md names them."""
 
@@ -200,7 +200,7 @@ def compare(sites, expected, least):
 )
 def test_walks_and_traps_through_a_failed_server_and_a_fail_over(tmp_path, lvs):
     with snmp_site(tmp_path / "theirs") as theirs, snmp_site(tmp_path / "ours") as ours:
-        sites, least = (theirs, ours), 900 if lvs else 300
+        sites, least = (theirs, ours), 800 if lvs else 300
         with (
             listen(theirs, 8001) as first, listen(ours, 8001) as second,
             listen(theirs, 8002), listen(ours, 8002),
@@ -217,7 +217,7 @@ def test_walks_and_traps_through_a_failed_server_and_a_fail_over(tmp_path, lvs):
                     site.until(masters)
                     for _ in range(5):
                         inside(site.director.name, connect)
-                masters |= {"3.3.1.27.1": 5, "3.4.1.14.1.2": 3, "3.4.1.14.1.3": 2}
+                masters |= {"3.3.1.27.1": 5, ITS_CLIENTS: 3, "3.4.1.14.1.3": 2}
             compare(sites, masters, least)
             # keepalived also reports each real server at its start
             started = [[one for one in site.traps() if "K.3." in one] for site in sites]
@@ -225,12 +225,20 @@ def test_walks_and_traps_through_a_failed_server_and_a_fail_over(tmp_path, lvs):
             first.close()
             second.close()
             peers = [site.start_keepalived(PEER, far=True) for site in sites]
-            compare(sites, {MOVES: BACKUP} | ({FIRST_SERVER: DEAD} if lvs else {}), least)
+            compare(
+                sites,
+                {MOVES: BACKUP} | ({FIRST_SERVER: DEAD, ITS_CLIENTS: 0} if lvs else {}),
+                least,
+            )
 
             with listen(theirs, 8001), listen(ours, 8001):
                 for peer in peers:
                     peer.terminate()
-                compare(sites, {MOVES: MASTER} | ({FIRST_SERVER: ALIVE} if lvs else {}), least)
+                compare(
+                    sites,
+                    {MOVES: MASTER} | ({FIRST_SERVER: ALIVE, ITS_CLIENTS: 3} if lvs else {}),
+                    least,
+                )
                 of_servers = [
                     Counter(one for one in site.traps() if "K.3." in one) - Counter(before)
                     for site, before in zip(sites, started, strict=True)

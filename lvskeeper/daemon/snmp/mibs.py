@@ -36,6 +36,8 @@ class Changes:
     """Those that are no traps yet, because these need a view of the role. They outlive a reload."""
 
     waiting: dict[RoleName, list[Change]] = field(default_factory=dict)
+    won: dict[str, str] = field(default_factory=dict)
+    """Why each instance became master the last time."""
 
     def add(self, role: RoleName, change: Change) -> None:
         """Keep *change*, and a limited number of earlier ones."""
@@ -87,6 +89,8 @@ class Mibs:
 
     def on_change(self, role: RoleName, change: Change) -> list[Trap]:
         """Return the traps of *change*, unless they must wait for a view of *role*."""
+        if change.instance and change.new == "MASTER":
+            self._changes.won[change.instance] = change.cause
         if change.event == "role_revived":
             self._servers = None
         elif self.spec.traps and role in self.subtrees.values():
@@ -119,7 +123,9 @@ class Mibs:
     def _on_router(self, body: msgspec.Raw) -> None:
         if (view := msgspec.json.decode(body, type=RouterView | None)) is None:
             return
-        rows = self._instances = instances_of(self._router, view, self._read_links())
+        rows = self._instances = instances_of(
+            self._router, view, self._read_links(), self._changes.won
+        )
         self.trees[VRRP] = Tree(vrrp_tables(self.spec, self._router, view, rows))
         self.trees[rfc.RFC_2787] = Tree(rfc.tables_2(rows, traps=self.spec.traps))
         self.trees[rfc.RFC_6527] = Tree(rfc.tables_3(rows))

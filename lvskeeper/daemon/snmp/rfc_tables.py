@@ -53,7 +53,8 @@ def _up_time(row: Instance) -> Value:
 
 
 def _reason(row: Instance) -> Value | None:
-    return integer(_REASONS.get(row.view.cause, 2) if row.view.state == "MASTER" else 0)
+    cause = row.view.cause if row.view.state == "MASTER" else row.won
+    return integer(_REASONS.get(cause, 2) if cause else 0)
 
 
 # fmt: off

@@ -26,6 +26,8 @@ class Instance(NamedTuple):
     config: InstanceConfig
     router: RouterSpec
     links: Links
+    won: str
+    """Why it became master the last time, if that is known."""
 
     @property
     def device(self) -> str:
@@ -51,11 +53,13 @@ class Instance(NamedTuple):
         return parse_address(address) if address else bytes(16 if self.view.family == 6 else 4)
 
 
-def instances_of(spec: RouterSpec, view: RouterView, links: Links) -> list[Instance]:
+def instances_of(
+    spec: RouterSpec, view: RouterView, links: Links, won: Mapping[str, str]
+) -> list[Instance]:
     """Return the instances in the order of the file, because monitors remember their numbers."""
     views = {one.name: one for one in view.instances}
     return [
-        Instance(views[config.spec.name], config, spec, links)
+        Instance(views[config.spec.name], config, spec, links, won.get(config.spec.name, ""))
         for config in spec.instances
         if config.spec.name in views
     ]
