@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from lvskeeper.config.reference.codes import Example
     from lvskeeper.observe.status.explain import Explanation
     from lvskeeper.observe.status.snapshot import Snapshot
+    from lvskeeper.observe.status.views import VirtualView
 
 EXAMPLES: Final = Path(__file__).parents[1] / "config" / "examples.json"
 KINDS: Final = {
@@ -100,12 +101,24 @@ def explanations(snapshot: "Snapshot", kind: str, name: str, now: float) -> "Ite
     if kind in _ROLES or director is None:
         return
     delay = now - director.taken
-    for virtual in director.virtual_servers:
-        if kind == "vs" and name in names_of(virtual.name, virtual.services, virtual.addresses):
-            yield explain_virtual(virtual, director, router, delay)
-        for server in virtual.servers:
-            if kind == "rs" and name in {server.name, server.name.rpartition(":")[0].strip("[]")}:
-                yield explain_server(server, virtual, delay)
+    # What has a problem comes first.
+    if kind == "vs":
+        for virtual in sorted(director.virtual_servers, key=_wellness):
+            if name in names_of(virtual.name, virtual.services, virtual.addresses):
+                yield explain_virtual(virtual, director, router, delay)
+        return
+    found = [
+        (server, virtual)
+        for virtual in director.virtual_servers
+        for server in virtual.servers
+        if name in {server.name, server.name.rpartition(":")[0].strip("[]")}
+    ]
+    found.sort(key=lambda pair: (pair[0].up and not pair[0].silent, pair[0].serving))
+    yield from (explain_server(server, virtual, delay) for server, virtual in found)
+
+
+def _wellness(virtual: "VirtualView") -> tuple[bool, bool]:
+    return virtual.state == "up" and not virtual.silent, all(one.up for one in virtual.servers)
 
 
 def _explain_sessions(snapshot: "Snapshot", name: str, now: float) -> "Iterable[Explanation]":

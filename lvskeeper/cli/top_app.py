@@ -1,5 +1,6 @@
 """The screen of ``lvskeeper top``, with textual."""
 
+import json
 import textwrap
 import time
 from collections.abc import Sequence
@@ -13,10 +14,9 @@ from textual.containers import VerticalScroll
 from textual.screen import ModalScreen
 from textual.widgets import DataTable, Footer, RichLog, Static, TabbedContent, TabPane
 
-from lvskeeper.cli.events import line_of
 from lvskeeper.cli.explain import explanations
 from lvskeeper.errors import OperatorError
-from lvskeeper.observe.events.event_ring import EventsView
+from lvskeeper.observe.events.event_ring import Entry, EventsView
 from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.text import SECTIONS, render_daemon, summary
 
@@ -33,6 +33,8 @@ MAX_ROWS: Final = 500
 """Lines of a table; problems come first."""
 EVENTS: Final = 200
 """Events that are kept on the screen."""
+IMPORTANT: Final = frozenset({"notice", "warning", "error"})
+"""Their levels."""
 NARROW: Final = 120
 """On screens with fewer columns, the reason stands next to the state."""
 LEAST_WHY: Final = 15
@@ -46,7 +48,7 @@ e            explain the line
 q            close it, or quit"""
 
 _STYLES: Final = {
-    "MASTER": "green", "up": "green", "UP": "green", "roomy": "green", "BACKUP": "cyan",
+    "MASTER": "green", "up": "green", "UP": "green", "ok": "green", "BACKUP": "cyan",
     "idle": "cyan",
     "FAULT": "bold red", "DOWN": "bold red", "exhausted": "bold red", "INIT": "yellow",
     "WEAK": "yellow", "SORRY": "yellow", "nearly full": "yellow",
@@ -150,7 +152,9 @@ class TopApp(App[None]):
         try:
             snapshot = self._daemon.snapshot()
             pid, last = self._last
-            path = f"/events?after={last}" if pid == snapshot.daemon.pid else "/events?last=50"
+            path = (
+                f"/events?after={last}" if pid == snapshot.daemon.pid else f"/events?last={EVENTS}"
+            )
             view = self._daemon.get(path, EventsView)
         except OperatorError as error:
             self.call_from_thread(self.forget, error.message)
@@ -159,13 +163,16 @@ class TopApp(App[None]):
 
     def show(self, snapshot: Snapshot, view: EventsView) -> None:
         """Show what was answered."""
+        if self._answered is None:
+            self.action_choose(_first_table(snapshot))
         self._snapshot, self._answered = snapshot, time.monotonic()
         head = self.query_one("#head", Static)
         head.remove_class("gone")
         head.update(self._head(snapshot))
         log = self.query_one("#events", RichLog)
         for entry in view.entries:
-            log.write(line_of(entry))
+            if entry.level in IMPORTANT:
+                log.write(_short_line(entry))
         self._last = (view.pid, view.last)
         self._fill()
 
@@ -241,6 +248,23 @@ class TopApp(App[None]):
         table.move_cursor(row=min(cursor, max(0, len(rows) - 1)))
 
 
+def _first_table(snapshot: Snapshot) -> str:
+    """Return the table that shows what is wrong, or else the first one that has lines."""
+    rows = {
+        part: SECTIONS[part](snapshot, 0.0).rows for part in ("vrrp", "rs", "vs", "bfd", "lips")
+    }
+    wrong = [part for part in rows if not all(map(_is_well, rows[part]))]
+    return wrong[0] if wrong else "vs" if rows["vs"] and not rows["vrrp"] else "vrrp"
+
+
+def _short_line(entry: Entry) -> str:
+    """Return the event without the names of its fields, so that it fits a narrow screen."""
+    values = (str(one) for one in json.loads(bytes(entry.fields)).values())
+    return (
+        f"{time.strftime('%H:%M:%S', time.localtime(entry.time))} {entry.event} {', '.join(values)}"
+    )
+
+
 def _column_order(head: Sequence[str]) -> list[int]:
     """Return the columns for a narrow screen: name, state and reason come first."""
     first = [0, *(head.index(name) for name in ("STATE", "WHY") if name in head)]
@@ -257,4 +281,6 @@ def _wrap_reasons(head: Sequence[str], lines: list[list[str]], width: int) -> No
 
 
 def _is_well(row: Sequence[str]) -> bool:
-    return not any("red" in _STYLES.get(cell, "") for cell in row)
+    return not any(
+        cell == "SILENT" or "red" in _STYLES.get(cell.partition(",")[0], "") for cell in row
+    )

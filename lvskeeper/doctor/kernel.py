@@ -72,7 +72,7 @@ OLDEST_KERNELS: Final = {
     "`proxy_protocol`": "6.1",
     "`fast_path`": "6.1",
 }
-"""The first version of Linux with each feature; docs/operate.md has the same table."""
+"""The first version of Linux with each feature; docs/install.md has the same table."""
 
 _LATE: Final = "with SYN cookies, a client whose first SYN is lost may connect a second late"
 RESET_OPTION: Final = "reset tcp option"

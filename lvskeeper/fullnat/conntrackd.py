@@ -1,6 +1,6 @@
 """The configuration of conntrackd, which copies connection tracking to the peer, and its counters.
 
-Why this configuration (docs/performance.md has the measurements):
+Why this configuration (tests/bench/state_sync.py measures the modes):
 
 - Mode FTFW repeats lost messages; NOTRACK lost one connection in sixty at 1 % packet loss. But FTFW
   knows one peer only. With four nodes in a group, each missed 40 % of the connections.

@@ -122,7 +122,7 @@ CheckEffect: TypeAlias = CheckUp | CheckDown | CheckFailed | CheckBroken | Check
 class Checker(msgspec.Struct, eq=False, gc=False):
     """State of one check. Times are seconds on the caller's monotonic clock.
 
-    Its attributes are for reading only, except for ``cause``; its methods change them. It is a
+    Its attributes are for reading only, except for ``cause`` and ``remedy``. It is a
     struct, because a start makes thousands of them.
     """
 
@@ -172,6 +172,7 @@ class Checker(msgspec.Struct, eq=False, gc=False):
     refused_at: float | None = None
     """When a refused client last made it due."""
     cause: str = ""
+    remedy: str = ""
     """Why the server fails, and what to do, if the caller has found out; reset by a success."""
     weight: int | None = None
     """The weight that the latest success gave the server, ``None`` if it gave none."""
@@ -338,7 +339,7 @@ class Checker(msgspec.Struct, eq=False, gc=False):
             self._next_cycle(now)
             return [CheckHeld(result, wait)] if first else []
         self._enter(State.UP, now)
-        self.failed, self.cause = 0, ""
+        self.failed, self.cause, self.remedy = 0, "", ""
         self._next_cycle(now)
         return [] if was_up else [CheckUp(result)]
 

@@ -21,6 +21,12 @@ class VipFinding(msgspec.Struct, frozen=True):
 
     text: str
     command: str
+    """Or an instruction in parentheses."""
+
+    def remedy(self, server: Address) -> str:
+        """Return what to do on *server*, as a sentence."""
+        step = self.command[1:-1] if self.command.startswith("(") else f"run `{self.command}`"
+        return f"On {format_address(server)}, {step}"
 
 
 def is_about_vip(spec: CheckSpec, failure: ProbeResult) -> bool:

@@ -50,7 +50,7 @@ def filtered(path: Path, verdict: Verdict, machine: Machine) -> Finding:
     text = f"{what} was dropped by {by}"
     if program is Program.LVSKEEPER:
         why, command = explain_own_rule(verdict)
-        return Finding(Cause.OWN_RULE, f"{text}: {why}" if why else text, command)
+        return Finding(Cause.OWN_RULE, f"{why}, so {text}" if why else text, command)
     command = advice.firewall(path, verdict, program, machine, home=home)
     return Finding(Cause.FILTERED, text, command)
 

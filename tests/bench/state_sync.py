@@ -1,4 +1,4 @@
-"""How conntrackd's modes do as the engine of state sync; prints the table of docs/performance.md.
+"""How conntrackd's modes do as the engine of state sync; prints a table.
 
 Two directors in network namespaces of this host, with our own ruleset, and plain nft in the place
 of IPVS. ``python -m bench.state_sync [MODE ...]``, with ``tests`` as PYTHONPATH, as root.

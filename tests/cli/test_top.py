@@ -79,10 +79,7 @@ def head(app: TopApp) -> str:
 async def test_keys_choose_the_tables_and_what_is_down_comes_first() -> None:
     daemon = await incident()
     async with driven(daemon) as (app, pilot):
-        assert rows(app, "vrrp")[0][:2] == ["one", "MASTER"]
         assert "MASTER 1/1, real servers 1/2" in head(app)
-        await pilot.press("3")
-        await pilot.pause()
         assert [row[0] for row in rows(app, "rs")] == ["198.51.100.2:8080", "198.51.100.1:8080"]
         assert [row[2] for row in rows(app, "rs")] == ["DOWN", "up"]
         assert rows(app, "rs")[0][-1].endswith("connect: connection refused")
@@ -90,6 +87,9 @@ async def test_keys_choose_the_tables_and_what_is_down_comes_first() -> None:
         await pilot.pause()
         assert rows(app, "vs")[0][:2] == ["tcp 192.0.2.100:80", "up"]
         assert rows(app, "vs")[0][-1] == "eth0"
+        await pilot.press("1")
+        await pilot.pause()
+        assert rows(app, "vrrp")[0][:2] == ["one", "MASTER"]
 
 
 async def test_a_line_is_explained_in_the_words_of_explain() -> None:
@@ -113,14 +113,14 @@ async def test_a_daemon_that_dies_has_no_state_until_it_answers_again() -> None:
         app.look()
         await settle(app, pilot)
         assert head(app).startswith("NO ANSWER: no daemon answers; it last answered ")
-        assert rows(app, "vrrp") == []
+        assert rows(app, "rs") == []
         await pilot.press("e")
         await pilot.pause()
         assert len(app.screen_stack) == 1
         daemon.dead = False
         app.look()
         await settle(app, pilot)
-        assert rows(app, "vrrp")[0][:2] == ["one", "MASTER"]
+        assert rows(app, "rs")[0][2] == "DOWN"
 
 
 async def test_events_are_asked_for_once_and_then_from_the_last_on() -> None:
@@ -129,10 +129,11 @@ async def test_events_are_asked_for_once_and_then_from_the_last_on() -> None:
         app.look()
         await settle(app, pilot)
         last = daemon.it.diary.last
-        assert daemon.asked == ["/events?last=50", f"/events?after={last}"]
+        assert daemon.asked == ["/events?last=200", f"/events?after={last}"]
         shown = "\n".join(line.text for line in app.query_one("#events", RichLog).lines)
         assert "vrrp_state_changed" in shown
-        assert shown.count("new=MASTER") == 1
+        assert shown.count("BACKUP, MASTER") == 1
+        assert "vips_held" not in shown
 
 
 async def test_q_ends_it() -> None:
@@ -149,7 +150,7 @@ async def test_a_small_terminal_shows_all_tables_and_their_lines() -> None:
         await settle(app, pilot)
         tabs = app.screen._compositor.render_strips()[1]
         assert "7 Sync" in "".join(part.text for part in tabs)
-        assert app.query_one("#table-vrrp", DataTable).size.height >= 14
+        assert app.query_one("#table-rs", DataTable).size.height >= 14
 
 
 async def test_a_small_terminal_shows_why_a_server_is_down_and_a_key_for_help() -> None:

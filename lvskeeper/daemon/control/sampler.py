@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from lvskeeper.daemon.control.kernel_reader import reading_client
-from lvskeeper.daemon.runtime.fast_traffic_file import read_tallies, with_tally
+from lvskeeper.daemon.runtime.fast_traffic_file import read_tallies, with_tallies
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.page.history import HOUR, History, Reading
 
@@ -37,12 +37,10 @@ def _read(run_dir: Path) -> tuple[dict[str, Reading] | None, float]:
     try:
         client.open()
         for key in client.services():
-            servers = [with_tally(one, key, tallies) for one in client.destination_stats(key)]
-            readings[str(key)] = Reading(
-                sum(one.active for one in servers),
-                sum(one.counters.connections for one in servers),
-                sum(one.counters.bytes_in + one.counters.bytes_out for one in servers),
-            )
+            # Not the sum of its servers: one that returns has its old counters again.
+            stats = with_tallies(client.stats(key), tallies)
+            active, own = sum(one.active for one in stats.destinations), stats.counters
+            readings[str(key)] = Reading(active, own.connections, own.bytes_in + own.bytes_out)
     except OperatorError:
         return None, 0.0
     finally:

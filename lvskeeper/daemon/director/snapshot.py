@@ -352,5 +352,6 @@ def _view_check(checker: Checker, name: str, now: float) -> CheckView:
         every=spec.delay_loop,
         command=" ".join(spec.script.argv) if spec.script else "",
         cause=checker.cause,
+        remedy=checker.remedy,
         said={one.word: max(0.0, time.time() - one.since) for one in words} if words else {},
     )

@@ -10,7 +10,7 @@ from msgspec.structs import astuple, replace
 
 from lvskeeper.daemon.runtime.kernel_file import KernelFile
 from lvskeeper.ipvs.fast_traffic import Counts, Subject, Tally
-from lvskeeper.ipvs.kernel_info import Counters, DestinationStats
+from lvskeeper.ipvs.kernel_info import Counters, DestinationStats, ServiceStats
 from lvskeeper.ipvs.types import ServiceKey
 
 FILE: Final = "fast_path.json"
@@ -54,3 +54,12 @@ def with_tally(
     if tally is None:
         return stats
     return replace(stats, counters=Counters(*tally.added_to(astuple(stats.counters))))
+
+
+def with_tallies(stats: ServiceStats, tallies: Mapping[Subject, Tally]) -> ServiceStats:
+    """Return the *stats* of a service and of its real servers with the traffic of the fast path."""
+    tally, counters = tallies.get((stats.key, None)), stats.counters
+    if tally is not None:
+        counters = Counters(*tally.added_to(astuple(counters)))
+    servers = tuple(with_tally(one, stats.key, tallies) for one in stats.destinations)
+    return ServiceStats(stats.key, counters, servers)

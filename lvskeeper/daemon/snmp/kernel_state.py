@@ -4,13 +4,10 @@ import contextlib
 from collections.abc import Collection
 from pathlib import Path
 
-from msgspec.structs import astuple
-
 from lvskeeper.daemon.control.kernel_reader import reading_client
-from lvskeeper.daemon.runtime.fast_traffic_file import read_tallies, with_tally
+from lvskeeper.daemon.runtime.fast_traffic_file import read_tallies, with_tallies
 from lvskeeper.daemon.snmp.lvs_tables import Traffic
 from lvskeeper.daemon.snmp.vrrp_rows import Links
-from lvskeeper.ipvs.kernel_info import Counters, ServiceStats
 from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.system.namespace import outside_ipvs
@@ -31,15 +28,8 @@ def read_traffic(wanted: Collection[ServiceKey], run_dir: Path) -> Traffic:
 
     Raises :class:`OperatorError`.
     """
-    tallies, traffic = read_tallies(run_dir), {}
+    tallies = read_tallies(run_dir)
     with contextlib.closing(reading_client()) as client:
         client.open()
-        for key in filter(wanted.__contains__, client.services()):
-            stats = client.stats(key)
-            tally = tallies.get((key, None))
-            counters = (
-                Counters(*tally.added_to(astuple(stats.counters))) if tally else stats.counters
-            )
-            servers = tuple(with_tally(one, key, tallies) for one in stats.destinations)
-            traffic[key] = ServiceStats(key, counters, servers)
-    return traffic
+        keys = [key for key in client.services() if key in wanted]
+        return {key: with_tallies(client.stats(key), tallies) for key in keys}

@@ -70,7 +70,7 @@ class Real(NamedTuple):
     """Active, inactive and persistent ones."""
 
 
-_Counted = TypeVar("_Counted", Virtual, Real)
+_Counted = TypeVar("_Counted", bound=Virtual | Real)
 _RATES: Final = {
     "Cps": "connection_rate", "InPPS": "packet_rate_in", "OutPPS": "packet_rate_out",
     "InBPS": "byte_rate_in", "OutBPS": "byte_rate_out",

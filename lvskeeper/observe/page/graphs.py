@@ -49,8 +49,13 @@ def last_drop(values: Sequence[float]) -> Drop | None:
     return found
 
 
-def graph(title: str, values: Sequence[float], now: float | None, unit: str) -> Element:
-    """Return the graph of *values* from 0 to their peak, below the value of *now*."""
+def graph(
+    title: str, values: Sequence[float], now: float | None, unit: str, times: Sequence[str]
+) -> Element:
+    """Return the graph of *values* from 0 to their peak, below the value of *now*.
+
+    The labels *times* are spread evenly from its first to its last value.
+    """
     top = max(one for one in (*values, now or 0.0) if not isnan(one))
     peak = f"peak {number(top, unit)}"
     picture = tag(
@@ -60,7 +65,8 @@ def graph(title: str, values: Sequence[float], now: float | None, unit: str) -> 
     )  # fmt: skip
     shown = tag("b", "unknown" if now is None else number(now, unit))
     word = None if "B" in unit else f" {title}"  # that unit says enough
-    return tag("span", tag("span", shown, word), picture, tag("small", peak), kind="graph")
+    axis = tag("small", *(tag("time", one) for one in times), kind="axis")
+    return tag("span", tag("span", shown, word), picture, tag("small", peak), axis, kind="graph")
 
 
 def _path(values: Sequence[float], height: Callable[[float], float]) -> str:

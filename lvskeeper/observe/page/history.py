@@ -101,7 +101,7 @@ class History:
         self._rings = {name: one for name, one in self._rings.items() if name in readings}
         for name, new in readings.items():
             old = self._readings.get(name)
-            # The counters fall when a real server is removed, or when they are zeroed.
+            # The counters fall when they are zeroed.
             if old is None or new.new < old.new or new.size < old.size or now <= self._read:
                 continue
             if name not in self._rings and len(self._rings) < MAX_SERVICES:

@@ -6,7 +6,7 @@ from xml.etree.ElementTree import Element, tostring
 
 Child: TypeAlias = Element | str | None
 
-_GOOD: Final = frozenset({"MASTER", "up", "UP", "roomy"})
+_GOOD: Final = frozenset({"MASTER", "up", "UP", "ok"})
 _CALM: Final = frozenset({"BACKUP", "idle"})
 _BAD: Final = ("DOWN", "FAULT", "SILENT", "exhausted")
 _PROSE: Final = frozenset({"why", "why not", "reason", "addresses"})
@@ -53,6 +53,6 @@ def table(label: str, head: Sequence[str], rows: Iterable[Sequence[str]]) -> Ele
             )
             for name, text in zip(names[1:], rest, strict=True)
         )  # fmt: skip
-        body.append(tag("tr", tag("th", first, scope="row"), *cells))
+        body.append(tag("tr", tag("th", first, scope="row", data_head=names[0]), *cells))
     titles = tag("tr", *(tag("th", name, scope="col") for name in names))
     return tag("table", tag("thead", titles), body, aria_label=label)

@@ -11,10 +11,11 @@ from lvskeeper.observe.status.causes import causes, late_checks
 from lvskeeper.observe.status.nodes import ClusterSummary
 from lvskeeper.observe.status.router_views import InstanceView
 from lvskeeper.observe.status.snapshot import Snapshot
+from lvskeeper.observe.status.state_age import virtual_age
 from lvskeeper.observe.status.text import why_down, why_instance
 from lvskeeper.observe.status.text_nodes import cluster_lines, difference_lines, node_text
 from lvskeeper.observe.status.text_table import count, format_age, in_words
-from lvskeeper.observe.status.views import DirectorView, VirtualView
+from lvskeeper.observe.status.views import DirectorView, ServerView, VirtualView
 
 MAX_PROBLEMS: Final = 12
 
@@ -32,6 +33,9 @@ class Trouble(NamedTuple):
     subject: str
     text: str
     lasted: float | None = None
+    cause: str = ""
+    remedy: str = ""
+    """It names the machine."""
 
 
 def is_served(virtual: VirtualView) -> bool:
@@ -98,34 +102,42 @@ def _role(role: str, instances: list[InstanceView], *, since: bool = False) -> E
 def problems(snapshot: Snapshot) -> Element:
     """Return the list of problems, the worst first."""
     found = troubles(snapshot)
-    items = [
-        tag(
-            "li", tag("b", one.subject), f" {one.text}",
-            None if one.lasted is None else tag("small", f" for {format_age(one.lasted)}"),
-        )
-        for one in islice(found, MAX_PROBLEMS)
-    ]  # fmt: skip
+    items = [_item(one) for one in islice(found, MAX_PROBLEMS)]
     if more := sum(1 for _ in found):
         items.append(tag("li", f"and {more} more: see the services below"))
     listed = [tag("h2", "Problems"), tag("ul", *items)] if items else []
     return tag("section", *listed, id="problems")
 
 
+def _item(one: Trouble) -> Element:
+    """Return what is wrong and since when, then its cause, then its remedy."""
+    lasted = None if one.lasted is None else tag("small", f" for {format_age(one.lasted)}")
+    lines = (_with_code(text) for text in (one.cause, one.remedy) if text)
+    return tag("li", tag("b", one.subject), f" {one.text}", lasted, *lines)
+
+
+def _with_code(text: str) -> Element:
+    parts = enumerate(text.split("`"))
+    return tag("p", *(tag("code", part) if number % 2 else part for number, part in parts))
+
+
 def troubles(snapshot: Snapshot) -> Iterator[Trouble]:
     """Yield all that is wrong."""
     yield from (Trouble("daemon:", one.message) for one in snapshot.problems)
-    yield from (Trouble("kernel:", text) for text in snapshot.mismatches)
+    here = f"On {snapshot.daemon.host}"
+    yield from _of_kernel(snapshot, here)
     for one in snapshot.router.instances if snapshot.router else ():
         if one.faults or one.impairments or one.contention:
             lasted = one.contention_for if one.contention else one.for_seconds
-            yield Trouble(one.name, f"is {one.state}: {why_instance(one)}", lasted)
+            yield Trouble(one.name, f"is {one.state}", lasted, why_instance(one))
     if snapshot.director:
         yield from _of_director(snapshot.director)
     for session in snapshot.bfd.sessions if snapshot.bfd else ():
         if session.purpose == "configured" and session.state != "UP":
-            text = f"is down: {session.reason}"
-            yield Trouble(f"BFD session {session.name}", text, session.for_seconds)
-    yield from (Trouble(one.heading, str(one)) for one in snapshot.refusals)
+            name = f"BFD session {session.name}"
+            yield Trouble(name, "is down", session.for_seconds, session.reason)
+    for lack in snapshot.refusals:
+        yield Trouble(lack.heading, lack.text, remedy=lack.hint and f"{here}: {lack.hint}")
     for line in cluster_lines(snapshot.cluster):
         yield Trouble("cluster:", line.removeprefix("PROBLEM: "))
     daemon = snapshot.daemon
@@ -133,11 +145,24 @@ def troubles(snapshot: Snapshot) -> Iterator[Trouble]:
         yield Trouble("last reload:", daemon.last_reload, daemon.reload_age)
 
 
+def _of_kernel(snapshot: Snapshot, here: str) -> Iterator[Trouble]:
+    blocking = snapshot.director.blocking if snapshot.director else ()
+    rules = {f"{rule}: {rule.advice}": rule for rule in blocking}
+    for text in snapshot.mismatches:
+        if rule := rules.get(text):
+            yield Trouble("A firewall", "stops clients", None, str(rule), f"{here}, {rule.advice}")
+        else:
+            yield Trouble("kernel:", text)
+
+
 def _of_director(director: DirectorView) -> Iterator[Trouble]:
     virtuals = director.virtual_servers
     for virtual in virtuals:
         if virtual.state != "up":
-            yield Trouble(virtual.name, _NOT_UP[virtual.state], virtual.for_seconds)
+            yield Trouble(virtual.name, _NOT_UP[virtual.state], virtual_age(virtual))
+        if virtual.flooded and (cookies := virtual.cookies):
+            cause = f"More than {cookies.above} SYNs arrive a second, so all clients get cookies."
+            yield Trouble(virtual.name, "is in a SYN flood", cookies.for_seconds, cause)
         yield from (Trouble(f"{virtual.name}:", cause) for cause in causes(virtual))
     down = [(virtual, one) for virtual in virtuals for one in virtual.servers if not one.up]
     # A server that fails in many services for one reason is one problem.
@@ -145,10 +170,19 @@ def _of_director(director: DirectorView) -> Iterator[Trouble]:
     for virtual, one in sorted(down, key=lambda pair: pair[1].for_seconds):
         if number := services.pop((one.name, why_down(one)), 0):
             where = virtual.name + (f" and {number - 1} more" if number > 1 else "")
-            yield Trouble(one.name, f"is down in {where}: {why_down(one)}", one.for_seconds)
+            yield Trouble(one.name, f"is down in {where}", one.for_seconds, *_why(one))
     yield from (Trouble("checks", text) for text in late_checks(director))
     for pool in director.pools:
         if pool.state != "roomy":
             yield Trouble(f"local addresses {pool.name}", f"are {pool.state} toward {pool.place}")
     if director.state_sync is not None and director.state_sync.keeps is False:
         yield Trouble("a fail-over would cut connections:", "; ".join(director.state_sync.doubts))
+
+
+def _why(server: ServerView) -> tuple[str, str]:
+    """Return the cause and the remedy for a server that is down."""
+    if server.refused:
+        return why_down(server), ""
+    failing = list(server.failing)
+    reasons = (f"{one.name} fails: {one.cause or one.reason or 'no result'}" for one in failing)
+    return "; ".join(reasons), next((one.remedy for one in failing if one.remedy), "")

@@ -8,14 +8,16 @@ from xml.etree.ElementTree import Element
 from lvskeeper.observe.page.history import History
 from lvskeeper.observe.page.markup import document, table, tag
 from lvskeeper.observe.page.overview import directors, problems, verdict
-from lvskeeper.observe.page.services import Choice, services
+from lvskeeper.observe.page.services import MAX_SHOWN, Choice, services
 from lvskeeper.observe.status import text
 from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.text_bfd import bfd_section
-from lvskeeper.observe.status.text_table import Section, format_age
+from lvskeeper.observe.status.text_table import Rows, Section, format_age
 
 REFRESH: Final = 15
 """Seconds after which a browser without scripts loads the page again."""
+BAD_COUNTERS: Final = frozenset({"MISSING", "NO CONNTRACK"})
+"""They count clients whose address did not reach the real server."""
 
 
 def render_page(snapshot: Snapshot, history: History, choice: Choice) -> bytes:
@@ -36,6 +38,7 @@ def render_page(snapshot: Snapshot, history: History, choice: Choice) -> bytes:
         problems(snapshot),
         services(virtuals, daemon, history, choice) if virtuals else None,
         *(_section(one) for one in _tables(snapshot) if one.rows),
+        *(_counters(one) for one in text.program_sections(snapshot, daemon.taken)),
     )
 
 
@@ -66,13 +69,28 @@ def _tables(snapshot: Snapshot) -> Iterator[Section]:
     now = snapshot.daemon.taken
     vrrp = text.vrrp_section(snapshot, now)
     instances = snapshot.router.instances if snapshot.router else ()
-    rows = [[*row, text.why_instance(one)] for row, one in zip(vrrp.rows, instances, strict=True)]
+    rows: Rows = [
+        [*row, text.why_instance(one)] for row, one in zip(vrrp.rows, instances, strict=True)
+    ]
     yield Section(vrrp.title, (*vrrp.head, "WHY"), rows, vrrp.age)
-    for make in (bfd_section, text.override_section, text.pool_section, text.state_sync_section):
-        yield make(snapshot, now)
-    yield from text.program_sections(snapshot, now)
+    yield from (make(snapshot, now) for make in (bfd_section, text.override_section))
+    refused = text.access_section(snapshot, now)
+    rows = [row for row in refused.rows if row[1] != "0"]
+    yield Section(refused.title, refused.head, rows[:MAX_SHOWN], refused.age)
+    yield text.denial_section(snapshot, now, most=MAX_SHOWN)
+    yield from (make(snapshot, now) for make in (text.pool_section, text.state_sync_section))
 
 
 def _section(section: Section) -> Element:
     shown = table(section.title, section.head, section.rows)
     return tag("section", tag("h2", section.title), shown, data_key=section.title)
+
+
+def _counters(section: Section) -> Element:
+    """Return the counters of an eBPF program, folded away while nothing is wrong."""
+    counted = zip(section.head, section.rows[0], strict=True)
+    wrong = any(name in BAD_COUNTERS and number != "0" for name, number in counted)
+    return tag(
+        "details", tag("summary", section.title), table(section.title, section.head, section.rows),
+        kind="counters", data_key=section.title, **({"open": ""} if wrong else {}),
+    )  # fmt: skip

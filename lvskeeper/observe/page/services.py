@@ -11,6 +11,7 @@ from lvskeeper.observe.page.markup import state, table, tag
 from lvskeeper.observe.page.overview import is_served
 from lvskeeper.observe.status.override_text import in_words
 from lvskeeper.observe.status.snapshot import DaemonView
+from lvskeeper.observe.status.state_age import server_age, virtual_age
 from lvskeeper.observe.status.text import server_notes, server_state, virtual_state_text
 from lvskeeper.observe.status.text_table import count, format_age
 from lvskeeper.observe.status.views import ServerView, TrafficView, VirtualView
@@ -49,11 +50,7 @@ def services(
         for one, servers in found[:MAX_SHOWN]
     ]
     shown = f"{len(items)} of " if len(items) < len(virtuals) else ""
-    began = _clock(daemon.time - choice.span.step * choice.span.slots)
-    note = (
-        f"{shown}{count(len(virtuals), 'service')}. The graphs go from {began}"
-        f"{' yesterday' * (choice.span is DAY)} to {_clock(daemon.time)}."
-    )
+    note = f"{shown}{count(len(virtuals), 'service')}"
     head = tag("h2", "Services"), _form(choice), tag("p", note, kind="note")
     return tag("section", *head, tag("div", *items), id="services")
 
@@ -97,17 +94,22 @@ def _service(
 
     series = history.series(virtual.services, span, daemon.taken)
     up = sum(one.up for one in virtual.servers)
-    facts = f" for {format_age(virtual.for_seconds)}, {up} of {len(virtual.servers)} servers up"
+    age = format_age(virtual_age(virtual))
+    facts = f"{age and f' for {age}'}, {up} of {len(virtual.servers)} servers up"
+    if drained := sum(one.up and not one.serving for one in virtual.servers):
+        facts += f", {drained} of them without new clients"
+    times = [_clock(daemon.time - span.step * span.slots * part) for part in (1, 0.5, 0)]
     title = tag(
         "span", tag("b", virtual.name), tag("span", state(virtual_state_text(virtual)), facts),
         _drop(series.size, daemon, span), kind="title",
     )  # fmt: skip
+    traffic = total(lambda it: it.byte_rate_in + it.byte_rate_out)
     summary = tag(
         "summary",
         title,
-        graph("open", series.connections, total(lambda it: it.active), ""),
-        graph("new", series.new, total(lambda it: it.connection_rate), "/s"),
-        graph("traffic", series.size, total(lambda it: it.byte_rate_in + it.byte_rate_out), "B/s"),
+        graph("open", series.connections, total(lambda it: it.active), "", times),
+        graph("new", series.new, total(lambda it: it.connection_rate), "/s", times),
+        graph("traffic", series.size, traffic, "B/s", times),
     )
     rows = [_row(one, virtual) for one in sorted(servers, key=lambda it: it.up)[:MAX_SHOWN]]
     more = len(servers) - len(rows)
@@ -138,7 +140,7 @@ def _row(server: ServerView, virtual: VirtualView) -> list[str]:
         numbers += [number(it.byte_rate_in, "B/s"), number(it.byte_rate_out, "B/s")]
     notes = [server_notes(server, virtual, 0.0), server.override and in_words(server.override)]
     return [
-        server.name, server_state(server), format_age(server.for_seconds), str(server.weight),
+        server.name, server_state(server), format_age(server_age(server)), str(server.weight),
         server.forward, *numbers, "; ".join(filter(None, notes)),
     ]  # fmt: skip
 

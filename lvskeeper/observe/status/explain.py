@@ -166,7 +166,7 @@ def _check(check: CheckView, delay: float) -> Reason:
         state = "succeeds"
     else:
         state = f"fails: {check.detail}"
-        because += [Reason(check.cause)] if check.cause else []
+        because += [Reason(text) for text in (check.cause, check.remedy) if text]
     asked = f"last probe {format_age(check.age + delay)} ago"
     return Reason(f"{check.name} {state}; {asked}", tuple(because))
 

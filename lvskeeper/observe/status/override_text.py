@@ -1,7 +1,7 @@
 """Describe an override, with the same text in every command and page."""
 
+from lvskeeper.observe.status.text_table import format_age
 from lvskeeper.observe.status.views import OverrideView
-from lvskeeper.units import format_duration
 
 
 def state_of(it: OverrideView) -> str:
@@ -23,11 +23,11 @@ def in_words(it: OverrideView) -> str:
     if it.state == "draining" and it.connections is not None:
         text += f", {it.connections} connections left"
     if it.deadline_in is not None:
-        text += f", {format_duration(it.deadline_in)} at most"
+        text += f", {format_age(it.deadline_in)} at most"
     if it.expires_in is not None:
-        text += f", ends in {format_duration(it.expires_in)}"
+        text += f", ends in {format_age(it.expires_in)}"
     if it.by:
-        text += f"; by {it.by} {format_duration(it.age)} ago"
+        text += f"; by {it.by}" if it.age < 1 else f"; by {it.by} {format_age(it.age)} ago"
     if it.reason:
         text += f": {it.reason}"
     return f"{text} ({it.note})" if it.note else text

@@ -13,6 +13,7 @@ from lvskeeper.observe.status.kernel_state import missing_addresses
 from lvskeeper.observe.status.override_text import state_of
 from lvskeeper.observe.status.router_views import InstanceView, RouterView
 from lvskeeper.observe.status.snapshot import DaemonView, Snapshot
+from lvskeeper.observe.status.state_age import server_age, virtual_age
 from lvskeeper.observe.status.text_access import denial_table, refused_table
 from lvskeeper.observe.status.text_bfd import bfd_section
 from lvskeeper.observe.status.text_nodes import cluster_lines, director_lines
@@ -180,7 +181,8 @@ def why_instance(instance: InstanceView) -> str:
         return "BFD does not watch the master: fail-over relies on adverts"
     if instance.waits:
         return f"waits for the rest of sync group {instance.group}"
-    return f"priority {priority_text(instance)}" if instance.terms else instance.cause
+    usual = "healthy, and no other router is master" if instance.held else instance.cause
+    return f"priority {priority_text(instance)}" if instance.terms else usual
 
 
 def virtual_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Section:
@@ -199,7 +201,7 @@ def _virtual_row(virtual: VirtualView, delay: float, *, wide: bool) -> list[str]
     row = [
         virtual.name,
         virtual_state_text(virtual),
-        format_age(virtual.for_seconds + delay),
+        format_age(_plus(virtual_age(virtual), delay)),
         f"{up}/{len(virtual.servers)}",
         str(virtual.live),
         virtual.scheduler,
@@ -223,7 +225,7 @@ def virtual_state_text(virtual: VirtualView) -> str:
     state = virtual.state.upper() if virtual.state != "up" else "up"
     if virtual.silent and virtual.state != "down":
         state = "SILENT"
-    if virtual.cookies is not None and virtual.cookies.on and virtual.cookies.above:
+    if virtual.flooded:
         state += ", FLOOD"
     return state if virtual.override is None else f"{state}, {state_of(virtual.override)}"
 
@@ -326,7 +328,7 @@ def _server_row(server: ServerView, virtual: VirtualView, delay: float, *, wide:
         server.name,
         virtual.name,
         server_state(server),
-        format_age(server.for_seconds + delay),
+        format_age(_plus(server_age(server), delay)),
         str(server.weight),
         server.forward,
     ]
@@ -369,7 +371,10 @@ def why_down(server: ServerView) -> str:
     if server.silent:
         return server.silent
     return "; ".join(
-        f"{one.name}: {one.cause or one.detail or 'no result'}" for one in server.failing
+        ". ".join(
+            filter(None, (f"{one.name}: {one.cause or one.detail or 'no result'}", one.remedy))
+        )
+        for one in server.failing
     )
 
 
@@ -415,7 +420,8 @@ def pool_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Secti
     director = snapshot.director
     rows: list[list[str]] = []
     for pool in director.pools if director else ():
-        row = [pool.name, pool.state, str(pool.connections), pool.place, str(pool.used)]
+        state = "ok" if pool.state == "roomy" else pool.state
+        row = [pool.name, state, str(pool.connections), pool.place, str(pool.used)]
         row.append(str(pool.capacity))
         rows.append([*row, f"{pool.share:.1%}"] if wide else row)
     empty = "no virtual server uses local addresses, or they have not been measured yet"

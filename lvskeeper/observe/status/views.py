@@ -65,6 +65,13 @@ class OverrideView(Struct, frozen=True):
     by: str
     """User who requested it."""
     reason: str
+    drained_age: float | None = None
+    """Seconds since its last connection has ended, if this director process has seen that."""
+
+    @property
+    def state_age(self) -> float | None:
+        """Seconds since it has had its :attr:`state`."""
+        return self.drained_age if self.state == "drained" else self.age
 
 
 @final
@@ -125,7 +132,9 @@ class CheckView(Struct, frozen=True, gc=False):
     command: str = ""
     """Command of a MISC_CHECK with its arguments; the status page hides it."""
     cause: str = ""
-    """Why it fails, and what to do, if that was found out (``check_vip``)."""
+    """Why it fails, if that was found out (``check_vip``)."""
+    remedy: str = ""
+    """What corrects the cause, and on which machine."""
     said: dict[str, float] = {}
     """The words of an agent that hold, each with the seconds since it first said it."""
 
@@ -272,6 +281,11 @@ class VirtualView(Struct, frozen=True):
     """``None`` without ``syn_proxy``, and on kernels that are patched for FULLNAT."""
     blocked: str = ""
     """Why this director keeps clients from real servers that are up; it then counts as down."""
+
+    @property
+    def flooded(self) -> bool:
+        """Whether it sends SYN cookies because more SYNs arrive than its limit."""
+        return self.cookies is not None and self.cookies.on and bool(self.cookies.above)
 
     @property
     def state(self) -> str:

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import re
 from contextlib import asynccontextmanager, closing, suppress
 from pathlib import Path
 
@@ -119,7 +120,7 @@ async def test_the_first_screen_has_the_answers_at_every_width(services, it):
             text = await it.text()
             assert f"MASTER of {name} for 1 h 1 min: serves 192.0.2.100" in text
             assert f"{DOWN} is down in tcp 192.0.2.100:80" in text
-            assert "connect: connection refused for 1 min 35 s" in text
+            assert re.search(rf"for 1 min 35 s\s+\w+ {DOWN} fails: connection refused\n", text)
             bottom = "document.querySelector('.drop').getBoundingClientRect().bottom"
             assert await it.value(bottom) < 900
             await it.value("document.querySelectorAll('details').forEach(one => one.open = true)")

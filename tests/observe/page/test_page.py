@@ -14,8 +14,9 @@ from lvskeeper.observe.page.graphs import graph, last_drop, number
 from lvskeeper.observe.page.history import DAY, HOUR, History, Reading
 from lvskeeper.observe.page.page import render_page
 from lvskeeper.observe.page.services import Choice
+from lvskeeper.observe.status.access_views import AccessView, DenialView
 from lvskeeper.observe.status.snapshot import Problem
-from lvskeeper.observe.status.views import OverrideView
+from lvskeeper.observe.status.views import CookiesView, OverrideView
 
 
 def words(snapshot, history=None):
@@ -62,7 +63,7 @@ async def test_it_shows_what_an_operator_ordered():
     servers = tuple(replace(one, override=order, serving=False) for one in virtual.servers)
     director = replace(seen.director, virtual_servers=(replace(virtual, servers=servers),))
     text = words(replace(seen, director=director))
-    assert "draining, 7 connections left; by root 12.0 s ago: new kernel" in text
+    assert "draining, 7 connections left; by root 12 s ago: new kernel" in text
     assert "1 of 1 service not served" in text
 
 
@@ -121,4 +122,26 @@ def test_the_number_of_services_is_limited(monkeypatch):
 
 
 def test_the_peak_of_a_graph_is_not_below_its_present_value() -> None:
-    assert "peak 7" in graph("open", [float("nan")] * 3, 7.0, "").itertext()
+    assert "peak 7" in graph("open", [float("nan")] * 3, 7.0, "", ()).itertext()
+
+
+@pytest.mark.asyncio
+async def test_floods_and_denials_are_shown_and_counters_open_when_clients_are_hurt():
+    seen = await snapshot_of(BusySite(1))
+    (virtual,) = seen.director.virtual_servers
+
+    def page(missing):
+        director = replace(
+            seen.director,
+            virtual_servers=(replace(virtual, cookies=CookiesView(True, 7.0, 900, above=50)),),
+            access=AccessView(denials=(DenialView("203.0.113.7", 3.0, None, "root", "scans"),)),
+            proxy_headers={"sent": 5, "missing": missing},
+        )
+        return render_page(replace(seen, director=director), History(), Choice()).decode()
+
+    text = re.sub("<[^>]*>", "", page(0))
+    assert "is in a SYN flood for 7.0 sMore than 50 SYNs" in text
+    assert "FLOOD for 7.0 s" in text
+    assert "203.0.113.73.0 swith `undeny`rootscans" in text
+    assert '<details data-key="PROXY headers" class="counters">' in page(0)
+    assert '<details data-key="PROXY headers" open="" class="counters">' in page(1)

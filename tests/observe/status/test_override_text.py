@@ -24,7 +24,7 @@ def snapshot(virtual: VirtualView) -> Snapshot:
 def test_a_draining_server_says_so_with_what_is_left() -> None:
     assert in_words(DRAIN) == (
         "draining, 3 connections left, 4 min 0 s at most, ends in 29 min 0 s; "
-        "by anna 60.0 s ago: new disks"
+        "by anna 1 min 0 s ago: new disks"
     )
     rows = server_section(snapshot(VIRTUAL), 100.0).rows
     assert [row[2] for row in rows] == ["draining", "up"]

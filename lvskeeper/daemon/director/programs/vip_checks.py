@@ -163,7 +163,7 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
         found = find_cause(spec, failure, usual, ping, refused=refused)
         if found is None or checker.up:
             return
-        checker.cause = f"{found.text}: {found.command}"
+        checker.cause, checker.remedy = found.text, found.remedy(spec.address)
         self._emit(events.VipUnanswered(name, str(key), str(spec), found.text, found.command))
 
     def _refuses(self, spec: CheckSpec, since: float) -> bool:

@@ -7,6 +7,7 @@ import os
 import time
 from collections import Counter, deque
 from collections.abc import Collection, Iterable, Mapping
+from math import inf
 from pathlib import Path
 from typing import Final, assert_never, final
 
@@ -79,6 +80,7 @@ class Overrides:
         self._node = os.uname().nodename
         self._tracked: Mapping[Subject, int] | None = None
         """Connections of draining servers in connection tracking; ``None`` if IPVS has all."""
+        self._drain_ends: dict[tuple[str, DestKey], float] = {}
         self._over: deque[tuple[VirtualServerSpec, Drained, float]] = deque()
         self._conntrack = ConntrackClient()
 
@@ -320,6 +322,7 @@ class Overrides:
         looks = [self.book.left(subject.virtual, server) for server in servers]
         seen = [left for left in looks if left is not None]
         left = Left(sum(part.connections for part in seen), sum(part.templates for part in seen))
+        ends = [self._drain_ends.get((subject.virtual, server), -inf) for server in servers]
         return OverrideView(
             order.kind.value,
             ("draining" if waits else "drained") if order.drains else "set",
@@ -334,6 +337,7 @@ class Overrides:
             else "",
             self._author(order),
             order.reason,
+            now - max(ends) if ends and min(ends) >= order.since else None,
         )
 
     def _author(self, order: Order) -> str:
@@ -435,6 +439,7 @@ class Overrides:
             )
 
     async def _drained(self, virtual: VirtualServerSpec, effect: Drained, now: float) -> None:
+        self._drain_ends[virtual.name, effect.server] = now
         flows = 0
         udp = [key for key in virtual.keys if key.protocol is Protocol.UDP]
         for key in udp:
