@@ -5,6 +5,7 @@ import shlex
 from pathlib import Path
 
 import pytest
+from support.console import is_as_shown, steps_of
 from support.paths import ROOT
 from support.take_over import copy_files
 
@@ -19,18 +20,21 @@ from lvskeeper.observe.logs.keepalived_log import lines_of
 
 DOCS = ROOT / "docs"
 GUIDES = (
-    "operate.md", "commands.md", "take-over.md", "first-hour.md", "monitoring.md", "sizing.md",
+    "install.md", "pair.md", "forwarding.md", "protection.md", "operate.md", "commands.md",
+    "take-over.md", "monitoring.md", "client-address.md",
 )  # fmt: skip
 TEXTS = {name: (DOCS / name).read_text() for name in GUIDES}
 ALL = "\n".join(TEXTS.values())
-BLOCKS = re.findall(r"^```\n(.*?)^```", TEXTS["operate.md"], re.DOTALL | re.MULTILINE)
+BLOCKS = [
+    block
+    for block in re.findall(r"^```\w*\n(.*?)^```", ALL, re.DOTALL | re.MULTILINE)
+    if re.search(r"^(vrrp_instance|virtual_server) ", block, re.MULTILINE)
+]
 
 
-@pytest.mark.parametrize(
-    "number", range(1, 6), ids=["service", "fast", "group", "fullnat", "cookies"]
-)
+@pytest.mark.parametrize("number", range(9))
 def test_the_configurations_are_right(tmp_path: Path, number: int) -> None:
-    assert len(BLOCKS) == 6  # a pair runs with the first one: support/joined_pair.py
+    assert len(BLOCKS) == 9
     file = tmp_path / "guide.conf"
     file.write_text(BLOCKS[number])
     loaded = load(str(file), LocalFiles(), local_surroundings(""), allow_empty=True)
@@ -112,7 +116,7 @@ def test_the_impacts_of_a_plan_match_the_program() -> None:
 
 def test_the_files_that_they_name_are_there() -> None:
     named = set(re.findall(r"`((?:packaging|tests)/[^\s`]+)", ALL))
-    assert {"packaging/bootstrap.sh", "tests/e2e/test_first_hour.py"} <= named
+    assert "packaging/bootstrap.sh" in named
     for target in named:
         assert (DOCS.parent / target).exists(), target
 
@@ -123,3 +127,14 @@ def test_the_quoted_line_matches_the_logged_line() -> None:
     )
     written = [line.text for line in lines_of(event)]
     assert any(f"`{text}`" in " ".join(TEXTS["take-over.md"].split()) for text in written)
+
+
+def test_the_output_of_the_take_over_is_from_the_replayed_session() -> None:
+    session = {
+        step.command: step.shown
+        for step in steps_of((ROOT / "tests/e2e/first_hour.md").read_text())
+    }
+    steps = steps_of(TEXTS["take-over.md"])
+    assert steps
+    for step in steps:
+        assert is_as_shown(step.shown, list(session[step.command])), step.command

@@ -25,3 +25,14 @@ def test_links(page):
         linked = page.parent / file if file else page
         assert linked.exists(), target
         assert not anchor or anchor in anchors(linked.read_text()), target
+
+
+def test_the_pages_that_the_program_and_its_files_name_exist():
+    files = [
+        *ROOT.glob("lvskeeper/**/*.py"),
+        *ROOT.glob("conf/**/*.*"),
+        *ROOT.glob("packaging/*.sh"),
+    ]
+    named = {name for file in files for name in re.findall(r"docs/[\w-]+\.md", file.read_text())}
+    assert "docs/install.md" in named
+    assert [name for name in named if not (ROOT / name).exists()] == []

@@ -38,7 +38,25 @@ def test_every_page_is_listed() -> None:
     pages = {page.name for page in (ROOT / "docs").glob("*.md")} - {"README.md"}
     index = (ROOT / "docs" / "README.md").read_text()
     assert pages == set(re.findall(r"\]\((\w[^)/#]+\.md)", index))
-    assert pages == set(re.findall(r"\]\(docs/([^)#]+)", README))
+
+
+def test_the_figures_are_those_of_the_page_on_performance() -> None:
+    page = (ROOT / "docs/performance.md").read_text()
+
+    def row(section: str, name: str) -> list[str]:
+        text = page.partition(f"\n## {section}\n")[2]
+        return re.search(rf"^\| {name} \| (.*) \|$", text, re.MULTILINE)[1].split(" | ")
+
+    def rounded(cells: list[str], digits: int) -> str:
+        return r".*\| ".join(rf"{float(cell):.{digits}f} s" for cell in cells)
+
+    for shown in (
+        rounded(row("Fail-over", "`kill -9` of the VRRP process"), 1),
+        rounded(row("Fail-over", "its links are cut"), 1),
+        rounded(row("Fast fail-over", "its link is cut"), 2),
+        r",.*\| ".join(row("State sync", "lost connections of 520")),
+    ):
+        assert re.search(rf"\| {shown}", README), shown
 
 
 def test_the_make_targets_exist() -> None:

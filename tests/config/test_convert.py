@@ -58,7 +58,14 @@ EXAMPLES = sorted(
     if path.suffix in {".conf", ".yaml"}
 )
 PAGES = "".join(
-    (ROOT / page).read_text() for page in ("README.md", "docs/operate.md", "docs/state-sync.md")
+    (ROOT / page).read_text()
+    for page in (
+        "README.md",
+        "docs/pair.md",
+        "docs/forwarding.md",
+        "docs/protection.md",
+        "docs/state-sync.md",
+    )
 )
 EXAMPLE_BLOCKS = re.findall(r"^```\n(\w[^\n]* \{\n.*?)^```", PAGES, re.DOTALL | re.MULTILINE)
 

@@ -4,7 +4,6 @@ keepalived reports an unknown keyword with its line, after it has expanded all d
 conditions and sequences. So files of such keywords show what it reads, word for word.
 """
 
-import os
 import random
 import re
 import shutil
@@ -15,7 +14,7 @@ from pathlib import Path
 import pytest
 from support.differences import DIFFERENCES, Difference, page
 from support.oracle import CONFIG_ID, FIRST, Verdict, taken, theirs, write
-from support.paths import ROOT
+from support.pages import assert_section
 
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.syntax.tree import parse_file
@@ -23,7 +22,6 @@ from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 
 pytestmark = pytest.mark.skipif(shutil.which("keepalived") is None, reason="needs keepalived")
 
-PAGE = ROOT / "docs" / "keepalived-language.md"
 FILES = 25
 """Files of a test: each costs keepalived some 30 ms."""
 
@@ -200,6 +198,4 @@ def test_a_difference_on_purpose_is_one(one: Difference, tmp_path: Path) -> None
 
 
 def test_the_page_of_the_differences_is_up_to_date() -> None:
-    if os.environ.get("LVSKEEPER_GOLDEN") == "write":
-        PAGE.write_text(page())
-    assert PAGE.read_text() == page()
+    assert_section(page())

@@ -338,7 +338,7 @@ def test_an_old_kernel_may_have_newer_features(
 
 
 def test_the_manual_has_the_oldest_kernels_that_doctor_knows() -> None:
-    page = Path("docs/operate.md").read_text(encoding="utf-8")
+    page = Path("docs/install.md").read_text(encoding="utf-8")
     rows = [f"| {feature} | {since} |" for feature, since in doctor_kernel.OLDEST_KERNELS.items()]
     assert "\n".join(rows) in page
 

@@ -1,4 +1,4 @@
-"""docs/first-hour.md, replayed: its commands in the laboratory say what the page shows.
+"""first_hour.md, replayed: its commands say what it shows. docs/take-over.md quotes some of them.
 
 On a kernel with IPVS the machine is served by keepalived; elsewhere a table in memory stands in for
 both. A failure has the session as it really went in its captured output.
@@ -32,7 +32,7 @@ from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(1800)]
 
-PAGE = ROOT / "docs/first-hour.md"
+PAGE = Path(__file__).with_name("first_hour.md")
 FILE = "/etc/keepalived/keepalived.conf"
 VIP = VIPS4[0]
 SERVER = {number: real_server(number)[0] for number in (1, 2, 3)}

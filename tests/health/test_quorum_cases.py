@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 from support import quorum_cases as q
-from support.health_page import page
+from support.health_page import cases, section
+from support.pages import assert_section
 from support.paths import ROOT
 
 from lvskeeper.daemon.compile.load import load_file
@@ -26,7 +27,7 @@ from lvskeeper.health.pool import (
 from lvskeeper.health.spec import CheckKind, CheckSpec, Phase, ProbeResult
 from lvskeeper.ipvs.types import DestKey
 
-PAGE = ROOT / "docs" / "keepalived-health.md"
+PAGE = ROOT / "tests/golden/quorum_cases.md"
 GOOD, BAD = ProbeResult(Phase.DONE), ProbeResult(Phase.CONNECT, "connection refused")
 
 
@@ -118,5 +119,6 @@ def test_outcomes_match_the_table(number: int, case: q.Case, tmp_path: Path) -> 
 
 def test_the_page_is_up_to_date() -> None:
     if os.environ.get("LVSKEEPER_GOLDEN") == "write":
-        PAGE.write_text(page())
-    assert PAGE.read_text() == page()
+        PAGE.write_text(cases())
+    assert PAGE.read_text() == cases()
+    assert_section(section())

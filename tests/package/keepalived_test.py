@@ -155,17 +155,29 @@ def test_apt_switches_a_pair_and_back_while_clients_are_served(pair):
                 assert "PROBLEM" not in master.run("lvskeeper status")
                 assert "nothing to do" in master.run("lvskeeper plan")
 
-    # The eBPF features work under keepalived's unit, and its folders suit lvskeeper.service
-    backup.run("systemctl stop keepalived")
-    master.run(SWITCH)
-    master.write({FILE: CONFIGURATION.replace("lb_kind NAT", "lb_kind NAT\n proxy_protocol")})
+
+@pytest.fixture
+def alone(package, disk):
+    with installed_director(disk, site(1)) as network:
+        network.vm.copy(*package.parent.glob("lvskeeper-keepalived_*.deb"), "/root")
+        yield network
+
+
+def test_ebpf_works_under_keepalived_s_unit_and_the_manual_moves_on_to_the_service(alone):
+    network, master = alone, alone.vm
+    master.write({FILE: CONFIGURATION})
+    master.run(f"{SWITCH}; systemctl start keepalived")
+    master.write({FILE: CONFIGURATION.replace("lb_kind NAT", "lb_kind NAT\n proxy_protocol v2")})
     master.run("lvskeeper reload")
     network.wait(lambda: is_master(master), "no master")
     network.serves()
     seen = network.ask(SERVICE)
     assert seen["proxy"] == seen["client"], seen
-    master.run(f"lvskeeper drain {SERVERS[0]}; systemctl stop keepalived")
-    master.run(f"cat {FILE} >/etc/lvskeeper/lvskeeper.conf; systemctl start lvskeeper")
+    master.run(f"lvskeeper drain {SERVERS[0]}")
+    counted = connections_counted(master)
+    steps = (ROOT / "docs/take-over.md").read_text().partition("## Move on")[2].partition("\n#")[0]
+    master.run("\n".join(re.findall(r"^ {7}(\S.*)", steps, re.MULTILINE)))
+    assert connections_counted(master) >= counted > 0
     network.serves()
     assert "drain" in network.is_well()
 

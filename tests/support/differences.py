@@ -108,14 +108,10 @@ DIFFERENCES: Final = (
 )  # fmt: skip
 
 _INTRO: Final = """\
-# The configuration language: differences from keepalived
+## The configuration language
 
 lvskeeper reads definitions, conditions, sequences, includes, quotes and comments as keepalived
-does. This page lists what differs on purpose. With
-[`--compat keepalived`](#with---compat-keepalived), less differs.
-
-`tests/config/test_oracle.py` runs both programs on each example, with Debian's keepalived 2.2.7.
-`LVSKEEPER_GOLDEN=write` writes this page again.
+2.2.7 does. With [`--compat keepalived`](#with---compat-keepalived), less differs.
 
 | What | keepalived | lvskeeper |
 | --- | --- | --- |
@@ -127,21 +123,19 @@ an invalid `~LST`, it reads the lines of the next one too late.
 """
 
 _LENIENT: Final = """
-## With `--compat keepalived`
+### With `--compat keepalived`
 
 With this option, lvskeeper ignores the same parts of a faulty file as keepalived. These cases still
-differ. `tests/config/test_corpus.py` compares public files with keepalived's own dump.
+differ.
 
 | What | keepalived | lvskeeper |
 | --- | --- | --- |
 """
 
 _VALUES: Final = """
-## Values
+### Values
 
-`--compat keepalived` turns these errors of lvskeeper into warnings. The tests give both programs
-every keyword with valid and invalid values (`tests/config/test_oracle_keywords.py`;
-`LVSKEEPER_ORACLE=all` for all of them).
+`--compat keepalived` turns these errors of lvskeeper into warnings.
 
 | What | keepalived | lvskeeper |
 | --- | --- | --- |
@@ -149,7 +143,7 @@ every keyword with valid and invalid values (`tests/config/test_oracle_keywords.
 
 
 def page() -> str:
-    """Return docs/keepalived-language.md."""
+    """Return the section of docs/keepalived.md."""
     rows = [f"| {one.title} | {one.said} | {one.reason} |" for one in DIFFERENCES]
     tables = ((_INTRO, rows), (_REST + _VALUES, value_rows()), (_LENIENT, lenient_rows()))
     return "".join(head + "\n".join(rows) + "\n" for head, rows in tables)

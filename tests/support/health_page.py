@@ -1,4 +1,4 @@
-"""docs/keepalived-health.md: where the reaction to health checks differs from keepalived."""
+"""Where the reaction to health checks differs from keepalived, and the cases that show it."""
 
 from typing import Final
 
@@ -6,19 +6,12 @@ from differential.explained import EXPLAINED
 from support.quorum_cases import CASES, Case, Step, configured
 
 _INTRO: Final = """\
-# Health of real servers: differences from keepalived
+## Health of real servers
 
 Quorum, hysteresis, sorry server, weights, `alpha`, `omega`, `inhibit_on_failure`, notify scripts,
-FIFOs and mails work as in keepalived. The table lists what differs on purpose. The [cases](#cases)
-show both programs step by step.
-
-`tests/e2e/test_quorum_cases.py` runs the cases with both programs on a real kernel, with Debian's
-keepalived 2.2.7. `LVSKEEPER_GOLDEN=write` writes this page again.
-
-Checks judge a server in the same way: `connect_timeout` begins again with each wait for data, so a
-slow page or mail server stays up (`check_timeout` limits the whole check). A page of a wrong length
-is only logged. `make services` gives both programs 500 random services, whose real servers are
-slow, stall, break off, redirect or send wrong lengths, and compares the IPVS tables.
+FIFOs and mails work as in keepalived 2.2.7. So do the checks: `connect_timeout` begins again with
+each wait for data, so a slow page or mail server stays up (`check_timeout` limits the whole check).
+A page of a wrong length is only logged.
 
 | What | keepalived | lvskeeper |
 | --- | --- | --- |
@@ -80,8 +73,8 @@ _DIFFERENCES: Final = (
      "address that was there before stays")),
 )  # fmt: skip
 
-_CASES: Final = """
-## Cases
+_CASES: Final = """\
+# The cases of tests/e2e/test_quorum_cases.py
 
 Each row is a step. It shows which real servers are up, then what each program does; `=` means the
 same as keepalived.
@@ -96,13 +89,18 @@ same as keepalived.
 """
 
 
-def page() -> str:
-    """Return the page."""
+def section() -> str:
+    """Return the section of docs/keepalived.md."""
     explained = ((one.what, one.keepalived, one.lvskeeper) for one in EXPLAINED)
     rows = "".join(
         f"| {what} | {theirs} | {own} |\n" for what, theirs, own in (*_DIFFERENCES, *explained)
     )
-    return _INTRO + rows + _CASES + "".join(_section(case) for case in CASES)
+    return _INTRO + rows
+
+
+def cases() -> str:
+    """Return what both programs do in each step of each case."""
+    return _CASES + "".join(_section(case) for case in CASES)
 
 
 def _section(case: Case) -> str:

@@ -1,4 +1,4 @@
-"""Two directors with DR, set up as "A pair" in docs/operate.md says."""
+"""Two directors with DR, set up as docs/pair.md says."""
 
 import contextlib
 import re
@@ -19,7 +19,7 @@ from lvskeeper.cli.pair import HOME
 from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.lab.daemon import Daemon
 
-PAGE = (ROOT / "docs/operate.md").read_text()
+PAGE = (ROOT / "docs/pair.md").read_text()
 STATE_SYNC = re.search(r"^state_sync \{.*?^\}\n", PAGE, re.DOTALL | re.MULTILINE)[0]
 PAIR_COMMAND = shlex.split(re.search(r"^ +lvskeeper (pair .*)", PAGE, re.MULTILINE)[1])
 README = (ROOT / "README.md").read_text()

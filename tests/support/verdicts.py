@@ -85,5 +85,5 @@ COMPLAINTS: Final = (
 
 
 def rows() -> list[str]:
-    """Return the rows of the table in docs/keepalived-language.md."""
+    """Return the rows of the table in docs/keepalived.md."""
     return [f"| {one.what} | {one.said} | {one.reason} |" for one in (*LENIENT, *COMPLAINTS)]
