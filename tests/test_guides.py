@@ -13,6 +13,7 @@ from lvskeeper.cli.main import COMMANDS, build_parser, main
 from lvskeeper.config.load import load
 from lvskeeper.daemon.planning.change import Effect
 from lvskeeper.errors import ExitStatus
+from lvskeeper.kernel.bpf import fast_path, toa
 from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 from lvskeeper.observe.events.catalogue import catalogue
 from lvskeeper.observe.events.health import RealServerDown
@@ -24,6 +25,13 @@ GUIDES = (
     "take-over.md", "monitoring.md", "client-address.md",
 )  # fmt: skip
 TEXTS = {name: (DOCS / name).read_text() for name in GUIDES}
+NO_KEYWORDS = {
+    "arp_announce", "arp_ignore", "rp_filter", "be_liberal", "ignore_invalid_rst",
+    "timeout_max_retrans", "timeout_unacknowledged",
+    "proxy_protocol_networks", "real_ip_header", "set_real_ip_from",
+    "postscreen_upstream_proxy_protocol", "smtpd_upstream_proxy_protocol",
+}  # fmt: skip
+"""Settings of the kernel and of real servers."""
 ALL = "\n".join(TEXTS.values())
 BLOCKS = [
     block
@@ -55,7 +63,8 @@ def test_the_commands_exist_with_their_options(command: str) -> None:
     if words[0].startswith("-"):
         return  # $(lvskeeper --signum=...) is tested with the numbers
     assert words[0] in COMMANDS
-    build_parser(only=words[0]).parse_args(words)
+    if words[1:] not in ([], ["--help"]):  # a sentence only names the command
+        build_parser(only=words[0]).parse_args(words)
 
 
 def test_the_files_of_a_take_over_come_with_their_folders(
@@ -101,10 +110,16 @@ def test_the_options_of_keepalived_are_taken(option: str) -> None:
 
 def test_the_events_and_keywords_that_they_name_exist() -> None:
     events = {kind.NAME for kind in catalogue()}
-    keywords = (DOCS / "configuration.md").read_text()
+    keywords = (DOCS / "configuration.md").read_text() + (DOCS / "metrics.md").read_text()
     named = set(re.findall(r"`([a-z]+_[a-z_]+)[` ]", ALL))
     assert {"vip_lost", "vrrp_no_swap", "repeats_suppressed"} <= named
-    for name in named - events:
+    for name in (
+        named
+        - events
+        - NO_KEYWORDS
+        - set(toa.DirectorPrograms.COUNTERS)
+        - set(fast_path.FastPathPrograms.COUNTERS)
+    ):
         assert re.search(rf"\b{name}\b", keywords), name
 
 

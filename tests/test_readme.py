@@ -40,7 +40,7 @@ def test_every_page_is_listed() -> None:
     assert pages == set(re.findall(r"\]\((\w[^)/#]+\.md)", index))
 
 
-def test_the_figures_are_those_of_the_page_on_performance() -> None:
+def test_the_figures_match_the_page_on_performance() -> None:
     page = (ROOT / "docs/performance.md").read_text()
 
     def row(section: str, name: str) -> list[str]:

@@ -249,7 +249,7 @@ class TopApp(App[None]):
 
 
 def _first_table(snapshot: Snapshot) -> str:
-    """Return the table that shows what is wrong, or else the first one that has lines."""
+    """Return the table that shows what is wrong, or else the first with lines."""
     rows = {
         part: SECTIONS[part](snapshot, 0.0).rows for part in ("vrrp", "rs", "vs", "bfd", "lips")
     }

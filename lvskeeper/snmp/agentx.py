@@ -27,7 +27,7 @@ _DEFAULT_PRIORITY: Final = 127
 Range: TypeAlias = tuple[Oid, bool, Oid]
 """Where a search starts, whether that OID counts, and where it ends; empty for no end."""
 Trees: TypeAlias = Callable[[Oid, Oid], Iterable[Tree | None]]
-"""Gives the trees from a start to an end in their order; ``None`` for one that cannot be read."""
+"""Gives the trees from a start to an end in their order; ``None`` if a tree cannot be read."""
 
 
 @final
@@ -106,7 +106,7 @@ def answer(request: Message, trees: Trees) -> bytes:
         try:
             found = _search(request, trees)
         except _UnreadableError:
-            error = GENERAL_ERROR  # "no such object" would tell a monitor that the row is gone
+            error = GENERAL_ERROR  # "no such object" would mean to a monitor that the row is gone
     body = struct.pack(">4xHH", error, bool(error)) + _encode_bindings(found)
     return Message(RESPONSE, body, request.session, request.transaction, request.packet).encode()
 

@@ -25,7 +25,7 @@ class Table(Generic[Row]):
     columns: Columns[Row]
 
     def cells(self, row: Row, *numbers: int, index: Oid = ()) -> list[Binding]:
-        """Return those of the columns *numbers* that *row* has, for a trap."""
+        """Return the values that *row* has in the columns *numbers*, for a trap."""
         values = ((number, self.columns[number][1](row)) for number in numbers)
         return [((*self.entry, number, *index), value) for number, value in values if value]
 

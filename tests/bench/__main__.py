@@ -59,7 +59,7 @@ def short() -> int:
 
 
 def long() -> int:
-    """Run those of fail-overs and of the kernel; return the exit status of what runs in the VM."""
+    """Measure fail-overs and the kernel; return the exit status of what runs in the VM."""
     ipvs_tool.connections()
     loop_waits.main()
     checks.beside_load()

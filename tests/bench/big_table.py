@@ -11,7 +11,7 @@ from statistics import median, quantiles
 from typing import Final
 
 from bench.measure import Bound, Row, show, wait_until
-from bench.whole_daemon import KEEPALIVED, LIMIT, NEVER, OURS, Daemon, daemon, services
+from bench.whole_daemon import KEEPALIVED, LIMIT, NEVER, OWN, Daemon, daemon, services
 
 from lvskeeper.observe.events.vips import VipChecksUnavailable
 
@@ -35,13 +35,13 @@ def idle_share(program: str, seconds: float = 10) -> float:
 
 
 def idle() -> None:
-    show(Bound("S1", "no check due, % of a core", idle_share(OURS), idle_share(KEEPALIVED, 2), 3))
+    show(Bound("S1", "no check due, % of a core", idle_share(OWN), idle_share(KEEPALIVED, 2), 3))
 
 
 def start_under_checks() -> None:
     def seconds(every: float) -> float:
         text = services(SERVICES // 2, check="SSL_GET", every=every)
-        with daemon(OURS, text, servers=True) as running:
+        with daemon(OWN, text, servers=True) as running:
             return running.wait_until_ready()
 
     show(Row("S2", "ready, 10,000 SSL_GET every 5 s", seconds(5), "no check due", seconds(NEVER),
@@ -50,7 +50,7 @@ def start_under_checks() -> None:
 
 def check_vip() -> None:
     def cost(lines: str) -> float:
-        with daemon(OURS, services(SERVICES, kind="DR", lines=lines)) as running:
+        with daemon(OWN, services(SERVICES, kind="DR", lines=lines)) as running:
             running.wait_until_ready()
             if running.events(VipChecksUnavailable.NAME):
                 sys.exit(running.log.read_text()[-3000:])
@@ -68,13 +68,13 @@ def deny() -> None:
             return median(running.cost(partial(running.ask, "/v1/denials", it)) for it in orders)
 
     show(
-        Row("S4", "deny, 1,000 services with limits", cost(OURS), RELEASE, cost(RELEASE), 0.1, 0.05)
+        Row("S4", "deny, 1,000 services with limits", cost(OWN), RELEASE, cost(RELEASE), 0.1, 0.05)
     )
 
 
 def questions() -> None:
     def costs(count: int) -> tuple[float, float]:
-        with daemon(OURS, services(count)) as running:
+        with daemon(OWN, services(count)) as running:
             running.wait_until_ready()
             ready = partial(running.ask, "/readyz")
             serving = partial(running.command, "status", "--is-serving", "198.18.0.1")
@@ -92,7 +92,7 @@ def metrics() -> None:
             running.wait_until_ready()
             return min(running.cost(lambda: running.ask("/metrics")) for _ in range(2))
 
-    show(Row("S6", "/metrics", cost(OURS), RELEASE, cost(RELEASE), 0.333, 0.25))
+    show(Row("S6", "/metrics", cost(OWN), RELEASE, cost(RELEASE), 0.333, 0.25))
 
 
 def _delays(running: Daemon, event: str, command: str, since: float) -> list[float]:
@@ -114,7 +114,7 @@ def _delays(running: Daemon, event: str, command: str, since: float) -> list[flo
 
 def verdicts() -> None:
     def delay(lines: str) -> float:
-        with daemon(OURS, services(SERVICES, lines=lines, every=10), servers=True) as running:
+        with daemon(OWN, services(SERVICES, lines=lines, every=10), servers=True) as running:
             running.wait_until_ready()
             since = time.time()
             running.host.run(["nft", "-f", "-"], input_text=REFUSING)

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from bench.measure import Bound, Row, show, wait_until
-from bench.whole_daemon import KEEPALIVED, LIMIT, OURS, PER_SERVICE, daemon, services
+from bench.whole_daemon import KEEPALIVED, LIMIT, OWN, PER_SERVICE, daemon, services
 
 SERVERS: Final = 10_000
 SECONDS: Final = 3.0
@@ -52,7 +52,7 @@ def measure(program: str, check: str, every: float, *, first: bool = True) -> Fo
 
 
 def compare(check: str, every: float) -> None:
-    mine, theirs = (measure(program, check, every) for program in (OURS, KEEPALIVED))
+    mine, theirs = (measure(program, check, every) for program in (OWN, KEEPALIVED))
     what = f"µs a {check}, {SERVERS / every:,.0f} a second"
     show(Row("P8", what, mine.micro, KEEPALIVED, theirs.micro, LIMITS[check], 0.9))
     show(Row("P8", "  seconds for 1,000 of them", 1000 / mine.rate, KEEPALIVED, 1000 / theirs.rate,
@@ -80,7 +80,7 @@ def beside_load() -> None:
     """Print the rows of a busy machine."""
     for check in LIMITS:
         with load():
-            mine, theirs = (measure(each, check, 5, first=False) for each in (OURS, KEEPALIVED))
+            mine, theirs = (measure(each, check, 5, first=False) for each in (OWN, KEEPALIVED))
         what = f"µs a {check}, beside load"
         show(Row("P10", what, mine.micro, KEEPALIVED, theirs.micro, 1.5, 1.1))
         show(Bound("P10", "  false failures", mine.failures, theirs.failures, 0))

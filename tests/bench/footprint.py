@@ -9,7 +9,7 @@ from statistics import median
 from typing import Final
 
 from bench.measure import Row, show, wait_until
-from bench.whole_daemon import KEEPALIVED, LIMIT, OURS, daemon, services
+from bench.whole_daemon import KEEPALIVED, LIMIT, OWN, daemon, services
 
 RELEASE: Final = "7f62ade6"
 ROUNDS: Final = 3
@@ -49,7 +49,7 @@ def main() -> None:
         ("memory, only VRRP, PSS in MB", partial(memory, INSTANCE), 1),
         ("memory, a small pair, PSS in MB", partial(memory, pair), 1),
     ):
-        found = [(measure(OURS), measure(RELEASE)) for _ in range(rounds)]
+        found = [(measure(OWN), measure(RELEASE)) for _ in range(rounds)]
         own, before = map(min, zip(*found, strict=True))
         show(Row("F", what, own, RELEASE, before, 1.1, 1))
         theirs = measure(KEEPALIVED)

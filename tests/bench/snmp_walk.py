@@ -11,27 +11,27 @@ LIMIT = 1.5
 FILE = "global_defs {\nenable_snmp_checker\n}\n" + services(100, 10)
 
 
-def _walk(ours: bool) -> tuple[float, int]:
+def _walk(own: bool) -> tuple[float, int]:
     with tempfile.TemporaryDirectory() as folder, snmp_site(Path(folder)) as site:
         site.start_snmpd()
-        daemon = _start(site, ours)
+        daemon = _start(site, own)
         site.until({"3.4.1.6.100.10": 1})
         before = sum(map(cpu_seconds, tree(daemon.pid)))
         count = len(site.walk(f"{K}.3.4"))
         return sum(map(cpu_seconds, tree(daemon.pid))) - before, count
 
 
-def _start(site: SnmpSite, ours: bool):
+def _start(site: SnmpSite, own: bool):
     return (
-        site.start_lvskeeper(FILE, "-A", str(site.socket)) if ours else site.start_keepalived(FILE)
+        site.start_lvskeeper(FILE, "-A", str(site.socket)) if own else site.start_keepalived(FILE)
     )
 
 
 def main() -> None:
     """Print the row."""
-    (ours, count), (theirs, their_count) = _walk(ours=True), _walk(ours=False)
+    (own, count), (theirs, their_count) = _walk(own=True), _walk(own=False)
     assert count == their_count, (count, their_count)
-    show(Row("", f"SNMP walk of {count} OIDs", ours, "keepalived", theirs, LIMIT, 1.0))
+    show(Row("", f"SNMP walk of {count} OIDs", own, "keepalived", theirs, LIMIT, 1.0))
 
 
 if __name__ == "__main__":

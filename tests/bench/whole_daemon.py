@@ -27,7 +27,7 @@ from support.paths import ROOT, TESTS
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
 
-OURS: Final = "lvskeeper"
+OWN: Final = "lvskeeper"
 KEEPALIVED: Final = "keepalived"
 """Besides these two, a program may be a commit of this repository."""
 PER_SERVICE: Final = 20
@@ -91,7 +91,7 @@ def _scratch() -> tempfile.TemporaryDirectory:
 @cache
 def _source(program: str) -> Path:
     """Return the folder with the compiled package of *program*."""
-    if program == OURS:
+    if program == OWN:
         return ROOT
     folder = Path(_scratch().name, program)
     folder.mkdir()

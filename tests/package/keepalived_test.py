@@ -101,7 +101,7 @@ def runs_lvskeeper(machine):
 
 
 def connections_counted(machine):
-    """Return the counter of the service, which begins at 0 if that is made anew."""
+    """Return the counter of the service, which begins at 0 if that is added again."""
     return int(machine.run("ipvsadm -Ln --stats --exact").splitlines()[3].split()[2])
 
 

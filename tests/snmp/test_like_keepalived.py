@@ -171,14 +171,14 @@ DIFFERENT = {
 """docs/monitoring.md names them."""
 
 
-def differences(theirs, ours):
+def differences(theirs, own):
     known = re.compile("|".join(DIFFERENT.values()))
     # keepalived's walk of RFC 2787 skips instances
-    asked = theirs.keys() | {oid for oid in ours if ".68." not in oid}
+    asked = theirs.keys() | {oid for oid in own if ".68." not in oid}
     return [
-        f"{oid}: keepalived {theirs.get(oid)}, lvskeeper {ours.get(oid)}"
+        f"{oid}: keepalived {theirs.get(oid)}, lvskeeper {own.get(oid)}"
         for oid in sorted(asked)
-        if theirs.get(oid) != ours.get(oid) and not known.fullmatch(oid)
+        if theirs.get(oid) != own.get(oid) and not known.fullmatch(oid)
     ]
 
 
@@ -190,26 +190,26 @@ def listen(site, port):
 def compare(sites, expected, least):
     for site in sites:
         site.until(expected)
-    theirs, ours = (site.walk() for site in sites)
+    theirs, own = (site.walk() for site in sites)
     assert len(theirs) > least
-    assert not differences(theirs, ours), "\n".join(differences(theirs, ours))
+    assert not differences(theirs, own), "\n".join(differences(theirs, own))
 
 
 @pytest.mark.parametrize(
     "lvs", [pytest.param("", id="vrrp"), pytest.param(LVS, id="all", marks=pytest.mark.ipvs)]
 )
 def test_walks_and_traps_through_a_failed_server_and_a_fail_over(tmp_path, lvs):
-    with snmp_site(tmp_path / "theirs") as theirs, snmp_site(tmp_path / "ours") as ours:
-        sites, least = (theirs, ours), 800 if lvs else 300
+    with snmp_site(tmp_path / "theirs") as theirs, snmp_site(tmp_path / "own") as own:
+        sites, least = (theirs, own), 800 if lvs else 300
         with (
-            listen(theirs, 8001) as first, listen(ours, 8001) as second,
-            listen(theirs, 8002), listen(ours, 8002),
+            listen(theirs, 8001) as first, listen(own, 8001) as second,
+            listen(theirs, 8002), listen(own, 8002),
         ):  # fmt: skip
             for site in sites:
                 site.start_snmpd()
             daemons = [
                 theirs.start_keepalived(VRRP + lvs),
-                ours.start_lvskeeper(VRRP + lvs, "-A", str(ours.socket)),
+                own.start_lvskeeper(VRRP + lvs, "-A", str(own.socket)),
             ]
             masters = {f"2.3.1.4.{row}": MASTER for row in range(1, 5)}
             if lvs:
@@ -231,7 +231,7 @@ def test_walks_and_traps_through_a_failed_server_and_a_fail_over(tmp_path, lvs):
                 least,
             )
 
-            with listen(theirs, 8001), listen(ours, 8001):
+            with listen(theirs, 8001), listen(own, 8001):
                 for peer in peers:
                     peer.terminate()
                 compare(
@@ -253,11 +253,10 @@ def test_walks_and_traps_through_a_failed_server_and_a_fail_over(tmp_path, lvs):
             return Counter(one for one in site.traps() if "K.3." not in one)
 
         wait_until(
-            lambda: of_vrrp(theirs) == of_vrrp(ours),
-            lambda: f"{of_vrrp(theirs) - of_vrrp(ours)}\n{of_vrrp(ours) - of_vrrp(theirs)}",
-            limit=10,
+            lambda: of_vrrp(theirs) == of_vrrp(own),
+            lambda: f"{of_vrrp(theirs) - of_vrrp(own)}\n{of_vrrp(own) - of_vrrp(theirs)}",
         )
-        assert of_vrrp(ours).total() > 20
+        assert of_vrrp(own).total() > 20
 
 
 def connect():

@@ -17,7 +17,6 @@ import socket
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -193,7 +192,7 @@ def goes_into_the_background():
 
 @shared
 def two_daemons():
-    """Neutron and Octavia tell their daemons apart by the pid files."""
+    """Neutron and Octavia identify their daemons by the pid files."""
     start("-n -P -p /run/one.pid -r /run/one.pid-vrrp")
     Path("/tmp/two.conf").write_text(conf(SECOND_VIP, vrid=52))
     second = spawn("-n -P -f /tmp/two.conf -p /run/two.pid -r /run/two.pid-vrrp")
@@ -289,12 +288,14 @@ def early_signal():
 
     while not ignores_hangup():
         assert process.poll() is None
-    for _ in range(4):
+
+    def serves_after_signals():
         process.send_signal(signal.SIGHUP)
         process.send_signal(signal.SIGUSR1)
-        time.sleep(0.05)
-    until(lambda: has(VIP))
-    assert process.poll() is None
+        assert process.poll() is None
+        return has(VIP)
+
+    until(serves_after_signals)
 
 
 @shared

@@ -72,8 +72,8 @@ def test_the_fast_path_of_a_master_does_what_its_timer_does(steps):
     for step in (0.0, *steps):
         now = max(plain.deadline(), plain.checkpoint().seen)
         if isinstance(step, str):
-            heard = advert(50 if step == "weaker" else 0)
-            assert fast.on_advert(heard, LOW, now) == plain.on_advert(heard, LOW, now)
+            received = advert(50 if step == "weaker" else 0)
+            assert fast.on_advert(received, LOW, now) == plain.on_advert(received, LOW, now)
         else:
             repeated = fast.repeats(now + step)
             assert ([repeated] if repeated else fast.on_timer(now + step)) == plain.on_timer(

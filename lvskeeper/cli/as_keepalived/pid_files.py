@@ -1,4 +1,4 @@
-"""Where keepalived has its pid files. Callers tell daemons apart by them."""
+"""Where keepalived has its pid files. Callers identify a daemon by them."""
 
 import json
 import os

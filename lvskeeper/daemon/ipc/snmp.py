@@ -34,14 +34,14 @@ class Events(Struct, frozen=True, tag=True):
 
 @final
 class GetView(Struct, frozen=True, tag=True):
-    """To the supervisor: ask one role, so that another one that is stuck delays nothing."""
+    """To the supervisor: ask one role, so that a stuck role delays no other."""
 
     role: RoleName
 
 
 @final
 class View(Struct, frozen=True, tag=True):
-    """To the process: the state of *role*, after all its earlier events; ``null`` if it is mute."""
+    """To the process: the state of *role*, after its earlier events; ``null`` if unknown."""
 
     role: RoleName
     body: Raw

@@ -38,7 +38,7 @@ NICE: Final = 10
 FRESH: Final = 1.0
 """Seconds for which a view is used, unless an event comes."""
 SHARE: Final = 0.05
-"""Of the time, at most this goes into views; so those of a big table are used for longer."""
+"""Largest share of the time for views, so a view of a big table is used for longer."""
 BUSY_SHARE: Final = 0.2
 """The same while events come."""
 PATIENCE: Final = 3.0

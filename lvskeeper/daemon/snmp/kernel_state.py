@@ -24,7 +24,7 @@ def read_links() -> Links:
 
 
 def read_traffic(wanted: Collection[ServiceKey], run_dir: Path) -> Traffic:
-    """Return the counters of the *wanted* services, with those of the fast path.
+    """Return the counters of the *wanted* services, with the fast path's traffic.
 
     Raises :class:`OperatorError`.
     """

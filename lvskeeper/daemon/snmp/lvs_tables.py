@@ -78,7 +78,7 @@ _RATES: Final = {
 
 
 def _traffic(_row: type[_Counted], conns: int, totals: int, wide: int) -> Columns[_Counted]:
-    """Return the columns of the kernel's counters; the numbers are those of the first of a run."""
+    """Return the columns of the kernel's counters; each number begins a run of them."""
 
     def cell(kind: Callable[[int], Value | None], name: str) -> Callable[[_Counted], Value | None]:
         read = attrgetter(f"counters.{name}")

@@ -76,7 +76,7 @@ class Mibs:
         for role in changes.waiting.keys() - self.subtrees.values():
             del changes.waiting[role]
         self.trees: Final[dict[Oid, Tree]] = {GLOBAL.entry: Tree([GLOBAL.filled({(0,): snmp})])}
-        """Those of a role that is mute are missing."""
+        """A role that does not answer has none."""
 
     def on_view(self, view: View) -> list[Trap]:
         """Renew the trees of the role; return the traps that have waited for that."""

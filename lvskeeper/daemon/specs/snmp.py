@@ -50,7 +50,7 @@ class Member(Struct, frozen=True, omit_defaults=True):
 
 @final
 class SnmpSpec(Struct, frozen=True, omit_defaults=True):
-    """Which MIBs are served, and to whom."""
+    """Which MIBs are served, and at which socket."""
 
     socket: str
     vrrp: bool

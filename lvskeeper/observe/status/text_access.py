@@ -43,7 +43,7 @@ def denial_table(view: AccessView | None, age: float | None, most: int | None = 
 def ends_text(one: DenialView, delay: float = 0.0) -> str:
     """Return when an order ends."""
     left = one.seconds_left
-    return "with `undeny`" if left is None else f"in {format_age(max(0.0, left - delay))}"
+    return "with undeny" if left is None else f"in {format_age(max(0.0, left - delay))}"
 
 
 def explain_access(view: AccessView | None, name: str, delay: float) -> list[str]:

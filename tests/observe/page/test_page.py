@@ -142,6 +142,6 @@ async def test_floods_and_denials_are_shown_and_counters_open_when_clients_are_h
     text = re.sub("<[^>]*>", "", page(0))
     assert "is in a SYN flood for 7.0 sMore than 50 SYNs" in text
     assert "FLOOD for 7.0 s" in text
-    assert "203.0.113.73.0 swith `undeny`rootscans" in text
+    assert "203.0.113.73.0 swith undenyrootscans" in text
     assert '<details data-key="PROXY headers" class="counters">' in page(0)
     assert '<details data-key="PROXY headers" open="" class="counters">' in page(1)

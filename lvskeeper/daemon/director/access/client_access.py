@@ -206,7 +206,7 @@ class ClientAccess(Component):
         for name, order in holding.items():
             if self._holding.get(name) != order:
                 lasts = (
-                    "until undeny" if order.until is None else format_duration(order.until - now)
+                    "ever" if order.until is None else format_duration(order.until - now)
                 )
                 self._emit(events.ClientDenied(name, lasts, _who(order), order.reason))
         for name in self._holding.keys() - holding.keys():

@@ -310,7 +310,7 @@ class VirtualServers:
         return sorted(self._stirred | self._steps.keys())
 
     def take_steps(self, names: Iterable[str], now: float) -> None:
-        """Mark those of *names* as changed that must take their next step of ``slow_start``."""
+        """Mark each of *names* as changed if it must take their next step of ``slow_start``."""
         for name in names:
             before = self._steps.pop(name, {})
             self._stirred.discard(name)
