@@ -2,7 +2,10 @@
 
 import struct
 from collections.abc import Callable, Iterable
-from typing import Final, NamedTuple, TypeAlias, final
+from functools import cache
+from typing import Final, TypeAlias, final
+
+from msgspec import Struct
 
 from lvskeeper.snmp.tables import Binding, Tree
 from lvskeeper.snmp.values import END_OF_VIEW, Oid, encode_octets, encode_oid, identifier
@@ -22,6 +25,7 @@ _INTERNET: Final = (1, 3, 6, 1)
 _TRAP_OID: Final = (*_INTERNET, 6, 3, 1, 1, 4, 1, 0)
 _HEADS: Final = {order: struct.Struct(f"{order}BBBx4I") for order in "<>"}
 _HEAD: Final = _HEADS[">"].size
+_NO_ERROR: Final = bytes(8)
 _DEFAULT_PRIORITY: Final = 127
 
 Range: TypeAlias = tuple[Oid, bool, Oid]
@@ -36,7 +40,7 @@ class InvalidMessageError(ValueError):
 
 
 @final
-class Message(NamedTuple):
+class Message(Struct, frozen=True, gc=False):
     """A PDU."""
 
     kind: int
@@ -48,9 +52,9 @@ class Message(NamedTuple):
 
     def encode(self) -> bytes:
         """Return its bytes."""
-        kind, body, session, transaction, packet, flags = self
-        head = _HEADS[">" if flags & BIG_ENDIAN else "<"]
-        return head.pack(1, kind, flags, session, transaction, packet, len(body)) + body
+        ids = self.session, self.transaction, self.packet
+        head = _HEADS[">" if self.flags & BIG_ENDIAN else "<"]
+        return head.pack(1, self.kind, self.flags, *ids, len(self.body)) + self.body
 
     @property
     def error(self) -> int:
@@ -107,7 +111,7 @@ def answer(request: Message, trees: Trees) -> bytes:
             found = _search(request, trees)
         except _UnreadableError:
             error = GENERAL_ERROR  # "no such object" would mean to a monitor that the row is gone
-    body = struct.pack(">4xHH", error, bool(error)) + _encode_bindings(found)
+    body = (struct.pack(">4xHH", error, 1) if error else _NO_ERROR) + _encode_bindings(found)
     return Message(RESPONSE, body, request.session, request.transaction, request.packet).encode()
 
 
@@ -166,15 +170,19 @@ def _oid(body: bytes, at: int, order: str) -> tuple[Oid, int]:
     """Return the OID at the offset *at*, and the offset after it."""
     if at + 4 > len(body) or (count := body[at]) > MOST_NUMBERS or at + 4 + 4 * count > len(body):
         raise InvalidMessageError("an OID is cut off or too long")
-    numbers = struct.unpack_from(f"{order}{count}I", body, at + 4)
+    numbers = _numbers(order, count).unpack_from(body, at + 4)
     prefix = body[at + 1]
     return (*_INTERNET, prefix, *numbers) if prefix else numbers, at + 4 + 4 * count
 
 
 def _encode_bindings(bindings: Iterable[Binding]) -> bytes:
-    return b"".join(
-        [
-            struct.pack(f">HxxBxxx{len(oid)}I", kind, len(oid), *oid) + content
-            for oid, (kind, content) in bindings
-        ]
-    )
+    data = b""
+    for oid, (kind, content) in bindings:
+        data += _numbers(">HxxBxxx", len(oid)).pack(kind, len(oid), *oid) + content
+    return data
+
+
+@cache
+def _numbers(start: str, count: int) -> struct.Struct:
+    """Return the layout of *count* numbers after *start*; a walk needs it for each OID."""
+    return struct.Struct(f"{start}{count}I")

@@ -54,6 +54,8 @@ class Tree:
                 columns[*table.entry, number] = cell, rows, indexes
         self._names = sorted(columns)
         self._columns = [columns[name] for name in self._names]
+        self._last: tuple[Oid | None, int, int] = None, 0, 0
+        """The cell that was found last, with its column and row: a walk goes on there."""
 
     def get(self, oid: Oid) -> Value:
         """Return the value of *oid*, or why it has none."""
@@ -66,16 +68,24 @@ class Tree:
 
     def after(self, start: Oid, include: bool, end: Oid) -> Binding:
         """Return the first cell after *start*, or with *include* at it, and before any *end*."""
-        names = self._names
-        for place in range(max(0, bisect_right(names, start) - 1), len(names)):
-            name, (cell, rows, indexes) = names[place], self._columns[place]
-            first = 0
-            if start[: len(name)] == name:
-                first = (bisect_left if include else bisect_right)(indexes, start[len(name) :])
-            elif name < start:
-                continue
+        last, place, row = self._last
+        place, first = (
+            (place, row + 1) if start == last and not include else self._find(start, include)
+        )
+        while place < len(self._names):
+            cell, rows, indexes = self._columns[place]
             for row in range(first, len(indexes)):
                 if value := cell(rows[indexes[row]]):
-                    oid = name + indexes[row]
+                    oid = self._names[place] + indexes[row]
+                    self._last = oid, place, row
                     return (start, END_OF_VIEW) if end and oid >= end else (oid, value)
+            place, first = place + 1, 0
         return start, END_OF_VIEW
+
+    def _find(self, start: Oid, include: bool) -> tuple[int, int]:
+        """Return the column and the row at which the search begins."""
+        place = bisect_right(self._names, start) - 1
+        if place < 0 or start[: len(name := self._names[place])] != name:
+            return place + 1, 0
+        indexes = self._columns[place][2]
+        return place, (bisect_left if include else bisect_right)(indexes, start[len(name) :])

@@ -152,7 +152,7 @@ def test_each_kind_of_service_refuses_the_same_clients(tmp_path, capsys):
         assert not any(is_served(connection, one) for one, connection in first.items())
         assert all(is_served(connection, one) for one, connection in good.items())
         shown = command(daemon, capsys, "status")[1]
-        assert re.search(rf"\n{GREEDY[4]} .* never +root on .* test\n", shown), shown
+        assert re.search(rf"\n{GREEDY[4]} .* with undeny +root on .* test\n", shown), shown
 
         write("client_rate 1/m")
         assert command(daemon, capsys, "reload")[0] == 0

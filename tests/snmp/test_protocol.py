@@ -7,6 +7,7 @@ from collections import deque
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import astuple, replace
 
 from lvskeeper.snmp import agentx, values
 from lvskeeper.snmp.agentx import InvalidMessageError, Message
@@ -51,7 +52,7 @@ def bindings(found):
 
 def response_to(message, tree):
     (response,), _ = agentx.split(agentx.answer(message, lambda *_: [tree]))
-    assert response[2:5] == message[2:5]
+    assert astuple(response)[2:5] == astuple(message)[2:5]
     return response
 
 
@@ -88,7 +89,7 @@ def test_messages_do_not_depend_on_how_the_stream_is_cut(sent, size):
 
 
 @given(
-    st.lists(messages.map(lambda one: one._replace(packet=1).encode()) | st.binary(), max_size=4)
+    st.lists(messages.map(lambda one: replace(one, packet=1).encode()) | st.binary(), max_size=4)
 )
 def test_any_input_is_answered_or_ends_the_connection(pieces):
     session = Session([ROOT], lambda *_: [tree_and_cells({(1, 1): 1}, {})[0]], deque())

@@ -289,13 +289,12 @@ def early_signal():
     while not ignores_hangup():
         assert process.poll() is None
 
-    def serves_after_signals():
+    for _ in range(4):  # each look takes some milliseconds of the start
         process.send_signal(signal.SIGHUP)
         process.send_signal(signal.SIGUSR1)
-        assert process.poll() is None
-        return has(VIP)
-
-    until(serves_after_signals)
+        has(VIP)
+    until(lambda: has(VIP))
+    assert process.poll() is None
 
 
 @shared

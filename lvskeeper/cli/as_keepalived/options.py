@@ -77,7 +77,7 @@ def parse(words: Iterable[str]) -> Given:
         word = left.pop(0)
         long = word.startswith("--")
         start, has_value, value = word.partition("=") if long else (word[:2], "", word[2:])
-        name = _name_of(start)
+        name = _name_of(start if word.startswith("-") else word)
         wanted = OPTIONS[name].value
         if not wanted and has_value:
             raise _refusal(f"--{name} takes no value")

@@ -74,6 +74,8 @@ class Agent:
         self._sources = {ROUTER: _Source(), DIRECTOR: _Source()}
         self._master: tuple[socket.socket, Session] | None = None
         self._connect_at = 0.0
+        self._reconnects = False
+        """A reload has changed the socket or the subtrees."""
         self._reported: str | None = None
         self._ends = inf
         self._poll = select.poll()
@@ -83,7 +85,6 @@ class Agent:
             raise EOFError
         assert isinstance(specs, Specs)
         self._mibs = Mibs(specs, self._changes, read_links, self._read_traffic)
-        self._served = self._wanted()
 
     def run(self) -> None:
         """Serve, and then send the last traps."""
@@ -116,27 +117,26 @@ class Agent:
                     master.sendall(response)
                 elif session.settled:
                     self._report(_refusals(session))
-        if self._served != self._wanted():  # a reload
+        if self._reconnects:
             self._disconnect()
 
-    def _wanted(self) -> tuple[str, object]:
-        return self._mibs.spec.socket, self._mibs.subtrees
-
     def _connect(self) -> None:
-        self._served = self._wanted()
         with outside_ipvs():
             master = master_socket.connect(self._mibs.spec.socket)
         self._master = master, Session(list(self._mibs.subtrees), self._trees, self._traps)
         self._poll.register(master, select.POLLIN)
 
     def _disconnect(self) -> None:
+        self._reconnects = False
         if self._master is not None:
             self._poll.unregister(self._master[0])
             self._master[0].close()
             self._master = None
 
     def _trees(self, start: Oid, end: Oid) -> Iterator[Tree | None]:
-        for oid, role in self._mibs.overlapping(start, end):
+        for oid, role in self._mibs.subtrees.items():
+            if start[: len(oid)] > oid or (end and oid >= end):
+                continue
             late = role is not None and time.monotonic() >= self._sources[role].expires
             yield None if late and role and not self._renew(role) else self._mibs.trees.get(oid)
 
@@ -163,7 +163,9 @@ class Agent:
             self._ends = time.monotonic() + LAST_TRAPS
             self._keep(self._mibs.release(ROUTER))
         elif isinstance(message, Specs):
-            self._mibs = Mibs(message, self._changes, read_links, self._read_traffic)
+            old, new = self._mibs, Mibs(message, self._changes, read_links, self._read_traffic)
+            self._reconnects |= (old.spec.socket, old.subtrees) != (new.spec.socket, new.subtrees)
+            self._mibs = new
             for source in self._sources.values():
                 source.expires = -inf
         elif isinstance(message, Events):

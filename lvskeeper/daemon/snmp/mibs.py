@@ -1,7 +1,7 @@
 """The state of one configuration, as subtrees of OIDs and as traps."""
 
 import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final, final
 
@@ -25,7 +25,6 @@ from lvskeeper.observe.status.router_views import RouterView
 from lvskeeper.observe.status.views import DirectorView
 from lvskeeper.snmp.session import MOST_TRAPS
 from lvskeeper.snmp.tables import Tree
-from lvskeeper.snmp.values import Oid
 
 ROUTER, DIRECTOR = RoleName.ROUTER, RoleName.DIRECTOR
 
@@ -75,7 +74,7 @@ class Mibs:
         """In their order, each with the role whose view it shows."""
         for role in changes.waiting.keys() - self.subtrees.values():
             del changes.waiting[role]
-        self.trees: Final[dict[Oid, Tree]] = {GLOBAL.entry: Tree([GLOBAL.filled({(0,): snmp})])}
+        self.trees: Final = {GLOBAL.entry: Tree([GLOBAL.filled({(0,): snmp})])}
         """A role that does not answer has none."""
 
     def on_view(self, view: View) -> list[Trap]:
@@ -111,14 +110,6 @@ class Mibs:
             for change in self._changes.waiting.pop(role, ()):
                 traps += self._servers.traps(change)
         return traps
-
-    def overlapping(self, start: Oid, end: Oid) -> Iterator[tuple[Oid, RoleName | None]]:
-        """Yield the subtrees that have OIDs from *start* to before *end*, or to the last."""
-        for oid, role in self.subtrees.items():
-            if end and oid >= end:
-                return
-            if start[: len(oid)] <= oid:
-                yield oid, role
 
     def _on_router(self, body: msgspec.Raw) -> None:
         if (view := msgspec.json.decode(body, type=RouterView | None)) is None:

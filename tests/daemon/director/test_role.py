@@ -13,7 +13,7 @@ import sys
 import time
 from collections.abc import AsyncIterator, Iterator
 from collections.abc import Set as AbstractSet
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -168,6 +168,7 @@ async def test_a_result_amid_the_first_configuration_forgets_no_owned_entry(
         await here.until(lambda: here.named("health_applied"))
 
     monkeypatch.setattr(HealthLoop, "hold", slowly)
+    monkeypatch.setattr(HealthLoop, "postpone", lambda _: nullcontext())  # so that a result comes
     async with site(kernel, tmp_path) as here:
         await here.applied(configuration(PORTS[0]))
         assert [str(key) for key in kernel.table] == ["tcp 198.51.100.1:80"]

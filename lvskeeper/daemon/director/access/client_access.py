@@ -205,9 +205,7 @@ class ClientAccess(Component):
             await self._load(self._table.policy, holding.values())
         for name, order in holding.items():
             if self._holding.get(name) != order:
-                lasts = (
-                    "ever" if order.until is None else format_duration(order.until - now)
-                )
+                lasts = "ever" if order.until is None else format_duration(order.until - now)
                 self._emit(events.ClientDenied(name, lasts, _who(order), order.reason))
         for name in self._holding.keys() - holding.keys():
             last = denials.orders.get(name, self._holding[name])
