@@ -550,7 +550,7 @@ class HealthLoop:
                 continue
             if now - member.checker.updated <= SILENT_INTERVALS * member.checker.spec.delay_loop:
                 continue  # nearly every check has had a result lately
-            if member.name in self._paused:
+            if self._postponed or member.name in self._paused:
                 continue
             if effects := member.pool.on_silence(member.key, member.checker, now):
                 self._on_effects(member.name, effects)
