@@ -109,6 +109,12 @@ def start(line, text=None):
     return process
 
 
+def is_safe_from(process, number):
+    """Return whether *process* ignores, blocks or handles the signal."""
+    masks = re.findall(r"Sig(?:Ign|Blk|Cgt):\t(\w+)", text_of(f"/proc/{process.pid}/status"))
+    return any(int(mask, 16) >> number - 1 & 1 for mask in masks)
+
+
 def script(name, text):
     path = FILE.with_name(name)
     path.write_text(f"#!/bin/sh\n{text}\n")
@@ -281,14 +287,8 @@ def syslog():
 def early_signal():
     """kube-keepalived-vip, k0s and OpenShift send signals as soon as the process exists."""
     process = spawn("-n")
-
-    def ignores_hangup():
-        masks = re.findall(r"Sig(?:Ign|Blk|Cgt):\t(\w+)", text_of(f"/proc/{process.pid}/status"))
-        return any(int(mask, 16) & 1 for mask in masks)
-
-    while not ignores_hangup():
+    while not is_safe_from(process, signal.SIGHUP):
         assert process.poll() is None
-
     for _ in range(4):  # each look takes some milliseconds of the start
         process.send_signal(signal.SIGHUP)
         process.send_signal(signal.SIGUSR1)
@@ -389,6 +389,17 @@ def commands_find_the_daemon():
     assert done.returncode == 7
     option = re.search(r"(--run-dir \S+) .*two.conf", done.stderr)[1]
     assert "/tmp/two.conf" in sh(f"{LVSKEEPER} status {option}").stdout
+
+
+@own
+def run_outlives_early_signals():
+    FILE.write_text(conf())
+    process = subprocess.Popen([*LVSKEEPER.split(), "run", "-f", FILE], stderr=subprocess.DEVNULL)
+    while not is_safe_from(process, signal.SIGUSR1):
+        assert process.poll() is None
+    process.send_signal(signal.SIGHUP)
+    process.send_signal(signal.SIGUSR1)
+    until(lambda: has(VIP))
 
 
 @own
