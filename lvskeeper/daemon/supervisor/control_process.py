@@ -76,7 +76,7 @@ class ControlProcess:
         self._needed = asyncio.Event()
         """The first process must start."""
         self._channel: Channel | None = None
-        self._missed_beats = 0
+        self._missed_beats = 0.0
         self._running: asyncio.Task[None] | None = None
 
     async def apply_access_rules(self, serve: AccessRules, tasks: asyncio.TaskGroup) -> None:
@@ -179,8 +179,10 @@ class ControlProcess:
         # It counts pauses, not time: a stall of the supervisor is no fault of the process.
         self._missed_beats = 0
         while self._missed_beats < MISSED_BEATS:
+            before = _cpu_seconds(child.pid)
             await asyncio.sleep(BEAT_INTERVAL)
-            self._missed_beats += 1
+            # On a busy machine it gets little time, and a successor would get no more.
+            self._missed_beats += (_cpu_seconds(child.pid) - before) / BEAT_INTERVAL or 1
         self._emit(events.RoleStuck("control", format_duration(MISSED_BEATS * BEAT_INTERVAL)))
         os.kill(child.pid, signal.SIGKILL)
 
@@ -188,3 +190,10 @@ class ControlProcess:
         reply = await self._answer(asked)
         with contextlib.suppress(ConnectionError):
             await channel.send(reply)
+
+
+def _cpu_seconds(pid: int) -> float:
+    """Return the CPU time of the main thread of *pid*; 0 if the kernel does not say."""
+    with contextlib.suppress(OSError, ValueError):
+        return int(Path(f"/proc/{pid}/schedstat").read_bytes().partition(b" ")[0]) / 1e9
+    return 0.0
