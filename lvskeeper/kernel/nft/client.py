@@ -316,6 +316,16 @@ def table_handle(name: str) -> int:
     return 0
 
 
+def tried_by_program(text: str) -> bool:
+    """Execute *text* with the nft program, from a thread without a loop; return if it worked."""
+    if (program := find_program("nft")) is None:
+        return False
+    try:
+        return not asyncio.run(_run_child((program, "-f", "-"), text.encode(), NFT_DEADLINE))[0]
+    except OSError:
+        return False
+
+
 def _read_failure(what: str, error: OSError) -> OperatorError:
     denied = error.errno == errno.EPERM
     return OperatorError(

@@ -9,7 +9,7 @@ from typing import Final, TypeAlias, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.nft_parts import removal
-from lvskeeper.kernel.nft.client import table_handle
+from lvskeeper.kernel.nft.client import table_handle, tried_by_program
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.libnftables import Context
 from lvskeeper.kernel_names import numbered
@@ -57,7 +57,9 @@ class SmallTable:
     def _write(self, text: Text) -> None:
         if text == self._text and self._is_intact():
             return
-        if errors := self._run(removal(self._name) + (text if isinstance(text, str) else text())):
+        commands = removal(self._name) + (text if isinstance(text, str) else text())
+        # The library would keep 2 MB, and more after a long text. It is for the frequent edits.
+        if not tried_by_program(commands) and (errors := self._run(commands)):
             message = f"nftables cannot {self._purpose}: {errors.strip().splitlines()[0]}"
             raise OperatorError(message, status=ExitStatus.KERNEL)
         self._text, self._written = text, self._fingerprint()
