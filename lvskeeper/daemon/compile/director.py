@@ -217,8 +217,9 @@ def _state_sync(config: Config) -> StateSyncSpec | None:
 def _implied_sync(config: Config) -> SyncSpec | None:
     """Return IPVS's sync daemon if ``state_sync`` needs it for connections through DR or TUN."""
     given = config.state_sync
-    methods = {method for server in config.served for method in server.methods}
-    if given is None or not given.interface or methods.isdisjoint(KEEP_ADDRESS):
+    if given is None or not given.interface:
+        return None
+    if all(server.methods.isdisjoint(KEEP_ADDRESS) for server in config.served):
         return None
     if any(crosses_families(server) for server in config.served):
         return None  # the kernel does not support both

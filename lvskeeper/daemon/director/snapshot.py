@@ -127,10 +127,15 @@ def _served(
     own = map(format_address, spec.addresses) if addresses else ()
     lacks = [addresses[address] for address in own if address in addresses]
     available = state != "down" and not lacks
-    # One healthy server is enough to decide. That all have failed needs the results of all.
-    results = (
-        all(map(_has_decided, pool.servers[key].checkers)) for key in serving or pool.servers
-    )
+    unchecked, failing, undecided = [], [], set()
+    for key, checker in pool.checkers:
+        if (last := checker.last) is None:
+            unchecked.append(key)
+            undecided.add(key)
+        elif not (last.ok or checker.up):
+            failing.append((key, f"{checker.spec}: {last.phase.value}: {last.detail}"))
+        elif not last.ok and last.agent is None:
+            undecided.add(key)  # it tries again
     return Served(
         name=spec.name,
         state=state,
@@ -142,21 +147,13 @@ def _served(
         else f"the kernel refuses: {lacks[0]}"
         if lacks
         else _why_down(virtual, table),
-        decided=any(results) if serving else all(results),
+        # One healthy server is enough to decide. That all have failed needs the results of all.
+        decided=not (undecided.issuperset(serving) if serving else undecided),
         limit=FIRST_RESULTS,
         servers=tuple(pool.servers),
-        unchecked=tuple(key for key, checker in pool.checkers if checker.last is None),
-        failing=tuple(
-            (key, f"{checker.spec}: {last.phase.value}: {last.detail}")
-            for key, checker in pool.checkers
-            if (last := checker.last) is not None and not last.ok and not checker.up
-        ),
+        unchecked=tuple(unchecked),
+        failing=tuple(failing),
     )
-
-
-def _has_decided(checker: Checker) -> bool:
-    last = checker.last
-    return last is not None and (last.ok or not checker.up or last.agent is not None)
 
 
 def _why_down(virtual: VirtualServerState, table: IpvsTable | None) -> str:

@@ -51,12 +51,14 @@ def need_of(programs: BpfObject, spec: DirectorSpec) -> Need | None:
         return None
     users: set[str] = set()
     servers: set[Address] = set()
-    for virtual in spec.virtual_servers:
-        if programs in _OF_SERVICE:
-            users.update([virtual.name] if _OF_SERVICE[programs](virtual) else ())
-        elif using := list(filter(targets := _OF_SERVER[programs], virtual.servers)):
-            servers.update(*map(targets, using))
-            users.update(_names(virtual, using))
+    if programs in _OF_SERVICE:
+        users.update(one.name for one in filter(_OF_SERVICE[programs], spec.virtual_servers))
+    else:
+        targets = _OF_SERVER[programs]
+        for virtual in spec.virtual_servers:
+            if using := list(filter(targets, virtual.servers)):
+                servers.update(*map(targets, using))
+                users.update(_names(virtual, using))
     return Need(frozenset(users), frozenset(servers)) if users else None
 
 

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from lvskeeper.daemon.director.base.desired_ipvs import local_addresses, local_pools, uses_fullnat
 from lvskeeper.daemon.director.base.shared_machine import shared_machine
 from lvskeeper.daemon.specs.director import (
+    DefenceSpec,
     DirectorSpec,
     SynProxySpec,
     TcpDefence,
@@ -32,6 +33,7 @@ Measured: TypeAlias = Mapping[ServiceKey, tuple[int, int]]
 """By service, the least that all its real servers offer: MSS in bytes and window scale."""
 
 EMPTY: Final = Ruleset()
+UNDEFENDED: Final = DefenceSpec()
 
 
 def ruleset_of(
@@ -155,7 +157,8 @@ def _defences(spec: DirectorSpec, every: list[ServiceKey]) -> Defences:
     udp: set[Address] = set()
     fragments: set[Address] = set()
     for virtual in spec.virtual_servers:
-        wanted = virtual.defence
+        if (wanted := virtual.defence) == UNDEFENDED:
+            continue
         addressed = [key for key in virtual.keys if not key.fwmark]
         tcp = [key for key in addressed if is_tcp(key)]
         if wanted.tcp is not TcpDefence.NO and returns_through_director(virtual):
