@@ -255,8 +255,7 @@ def _only(args: argparse.Namespace, director: "RoleName", router: "RoleName") ->
 
 def _log_settings(args: argparse.Namespace, writer: int) -> "LogSettings":
     from lvskeeper.observe.events.event import Level
-    from lvskeeper.observe.logs.keepalived_log import Compat
-    from lvskeeper.observe.logs.render import LogFormat
+    from lvskeeper.observe.logs.render import Compat, LogFormat
     from lvskeeper.observe.logs.setup import LogSettings
     from lvskeeper.observe.logs.syslog import facility
 

@@ -10,6 +10,7 @@ from typing import Any, Final, final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from lvskeeper.firewall.blocking_rule import BlockingRule
 from lvskeeper.firewall.listing import FirewallTable
 from lvskeeper.firewall.match import Elements, contains, field_name
 from lvskeeper.firewall.packets import HOOKS, ServicePath, packets_of
@@ -18,9 +19,6 @@ from lvskeeper.firewall.programs import Direction, command_for, command_without_
 from lvskeeper.firewall.rule_text import rule_text
 from lvskeeper.ipvs.types import Family, ServiceKey
 from lvskeeper.units import format_address
-
-SHOWN: Final = 3
-"""Most services that a sentence names."""
 
 _TARGETS: Final = {"ip daddr": Family.INET, "ip6 daddr": Family.INET6}
 
@@ -34,43 +32,6 @@ _EFFECTS: Final = {
 }
 _OFFLOADS: Final = "sends replies with the real server's address"
 """A flowtable bypasses IPVS, which would translate the source address."""
-
-
-@final
-class BlockingRule(Struct, frozen=True):
-    """A rule, or the policy of a chain, that stops all clients of some services."""
-
-    program: str
-    """The program that made it."""
-    chain: str
-    """Family, table and name of the chain."""
-    rule: str
-    """The rule in the words of nft or iptables; ``policy drop`` for the policy."""
-    effect: str
-    """What it does, in words that follow "it" and precede "of" and the services."""
-    services: tuple[str, ...]
-    command: str
-    """The program's own command that repairs it."""
-
-    @property
-    def place(self) -> tuple[str, str, str, str]:
-        """What identifies it while the set of services changes."""
-        return self.chain, self.rule, self.effect, self.command
-
-    @property
-    def advice(self) -> str:
-        """What to do: a command, or a sentence without a final full stop."""
-        if not self.command.startswith("("):
-            return f"run {self.command}"
-        return self.command[1:-1]
-
-    def __str__(self) -> str:
-        names = ", ".join(self.services[:SHOWN])
-        more = len(self.services) - SHOWN
-        others = f" and {more} more" if more > 0 else ""
-        return (
-            f"`{self.rule}` of chain {self.chain} ({self.program}) {self.effect} of {names}{others}"
-        )
 
 
 def blocking_rules(

@@ -15,6 +15,9 @@ HEAVY = {
 """No role imports these packages, or any module in them."""
 UNNEEDED = {
     "supervisor": {
+        "lvskeeper.daemon.compile.local_host",
+        "lvskeeper.firewall.blocked",
+        "lvskeeper.observe.logs.keepalived_log",
         "lvskeeper.fullnat",
         "lvskeeper.probes",
         "lvskeeper.vrrp.packet",

@@ -6,7 +6,8 @@ import pytest
 from support.firewalls import FIREWALLS
 from support.fullnat_net import empty_namespace, run
 
-from lvskeeper.firewall.blocked import BlockingRule, blocking_rules
+from lvskeeper.firewall.blocked import blocking_rules
+from lvskeeper.firewall.blocking_rule import BlockingRule
 from lvskeeper.firewall.listing import parse_ruleset
 from lvskeeper.firewall.packets import ServicePath
 from lvskeeper.ipvs.types import Family, Forward, Protocol, ServiceKey

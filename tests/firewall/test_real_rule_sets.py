@@ -13,7 +13,7 @@ from support.firewall_services import EVERY, PLAIN, REAL, RULES, SERVICES, stopp
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.director.rules.service_paths import find_blocking, needs_tracking, read_ways
 from lvskeeper.daemon.specs.director_message import read_director
-from lvskeeper.firewall.blocked import BlockingRule
+from lvskeeper.firewall.blocking_rule import BlockingRule
 from lvskeeper.kernel.nft.firewalls import read_firewalls
 from lvskeeper.lab.netns import Namespace, inside
 from lvskeeper.lab.topology import Laboratory, Plan

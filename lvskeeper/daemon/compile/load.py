@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from msgspec.structs import replace
 
-from lvskeeper.daemon.compile.local_host import LocalHost, compile_regex
 from lvskeeper.daemon.ipc.channel import HEAD, Loaded, LoadFile, encode
 from lvskeeper.daemon.ipc.requests import NOTHING, AccessRules
 from lvskeeper.daemon.specs.common import Namespaces
@@ -25,6 +24,7 @@ from lvskeeper.errors import ExitStatus
 if TYPE_CHECKING:
     from lvskeeper.config.model.config import Config
     from lvskeeper.daemon.compile.director import LastCompilation
+    from lvskeeper.daemon.compile.local_host import LocalHost
 
 LARGEST_REQUEST: Final = 256
 """Bytes. A request to the loader is a small message."""
@@ -34,7 +34,7 @@ def load_file(
     path: str,
     options: LoadOptions = DEFAULT_OPTIONS,
     *,
-    host: LocalHost | None = None,
+    host: "LocalHost | None" = None,
     last: "LastCompilation | None" = None,
     running: int = 0,
     starting: bool = False,
@@ -54,6 +54,7 @@ def load_file(
     from lvskeeper.config.every_node import load_for_every_node
     from lvskeeper.config.load import Loaded as ConfigLoaded
     from lvskeeper.config.load import load, unless_all_go
+    from lvskeeper.daemon.compile.local_host import compile_regex
     from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 
     off = options.off
@@ -153,6 +154,7 @@ def loader_main(
     def main(sock: socket.socket) -> int:
         gc.disable()  # it would scan the growing tree again and again
         from lvskeeper.daemon.compile.director import LastCompilation
+        from lvskeeper.daemon.compile.local_host import LocalHost
 
         last = None if running is None else LastCompilation()  # a start has no next load
         while message := sock.recv(LARGEST_REQUEST):

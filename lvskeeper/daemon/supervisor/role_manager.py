@@ -24,6 +24,8 @@ from lvskeeper.units import format_duration
 
 SHARED: Final = (
     "lvskeeper.daemon.specs.director",
+    "lvskeeper.daemon.notify.script_events",
+    "lvskeeper.daemon.notify.fifos",
     "lvskeeper.kernel.network.rtnetlink",
 )
 """Modules that several child processes need. The supervisor imports them once, before it forks."""

@@ -6,7 +6,6 @@ information it needs. Quorum and hysteresis are written as their sum.
 
 import re
 from collections.abc import Iterator
-from enum import Enum
 from typing import Final, NamedTuple, final
 
 from lvskeeper.observe.events import catalogue as e
@@ -36,17 +35,6 @@ _BECOMES_MASTER: Final = {
     "no BFD packet from the master": "({}) Receive advertisement timeout",
     "the master resigned": "({}) Backup received priority 0 advertisement",
 }
-
-
-@final
-class Compat(Enum):
-    """Whether to write log lines in keepalived's wording."""
-
-    OFF = "off"
-    BESIDE = "beside"
-    """After lvskeeper's own lines."""
-    INSTEAD = "instead"
-    """Instead of lvskeeper's own lines. Events without a keepalived line are not logged."""
 
 
 @final

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final, Protocol, TextIO, TypeAlias, cast, fina
 
 from lvskeeper.observe.events.catalogue import LogLinesLost
 from lvskeeper.observe.events.event import Event, Level
-from lvskeeper.observe.logs.keepalived_log import Compat, Line, lines_of
 from lvskeeper.observe.logs.nonblocking_stream import RoleStream
 from lvskeeper.observe.logs.repeat_filter import Repeats
 from lvskeeper.observe.logs.structlog_without_rich import structlog
@@ -21,6 +20,8 @@ from lvskeeper.units import escape_controls
 
 if TYPE_CHECKING:
     from structlog.typing import EventDict, Processor, WrappedLogger
+
+    from lvskeeper.observe.logs.keepalived_log import Line
 
 Emit: TypeAlias = Callable[[Event], None]
 """A function that logs an event."""
@@ -33,6 +34,17 @@ LEVEL_NAMES: Final = {
     Level.DEBUG: "debug",
 }
 _LEVELS: Final = {name: level for level, name in LEVEL_NAMES.items()}
+
+
+@final
+class Compat(Enum):
+    """Whether to write log lines in keepalived's wording."""
+
+    OFF = "off"
+    BESIDE = "beside"
+    """After lvskeeper's own lines."""
+    INSTEAD = "instead"
+    """Instead of lvskeeper's own lines. Events without a keepalived line are not logged."""
 
 
 @final
@@ -91,6 +103,11 @@ def make_emit(
         cache_logger_on_first_use=True,
         role=role,
     )
+    lines_of = None
+    if compat is not Compat.OFF:  # it imports the events of all roles
+        from lvskeeper.observe.logs import keepalived_log
+
+        lines_of = keepalived_log.lines_of
 
     def write(event: Event) -> None:
         # A log that cannot be written (disk full, reader gone) must not stop the daemon.
@@ -99,7 +116,7 @@ def make_emit(
                 fields = event_fields(event)
                 shown = {name: fields[name] for name in fields if name not in event.PRIVATE}
                 logger.msg(event.NAME, level=LEVEL_NAMES[event.LEVEL], **shown)
-            if compat is not Compat.OFF:
+            if lines_of is not None:
                 for line in lines_of(event):
                     stream.write(_compat_line(line, role, chosen))
                 stream.flush()
@@ -192,7 +209,7 @@ def _pairs(event: "EventDict") -> str:
     return " ".join([name, *(f"{key}={format_value(value)}" for key, value in event.items())])
 
 
-def _compat_line(line: Line, role: str, log_format: LogFormat) -> str:
+def _compat_line(line: "Line", role: str, log_format: LogFormat) -> str:
     """Return *line*, which is in keepalived's wording, in *log_format*."""
     text = escape_controls(line.text.replace("\n", " "))
     match log_format:

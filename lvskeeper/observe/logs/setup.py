@@ -7,9 +7,8 @@ from typing import Final, final
 from msgspec import Struct
 
 from lvskeeper.observe.events.event import Event, Level
-from lvskeeper.observe.logs.keepalived_log import Compat
 from lvskeeper.observe.logs.nonblocking_stream import RoleStream
-from lvskeeper.observe.logs.render import Emit, LogFormat, make_emit, without_repeats
+from lvskeeper.observe.logs.render import Compat, Emit, LogFormat, make_emit, without_repeats
 from lvskeeper.observe.logs.syslog import SyslogStream
 
 STANDARD_ERROR: Final = 2

@@ -10,7 +10,7 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.firewall.blocked import BlockingRule
+from lvskeeper.firewall.blocking_rule import BlockingRule
 from lvskeeper.observe.status.access_views import AccessView
 
 STALE_AFTER: Final = 5.0

@@ -12,8 +12,8 @@ from lvskeeper.observe.events import health as h
 from lvskeeper.observe.events import vrrp as v
 from lvskeeper.observe.events.catalogue import catalogue
 from lvskeeper.observe.events.event import Event, Level
-from lvskeeper.observe.logs.keepalived_log import Compat, lines_of
-from lvskeeper.observe.logs.render import LogFormat, make_emit
+from lvskeeper.observe.logs.keepalived_log import lines_of
+from lvskeeper.observe.logs.render import Compat, LogFormat, make_emit
 
 VS = "tcp 192.0.2.10:80"
 RS = "10.0.0.1:8080"

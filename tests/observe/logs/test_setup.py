@@ -19,9 +19,8 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.observe.events.catalogue import SysctlSet
 from lvskeeper.observe.events.event import Level
 from lvskeeper.observe.events.health import QuorumLost
-from lvskeeper.observe.logs.keepalived_log import Compat
 from lvskeeper.observe.logs.log_file import LogFile, await_writer, start_writer
-from lvskeeper.observe.logs.render import LogFormat, make_emit
+from lvskeeper.observe.logs.render import Compat, LogFormat, make_emit
 from lvskeeper.observe.logs.setup import Log, LogSettings
 from lvskeeper.observe.logs.syslog import SyslogStream, facility
 

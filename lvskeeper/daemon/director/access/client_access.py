@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Final, final
 
 from msgspec.structs import replace
-from typing_extensions import override
 
 from lvskeeper.access.denials import MOST, Denial, Denials, network_name, networks_of
 from lvskeeper.access.policy import Policy
@@ -34,6 +33,7 @@ from lvskeeper.observe.events import access as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.status.access_views import AccessView, DenialView
 from lvskeeper.observe.status.views import DirectorView, ProblemView
+from lvskeeper.typing_compat import override
 from lvskeeper.units import Address, format_duration
 
 POLL_INTERVAL: Final = 1.0

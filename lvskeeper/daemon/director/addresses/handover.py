@@ -11,7 +11,6 @@ from typing import Final, final
 
 from msgspec import Struct
 from msgspec.structs import replace
-from typing_extensions import override
 
 from lvskeeper.daemon.director.addresses.vip_placement import VipPlacement
 from lvskeeper.daemon.director.base.component import Component, Director, Job
@@ -25,6 +24,7 @@ from lvskeeper.kernel.ipvs.proc import count_packets
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.observe.events import operator as events
 from lvskeeper.observe.status.views import DirectorView, HandoverProgressView, HandoverView
+from lvskeeper.typing_compat import override
 from lvskeeper.units import escape_controls
 
 _FILE: Final = "handover.json"

@@ -7,7 +7,6 @@ from itertools import chain
 from typing import Final, assert_never, final
 
 from msgspec.structs import replace
-from typing_extensions import override
 
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.lip_demand import Places, places_of, rooms_of
@@ -34,6 +33,7 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events import fullnat as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.status.views import DirectorView, PoolView
+from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 
 CAPACITY_INTERVAL: Final = 5.0

@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Final, Literal, final
 
 import msgspec
-from typing_extensions import override
 
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.runtime.saved_file import save_state
@@ -17,6 +16,7 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.health.agent import AgentState, is_valid
 from lvskeeper.observe.events.catalogue import UpkeepFailed
+from lvskeeper.typing_compat import override
 
 NAME: Final = "agents.json"
 INTERVAL: Final = 1.0

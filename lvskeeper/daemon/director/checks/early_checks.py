@@ -8,14 +8,13 @@ import asyncio
 from collections.abc import Callable
 from typing import final
 
-from typing_extensions import override
-
 from lvskeeper.daemon.director.base.component import Component, Director
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.types import TRANSLATING, Protocol
 from lvskeeper.kernel.nft.refusals import TABLE, RefusalWatch, table_text
 from lvskeeper.kernel.nft.small_table import SmallTable
+from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 
 

@@ -11,7 +11,6 @@ from math import inf
 from typing import ClassVar, Final, Generic, TypeVar
 
 from msgspec.structs import replace
-from typing_extensions import override
 
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.runtime.retry import Retrying
@@ -37,6 +36,7 @@ from lvskeeper.kernel.network.tc_codec import SIDES
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.programs import ProgramsRepaired
 from lvskeeper.observe.status.views import DirectorView, ProblemView
+from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 
 DEVICES_INTERVAL: Final = 1.0

@@ -10,7 +10,6 @@ from functools import partial
 from typing import Any, Final, final
 
 from msgspec.structs import replace
-from typing_extensions import override
 
 from lvskeeper.daemon.director.base.component import Director, Job
 from lvskeeper.daemon.director.base.sysctls import required_by_fast_path
@@ -27,6 +26,7 @@ from lvskeeper.kernel.nft.monitor import NftMonitor
 from lvskeeper.kernel.system.sysctls import Requirement, ensure
 from lvskeeper.observe.events import programs as events
 from lvskeeper.observe.status.views import DirectorView
+from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 
 COUNT_INTERVAL: Final = 2.0

@@ -5,8 +5,6 @@ import time
 from collections.abc import Iterator, Mapping
 from typing import ClassVar, Final
 
-from typing_extensions import override
-
 from lvskeeper.daemon.director.base.component import Director, Job
 from lvskeeper.daemon.director.programs.attached_programs import SHARE, AttachedPrograms, P
 from lvskeeper.fullnat.handshakes import FAILED, FAMILIES, PASSED, Bypasses, Proof, table_text
@@ -17,6 +15,7 @@ from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events import programs as events
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.observe.status.views import ProblemView
+from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 
 POLL_INTERVAL: Final = 1.0

@@ -10,7 +10,6 @@ from operator import attrgetter
 from typing import Final, TypeAlias, final
 
 from msgspec.structs import replace
-from typing_extensions import override
 
 from lvskeeper.daemon.director.base.component import Director, Job
 from lvskeeper.daemon.director.base.desired_ipvs import server_key
@@ -26,6 +25,7 @@ from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
 from lvskeeper.observe.events import programs as events
 from lvskeeper.observe.status.views import DirectorView, ProblemView
 from lvskeeper.probes.proxy_mismatch import Mismatch, misses_header, refuses_header
+from lvskeeper.typing_compat import override
 
 MOST_QUESTIONS: Final = 32
 """Servers that are examined at a time."""

@@ -6,7 +6,6 @@ If they cannot work, the real servers see LIPs, and everything else continues.
 from typing import final
 
 from msgspec.structs import replace
-from typing_extensions import override
 
 from lvskeeper.daemon.director.programs.proven_programs import ProvenPrograms
 from lvskeeper.daemon.specs.director import DirectorSpec
@@ -16,6 +15,7 @@ from lvskeeper.ipvs.types import Family, Forward, ServiceKey
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
 from lvskeeper.observe.events import programs as events
 from lvskeeper.observe.status.views import DirectorView
+from lvskeeper.typing_compat import override
 
 
 def toa_tables(spec: DirectorSpec) -> ToaTables:

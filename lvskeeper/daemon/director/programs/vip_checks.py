@@ -10,8 +10,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Final, final
 
-from typing_extensions import override
-
 from lvskeeper.daemon.director.base.component import Director, Job
 from lvskeeper.daemon.director.programs.attached_programs import AttachedPrograms
 from lvskeeper.daemon.specs.director import DirectorSpec
@@ -27,6 +25,7 @@ from lvskeeper.observe.events import vips as events
 from lvskeeper.observe.events.programs import ProgramsBypassed, ProgramsPassed
 from lvskeeper.observe.status.views import ProblemView
 from lvskeeper.probes.ask import ask
+from lvskeeper.typing_compat import override
 
 MOST_QUESTIONS: Final = 32
 """Servers that are examined at a time; after a common fault, the others wait."""

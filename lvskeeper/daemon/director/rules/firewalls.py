@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final, final
 
 from msgspec.structs import replace
-from typing_extensions import override
 
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
@@ -14,12 +13,13 @@ from lvskeeper.daemon.director.rules.service_paths import find_blocking, needs_t
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.firewall.blocked import BlockingRule
+from lvskeeper.firewall.blocking_rule import BlockingRule
 from lvskeeper.kernel.nft.client import Generation
 from lvskeeper.kernel.nft.firewalls import read_firewalls
 from lvskeeper.kernel.system.sysctls import CONNTRACK, read_number
 from lvskeeper.observe.events import fullnat as events
 from lvskeeper.observe.status.views import DirectorView
+from lvskeeper.typing_compat import override
 
 if TYPE_CHECKING:
     from lvskeeper.firewall.listing import FirewallTable

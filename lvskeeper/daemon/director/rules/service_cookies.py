@@ -10,7 +10,6 @@ from collections.abc import Set as AbstractSet
 from typing import Final, final
 
 from msgspec.structs import replace
-from typing_extensions import override
 
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
@@ -23,6 +22,7 @@ from lvskeeper.kernel.bpf.objects import SYN_COOKIES
 from lvskeeper.kernel.bpf.syn_cookies import Answer
 from lvskeeper.observe.events import syn_cookies as events
 from lvskeeper.observe.status.views import CookiesView, DirectorView, ProblemView
+from lvskeeper.typing_compat import override
 from lvskeeper.units import format_duration
 
 POLL_INTERVAL: Final = 1.0

@@ -9,7 +9,8 @@ from msgspec.structs import replace
 
 from lvskeeper.daemon.director.base.desired_ipvs import uses_fullnat
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.firewall.blocked import BlockingRule, blocking_rules, drops_replies
+from lvskeeper.firewall.blocked import blocking_rules, drops_replies
+from lvskeeper.firewall.blocking_rule import BlockingRule
 from lvskeeper.firewall.listing import FirewallTable
 from lvskeeper.firewall.packets import ServicePath
 from lvskeeper.firewall.programs import TRACK

@@ -11,7 +11,6 @@ from itertools import chain
 from typing import Final, final
 
 from msgspec.structs import replace
-from typing_extensions import override
 
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.desired_ipvs import idle_entries
@@ -31,6 +30,7 @@ from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.status.views import DirectorView
+from lvskeeper.typing_compat import override
 
 INTERVAL: Final = 0.25
 """Seconds between two searches for servers whose clients must be reset."""

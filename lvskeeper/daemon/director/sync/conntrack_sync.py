@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Final, final
 
 from msgspec.structs import replace
-from typing_extensions import override
 
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.sync.check_sources import check_sources
@@ -34,6 +33,7 @@ from lvskeeper.kernel.conntrack.conntrackd import Request
 from lvskeeper.kernel.conntrack.sentinel import Sentinel
 from lvskeeper.observe.events import state_sync as events
 from lvskeeper.observe.status.views import DirectorView, StateSyncView
+from lvskeeper.typing_compat import override
 from lvskeeper.units import format_duration
 
 STATE_SYNC_INTERVAL: Final = 1.0

@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from typing import Final, final
 
 from msgspec.structs import replace
-from typing_extensions import override
 
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.sync_file import SyncFile
@@ -17,6 +16,7 @@ from lvskeeper.kernel.ipvs.sync_socket import target_of
 from lvskeeper.kernel.network.rtnetlink import index_of
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.status.views import ProblemView
+from lvskeeper.typing_compat import override
 
 BOTH: Final = frozenset(SyncState)
 INTERVAL: Final = 1.0
