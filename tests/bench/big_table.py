@@ -127,18 +127,11 @@ def verdicts() -> None:
             print(f"     S7 median {median(delays):.3f} s, 99 % within {most:.3f} s")
             return max(delays)
 
-    with_both = delay("slow_start 20\non_server_down reset")
-    show(
-        Row(
-            "S7",
-            "verdict to kernel, longest of 10,000",
-            with_both,
-            "without both keywords",
-            delay(""),
-            2,
-            1.2,
-        )
-    )
+    # The longest delay of one run varies by half.
+    runs = [(delay("slow_start 20\non_server_down reset"), delay("")) for _ in range(3)]
+    with_both, without = map(median, zip(*runs, strict=True))
+    what = "verdict to kernel, longest of 10,000"
+    show(Row("S7", what, with_both, "without both keywords", without, 2, 1.2))
 
 
 ROWS: Final = (idle, start_under_checks, check_vip, deny, questions, metrics, verdicts)
