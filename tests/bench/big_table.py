@@ -26,8 +26,9 @@ ip daddr 198.19.0.0-198.19.19.255 meta l4proto tcp reject with tcp reset; }; }
 """The first :data:`FAILING` real servers."""
 
 
-def idle_share(program: str, seconds: float = 10) -> float:
-    with daemon(program, services(SERVICES)) as running:
+def idle_share(program: str, seconds: float = 15) -> float:
+    # Of so many checks, one is due every two seconds. Without servers each would take one out.
+    with daemon(program, services(SERVICES), servers=True) as running:
         running.wait_until_ready()
         running.come_first()
         time.sleep(seconds / 2)

@@ -52,13 +52,11 @@ PIECE: Final = 16
 """Probes that start between two readings of the clock."""
 TURN: Final = 0.004
 """Seconds after which a turn starts no more probes."""
-LOOK_INTERVAL: Final = 0.1
+LOOK_INTERVAL: Final = 0.5
 """Seconds between two searches for checks without results."""
-CALM_LOOK_INTERVAL: Final = 0.5
-"""The same while one search covers all checks."""
 OTHER_FILES: Final = 256 + MAX_CLOSING
 """Open files that the director needs apart from its running probes."""
-MAX_LOOKS: Final = 250
+MAX_LOOKS: Final = 1000
 """Checks per search, in turn."""
 STEPS: Final = 64
 """Checks that a reload handles between two readings of the clock."""
@@ -554,8 +552,7 @@ class HealthLoop:
                 continue
             if effects := member.pool.on_silence(member.key, member.checker, now):
                 self._on_effects(member.name, effects)
-        pause = LOOK_INTERVAL if len(self._targets) > MAX_LOOKS else CALM_LOOK_INTERVAL
-        self._looking = self._loop.call_later(in_step(pause, now), self._look)
+        self._looking = self._loop.call_later(in_step(LOOK_INTERVAL, now), self._look)
 
     def _note_lateness(self, now: float) -> None:
         """Report that probes cannot keep up; after a single stall they soon do."""

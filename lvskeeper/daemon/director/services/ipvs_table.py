@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import AbstractContextManager, nullcontext
-from itertools import islice
+from itertools import cycle, islice
 from typing import TYPE_CHECKING, Final, NamedTuple, assert_never, final
 
 from msgspec import Struct, field
@@ -52,6 +52,8 @@ DRIFT_PART: Final = 5000
 """Real servers that one drift check reads; a bigger table is checked in parts, in turn."""
 DRIFT_PARTS: Final = 6
 """Most parts: the reply watch needs the counters of each service every 2.5 s."""
+QUIET_ROUNDS: Final = 3
+"""With that many parts, a service without traffic is read only in one of so many rounds."""
 DUMP_COST: Final = 10
 """A service counts as so many real servers."""
 
@@ -95,6 +97,8 @@ class _Hashes(NamedTuple):
 
     whole: int
     settings: int
+    quiet: bool = False
+    """Whether the dump before it was the same."""
 
 
 class _Done(NamedTuple):
@@ -130,6 +134,7 @@ class IpvsTable:
         self._lock = asyncio.Lock()
         self._parts: list[list[ServiceKey]] = []
         """What the next drift checks read."""
+        self._rounds = cycle(range(QUIET_ROUNDS))
         self._right: dict[ServiceKey, _Hashes] = {}
         """Of the last dump of each service whose real servers were as desired."""
         self.blocked: Mapping[str, Mapping[DestKey, str]] = {}
@@ -341,7 +346,13 @@ class IpvsTable:
     def _divide(self) -> list[list[ServiceKey]]:
         size = sum([DUMP_COST + len(entry.destinations) for entry in self._desired.values()])
         count, keys = min(1 + size // DRIFT_PART, DRIFT_PARTS), list(self._desired)
-        return [keys[first::count] for first in range(count)]
+        turn, right = next(self._rounds), self._right if count == DRIFT_PARTS else {}
+        due = [
+            key
+            for number, key in enumerate(keys)
+            if number % QUIET_ROUNDS == turn or key not in right or not right[key].quiet
+        ]
+        return [due[first::count] or keys[:1] for first in range(count)]  # each must show a flush
 
     async def _changed_servers(self, keys: Iterable[ServiceKey]) -> set[ServiceKey]:
         """Return the *keys* whose real servers or local addresses are not as desired."""
@@ -352,7 +363,9 @@ class IpvsTable:
                 continue
             dump = client.dump_destinations(key)
             whole, right = hash(dump), self._right.get(key)
-            if right is None or right.whole != whole:  # else not even a counter has changed
+            if right is not None and right.whole == whole:  # not even a counter has changed
+                self._right[key] = _Hashes(whole, right.settings, quiet=True)
+            else:
                 counted = replies is None or replies.read(key, dump)
                 settings = client.fingerprint(dump)
                 known = right is not None and right.settings == settings

@@ -1,6 +1,7 @@
 """What the keeper of the table sends, and in what order, seen by its bytes."""
 
 import asyncio
+from collections import Counter
 from contextlib import AbstractContextManager, nullcontext
 from types import SimpleNamespace
 
@@ -254,6 +255,40 @@ async def test_the_desired_state_of_a_service_costs_the_same_beside_many_others(
     unsynced = table._unsynced
     table.want(WANTED)
     assert table._unsynced is unsynced, "the set was copied"
+
+
+async def test_a_big_table_reads_services_without_traffic_in_every_third_round(monkeypatch):
+    site, wanted = Site(), big_table(36, 3)
+    monkeypatch.setattr(ipvs_table, "DRIFT_PART", 1)
+    site.keeper.want(wanted)
+    await site.keeper.sync()
+    key, entry = next(iter(wanted.items()))
+    server = next(iter(entry.destinations.values()))
+    read, dump = Counter(), IpvsClient.dump_destinations
+    monkeypatch.setattr(
+        IpvsClient, "dump_destinations", lambda client, one: read.update([one]) or dump(client, one)
+    )
+
+    async def rounds(number, *, traffic=False):
+        read.clear()
+        for step in range(number * ipvs_table.DRIFT_PARTS):
+            if traffic:
+                site.kernel.traffic[server.key] = (step + 1,) * 5
+            await site.keeper.check_drift()
+
+    await rounds(2)
+    await rounds(3)
+    assert read == dict.fromkeys(wanted, 1)
+    site.kernel.apply([SetDest(key, server._replace(weight=77), server)])
+    await rounds(3)
+    assert site.kernel.table == wanted
+    await rounds(3, traffic=True)
+    await rounds(3, traffic=True)
+    assert read[key] == 3
+    await rounds(2)
+    site.kernel.load({})
+    await site.keeper.check_drift()
+    assert site.kernel.table == wanted
 
 
 async def test_a_big_table_is_read_in_parts_and_decoded_only_after_a_change(monkeypatch):
