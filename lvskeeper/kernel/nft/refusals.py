@@ -19,6 +19,9 @@ GROUP: Final = 0x4C53
 """Group of the first daemon's reports (``NFLOG``)."""
 MOST: Final = 64
 """Most reports of one read."""
+MOST_SINGLE: Final = 1000
+"""nft loads addresses slowly. More than these are matched without their last byte, so their
+neighbours are reported, too."""
 
 _PACKET, _CONFIG = 4 << 8, 4 << 8 | 1
 """``NFNL_SUBSYS_ULOG`` with ``NFULNL_MSG_PACKET`` and ``NFULNL_MSG_CONFIG``."""
@@ -36,12 +39,17 @@ def _group() -> int:
 
 def table_text(servers: Collection[Address]) -> str:
     """Return the table that reports refusals by *servers*."""
-    parts = []
+    parts, jumps = [], []
     for family, length in (("ip", 4), ("ip6", 16)):
         kind = "ipv4_addr" if length == 4 else "ipv6_addr"
-        found = ", ".join(format_address(one) for one in sorted(servers) if len(one) == length)
+        chosen, mask = [one for one in servers if len(one) == length], ""
+        if len(chosen) > MOST_SINGLE:
+            chosen = [Address(network + b"\0") for network in {one[:-1] for one in chosen}]
+            mask = " & " + format_address(Address(b"\xff" * (length - 1) + b"\0"))
+        found = ", ".join(map(format_address, sorted(chosen)))
         elements = f" elements = {{ {found} }};" if found else ""
         name = f"{length}"
+        jumps.append(f"\t\t{family} saddr{mask} @servers{name} jump from{name}\n")
         parts.append(
             f"\tset servers{name} {{ type {kind};{elements} }}\n"
             f"\tset reported{name} {{ type {kind} . inet_service; size 65536; "
@@ -55,7 +63,7 @@ def table_text(servers: Collection[Address]) -> str:
         f"table inet {numbered(TABLE)} {{\n{''.join(parts)}"
         "\tchain refused {\n\t\ttype filter hook forward priority 0; policy accept;\n"
         "\t\ttcp flags & (rst | ack) != rst | ack accept\n\t\ttcp sequence != 0 accept\n"
-        "\t\tip saddr @servers4 jump from4\n\t\tip6 saddr @servers16 jump from16\n\t}\n}\n"
+        f"{''.join(jumps)}\t}}\n}}\n"
     )
 
 

@@ -19,7 +19,7 @@ from support.fullnat_net import (
 )
 from support.waiting import LIMIT
 
-from lvskeeper.kernel.nft.refusals import TABLE, RefusalWatch, table_text
+from lvskeeper.kernel.nft.refusals import MOST_SINGLE, TABLE, RefusalWatch, table_text
 from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.units import parse_address
 
@@ -37,8 +37,14 @@ def refused(network: Network, vip: str) -> None:
         sock.connect((vip, 80))
 
 
-def test_refusals_of_known_servers_are_reported_once_a_second() -> None:
+@pytest.mark.parametrize("others", [0, MOST_SINGLE])
+def test_refusals_of_known_servers_are_reported_once_a_second(others: int) -> None:
     found = []
+    servers = {parse_address(SERVER4), parse_address(SERVER6)} | {
+        start + number.to_bytes(2)
+        for start in (b"\xc6\x12", b"\x20\x01\x0d\xb8" + bytes(10))
+        for number in range(others)
+    }
     with Network() as network:
         run(f"ip -n {network.name(SERVER)} route add default via 10.0.0.1")
         run(f"ip -n {network.name(SERVER)} route add default via fd00::1")
@@ -46,7 +52,7 @@ def test_refusals_of_known_servers_are_reported_once_a_second() -> None:
             run("nft -f -", data=CLOSED)
             watch = RefusalWatch(lambda address, port: found.append((address, port)))
             table = SmallTable(TABLE, "report")
-            table.write(table_text(set(map(parse_address, (SERVER4, SERVER6)))))
+            table.write(table_text(servers))
         for vip, server in ((VIP4, SERVER4), (VIP6, SERVER6)):
             began = time.monotonic()
             for _ in range(20):
@@ -60,7 +66,7 @@ def test_refusals_of_known_servers_are_reported_once_a_second() -> None:
         refused(network, VIP4)
         assert select.select([watch], [], [], LIMIT)[0]
         with network.inside(DIRECTOR):
-            table.write(table_text({parse_address(SERVER6)}))
+            table.write(table_text(servers - {parse_address(SERVER4)} | {bytes(4)}))
             watch.drain()
             found.clear()
             refused(network, VIP4)
