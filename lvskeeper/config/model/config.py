@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Collection, Iterator, Sequence
+from functools import cached_property
 from typing import TYPE_CHECKING, Final, Literal, final
 
 from msgspec import field
@@ -184,7 +185,7 @@ class SynRate(Model, frozen=True):
 
 
 @final
-class VirtualServer(Protection, frozen=True):
+class VirtualServer(Protection, frozen=True, dict=True):
     """``virtual_server`` with either an address, a fwmark or a group."""
 
     address: Address = NO_ADDRESS
@@ -282,7 +283,7 @@ class VirtualServer(Protection, frozen=True):
         )
         return any(value is not None for value in given)
 
-    @property
+    @cached_property
     def settings(self) -> Collection[ServerSettings]:
         """The different settings of its real servers."""
         every = [one.settings for one in self.real_servers]
@@ -290,7 +291,7 @@ class VirtualServer(Protection, frozen=True):
             return every[:1]  # the usual case
         return {id(one): one for one in every}.values()
 
-    @property
+    @cached_property
     def methods(self) -> frozenset[str]:
         """The forwarding methods of its real servers."""
         given = [one.lvs_method for one in self.settings]

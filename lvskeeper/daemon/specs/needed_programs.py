@@ -1,6 +1,7 @@
 """Which eBPF programs a configuration needs, for the director and for all commands."""
 
 from collections.abc import Callable, Mapping
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec, XdpMode
@@ -25,14 +26,15 @@ class Need(NamedTuple):
     """The programs belong at the devices that lead to these."""
 
 
+_WAY: Final = attrgetter("way")
 _OF_SERVICE: Final[Mapping[BpfObject, Callable[[VirtualServerSpec], object]]] = {
     FAST_PATH: lambda virtual: virtual.fast_path,
     SYN_COOKIES: lambda virtual: virtual.syn_proxy,
 }
-_OF_SERVER: Final[Mapping[BpfObject, Callable[[RealServerSpec], list[Address]]]] = {
-    TOA: lambda server: [server.address] if server.toa else [],
-    PROXY_PROTOCOL: lambda server: [server.address] if server.proxy_protocol else [],
-    VIP_CHECK: lambda server: [one.address for one in server.checks if one.way is not None],
+_OF_SERVER: Final[Mapping[BpfObject, Callable[[RealServerSpec], object]]] = {
+    TOA: attrgetter("toa"),
+    PROXY_PROTOCOL: attrgetter("proxy_protocol"),
+    VIP_CHECK: lambda server: any(map(_WAY, server.checks)),
 }
 
 
@@ -54,12 +56,18 @@ def need_of(programs: BpfObject, spec: DirectorSpec) -> Need | None:
     if programs in _OF_SERVICE:
         users.update(one.name for one in filter(_OF_SERVICE[programs], spec.virtual_servers))
     else:
-        targets = _OF_SERVER[programs]
+        uses = _OF_SERVER[programs]
         for virtual in spec.virtual_servers:
-            if using := list(filter(targets, virtual.servers)):
-                servers.update(*map(targets, using))
+            if using := list(filter(uses, virtual.servers)):
+                servers.update(_targets(programs, using))
                 users.update(_names(virtual, using))
     return Need(frozenset(users), frozenset(servers)) if users else None
+
+
+def _targets(programs: BpfObject, using: list[RealServerSpec]) -> list[Address]:
+    if programs is VIP_CHECK:
+        return [check.address for server in using for check in filter(_WAY, server.checks)]
+    return [server.address for server in using]
 
 
 def _names(virtual: VirtualServerSpec, using: list[RealServerSpec]) -> list[str]:

@@ -23,10 +23,14 @@ from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
 
 SHARED: Final = (
+    "hashlib",
     "lvskeeper.daemon.specs.director",
     "lvskeeper.daemon.notify.script_events",
     "lvskeeper.daemon.notify.fifos",
+    "lvskeeper.kernel.network.neighbours",
     "lvskeeper.kernel.network.rtnetlink",
+    "lvskeeper.kernel.network.rtnetlink_monitor",
+    "lvskeeper.observe.events.vips",
 )
 """Modules that several child processes need. The supervisor imports them once, before it forks."""
 

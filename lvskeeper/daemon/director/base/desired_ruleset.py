@@ -169,6 +169,8 @@ def _defences(spec: DirectorSpec, every: list[ServiceKey]) -> Defences:
             udp.update(key.address for key in tcp)
         if wanted.fragments:
             fragments.update(key.address for key in addressed)
+    if not (strays or closed or udp or fragments):
+        return Defences()
     return Defences.of(every, strays=strays, closed=closed, udp=udp, fragments=fragments)
 
 
