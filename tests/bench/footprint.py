@@ -29,7 +29,11 @@ def reload(program: str) -> float:
     with daemon(program, services(1000, 2)) as running:
         running.wait_until_ready()
         texts = (services(1000, 2, first_weight=11 + turn) for turn in range(5))
-        return median(running.cost(partial(running.reload, text)) for text in texts)
+        costs = []
+        for text in texts:
+            time.sleep(2)  # or two reloads would share the process that stores events
+            costs.append(running.cost(partial(running.reload, text)))
+        return median(costs)
 
 
 def memory(text: str, program: str) -> float:

@@ -1,4 +1,4 @@
-"""Stores events in the state directory, each batch in a short process of its own.
+"""Stores events in the state directory, each burst in a short process of its own.
 
 So a slow disk delays nothing, and no process holds memory while nothing happens.
 """
@@ -17,6 +17,9 @@ from lvskeeper.observe.logs.event_store import store_events
 
 PAUSE: Final = 0.25
 """Seconds between two batches."""
+STAY: Final = 4
+"""Pauses without events until the process ends. A fork costs more than many batches."""
+READ_SIZE: Final = 1 << 20
 MAX_WAITING: Final = 4 << 20
 """Bytes that wait for a slow disk. Further events are only in the log."""
 PATIENCE: Final = 2.0
@@ -50,26 +53,46 @@ class EventWriter:
     async def _write_all(self) -> None:
         while self._waiting:
             try:
-                await self._write_batch()
+                await self._write_burst()
             except OSError:  # no further process is allowed now
                 if self._closing.is_set():
                     return
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._closing.wait(), PAUSE)
+            if self._waiting:
+                await self._pause()
 
-    async def _write_batch(self) -> None:
+    async def _write_burst(self) -> None:
         child = fork_child("events", self._store)
-        self._waiting.clear()
-        child.release()
-        child.sock.close()
         try:
+            with contextlib.suppress(ConnectionError), child.sock:  # it may be killed
+                await self._feed(child.sock)
             await wait_for_exit(child.pid)
         except asyncio.CancelledError:
             os.kill(child.pid, signal.SIGKILL)
             raise
+        finally:
+            child.release()
 
-    def _store(self, _channel: socket.socket) -> int:
+    async def _feed(self, channel: socket.socket) -> None:
+        channel.setblocking(False)
+        empty = 0
+        while self._waiting or (empty < STAY and not self._closing.is_set()):
+            batch = bytes(self._waiting)
+            empty = 0 if batch else empty + 1
+            await asyncio.get_running_loop().sock_sendall(channel, batch)
+            del self._waiting[: len(batch)]
+            await self._pause()
+
+    async def _pause(self) -> None:
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self._closing.wait(), PAUSE)
+
+    def _store(self, channel: socket.socket) -> int:
         # A disk that hangs must not keep the lock of the runtime directory from the next daemon.
+        os.dup2(channel.fileno(), 0)
         os.closerange(3, os.sysconf("SC_OPEN_MAX"))
-        store_events(self._folder, bytes(self._waiting))
+        rest = b""
+        while data := os.read(0, READ_SIZE):
+            lines, end, rest = (rest + data).rpartition(b"\n")
+            if end:
+                store_events(self._folder, lines + end)
         return ExitStatus.OK
