@@ -66,7 +66,7 @@ from lvskeeper.daemon.runtime.fork import abort_on_unhandled_error
 from lvskeeper.daemon.runtime.gc_pause import GC
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.daemon.specs.director_message import DirectorMessage
+from lvskeeper.daemon.specs.director_message import DirectorMessage, Expanded
 from lvskeeper.errors import ExitStatus, OperatorError, for_operator
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.system.heap import share_one_heap
@@ -119,6 +119,7 @@ class DirectorRole:
         )
         self._tracked_services = TrackedServices(self._reconciler.virtual_servers)
         self._keep = False
+        self._expanded: Expanded = {}
 
     async def run(self) -> None:
         """Handle messages until the supervisor sends a stop or ends."""
@@ -311,7 +312,7 @@ class DirectorRole:
                 gc.freeze()
 
     async def _apply(self, message: Apply) -> Applied | Failed:
-        spec = await _read(message.spec)
+        spec = await _read(message.spec, self._expanded)
         self._keep = spec.keep_on_stop
         intact = True
         try:
@@ -363,12 +364,12 @@ class DirectorRole:
         await self._send(Stopped(kept=kept, left=left))
 
 
-async def _read(encoded: msgspec.Raw) -> DirectorSpec:
+async def _read(encoded: msgspec.Raw, known: Expanded) -> DirectorSpec:
     """Return the spec of an *encoded* message, without blocking the event loop."""
     message = msgspec.json.decode(encoded, type=DirectorMessage)
     time_slice = TimeSlice()
     virtual_servers = []
-    for virtual in message.virtual_servers():
+    for virtual in message.virtual_servers(known):
         virtual_servers.append(virtual)
         await time_slice.yield_if_used()
     return replace(message.spec, virtual_servers=tuple(virtual_servers))

@@ -20,6 +20,8 @@ MOST_CHECKED: Final = 16
 
 Addresses: TypeAlias = tuple[tuple[Address, ...], ...]
 """For each description of real servers in a virtual server, the addresses of these servers."""
+Expanded: TypeAlias = dict[str, tuple[VirtualServerSpec, Addresses, VirtualServerSpec]]
+"""By name: the two parts of a virtual server in a message, and what was made of them."""
 
 
 @final
@@ -35,14 +37,29 @@ class DirectorMessage(msgspec.Struct, frozen=True):
         """Return the spec with all real servers."""
         return replace(self.spec, virtual_servers=tuple(self.virtual_servers()))
 
-    def virtual_servers(self) -> Iterator[VirtualServerSpec]:
-        """Yield the virtual servers with all their real servers."""
-        marked = self._header_ports()
+    def virtual_servers(self, known: Expanded | None = None) -> Iterator[VirtualServerSpec]:
+        """Yield the virtual servers with all their real servers.
+
+        Unchanged ones come from *known*, which is then updated: a reload changes few of many.
+        """
+        marked, made = self._header_ports(), {}
         for virtual, addresses in zip(self.spec.virtual_servers, self.addresses, strict=True):
-            servers = _servers(virtual.real_servers, addresses, virtual.addresses[:MOST_CHECKED])
-            if any(each.proxy_header is None for it in virtual.real_servers for each in it.checks):
-                servers = (_with_headers(server, marked) for server in servers)
-            yield replace(virtual, real_servers=tuple(servers))
+            found = known.get(virtual.name) if known else None
+            if found is None or found[:2] != (virtual, addresses):
+                checked = virtual.addresses[:MOST_CHECKED]
+                servers = _servers(virtual.real_servers, addresses, checked)
+                checks = [check for server in virtual.real_servers for check in server.checks]
+                if any(check.proxy_header is None for check in checks):
+                    # It depends on other virtual servers, so it is not kept.
+                    servers = (_with_headers(server, marked) for server in servers)
+                    yield replace(virtual, real_servers=tuple(servers))
+                    continue
+                found = virtual, addresses, replace(virtual, real_servers=tuple(servers))
+            made[virtual.name] = found
+            yield found[2]
+        if known is not None:
+            known.clear()
+            known.update(made)
 
     def _header_ports(self) -> set[tuple[Address, int]]:
         return {
