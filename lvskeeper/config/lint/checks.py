@@ -174,7 +174,7 @@ def tracking_checks(
     if config.vrrp is not None:
         sessions = sessions - {one.name for one in config.vrrp.bfd_instances if not one.for_checks}
     for site in sites:
-        checks = (check for one, _ in site.different for check in one.settings.checks)
+        checks = (check for one in site.server.settings for check in one.checks)
         if not any(isinstance(check, FileCheck | BfdCheck) for check in checks):
             continue
         for one, at in zip(site.server.real_servers, site.real, strict=True):
@@ -220,7 +220,7 @@ def mail_rules(sites: Iterable[Site]) -> Iterator[Diagnostic]:
     for site in sites:
         if site.server.smtp_alert:
             yield warning(Code.NO_EFFECT, site.span("smtp_alert", word=0), message)
-        if not any(one.settings.smtp_alert for one, _ in site.different):
+        if not any(one.smtp_alert for one in site.server.settings):
             continue
         for one, at in zip(site.server.real_servers, site.real, strict=True):
             if one.settings.smtp_alert:

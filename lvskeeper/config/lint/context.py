@@ -36,11 +36,14 @@ class Site(Struct, frozen=True):
     """Families of its members, as address lengths."""
     given: frozenset[str]
     """The keywords in its block."""
-    different: Sequence[Placed]
-    """Real servers such that the others differ from one of them in nothing but the address.
 
-    If a rule for a single real server finds nothing here, it finds nothing at all.
-    """
+    @property
+    def different(self) -> Sequence[Placed]:
+        """Real servers such that the others differ from one of them in nothing but the address.
+
+        If a rule for a single real server finds nothing here, it finds nothing at all.
+        """
+        return [*_different(zip(self.server.real_servers, self.real, strict=True))]
 
     def span(self, *names: str, word: int = 1) -> Span:
         """Return the place of the last keyword in *names*, or of the virtual server."""
@@ -81,9 +84,8 @@ def site_of(
         else (GroupMember(address=server.address, port=server.port, fwmark=server.fwmark),)
     )
     families = {family_of(server, member) for member in members}
-    different = [*_different(zip(server.real_servers, real, strict=True))]
     given = frozenset([child.words[0] for child in at.children or ()])
-    return Site(server, at, real, members, server.methods, frozenset(families), given, different)
+    return Site(server, at, real, members, server.methods, frozenset(families), given)
 
 
 def _different(servers: Iterable[Placed]) -> Iterator[Placed]:
