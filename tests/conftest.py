@@ -75,6 +75,12 @@ def pytest_report_header() -> str:
     return f"laboratory: {lab_kernel()}"
 
 
+@pytest.fixture
+def any_owner(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Accept files of any user as configuration: under sudo, the checkout is not root's."""
+    monkeypatch.setattr("lvskeeper.kernel.system.config_files.weak_place", lambda *_, **__: "")
+
+
 @pytest.fixture(scope="module")
 def laboratory() -> Iterator[Laboratory]:
     """A client, a director, a router and three real servers; needs root."""

@@ -192,13 +192,14 @@ def test_zsh_offers_the_same(typed: str, offered: str) -> None:
 
 @pytest.mark.parametrize(
     "command",
-    [["schema"], ["convert", "conf/first.conf"], ["check", "--elsewhere", "conf/first.conf"]],
+    [["schema"], ["convert", "first.conf"], ["check", "--elsewhere", "first.conf"]],
 )
-def test_a_full_disk_is_no_bug(command: list[str]) -> None:
+def test_a_full_disk_is_no_bug(command: list[str], tmp_path: Path) -> None:
+    shutil.copy(ROOT / "conf/first.conf", tmp_path)  # under sudo, the checkout is not root's
     with Path("/dev/full").open("w") as full:
         done = subprocess.run(
             [sys.executable, "-m", "lvskeeper", *command],
-            stdout=full, stderr=subprocess.PIPE, text=True, check=False, cwd=ROOT,
+            stdout=full, stderr=subprocess.PIPE, text=True, check=False, cwd=tmp_path,
         )  # fmt: skip
     assert done.returncode == ExitStatus.KERNEL
     assert done.stderr == f"lvskeeper {command[0]}: No space left on device\n"

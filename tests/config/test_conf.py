@@ -10,6 +10,8 @@ from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.specs.director import DefenceSpec, SynProxySpec, TcpDefence
 from lvskeeper.kernel.system.config_files import LocalFiles
 
+pytestmark = pytest.mark.usefixtures("any_owner")
+
 CONF = ROOT / "conf"
 PAIR = ("pair/director1.conf", "pair/director2.conf")
 """The other files in there are read by these."""

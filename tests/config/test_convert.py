@@ -1,6 +1,7 @@
 """One configuration in both forms: what is written reads the same, and keeps its comments."""
 
 import re
+import shutil
 import stat
 import subprocess
 import sys
@@ -379,9 +380,10 @@ def test_words_that_compat_passes_over_are_left_out(
     assert "    alpha yes\n    omega yes\n" in capsys.readouterr().out
 
 
-def test_a_script_may_read_the_result_from_a_pipe() -> None:
+def test_a_script_may_read_the_result_from_a_pipe(tmp_path) -> None:
+    file = shutil.copy(ROOT / "conf/first.conf", tmp_path)  # under sudo, the checkout is not root's
     done = subprocess.run(
-        [sys.executable, "-m", "lvskeeper", "convert", ROOT / "conf/first.conf"],
+        [sys.executable, "-m", "lvskeeper", "convert", file],
         capture_output=True, text=True, check=True,
     )  # fmt: skip
     assert "virtual_servers:" in done.stdout

@@ -1,11 +1,14 @@
 """A typical file of a director loads, and the warnings name the skipped keywords."""
 
+import pytest
 from support.paths import GOLDEN
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Severity
 from lvskeeper.config.load import load
 from lvskeeper.kernel.system.config_files import LocalFiles
+
+pytestmark = pytest.mark.usefixtures("any_owner")
 
 FILE = GOLDEN / "config" / "real-life.conf"
 
@@ -21,7 +24,7 @@ def test_it_loads_with_warnings() -> None:
     others = {
         one.code.number: one.message
         for one in loaded.diagnostics
-        if one.code not in {Code.CLEAR_PASSWORD, Code.WEAK_FILE}  # modes of the tree
+        if one.code is not Code.CLEAR_PASSWORD  # modes of the tree
     }
     assert set(others) == {"LK0219", "LK0366", "LK0423", "LK0432"}
     assert others["LK0423"].startswith(
