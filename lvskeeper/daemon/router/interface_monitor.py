@@ -242,8 +242,12 @@ class InterfaceMonitor:
 
     def _may_settle(self, news: Sequence[News]) -> bool:
         """Return whether *news* are about an address of this machine that may come back."""
-        if any(isinstance(item, LinkNews | Overrun) for item in news):
-            return False
+        for item in news:
+            # News of a working link can wait, too. The kernel sends some up to a second late.
+            if isinstance(item, Overrun) or (
+                isinstance(item, LinkNews) and (item.gone or not item.link.running)
+            ):
+                return False
         return self._settle_timer is not None or any(
             isinstance(item, AddressNews)
             and item.gone

@@ -224,8 +224,8 @@ async def test_an_address_that_a_dhcp_client_renews_moves_nothing(
         it.begin(one)
         await until(lambda: it.driver.state(one.spec.key) is State.MASTER)
         own, before = f"192.0.2.1/24 dev {DEVICE}", len(it.changes)
-        for _ in range(3):
-            it.host.ip(f"address delete {own}")
+        for meanwhile in ((), (), (f"link set {DEVICE} mtu 1400",)):
+            it.host.ip(f"address delete {own}", *meanwhile)
             await asyncio.sleep(0.002)
             it.host.ip(f"address add {own}")
             await asyncio.sleep(2 * SETTLE)
