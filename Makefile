@@ -12,10 +12,10 @@ AS_ROOT := $(SUDO) env $(KEPT)
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-demo: ready-demo ## watch a director, then a pair: failures, repairs, fail-overs (3 minutes in a VM)
+demo: ready-demo ## watch a director, then a pair: failures, repairs, fail-overs (3 to 4 minutes in a VM)
 	@$(AS_ROOT) .venv/bin/lvskeeper demo
 
-test: ready-test ## lint, the tests of the host, and those on a kernel with ip_vs (about 20 minutes)
+test: ready-test ## lint, the tests of the host, and those on a kernel with ip_vs (10 to 25 minutes)
 	@$(AS_ROOT) packaging/test.sh
 
 quick: ready-test ## lint, and the tests that need neither root nor a VM, with few examples (a minute)
@@ -27,7 +27,7 @@ kernels: ready-servers ## the long tests, and all that need ip_vs, on the oldest
 lint: ready-test ## ruff, mypy, import-linter
 	@packaging/lint.sh
 
-bench: ready-test ## CPU time and memory of the whole daemon, beside keepalived (10 minutes)
+bench: ready-test ## CPU time and memory of the whole daemon, beside keepalived (12 minutes)
 	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m bench
 
 bench-long: ready-test ## fail-over times, and the kernel's part in a VM (2 hours)
