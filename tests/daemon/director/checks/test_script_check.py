@@ -15,7 +15,7 @@ import pytest
 import pytest_asyncio
 from support.processes import alive, state
 from support.replacing import replace
-from support.steady_clock import loop_delays
+from support.steady_clock import TICK, loop_delays
 from support.waiting import until
 
 from lvskeeper.daemon.director.checks.health_loop import room_for_probes
@@ -263,7 +263,11 @@ async def test_a_host_that_is_not_there_in_time_says_nothing_of_the_server(
 
 async def test_many_scripts_do_not_hold_up_the_loop(prober: ScriptProber) -> None:
     assert (await prober.probe(sh("exit 0"))).ok
-    async with loop_delays() as late:
-        results = await asyncio.gather(*(prober.probe(sh("exit 0")) for _ in range(100)))
-    assert all(result.ok for result in results)
+    probes = []
+    async with asyncio.TaskGroup() as tasks, loop_delays() as late:
+        # In one turn, a busy machine would leave too few samples for a median.
+        while len(probes) < 100 or len(late) < 10:
+            probes += [tasks.create_task(prober.probe(sh("exit 0"))) for _ in range(10)]
+            await asyncio.sleep(TICK)
+    assert all(probe.result().ok for probe in probes)
     assert late[len(late) // 2] < 0.02
