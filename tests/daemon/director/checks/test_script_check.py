@@ -264,10 +264,13 @@ async def test_a_host_that_is_not_there_in_time_says_nothing_of_the_server(
 async def test_many_scripts_do_not_hold_up_the_loop(prober: ScriptProber) -> None:
     assert (await prober.probe(sh("exit 0"))).ok
     probes = []
-    async with asyncio.TaskGroup() as tasks, loop_delays() as late:
-        # In one turn, a busy machine would leave too few samples for a median.
+    async with loop_delays() as late:
+        # If all started in one turn, a busy machine would leave too few samples for a median.
         while len(probes) < 100 or len(late) < 10:
-            probes += [tasks.create_task(prober.probe(sh("exit 0"))) for _ in range(10)]
+            probes += [asyncio.create_task(prober.probe(sh("exit 0"))) for _ in range(10)]
             await asyncio.sleep(TICK)
-    assert all(probe.result().ok for probe in probes)
+        starting = sorted(late)
+        results = await asyncio.gather(*probes)
+    assert all(result.ok for result in results)
+    assert starting[len(starting) // 2] < 0.02
     assert late[len(late) // 2] < 0.02
