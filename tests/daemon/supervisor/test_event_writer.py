@@ -62,13 +62,13 @@ async def test_the_process_ends_without_events_and_the_next_event_gets_another(t
     await writer.close()
 
 
-async def test_a_killed_process_is_replaced_and_no_event_is_lost(tmp_path, children, monkeypatch):
+async def test_a_killed_process_is_replaced_for_the_next_event(tmp_path, children, monkeypatch):
     monkeypatch.setattr(event_writer, "STAY", 10**6)
     writer = EventWriter(tmp_path)
     writer.write(b"first\n")
     await until(lambda: stored(tmp_path))
     os.kill(children[0], signal.SIGKILL)
-    os.waitid(os.P_PID, children[0], os.WEXITED | os.WNOWAIT)  # noqa: ASYNC222
+    os.waitid(os.P_PID, children[0], os.WEXITED | os.WNOWAIT)  # noqa: ASYNC222 - it ends at once
     writer.write(b"second\n")
     await until(lambda: stored(tmp_path) == b"first\nsecond\n")
     await writer.close()

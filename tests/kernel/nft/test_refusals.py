@@ -74,3 +74,9 @@ def test_refusals_of_known_servers_are_reported_once_a_second(others: int) -> No
             watch.close()
             table.write("")
             assert TABLE not in run("nft list tables")
+
+
+def test_a_big_farm_is_listed_by_its_networks() -> None:
+    farm = [b"\xc6\x12" + number.to_bytes(2) for number in range(MOST_SINGLE + 1)]
+    assert table_text(farm[:-1]).count("198.18.") == MOST_SINGLE
+    assert "{ 198.18.0.0, 198.18.1.0, 198.18.2.0, 198.18.3.0 }" in table_text(farm)
