@@ -51,7 +51,7 @@ SLICE: Final = 256
 DRIFT_PART: Final = 5000
 """Real servers that one drift check reads; a bigger table is checked in parts, in turn."""
 DRIFT_PARTS: Final = 6
-"""Most parts: the reply watch needs the counters of each service every 2.5 s."""
+"""Most parts: the reply watch needs the counters of a service with traffic every 2.5 s."""
 QUIET_ROUNDS: Final = 3
 """With that many parts, a service without traffic is read only in one of so many rounds."""
 DUMP_COST: Final = 10
@@ -346,12 +346,11 @@ class IpvsTable:
     def _divide(self) -> list[list[ServiceKey]]:
         size = sum([DUMP_COST + len(entry.destinations) for entry in self._desired.values()])
         count, keys = min(1 + size // DRIFT_PART, DRIFT_PARTS), list(self._desired)
-        turn, right = next(self._rounds), self._right if count == DRIFT_PARTS else {}
-        due = [
-            key
-            for number, key in enumerate(keys)
-            if number % QUIET_ROUNDS == turn or key not in right or not right[key].quiet
-        ]
+        due = keys
+        if count == DRIFT_PARTS:
+            quiet = {key for key, hashes in self._right.items() if hashes.quiet}
+            quiet.difference_update(keys[next(self._rounds) :: QUIET_ROUNDS])
+            due = [key for key in keys if key not in quiet]
         return [due[first::count] or keys[:1] for first in range(count)]  # each must show a flush
 
     async def _changed_servers(self, keys: Iterable[ServiceKey]) -> set[ServiceKey]:
