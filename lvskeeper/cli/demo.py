@@ -15,7 +15,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )  # fmt: skip
     parser.epilog = (
         "It runs on this kernel if that has ip_vs, else in a VM with Debian's kernel; it takes "
-        "about three minutes there. Nothing of this machine's network or services is touched. Exit "
+        "3 to 4 minutes there. Nothing of this machine's network or services is touched. Exit "
         "status: 0 only if every step held."
     )
 
