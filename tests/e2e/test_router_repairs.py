@@ -377,6 +377,28 @@ def too_small_for_ipv6(folder: Path) -> None:
         assert it.daemon.stop() == 0
 
 
+def groups_lost_unseen(folder: Path) -> None:
+    """The router joins its groups again although it never saw the interface without addresses."""
+    text = instance("four", 4, (VIP,)) + instance("six", 6, ("fe80::7",))
+    with machine(folder, text) as it:
+
+        def groups() -> set[str]:
+            listed = it.host.run(["ip", "maddress", "show", "dev", DEVICE]).stdout
+            return {"224.0.0.18", "ff02::12"} & set(listed.split())
+
+        it.has(OWN, VIP)
+        assert len(groups()) == 2
+        frozen = it.daemon.freeze(it.daemon.role("router"))
+        it.host.ip(
+            f"link set {DEVICE} mtu 1000", f"link set {DEVICE} mtu 1500",
+            f"addr add fe80::11/64 dev {DEVICE} nodad",
+        )  # fmt: skip
+        assert groups() == {"224.0.0.18"}
+        it.daemon.thaw(frozen)
+        wait_until(lambda: len(groups()) == 2, "the interface stays out of the IPv6 group")
+        assert it.daemon.stop() == 0
+
+
 def side_link_back(folder: Path) -> None:
     """A VIP on another interface than the instance's is announced when that one comes up."""
     beside = "198.51.100.5"
@@ -444,7 +466,7 @@ STORIES: Final[tuple[Story, ...]] = (
     vmac_follows_its_base,
     left_by_the_killed,
     vmac_given_up, no_room, untracked, stopped_while_dead,
-    there_with_another_prefix, too_small_for_ipv6, side_link_back,
+    there_with_another_prefix, too_small_for_ipv6, groups_lost_unseen, side_link_back,
     route_refused, removed_unheard,
 )  # fmt: skip
 

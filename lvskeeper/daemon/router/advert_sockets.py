@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final, final
 
 from msgspec import Struct
@@ -10,6 +10,7 @@ from msgspec import Struct
 from lvskeeper.daemon.router.instance import InstanceRuntime, SocketKey
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network.interfaces import InterfaceGoneError, find_interface
+from lvskeeper.kernel.network.multicast_groups import joined_groups
 from lvskeeper.kernel.network.vrrp_socket import Membership, Receiver, Sender, SignedSender
 from lvskeeper.units import Address
 from lvskeeper.vrrp.packet import AH, VRRP, without_vrid
@@ -34,6 +35,8 @@ class _SocketPair:
     def __init__(self, key: SocketKey, need: SocketNeed) -> None:
         self.need: Final = need
         interface = find_interface(key.device) if key.device else None
+        self._members: Final = [interface.index] if interface else []
+        """The indexes of the interfaces that must be in the groups."""
         with contextlib.ExitStack() as undo:
             enter = undo.enter_context
             self.receivers: Final[list[Receiver]] = []
@@ -48,12 +51,20 @@ class _SocketPair:
             if need.below:
                 below = find_interface(need.below)
                 enter(Membership(below, key.family, need.groups))
+                self._members.append(below.index)
                 self.reporter = enter(Sender(below, key.family))
             self._stack: Final = undo.pop_all()
 
     def present(self) -> bool:
         """Return whether the interface that the sockets are bound to still exists."""
         return self.sender.present()
+
+    def has_lost_group(self, joined: Mapping[int, set[Address]]) -> bool:
+        """Return whether an interface lacks a group in *joined*, and could join it now."""
+        return any(
+            index in joined and not joined[index].issuperset(self.need.groups)
+            for index in self._members
+        )
 
     def close(self) -> None:
         self._stack.close()
@@ -104,9 +115,12 @@ class AdvertSockets:
         self.repair()
 
     def repair(self) -> None:
-        """Close the sockets of interfaces that are gone, and open those that are missing."""
-        for key in [*self._advert_sockets]:
-            if not self._advert_sockets[key].present():
+        """Open the sockets that are missing, or that have lost their interface or a group."""
+        families = {key.family for key, wire in self._advert_sockets.items() if wire.need.groups}
+        joined = {family: joined_groups(family) for family in families}
+        # Close all before any is opened: to close an old socket ends a new one's membership.
+        for key, wire in [*self._advert_sockets.items()]:
+            if not wire.present() or wire.has_lost_group(joined.get(key.family, {})):
                 self.drop(key)
         for key, need in self._needs.items():
             if key not in self._advert_sockets:
@@ -136,17 +150,6 @@ class AdvertSockets:
         for receiver in wire.receivers:
             self._loop.remove_reader(receiver.fileno())
         wire.close()
-
-    def renew(self, keys: Collection[SocketKey]) -> None:
-        """Close the sockets of *keys*, and open them again.
-
-        If the MTU becomes too small for IP, the kernel forgets which groups an interface has
-        joined. It does not join them again when the MTU grows.
-        """
-        for key in keys:
-            self.drop(key)
-        if keys:
-            self.repair()
 
     def receivers(self) -> list[tuple[SocketKey, Receiver]]:
         """Return all open receivers."""

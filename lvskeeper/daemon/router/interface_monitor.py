@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, assert_never, final
 from msgspec.structs import replace
 
 from lvskeeper.daemon.router.driver import VrrpDriver
-from lvskeeper.daemon.router.instance import InstanceRuntime, SocketKey
+from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.daemon.router.link_table import LinkTable
 from lvskeeper.daemon.router.resignation import SavedInstances, resign
 from lvskeeper.daemon.router.vip_installer import AddressName
@@ -330,7 +330,6 @@ class InterfaceMonitor:
         self._links.on_timer(now)
         back = self._report_links(now)
         self._driver.advert_sockets.repair()
-        self._driver.advert_sockets.renew(self._regained())
         for key, runtime in self._driver.runtimes.items():
             self._survey_one(key, runtime, now)
             if back and _stands_on(runtime, back) and self._driver.state(key) is State.MASTER:
@@ -373,16 +372,6 @@ class InterfaceMonitor:
                     back.add(name)
                     self._driver.planner.on_link(name, now)
         return back
-
-    def _regained(self) -> set[SocketKey]:
-        """Return the sockets of instances whose source address is back, before they know it."""
-        instances = self._driver.core.instances
-        return {
-            runtime.wire
-            for key, runtime in self._driver.runtimes.items()
-            if key in instances
-            and instances[key].source == NO_ADDRESS != self._source(runtime.config)
-        }
 
     def _survey_one(self, key: InstanceKey, runtime: InstanceRuntime, now: float) -> None:
         if key not in self._driver.core.instances:
