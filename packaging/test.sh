@@ -8,6 +8,8 @@ cd "$(dirname "$0")/.."
 # The VM reads the tests that pytest has compiled on the host; it would take long to do that again
 unset PYTHONDONTWRITEBYTECODE
 export PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
+# The same variables as in quick.sh, so that a test which they disturb fails here too
+export LVSKEEPER_SCHEDULES=${LVSKEEPER_SCHEDULES:-300}
 python=.venv/bin/python
 options=(-p no:cacheprovider --durations 20 --durations-min 5)
 pytest=("$python" -m lvskeeper.lab.warm_server pytest "${options[@]}")

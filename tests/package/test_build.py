@@ -1,6 +1,7 @@
 """The version of a build, and the script that compiles the eBPF programs for it."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -92,3 +93,10 @@ def test_without_clang_the_packages_are_named_and_no_old_object_stays(tmp_path: 
     assert done.returncode == 4
     assert "install clang and libbpf-dev" in done.stderr
     assert not old.exists()
+
+
+def test_make_test_sets_each_variable_that_make_quick_sets() -> None:
+    def variables(script: str) -> set[str]:
+        return set(re.findall(r"\b([A-Z][A-Z_]+)=", (ROOT / "packaging" / script).read_text()))
+
+    assert set() < variables("quick.sh") <= variables("test.sh")

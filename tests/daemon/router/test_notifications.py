@@ -205,7 +205,9 @@ async def test_what_a_reload_removes_is_deleted_or_in_fault(bench: Bench) -> Non
     }
 
 
-async def test_facts_are_in_the_environment(bench: Bench) -> None:
+async def test_facts_are_in_the_environment(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in [name for name in os.environ if "LVSKEEPER" in f"{name}={os.environ[name]}"]:
+        monkeypatch.delenv(name)  # scripts inherit the settings of the test run
     bench.notifier.configure(RouterSpec(router_id="lb1"))
     notifies = Notifies(master=Script(("/usr/bin/env",)), backup=Script(("/usr/bin/env",)))
     bench.notifier.entered("INSTANCE", "VI_1", State.MASTER, 100, notifies, cause="peer is silent")
