@@ -108,4 +108,5 @@ class Occasion(Enum):
     CONTENTION = "another master does not yield"
     STALL = "stood still for more than an advert interval"
     LINK = "link came back"
+    MAC = "MAC address changed"
     RESTORED = "addresses were put back"

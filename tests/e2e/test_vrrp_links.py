@@ -10,7 +10,7 @@ from support.vrrp_lan import OWN, THEIRS, wait_until
 from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, Site, instance, site
 
-from lvskeeper.units import format_address
+from lvskeeper.units import format_address, parse_address
 from lvskeeper.vrrp.validate import Received
 
 pytestmark = pytest.mark.root
@@ -140,6 +140,21 @@ def secondary_source(folder: Path) -> None:
         assert VIP not in it.addresses()
 
 
+def new_mac_is_announced(folder: Path) -> None:
+    mac, vip = "02:00:00:00:00:77", parse_address(VIP)
+    with site(folder, instance("one", "garp_master_delay 0")) as it:
+        it.daemon.start()
+        it.wait_for_holders(OWN)
+        it.lan.get_to_know(vip)
+        wait_until(lambda: it.lan.neighbour(vip) == OWN, "the client does not find the master")
+        it.let_run(1)
+        now = time.time()
+        it.lan.own.ip(f"link set {DEVICE} address {mac}")
+        it.lan.macs[mac] = "new"
+        wait_until(lambda: it.announcements(since=now), "it announces nothing")
+        assert it.lan.neighbour(vip) == "new"
+
+
 def sources(it: Site, since: float) -> set[str]:
     """Return where our adverts came from since a time of day."""
     return {
@@ -151,7 +166,7 @@ def sources(it: Site, since: float) -> set[str]:
 
 STORIES: Final[tuple[Story, ...]] = (
     interface_comes_and_goes, flapping_is_damped, no_source_address, source_lost,
-    interface_renamed, secondary_source,
+    interface_renamed, secondary_source, new_mac_is_announced,
 )  # fmt: skip
 
 ends, test_story = side_by_side(STORIES)

@@ -82,6 +82,7 @@ class InterfaceMonitor:
         """The source addresses that the configuration names."""
         self._words: dict[str, str] = {}
         """The last reported state of each interface."""
+        self._macs: dict[str, bytes] = {}
         self._hold_timer: asyncio.TimerHandle | None = None
         self._settle_timer: asyncio.TimerHandle | None = None
         """Until then, an address that this machine has lost may come back."""
@@ -330,10 +331,12 @@ class InterfaceMonitor:
         self._links.on_timer(now)
         back = self._report_links(now)
         self._driver.advert_sockets.repair()
+        occasions = ((back, Occasion.LINK), (self._with_new_mac() - back, Occasion.MAC))
         for key, runtime in self._driver.runtimes.items():
             self._survey_one(key, runtime, now)
-            if back and _stands_on(runtime, back) and self._driver.state(key) is State.MASTER:
-                self._driver.event(key, ev.AnnouncementDue(Occasion.LINK), now)
+            for names, occasion in occasions:
+                if names and _stands_on(runtime, names) and self._driver.state(key) is State.MASTER:
+                    self._driver.event(key, ev.AnnouncementDue(occasion), now)
         for track, status in self.statuses():
             self._driver.apply(self._driver.core.on_status(track, status, now), now)
         self._arm_holds()
@@ -372,6 +375,12 @@ class InterfaceMonitor:
                     back.add(name)
                     self._driver.planner.on_link(name, now)
         return back
+
+    def _with_new_mac(self) -> set[str]:
+        """Return the interfaces whose MAC address has changed since the last call."""
+        links = filter(None, map(self._links.link, self._words))
+        before, self._macs = self._macs, {link.name: link.mac for link in links}
+        return {name for name, mac in self._macs.items() if before.get(name, mac) != mac}
 
     def _survey_one(self, key: InstanceKey, runtime: InstanceRuntime, now: float) -> None:
         if key not in self._driver.core.instances:
