@@ -55,10 +55,13 @@ class ScriptTracker:
 
     __slots__ = ("_due", "_end", "_granted", "_row", "_running", "_spec", "_status")
 
-    def __init__(self, spec: ScriptSpec, due: float) -> None:
-        """Create the tracker of *spec*; the first run starts at *due*."""
+    def __init__(self, spec: ScriptSpec, due: float, known: Status = UNKNOWN) -> None:
+        """Create the tracker of *spec*; the first run starts at *due*.
+
+        *known* is the status that the script had before its settings changed.
+        """
         self._spec = spec
-        self._status = FAILED if spec.init_fail else UNKNOWN
+        self._status = FAILED if spec.init_fail and known == UNKNOWN else known
         self._due = due
         self._end: tuple[float, ScriptAction] | None = None
         """When the running script times out, and what to do then."""
@@ -209,9 +212,10 @@ class ProcessTracker:
 
     __slots__ = ("_seen", "_since", "_spec", "_well")
 
-    def __init__(self, spec: ProcessSpec, count: int) -> None:
+    def __init__(self, spec: ProcessSpec, count: int, known: Status = UNKNOWN) -> None:
+        """Begin with *count*, or with the status that was *known* before the settings changed."""
         self._spec = spec
-        self._well = self._seen = self._suffices(count)
+        self._well = self._seen = self._suffices(count) if known.well is None else known.well
         self._since = -inf
 
     @property

@@ -59,15 +59,25 @@ class TrackedFiles:
         self._tracks: dict[str, _Track] = {}
         self._inotify: Inotify | None = None
         self._watched: set[int] = set()
+        self._started = False
         self._refused = ""
         """Why inotify is not available."""
         self._timer: asyncio.TimerHandle | None = None
 
     def replace(self, files: Sequence[TrackedFile]) -> None:
-        """Track *files*. Initial values are written only for new and changed entries."""
+        """Track *files*. Initial values are written only for new and changed entries.
+
+        As in keepalived, only the first call overwrites a file: a reload must not undo its number.
+        """
         wanted = {file.name: file for file in files}
+        overwrites, self._started = not self._started, True
         for name, track in list(self._tracks.items()):
-            if wanted.get(name) != track.spec:
+            file = wanted.get(name)
+            if file is not None and file.path == track.spec.path:
+                if file != track.spec:
+                    track.spec = file
+                    self._initialise(file, overwrites=False)
+            else:
                 self._drop_hold(track)
                 del self._tracks[name]
         if wanted and self._inotify is None:
@@ -75,7 +85,7 @@ class TrackedFiles:
         for name, file in wanted.items():
             if name in self._tracks:
                 continue
-            self._initialise(file)
+            self._initialise(file, overwrites=overwrites)
             track = _Track(file, TrackId(TrackKind.FILE, name), Status(well=True))
             self._tracks[name] = track
             # Start the watch before the first read, so that no change is missed between them.
@@ -124,12 +134,12 @@ class TrackedFiles:
             loop = asyncio.get_running_loop()
             loop.add_reader(self._inotify.fileno(), self._on_events, self._inotify)
 
-    def _initialise(self, file: TrackedFile) -> None:
+    def _initialise(self, file: TrackedFile, *, overwrites: bool) -> None:
         if file.initial is None:
             return
         path = Path(file.path)
         try:
-            if file.overwrite or not path.exists():
+            if (file.overwrite and overwrites) or not path.exists():
                 # One short write. O_NONBLOCK, because a FIFO without a reader would block.
                 flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NONBLOCK
                 descriptor = os.open(path, flags, 0o644)

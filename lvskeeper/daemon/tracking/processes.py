@@ -28,7 +28,7 @@ from lvskeeper.kernel.system.processes import (
     short_name,
 )
 from lvskeeper.vrrp.trackers import ProcessTracker
-from lvskeeper.vrrp.tracking import Status, TrackId, TrackKind
+from lvskeeper.vrrp.tracking import UNKNOWN, Status, TrackId, TrackKind
 
 EVENTS_A_TURN: Final = 128
 """Events to process before the loop runs other work."""
@@ -72,8 +72,12 @@ class TrackedProcesses:
         self._scanned = -inf
 
     async def replace(self, wanted: Sequence[TrackedProcess]) -> None:
-        """Track *wanted* and count all processes once; unchanged entries keep their state."""
+        """Track *wanted* and count all processes once; unchanged entries keep their state.
+
+        A changed entry keeps its status for its delay, as after any other change of the count.
+        """
         specs = {spec.name: spec for spec in wanted}
+        before = self.statuses()
         for name, track in list(self._tracks.items()):
             if specs.get(name) != track.spec:
                 _disarm(track)
@@ -97,7 +101,9 @@ class TrackedProcesses:
             if place % LOOKS_A_TURN == LOOKS_A_TURN - 1:
                 await asyncio.sleep(0)
         for track in new:
-            track.machine = ProcessTracker(track.spec.spec, len(track.pids))
+            known = before.get(track.id, UNKNOWN)
+            track.machine = ProcessTracker(track.spec.spec, len(track.pids), known)
+            track.machine.on_count(len(track.pids), asyncio.get_running_loop().time())
             track.reported = track.machine.status
         self._count()
 

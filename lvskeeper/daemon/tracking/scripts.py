@@ -25,7 +25,7 @@ from lvskeeper.daemon.tracking.events import (
     TrackNews,
 )
 from lvskeeper.vrrp.trackers import ScriptAction, ScriptTracker
-from lvskeeper.vrrp.tracking import Status, TrackId, TrackKind
+from lvskeeper.vrrp.tracking import UNKNOWN, Status, TrackId, TrackKind
 
 MAX_RUNNING: Final = 32
 """Scripts that run at the same time; further ones wait for a free place."""
@@ -81,8 +81,13 @@ class TrackedScripts:
         """Scripts that wait for a free place, the first one first."""
 
     async def replace(self, scripts: Sequence[TrackedScript]) -> None:
-        """Track *scripts*: start new and changed ones, stop removed ones, keep the others."""
+        """Track *scripts*: start new and changed ones, stop removed ones, keep the others.
+
+        A changed or renamed script keeps its status until its results change that.
+        """
         wanted = {script.name: script for script in scripts}
+        by_name = {name: track for name, track in self._tracks.items() if track.last is not None}
+        by_command = {track.spec.script: track for track in by_name.values()}
         for name, track in list(self._tracks.items()):
             if wanted.get(name) != track.spec:
                 self._stop(track)
@@ -96,9 +101,10 @@ class TrackedScripts:
         for place, script in enumerate(new):
             spread = min(FIRST_SPREAD, script.spec.interval)
             due = now + place * min(FIRST_GAP, spread / len(new))
-            track = _Track(
-                script, ScriptTracker(script.spec, due), TrackId(TrackKind.SCRIPT, script.name)
-            )
+            before = by_name.get(script.name) or by_command.get(script.script)
+            machine = ScriptTracker(script.spec, due, before.machine.status if before else UNKNOWN)
+            track = _Track(script, machine, TrackId(TrackKind.SCRIPT, script.name))
+            track.last = before.last if before else None
             track.reported = track.machine.status
             self._tracks[script.name] = track
             self._arm(track)
@@ -106,6 +112,11 @@ class TrackedScripts:
     def statuses(self) -> dict[TrackId, Status]:
         """Return the current status of each script."""
         return {track.id: track.machine.status for track in self._tracks.values()}
+
+    def failures(self) -> dict[TrackId, ScriptEnd]:
+        """Return the last run of each script, if it has failed."""
+        runs = ((track.id, track.last) for track in self._tracks.values())
+        return {track: end for track, end in runs if end is not None and end.status != 0}
 
     async def close(self) -> None:
         """Stop all scripts; this takes a few seconds at worst."""

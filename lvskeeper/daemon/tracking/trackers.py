@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final, final
 
 from lvskeeper.daemon.specs.router import TrackedFile, TrackedProcess, TrackedScript
-from lvskeeper.daemon.tracking.events import TrackNews
+from lvskeeper.daemon.tracking.events import ScriptEnd, TrackNews
 from lvskeeper.daemon.tracking.files import TrackedFiles
 from lvskeeper.daemon.tracking.processes import TrackedProcesses
 from lvskeeper.daemon.tracking.scripts import TrackedScripts
@@ -36,8 +36,8 @@ class Tracking:
     ) -> None:
         """Track these entries, at the start and after a reload.
 
-        Unchanged entries keep their status and the count of their results. Changed ones start from
-        the beginning, and removed ones are stopped. Files and processes have a status at once,
+        Unchanged entries keep their status and the count of their results. Changed ones keep their
+        status, and removed ones are stopped. New files and processes have a status at once, new
         scripts after their first run.
         """
         self._files.replace(files)
@@ -51,6 +51,10 @@ class Tracking:
             **self._files.statuses(),
             **self._processes.statuses(),
         }
+
+    def failures(self) -> Mapping[TrackId, ScriptEnd]:
+        """Return the last run of each script, if it has failed."""
+        return self._scripts.failures()
 
     async def close(self) -> None:
         """Stop tracking and end running scripts; this takes 5 seconds at worst."""

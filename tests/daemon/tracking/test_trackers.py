@@ -302,6 +302,18 @@ async def test_a_reload_keeps_the_row_of_what_did_not_change(world: World, tmp_p
     }
 
 
+@pytest.mark.parametrize(("text", "status"), [("exit 0", WELL), ("exit 1", FAILED)])
+async def test_a_changed_or_renamed_script_keeps_its_status(world, text, status):
+    await world.trackers.replace([sh(text)], [], [])
+    await world.until(lambda: world.script() == status)
+    slower = ScriptSpec(interval=60, init_fail=True)
+    await world.trackers.replace([sh(text, slower, name="renamed")], [], [])
+    assert world.script("renamed") == status
+    await world.trackers.replace([sh("sleep 1000", slower, name="renamed")], [], [])
+    assert world.script("renamed") == status
+    assert len(world.changes) == 1
+
+
 async def test_a_reload_leaves_a_running_script_and_ends_those_that_changed_or_went(
     world: World, tmp_path: Path
 ) -> None:
@@ -588,6 +600,8 @@ async def test_initial_values(world: World, tmp_path: Path) -> None:
     await world.until(lambda: world.file("forced") == 2, 2)
     await world.trackers.replace([], files, [])
     assert forced.read_text() == "2", "a reload writes nothing for what did not change"
+    await world.trackers.replace([], [TrackedFile("other", str(forced), 40, overwrite=True)], [])
+    assert world.file("other") == 2, "only the start overwrites a file"
 
 
 async def test_without_inotify_files_are_looked_at_once_a_second(
@@ -821,6 +835,8 @@ async def test_a_reload_keeps_the_delay_of_a_process_that_did_not_change(
     other = TrackedProcess("q", "no-such-process")
     await world.trackers.replace([], [], [spec, other])
     assert (world.process("p"), world.process("q")) == (WELL, FAILED)
+    await world.trackers.replace([], [], [named(program, down_delay=40)])
+    assert world.process("p") == WELL, "a changed one keeps its status for its delay"
     await world.trackers.replace([], [], [named(program)])
     assert world.process("p") == FAILED
     await world.trackers.replace([], [], [])
