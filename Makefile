@@ -7,7 +7,7 @@ PYTHON := .venv/bin/python
 KEPT := $(foreach name,$(filter CI LVSKEEPER_% PYTEST_ADDOPTS,$(.VARIABLES)),$(name)="$$$(name)")
 AS_ROOT := $(SUDO) env $(KEPT)
 
-.PHONY: help demo test quick kernels lint bench bench-long boots schedules services twins chaos soak fuzz lock package bundle package-test releases ready-build ready-demo ready-test ready-servers ready-package clean
+.PHONY: help demo test quick kernels lint bench bench-long boots schedules services twins commands chaos soak fuzz lock package bundle package-test releases ready-build ready-demo ready-test ready-servers ready-package clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -45,6 +45,10 @@ services: ready-test ## the checks of 500 random services, beside keepalived (20
 
 twins: ready-test ## 500 random VRRP files in keepalived and in lvskeeper (1 hour)
 	@$(AS_ROOT) LVSKEEPER_TWINS=500 $(PYTHON) -m pytest -p no:cacheprovider -s tests/vrrp/test_twins.py
+
+commands: ready-test ## 500 random commands of scripts in keepalived and in lvskeeper, in a VM (5 minutes)
+	@$(PYTHON) -m lvskeeper.lab run --timeout 3000 -- env LVSKEEPER_COMMANDS=500 \
+		$(PYTHON) -m pytest -p no:cacheprovider -o timeout=0 tests/as_keepalived/test_scripts.py
 
 chaos: ready-test ## random faults, alone and in pairs, on two directors with all features (30 minutes)
 	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m chaos

@@ -1,7 +1,7 @@
 """Exit statuses, and the exception that carries a message for the operator."""
 
 from enum import IntEnum
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 
 @final
@@ -63,3 +63,13 @@ def for_operator(error: OperatorError | OSError) -> OperatorError:
     reason = error.strerror or str(error) or type(error).__name__
     status = ExitStatus.PERMISSION if isinstance(error, PermissionError) else ExitStatus.KERNEL
     return OperatorError(f"{error.filename}: {reason}" if error.filename else reason, status=status)
+
+
+@final
+class Unstartable(NamedTuple):
+    """Why a script cannot start."""
+
+    reason: str
+    hint: str
+    missing: bool = False
+    """Its file or its user is missing, so keepalived does not run it either."""

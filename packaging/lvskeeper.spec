@@ -63,7 +63,7 @@ if [ -d /run/systemd/system ]; then
 fi
 # There is no purge here: what is not configuration goes with the package
 if [ "$1" = 0 ]; then
-    rm -rf /run/lvskeeper /var/lib/lvskeeper /var/log/lvskeeper
+    rm -rf /run/lvskeeper /var/lib/lvskeeper /var/lib/lvskeeper-keepalived-* /var/log/lvskeeper
 fi
 
 %files

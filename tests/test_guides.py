@@ -42,7 +42,7 @@ BLOCKS = [
 
 @pytest.mark.parametrize("number", range(9))
 def test_the_configurations_are_right(tmp_path: Path, number: int) -> None:
-    assert len(BLOCKS) == 9
+    assert len(BLOCKS) == 10
     file = tmp_path / "guide.conf"
     file.write_text(BLOCKS[number])
     loaded = load(str(file), LocalFiles(), local_surroundings(""), allow_empty=True)

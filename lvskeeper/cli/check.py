@@ -31,6 +31,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="the file is for another machine: do not check interfaces, scripts and file "
         "permissions here",
     )  # fmt: skip
+    # For `keepalived --what-differs`, which the package asks before it switches
+    parser.set_defaults(switching=False)
     parser.add_argument(
         "-o", "--output", "--format", dest="format", choices=("text", "json", "github"),
         default="text",
@@ -52,6 +54,7 @@ def add_reading(parser: argparse.ArgumentParser) -> None:
         help="read lines that begin with @ID, and skip other ids (default: the host name up to its "
         "first dot)",
     )  # fmt: skip
+    parser.set_defaults(as_keepalived=False)
     add_leniency(parser)
 
 
@@ -73,7 +76,7 @@ def load_options(args: argparse.Namespace) -> "LoadOptions":
 
     return LoadOptions(
         allow_empty=args.allow_empty, config_id=args.config_id, off=tuple(args.off),
-        compat=bool(args.compat),
+        compat=bool(args.compat), as_keepalived=args.as_keepalived,
     )  # fmt: skip
 
 
@@ -113,10 +116,11 @@ def _check(args: argparse.Namespace) -> int:
 
     def read(node: str, here: bool) -> "Loaded":
         files = host.files if host is not None and here else LocalFiles(copies=args.elsewhere)
+        surroundings = local_surroundings(node, as_keepalived=args.as_keepalived)
         return load(
-            args.file, files, local_surroundings(node), allow_empty=args.allow_empty, off=args.off,
+            args.file, files, surroundings, allow_empty=args.allow_empty, off=args.off,
             compat=bool(args.compat), host=host if here else None,
-            compile_regex=compile_regex,
+            compile_regex=compile_regex, switching=args.switching,
         )  # fmt: skip
 
     own = local_surroundings(args.config_id).config_id

@@ -23,4 +23,12 @@ def add_state_dir(parser: argparse.ArgumentParser) -> None:
 def state_dir_of(args: argparse.Namespace) -> Path | None:
     """Return the state directory; a second daemon must not write into the one of the first."""
     given: Path | None = args.state_dir
-    return given or (DEFAULT_STATE_DIR if args.named_run_dir == DEFAULT_RUN_DIR else None)
+    return given or default_state_dir(args.named_run_dir)
+
+
+def default_state_dir(run_dir: Path) -> Path | None:
+    """Return the state directory that belongs to *run_dir*, if there is a usual place for it."""
+    if run_dir == DEFAULT_RUN_DIR:
+        return DEFAULT_STATE_DIR
+    further = run_dir.match(FURTHER_RUN_DIR.format("*"))
+    return DEFAULT_STATE_DIR.with_name(run_dir.name) if further else None

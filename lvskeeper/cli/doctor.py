@@ -148,7 +148,11 @@ def _needs(
     here = director if namespaces.ipvs is None else DirectorSpec()
     needs = Needs() if empty and namespaces.ipvs is None else needs_of(here, router, bfd)
     apart = [] if namespaces.ipvs is None else [(needs_of(director, None), namespaces.ipvs)]
-    tracked = {one.argv[0] for part, _ in ((needs, None), *apart) for one in part.scripts}
+    # These have a finding of their own.
+    tracked = (one for part, _ in ((needs, None), *apart) for one in part.scripts)
+    service = host.service
+    of_service = {service.command_problem(one.argv) for one in tracked} if service else set()
+    warnings = _with_code(diagnostics[len(errors) :], Code.SCRIPT)
 
     needs = replace(
         needs,
@@ -158,10 +162,9 @@ def _needs(
         refused=_with_code(diagnostics, Code.KERNEL_REFUSES),
         unreadable=_with_code(errors, Code.UNREADABLE, Code.ADDRESS_LIST, Code.INCLUDE_MISSING)
         + _with_code(diagnostics, Code.CERTIFICATE),
+        unstartable=_with_code(errors, Code.SCRIPT),
         other_scripts=tuple(
-            one
-            for one in _with_code(diagnostics, Code.SCRIPT)
-            if not (host.service and any(name in one for name in tracked))
+            one for one in warnings if not any(why in one for why in of_service - {""})
         ),
     )
     return [(needs, None), *apart]

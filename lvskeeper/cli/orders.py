@@ -167,6 +167,8 @@ def _say_where(client: Client, answer: OverridesView, *, quiet: bool) -> int:
     status = ExitStatus.TIMED_OUT if notes else ExitStatus.OK
     if answer.not_stored:
         notes.append(f"the order holds, but is not stored: {answer.not_stored}")
+    elif answer.until_reboot and answer.orders and not answer.shared:
+        notes.append("a reboot ends the order, because the daemon has no state directory")
     here = "this holds on this director only"
     if answer.shared is False:
         notes.append(f"{here}; `share_orders` in the block `cluster` brings orders to all nodes")

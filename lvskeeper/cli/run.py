@@ -58,7 +58,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_reading(parser)
     _add_log(parser)
     add_keepalived(parser)
-    parser.set_defaults(console=True, on_ready=None)
+    parser.set_defaults(console=True, on_ready=None, umask=None)
     parser.epilog = (
         "SIGHUP reloads the file; a file with errors changes nothing. SIGUSR1 logs the state of "
         "every VRRP instance and the counters of SYN cookies. SIGTERM and SIGINT stop the daemon "
@@ -103,6 +103,10 @@ def run(args: argparse.Namespace) -> int:
         raise OperatorError(
             "--dry-run has no VRRP, and -P serves only VRRP", status=ExitStatus.CONFIG
         )
+    if os.getpid() == 1:
+        from lvskeeper.daemon.runtime.first_process import fork_daemon
+
+        fork_daemon()
     if not args.log_file:
         return _serve(args, -1, None)
     from lvskeeper.observe.logs.log_file import LogFile, await_writer, start_writer
@@ -185,6 +189,7 @@ def _serve(args: argparse.Namespace, writer: int, log_trouble: OperatorError | N
     options = replace(
         load_options(args),
         only=_only(args, RoleName.DIRECTOR, RoleName.ROUTER),
+        umask=args.umask,
         namespace=args.namespace,
         snmp=args.snmp,
         snmp_socket=args.snmp_agent_socket,

@@ -12,6 +12,8 @@ if TYPE_CHECKING:
 
 DEFAULT: Final = f"the file of the installed service, usually {DEFAULT_FILE}"
 """For help texts."""
+_READING: Final = ("config_id", "compat", "off", "allow_empty")
+"""The options of a daemon that say how it reads its file."""
 
 
 def host_for(args: argparse.Namespace) -> "LocalHost":
@@ -24,14 +26,15 @@ def host_for(args: argparse.Namespace) -> "LocalHost":
 
     host = LocalHost()
     replacing = _replacing_options(args) if args.file is None else ()
-    if replacing:
+    args.as_keepalived = args.as_keepalived or bool(replacing)
+    if args.as_keepalived:
         host.service = None  # that daemon runs as root, and sees all files
     service = host.service
     given = _parse(service.options if service else replacing)
     own = Path("/", given.file if given else DEFAULT_FILE)
     if args.file is None:
         args.file = str(own)
-        for name in ("config_id", "compat", "off", "allow_empty") if given else ():
+        for name in _READING if given else ():
             setattr(args, name, getattr(args, name) or getattr(given, name))
     if service is None:
         return host
@@ -43,6 +46,7 @@ def host_for(args: argparse.Namespace) -> "LocalHost":
     elif service.state.enabled or service.state.active != "inactive":
         # Otherwise the file is probably for a daemon that root starts in another way.
         host.files = ServiceFiles(service, str(args.file), moves=True)
+    host.for_service = isinstance(host.files, ServiceFiles)
     return host
 
 

@@ -14,6 +14,7 @@ from lvskeeper.config.builder.compat import (
     LeftOut,
     all_logged,
     asked_for,
+    for_switch,
     ignored_lines,
     leave_out,
     relax,
@@ -28,7 +29,7 @@ from lvskeeper.config.diagnostics.suppressed import without
 from lvskeeper.config.lint.host import Host
 from lvskeeper.config.lint.installation import lint_certificates, lint_programs
 from lvskeeper.config.lint.lint import lint
-from lvskeeper.config.lint.scripts import lint_files, lint_host, lint_kernel, lint_namespace
+from lvskeeper.config.lint.machine import lint_files, lint_host, lint_kernel, lint_namespace
 from lvskeeper.config.model.config import Config
 from lvskeeper.config.syntax.directive import Directive, Tree
 from lvskeeper.config.syntax.tree import parse_file
@@ -106,6 +107,7 @@ def load(
     off: Collection[str] = (),
     compat: bool = False,
     starting: bool = False,
+    switching: bool = False,
     host: Host | None = None,
     compile_regex: RegexCompiler = any_regex,
     last_load: LastLoad | None = None,
@@ -119,7 +121,8 @@ def load(
     that keepalived only logs become warnings. With *host*, the file is also checked against the
     machine. *compile_regex* checks every regex. With *last_load*, only changed virtual servers are
     read, and it is updated for the next load. With *starting*, errors in the files of lists are
-    warnings: one list must not keep all services down.
+    warnings: one list must not keep all services down. With *switching*, it is an error if a check,
+    a tracker or a notification may work with keepalived, but not here.
 
     All problems of the file are returned as diagnostics, not raised. The garbage collector is off
     during loading, because it would repeatedly scan the growing tree, which triples the time.
@@ -131,6 +134,7 @@ def load(
         return judge(
             path, tree, files, allow_empty=allow_empty, off=off, compat=compat, host=host,
             compile_regex=compile_regex, last_load=last_load, starting=starting,
+            switching=switching,
         )  # fmt: skip
     finally:
         if collecting:
@@ -146,6 +150,7 @@ def judge(
     off: Collection[str] = (),
     compat: bool = False,
     starting: bool = False,
+    switching: bool = False,
     host: Host | None = None,
     compile_regex: RegexCompiler = any_regex,
     last_load: LastLoad | None = None,
@@ -183,6 +188,7 @@ def judge(
         diagnostics = relax(diagnostics)
         for one, words in built.cut.items():
             one.words = words  # for writing the tree
+    diagnostics = for_switch(diagnostics) if switching else diagnostics
     if not _fails(diagnostics):
         diagnostics += _whole(config, built, host, "" if allow_empty else path)
         diagnostics.sort(key=_order)

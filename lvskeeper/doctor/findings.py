@@ -133,7 +133,9 @@ class Needs:
     unreadable: tuple[str, ...] = ()
     """Diagnostics of includes, lists, keys and certificates that the service cannot read."""
     other_scripts: tuple[str, ...] = ()
-    """Diagnostics of scripts that are not in :attr:`scripts`, such as scripts for notifications."""
+    """Warnings about scripts, except those about what the service cannot use of :attr:`scripts`."""
+    unstartable: tuple[str, ...] = ()
+    """Errors about tracked scripts that cannot start."""
     director: DirectorSpec | None = None
     """The virtual servers, for the firewalls that they must pass."""
     refused: tuple[str, ...] = ()

@@ -115,7 +115,7 @@ def _scripts(director: DirectorSpec, router: RouterSpec | None) -> Iterator[Scri
         for server in virtual.real_servers:
             for check in server.checks:
                 if (one := check.script) is not None:
-                    yield Script(one.argv, one.user, one.group)
+                    yield Script(one.argv, one.user, one.group, one.rules)
 
 
 def _link_of(config: InstanceConfig, held: HeldAddress) -> str:

@@ -17,9 +17,10 @@ def scripts(needs: Needs, service: Service | None = None) -> Iterator[Finding]:
         yield warning("files", text, "(chown root and chmod go-w for the place that is named)")
     yield from (problem("files", text, "lvskeeper check") for text in needs.unreadable)
     yield from (warning("scripts", text, "lvskeeper check") for text in needs.other_scripts)
+    yield from (problem("scripts", text, "lvskeeper check") for text in needs.unstartable)
     if service is None or not (needs.scripts or needs.files):
         return
-    sound = True
+    sound = not needs.unstartable
     for user in dict.fromkeys(one.user for one in needs.scripts):
         if why := service.user_problem(user):
             sound = False

@@ -8,6 +8,7 @@ from zlib import crc32
 import msgspec
 
 from lvskeeper.health.agent import AgentState
+from lvskeeper.keepalived_rules import KeepalivedRules
 from lvskeeper.units import Address, format_address, format_endpoint
 
 HOST_LIMIT: Final = 4.0
@@ -159,6 +160,8 @@ class ScriptRun(msgspec.Struct, frozen=True):
     """Whether a status of 2 to 255 is a success too, and sets the weight to it minus 2."""
     secure: bool = False
     """Do not run it as root if other users could write it."""
+    rules: KeepalivedRules | None = None
+    """Set under the name keepalived."""
 
 
 @final

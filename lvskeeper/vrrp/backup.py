@@ -99,8 +99,11 @@ def on_addresses_elsewhere(r: Record, event: ev.AddressesElsewhere, now: float) 
 
 
 def _is_held_by(r: Record, advert: Advert, source: Address, now: float) -> bool:
-    """Return whether *advert* comes from a master that this backup accepts."""
-    if advert.priority >= r.priority or not r.spec.preempts:
+    """Return whether *advert* comes from a master that this backup accepts.
+
+    Without all results of tracking, it does not know that it is the better one.
+    """
+    if advert.priority >= r.priority or not r.spec.preempts or r.verdict.waiting:
         if r.preempt_at > now:
             r.out.append(fx.PreemptDelayEnded(r.key))
         r.preempt_at = -inf

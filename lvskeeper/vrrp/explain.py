@@ -34,7 +34,7 @@ def _impaired(instance: Instance) -> str:
 
 
 def _waiting(instance: Instance) -> str:
-    pending = sorted(str(track) for track in instance.verdict.pending)
+    pending = sorted(str(track) for track in instance.verdict.waiting)
     return f"waits for the first result of {', '.join(pending)}" if pending else ""
 
 
@@ -78,6 +78,8 @@ def _why_not(instance: Instance, now: float) -> str:
         return ""
     if not instance.spec.preempts:
         return ", higher, but nopreempt lets it be"
+    if instance.verdict.waiting:
+        return f", higher, but it {_waiting(instance)}"
     if now < instance.preempt_at:
         left = format_duration(instance.preempt_at - now)
         return f", higher, but preempt_delay lets it be for {left}"

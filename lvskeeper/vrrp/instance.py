@@ -16,6 +16,8 @@ Differences from keepalived:
   been lost, it waits once more;
 - a master that was blocked for more than an advert interval announces its addresses again;
 - with fast fail-over, a backup waits for a short skew only after BFD found the master dead;
+- a missing result of tracking moves nothing: a backup does not preempt, and a master counts it as
+  a good one;
 - lost addresses are installed again at once, without a change of state;
 - a priority of 0 counts only from the current master, as long as there is one.
 """

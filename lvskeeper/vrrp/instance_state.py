@@ -115,7 +115,7 @@ class Record(Struct, eq=False):
     @property
     def all_faults(self) -> frozenset[Fault]:
         """Every fault, including impairments."""
-        return self.verdict.faults | self.faults
+        return self.verdict.faults | self.verdict.impairments | self.faults
 
     @property
     def blocking(self) -> frozenset[Fault]:
@@ -129,8 +129,8 @@ class Record(Struct, eq=False):
         A member of a sync group may serve without addresses, because other members have some.
         """
         if not self.faults:
-            return frozenset()
-        return frozenset(
+            return self.verdict.impairments
+        return self.verdict.impairments | frozenset(
             fault
             for fault in self.faults
             if fault.kind in IMPAIRMENTS or (self.grouped and fault.kind is FaultKind.REFUSED)
@@ -139,7 +139,7 @@ class Record(Struct, eq=False):
     @property
     def impaired(self) -> bool:
         """Whether the instance leaves the addresses to any healthy router."""
-        return bool(self.faults) and bool(self.impairments)
+        return bool(self.impairments)
 
     @property
     def offering(self) -> bool:
@@ -147,14 +147,20 @@ class Record(Struct, eq=False):
         return self.seen < self.offer_ends and self.impaired
 
     @property
+    def _tracked_priority(self) -> PrioritySum:
+        """A master counts missing results as good ones, so that they cannot cost it its role."""
+        best = self.verdict.best
+        return best if best is not None and self.state is State.MASTER else self.verdict.priority
+
+    @property
     def priority_sum(self) -> PrioritySum:
         """The effective priority with its terms."""
-        found = self.verdict.priority
+        found = self._tracked_priority
         return replace(found, impaired=True) if self.impaired else found
 
     @property
     def _undemoted(self) -> int:
-        return LOWEST if self.impaired else self.verdict.priority.total
+        return LOWEST if self.impaired else self._tracked_priority.total
 
     @property
     def priority(self) -> int:

@@ -38,6 +38,8 @@ class RejectKind(StrEnum):
     """Multicast for a unicast instance, or unicast for a multicast instance."""
     SOURCE = "source"
     """Unicast from a router that is not a configured peer."""
+    OTHER_CLUSTER = "other-cluster"
+    """From an unknown router, and with none of the instance's addresses."""
     AUTH_EXT_MISSING = "auth-ext-missing"
     """No trailer of ``auth_hmac``. These six names are keepalived's counters."""
     AUTH_EXT_MALFORMED = "auth-ext-malformed"

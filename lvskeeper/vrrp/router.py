@@ -105,13 +105,18 @@ class Router:
         now: float,
         faults: Faults | None = None,
         successors: Collection[InstanceKey] = (),
+        *,
+        statuses: Mapping[TrackId, Status] | None = None,
     ) -> Effects:
         """Apply another configuration; instances are matched by key and version.
 
         Removed instances stop in order. New instances start with their *faults*. All others keep
         their state and timers. *successors* take over the addresses of instances that were master.
+        The *statuses* of tracked objects change together with their weights.
         """
         effects: Effects = []
+        if statuses is not None:
+            self._statuses = dict(statuses)
         group_of = _groups_by_member(groups)
         wanted = {spec.key: spec for spec in specs}
         for key, instance in [*self._instances.items()]:

@@ -3,7 +3,7 @@
 The rules are keepalived's. With a weight of 0, a failure is a fault, or a success with ``reverse``.
 A positive weight is added while the tracked object is well, a negative weight while it is not;
 ``reverse`` subtracts it instead. The sum stays within 1 to 254. An address owner (255) ignores
-weights.
+weights. With ``weight impaired``, a failure is an impairment instead of a fault.
 """
 
 from collections.abc import Iterable, Mapping
@@ -68,6 +68,8 @@ class Track(Struct, frozen=True):
     id: TrackId
     weight: int = 0
     reverse: bool = False
+    impairs: bool = False
+    """Without a weight: its failure impairs the instance, and causes no FAULT."""
 
 
 @final
@@ -130,26 +132,45 @@ class Verdict(Struct, frozen=True):
     pending: frozenset[TrackId] = frozenset()
     """Tracked objects without a result whose failure would be a fault; the instance waits for them.
     """
+    impairments: frozenset[Fault] = frozenset()
+    undecided: frozenset[TrackId] = frozenset()
+    """Tracked objects with a weight and without a result."""
+    best: PrioritySum | None = None
+    """The priority if all of these have the better result; ``None`` if that is *priority*."""
+
+    @property
+    def waiting(self) -> frozenset[TrackId]:
+        """All tracked objects without a result."""
+        return self.pending | self.undecided
 
 
 def judge(base: int, tracks: Iterable[Track], statuses: Mapping[TrackId, Status]) -> Verdict:
     """Return the result of *tracks* for an instance with the configured priority *base*."""
     terms: list[Term] = []
+    possible: list[Term] = []
     faults: set[Fault] = set()
+    impairments: set[Fault] = set()
     pending: set[TrackId] = set()
+    undecided: set[TrackId] = set()
     for track in tracks:
         if base == OWNER and track.weight:
             continue
         status = statuses.get(track.id, UNKNOWN)
         term = _term(track, status)
         if status.well is None:
-            if not track.weight:
-                pending.add(track.id)
+            (undecided if track.weight else pending).add(track.id)
+            if (most := max(_term(track, result) or 0 for result in (WELL, FAILED))) > 0:
+                possible.append(Term(track.id, most))
         elif term is None:
-            faults.add(Fault(_FAULTS[track.id.kind], track.id.name))
+            fault = Fault(_FAULTS[track.id.kind], track.id.name)
+            (impairments if track.impairs else faults).add(fault)
         elif term:
             terms.append(Term(track.id, term))
-    return Verdict(PrioritySum(base, tuple(terms)), frozenset(faults), frozenset(pending))
+    return Verdict(
+        PrioritySum(base, tuple(terms)), frozenset(faults), frozenset(pending),
+        frozenset(impairments), frozenset(undecided),
+        PrioritySum(base, (*terms, *possible)) if possible else None,
+    )  # fmt: skip
 
 
 def _term(track: Track, status: Status) -> int | None:
@@ -193,10 +214,11 @@ def in_group(own: Iterable[Track], group: Iterable[Track], *, weights: bool) -> 
 
     The weights of the group always count, because they change the priorities of all members alike.
     All weights of its own count only with *weights* (``sync_group_tracking_weight``). If both track
-    the same item, the weight of the group counts, unless a failure is a fault for the member.
+    the same item, the weight of the group counts, unless a failure is worse for the member.
     """
     found = {track.id: track for track in (own if weights else without_weights(own))}
     for track in group:
-        if track.id not in found or found[track.id].weight:
+        mine = found.get(track.id)
+        if mine is None or mine.weight or (mine.impairs and not track.weight):
             found[track.id] = track
     return tuple(found.values())

@@ -4,6 +4,7 @@ A datagram first becomes a :class:`Received`, whose VRID selects the instance. T
 checks it against the rules of that instance. No content of a packet makes this module raise.
 """
 
+from collections.abc import Set as AbstractSet
 from typing import Final, final
 
 from msgspec import Struct
@@ -56,6 +57,7 @@ __all__ = [
     "RejectKind",
     "Rules",
     "is_from_peer",
+    "other_cluster",
     "received_ipv4",
     "received_ipv6",
     "validate",
@@ -358,6 +360,19 @@ def is_from_peer(received: Received, rules: Rules) -> bool:
     """Return whether an advert may come from where *received* has come."""
     near = bool(rules.peers) or received.ttl == LOCAL_TTL
     return near and not (_cast(received, rules) or _peer(received, rules))
+
+
+def other_cluster(accepted: Accepted, rules: Rules, own: AbstractSet[Address]) -> Reject | None:
+    """Reject an advert with none of the *own* addresses, unless its sender is a proven peer.
+
+    A password proves nothing, because most files have the one of their tutorial.
+    """
+    listed = accepted.advert.addresses
+    is_peer = accepted.key is not None or any(one.address == accepted.source for one in rules.peers)
+    if is_peer or not listed or not rules.addresses or not own.isdisjoint(listed):
+        return None
+    detail = f"it has {_names(set(listed))}, not {_names(set(rules.addresses))}"
+    return Reject(RejectKind.OTHER_CLUSTER, detail)
 
 
 def _cast(received: Received, rules: Rules) -> Reject | None:

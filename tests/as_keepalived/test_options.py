@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from lvskeeper.cli.as_keepalived.options import OPTIONS, parse, usage
+from lvskeeper.cli.as_keepalived.options import OPTIONS, STRAY, parse, usage
 from lvskeeper.cli.main import build_parser, main
 from lvskeeper.errors import OperatorError
 
@@ -19,6 +19,8 @@ from lvskeeper.errors import OperatorError
         ("--use=a --use-file b --", {"use-file": "b"}),
         ("-tlog --log-file=x", {"config-test": "log", "log-file": "x"}),
         ("-t -f a", {"config-test": "", "use-file": "a"}),
+        ("-t log - -n", {"config-test": "", "dont-fork": "", STRAY: "log -"}),
+        ("a -- -n", {STRAY: "a -n"}),
         ("--all --vrrp --check", {"all": "", "vrrp": "", "check": ""}),
     ],
 )
@@ -29,8 +31,6 @@ def test_reads(line, given):
 @pytest.mark.parametrize(
     ("line", "message"),
     [
-        ("-t log", "unexpected argument 'log'"),
-        ("-- -n", "unexpected argument '--'"),
         ("-nz", "unknown option -z"),
         ("--dont", "ambiguous option --dont"),
         ("--vrrp=1", "--vrrp takes no value"),

@@ -115,15 +115,16 @@ MISTAKES = {
     "nopreempt": (
         script(-60) + instance(TRACK, "nopreempt"),
         "weight -60", "lb2 has the higher priority then (100 to 90), but nopreempt",
-        "Write `weight 0` for all nodes: then service is back within 4.6 s. No node has",
+        "Write `weight impaired` for all nodes: then service is back within",
     ),
     "owner": (
         script(-60) + instance(TRACK).replace("150", "255"),
-        "weight -60", "weights do not change priority 255", "Write `weight 0`",
+        "weight -60", "weights do not change priority 255", "Write `weight impaired`",
     ),
     "weight in a group": (
         script(-60) + instance(TRACK) + INSIDE + GROUP,
-        "weight -60", "the weights of members do not count in a sync group", "Write `weight 0`",
+        "weight -60", "the weights of members do not count in a sync group",
+        "Write `weight impaired`",
     ),
     "reverse": (
         script("5 reverse") + instance(TRACK),
@@ -273,9 +274,44 @@ def test_the_time_without_service(text, failure, seconds):
     assert found["outage"] == pytest.approx(seconds, abs=0.001)
 
 
+NO_NODE = (
+    "note: if script up fails on both, no node has 192.0.2.10; "
+    "`weight impaired` keeps one node serving"
+)
+
+
+def test_an_impairing_check_fails_over_once_and_leaves_a_master():
+    text = script("impaired") + instance(TRACK, "nopreempt")
+    found = outcome(text, "script up fails on lb1")
+    assert (found["before"], found["during"], found["after"]) == (["lb1"], ["lb2"], ["lb2"])
+    assert len(outcome(text, "script up fails on both")["during"]) == 1
+    assert rehearse(text, "--strict").out.startswith("ok: after each of 10 single failures")
+
+
+@pytest.mark.parametrize(
+    ("blocks", "tracker"),
+    [
+        ("", block("track_interface", "eth1 weight impaired")),
+        (
+            block("vrrp_track_process nginx", "process nginx", "weight impaired"),
+            block("track_process", "nginx"),
+        ),
+        (block("track_file f", "file /run/f"), block("track_file", "f weight impaired")),
+        (
+            block("bfd_instance gw", "neighbor_ip 192.0.2.9", "weight impaired"),
+            block("track_bfd", "gw"),
+        ),
+        (service(), block("track_virtual_server", "192.0.2.10 80 weight impaired")),
+    ],
+)
+def test_each_tracker_can_impair(blocks, tracker):
+    done = rehearse(blocks + instance(tracker, "nopreempt"), "--strict")
+    assert (done.status, done.out.startswith("ok: after each of")) == (0, True), done.out
+
+
 def test_notes_name_what_no_fail_over_cures():
     assert rehearse(script(0) + instance(TRACK) + service()).out.splitlines() == [
-        "note: if script up fails on both, no node has 192.0.2.10",
+        NO_NODE,
         (
             "note: if only the master cannot reach the real servers, it keeps 192.0.2.10; "
             "track_virtual_server lets another node take over"
@@ -299,7 +335,7 @@ def test_the_table():
         "| any other single failure | lb1 | no | lb1 |",
         "",
         "```",
-        "note: if script up fails on both, no node has 192.0.2.10",
+        NO_NODE,
         "ok: after each of 10 single failures, service is back within 4.6 s",
         "```",
     ]

@@ -298,15 +298,6 @@ def test_merge_keys_have_a_hint() -> None:
     assert "include" in found.hint
 
 
-@pytest.mark.parametrize(
-    "line", [r'quorum_up "/bin/run \"a b\""', r'quorum_up "/bin/run \"a\" x" nobody']
-)
-def test_an_escaped_quote_in_a_command(line: str) -> None:
-    (found,) = server(REAL + line).errors
-    assert r"\"" in found.message
-    assert found.hint == "Use single quotes inside the double quotes: \"/path/script 'an arg'\"."
-
-
 def test_of_two_commands_the_first_counts_as_in_keepalived() -> None:
     found = server(REAL + "quorum_up /bin/a nobody\nquorum_up /bin/b nobody\n")
     assert only(found).code is Code.TWICE

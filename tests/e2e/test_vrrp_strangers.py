@@ -5,6 +5,7 @@ import time
 from pathlib import Path
 
 import pytest
+from support.commands import output
 from support.vrrp_lan import OWN, THEIRS, wait_until
 from support.vrrp_site import instance, site
 
@@ -63,3 +64,28 @@ def test_differences_are_logged_once_and_counted(tmp_path: Path) -> None:
         report = it.daemon.wait_for("vrrp_report", since=asked, instance="differs")
         assert report.fields["received"] > ENOUGH
         assert "192.0.2.2 (priority 200, " in report.fields["peers"]
+
+
+def test_another_cluster_with_the_same_vrid_takes_no_address_out_of_service(tmp_path: Path) -> None:
+    other = "192.0.2.200"
+    with site(tmp_path, instance(), instance(priority=200, vips=(other,))) as it:
+        it.peer.start()
+        it.daemon.start()
+        it.daemon.wait_for("vrrp_advert_rejected", kind="other-cluster")
+        it.wait_for_holders(OWN)
+        it.wait_for_holders(THEIRS, vip=other)
+        problem = "PROBLEM: virtual_router_id: 192.0.2.2 is master of another cluster"
+        assert problem in output(it.daemon, "status")
+
+
+def test_a_known_peer_counts_while_the_only_address_is_changed(tmp_path: Path) -> None:
+    new = "192.0.2.200"
+    with site(tmp_path, instance(priority=200), instance()) as it:
+        it.daemon.start()
+        it.peer.start()
+        it.wait("MASTER")
+        it.wait_for_holders(OWN)
+        since = it.reload(instance(priority=200, vips=(new,)))
+        it.wait_for_holders(OWN, vip=new)
+        it.let_run(1, OWN)
+        assert it.peer.events("vrrp_state_changed", "vrrp_advert_rejected", since=since) == []

@@ -205,8 +205,8 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
       "vrrp_instance": "garp_extra_if vmac_garp_intvl"}),
     (("/run/f", "/run/f a b"), ("f", "/run/f /x"),
      {"global_defs": "notify_fifo vrrp_notify_fifo lvs_notify_fifo"}),
-    (('"/bin/true a"', '"/bin/true" nobody nogroup', '"</dev/tcp/127.0.0.1/80"'),
-     ('""', "/bin/true -v", '"| /tmp/x"', "/bin/x -v", "\"/bin/x 'a\"", "'/bin/x a'"),
+    (('"/bin/true a"', '"/bin/true" nobody nogroup', '"</dev/tcp/127.0.0.1/80"', "'/bin/x a'"),
+     ('""', "/bin/true -v", '"| /tmp/x"', "/bin/x -v", "\"/bin/x 'a\"", "'/bin/x a"),
      {"global_defs":
        "notify_fifo_script vrrp_notify_fifo_script lvs_notify_fifo_script startup_script "
        "shutdown_script",
@@ -254,6 +254,7 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
      {"global_defs": "vrrp_cpu_affinity checker_cpu_affinity bfd_cpu_affinity"}),
     (("1", "1000"), ("x", "1.5", "0", "1001"),
      {"global_defs": "startup_script_timeout shutdown_script_timeout"}),
+    (("0", "2.5"), ("x", "-1"), {"global_defs": "notify_timeout"}),
     (("-1", "99"), ("x", "1.5", "-2", "100"), {"global_defs": "max_auto_priority"}),
     (("1", "10000000"), ("x", "1.5", "0", "10000001"), {"global_defs": "min_auto_priority_delay"}),
     (("tcp 900", "tcp 900 tcpfin 120 udp 300"), ("900", "tcp", "tcp x", "icmp 3"),
@@ -293,7 +294,7 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
       "track_file": "file",
       "vrrp_track_file": "file"}),
     (("1", "2"), ("no-such-word",), {"global_defs": "json_version"}),
-    (("022", "0177", "IRUSR|IWUSR IXOTH"), ("9", "8999", "RWX", "IRUSR|"),
+    (("022", "0177", "IRUSR|IWUSR IXOTH"), ("09", "8999", "RWX", "IRUSR|"),
      {"global_defs": "umask"}),
     (("0", "3"), ("x", "1.5", "-1", "4"),
      {"ipvs_sysctls": "drop_entry drop_packet secure_tcp conn_reuse_mode sync_retries"}),

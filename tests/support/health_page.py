@@ -8,7 +8,7 @@ from support.quorum_cases import CASES, Case, Step, configured
 _INTRO: Final = """\
 ## Health of real servers
 
-Quorum, hysteresis, sorry server, weights, `alpha`, `omega`, `inhibit_on_failure`, notify scripts,
+Quorum, hysteresis, sorry server, weights, `alpha`, `omega`, `inhibit_on_failure`,
 FIFOs and mails work as in keepalived 2.2.7. So do the checks: `connect_timeout` begins again with
 each wait for data, so a slow page or mail server stays up (`check_timeout` limits the whole check).
 A page of a wrong length is only logged.
@@ -57,16 +57,6 @@ _DIFFERENCES: Final = (
     ("mails about real servers", ("one for each check that changes, unless `no_checker_emails` is "
      "set; without a reason"), "one for each change of the server, with the reason"),
     ("the mail about a lost quorum", "has `1-0=1 <= 0`", "has `1-0=1 > 0`"),
-    ("scripts for changes of state", "all run at the same time, without a limit",
-     ("the scripts of one server run in order. At most 8 scripts of servers and 8 "
-     "of quorums run at a time, each for 60 s at most, with variables that describe the event")),
-    ("the program of a script has no path", "searches the daemon's `PATH`",
-     "searches the system's folders; the script gets the daemon's `PATH` and these"),
-    ("scripts without a user, and no `script_user`",
-     "run as `keepalived_script` if that user exists", "run as the daemon's user"),
-    ("`enable_script_security`", ("checks the path when it reads the file; replaces or refuses "
-     "symbolic links unless `use_symlink_paths` is set"),
-     "checks the path before each start of a script; follows links and checks them too"),
     ("`vip_bind_dev` (the FULLNAT fork)", ("addresses stay after a stop without `omega`; addresses "
      "that another program removes do not return"), ("addresses are removed with their services at "
      "a stop, unless `lvs_keep_on_stop` is set, and return if another program removes them; an "

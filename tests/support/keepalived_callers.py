@@ -43,10 +43,10 @@ cp -a /dev/null /dev/zero /dev/urandom /dev/random /run/dev
 mount --bind /run/dev /dev
 mount --rbind "$2" /run/tree
 mount -t tmpfs tmp /tmp
+mount -t tmpfs -o mode=755 state /var/lib
 mkdir -p "$2"
 mount --rbind /run/tree "$2"
 mount -t tmpfs -o mode=755 conf /etc/keepalived
-[ ! -d /var/lib/lvskeeper ] || mount -t tmpfs state /var/lib/lvskeeper
 """
 NETWORK: Final = """
 ip link add eth0 up type veth peer name far; ip link set far up; ip link set lo up
@@ -315,6 +315,50 @@ def other_options():
 
 
 @shared
+def careless_command_lines():
+    """Units and images pass empty variables in quotes, and patterns."""
+    start("-n '' stray -S absent -f '/etc/keepalived/*.conf'")
+    assert sh(f"{PROGRAM} -p /run/two.pid -f /absent/file").returncode == 6
+
+
+@shared
+def umask_of_dumps():
+    """A monitor without root reads them."""
+    process = start("-n", "global_defs {\n umask 022\n}\n" + conf())
+    process.send_signal(signal.SIGUSR1)
+    until(lambda: "VRRP Instance" in text_of("/tmp/keepalived.data"))
+    for path in (Path("/tmp/keepalived.data"), PID_FILE):
+        assert path.stat().st_mode & 0o777 == 0o644, path
+
+
+@shared
+def without_root():
+    FILE.write_text(conf())
+    rights = "+net_admin,+net_raw,+net_bind_service,+kill"
+    user = f"--reuid nobody --regid nogroup --clear-groups --inh-caps={rights}"
+    line = f"{PROGRAM} -n -l -p /tmp/main.pid -r /tmp/vrrp.pid >{LOG} 2>&1 &"
+    sh(f"setpriv {user} --ambient-caps={rights} {line}")
+    until(lambda: has(VIP))
+
+
+@shared
+def first_process_of_a_container():
+    """It inherits what its scripts leave in the background, and gets the signal to stop."""
+    check = script("check", "sleep 0.01 &\necho $! >>/tmp/children")
+    block = f"vrrp_script web {{\n script {check}\n timeout 60\n}}\n"
+    FILE.write_text(AS_ROOT + block + conf(inside="track_script {\n web\n }"))
+    container = subprocess.Popen(["unshare", "-pf", "--mount-proc", PROGRAM, "-n"])
+    until(lambda: has(VIP) and text_of("/tmp/children"))
+    first = int(sh(f"pgrep -P {container.pid}").stdout)
+    until(
+        lambda: not Path(f"/proc/{first}/root/proc", text_of("/tmp/children").split()[0]).exists()
+    )
+    os.kill(first, signal.SIGTERM)
+    assert container.wait() == 0
+    assert not has(VIP)
+
+
+@shared
 def genhash():
     class Page(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
@@ -392,6 +436,13 @@ def commands_find_the_daemon():
 
 
 @own
+def pid_dir_has_a_state_directory():
+    Path("/var/lib/lvskeeper").mkdir()  # as the package does
+    start("-n", "use_pid_dir\n" + conf())
+    until(lambda: [*Path("/var/lib").glob("lvskeeper-keepalived-*/*")])
+
+
+@own
 def run_outlives_early_signals():
     FILE.write_text(conf())
     process = subprocess.Popen([*LVSKEEPER.split(), "run", "-f", FILE], stderr=subprocess.DEVNULL)
@@ -407,8 +458,7 @@ def failed_start_in_the_background_says_why():
     FILE.write_text(conf())
     done = sh(f"{PROGRAM} -p /absent/pid")
     assert (done.returncode, "pid file /absent/pid" in done.stderr) == (3, True), done
-    done = sh(f"{PROGRAM} -f /absent/file")
-    assert (done.returncode, "/absent/file" in done.stderr) == (2, True), done
+    assert "/absent/file" in sh(f"{PROGRAM} -f /absent/file").stderr
 
 
 if __name__ == "__main__":

@@ -12,7 +12,7 @@ from typing import final
 from lvskeeper.config.lint.host import Refused
 from lvskeeper.config.model.config import Config
 from lvskeeper.daemon.compile.router import compile_router
-from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.errors import ExitStatus, OperatorError, Unstartable
 from lvskeeper.units import Address
 
 
@@ -95,10 +95,13 @@ class MemoryHost:
     def ipvs_sysctl(self, name: str) -> int | None:
         return self.sysctls.get(name)
 
-    def has_program(self, name: str) -> bool:
-        return name not in self.broken
+    def start_problem(self, argv: Sequence[str], _who: object, **_: bool) -> Unstartable | None:
+        if not self.broken.get(argv[0], "").endswith("does not exist"):
+            return None
+        hint = "Install this program, or correct its path."
+        return Unstartable(self.broken[argv[0]], hint, missing=True)
 
-    def problem(self, argv: Sequence[str]) -> str:
+    def script_risk(self, argv: Sequence[str], _who: object) -> str:
         return self.broken.get(argv[0], "")
 
     def file_problem(self, path: str, **_: bool) -> tuple[str, str, str] | None:

@@ -30,6 +30,7 @@ from lvskeeper.vrrp.validate import (
     Reject,
     RejectKind,
     Rules,
+    other_cluster,
     received_ipv4,
     received_ipv6,
     validate,
@@ -202,9 +203,26 @@ def test_a_packet_is_refused_with_a_reason(
 
 
 def test_every_kind_of_reject_has_its_case() -> None:
-    elsewhere = {RejectKind.PROTOCOL, RejectKind.REPLAY}
+    elsewhere = {RejectKind.PROTOCOL, RejectKind.REPLAY, RejectKind.OTHER_CLUSTER}
     elsewhere |= {kind for kind in RejectKind if kind.startswith("auth-ext")}
     assert {kind for _, _, kind, _ in REFUSED} == set(RejectKind) - elsewhere
+
+
+@pytest.mark.parametrize(
+    ("listed", "rules", "is_other"),
+    [
+        ((OTHER_VIP,), RULES3, True),
+        ((OTHER_VIP, VIP), RULES3, False),
+        ((OTHER_VIP,), UNICAST3, False),
+        ((OTHER_VIP,), replace(UNICAST3, peers=(Peer(PEER),)), True),
+    ],
+)
+def test_a_master_with_none_of_the_addresses_is_another_cluster_unless_it_is_a_peer(
+    listed, rules, is_other
+):
+    advert = arrived(replace(ADVERT3, addresses=listed), PEER if rules.peers else GROUP4)
+    refused = Reject(RejectKind.OTHER_CLUSTER, "it has 192.0.2.101, not 192.0.2.100")
+    assert other_cluster(validate(advert, rules), rules, {VIP}) == (refused if is_other else None)
 
 
 def test_keepalived_s_order_decides_which_reason_is_reported() -> None:

@@ -3,8 +3,10 @@
 from math import inf
 
 import pytest
+from support.vrrp import KEY, LOW, START, advert, spec
 
-from lvskeeper.vrrp.states import Fault, FaultKind, IllegalTransitionError
+from lvskeeper.vrrp.router import Router
+from lvskeeper.vrrp.states import Fault, FaultKind, IllegalTransitionError, State
 from lvskeeper.vrrp.trackers import (
     LinkTracker,
     ProcessSpec,
@@ -82,6 +84,61 @@ def test_a_result_that_is_missing_and_could_be_a_fault_is_waited_for() -> None:
     verdict = judge(100, [Track(SCRIPT), Track(LINK, 5)], {})
     assert verdict.pending == {SCRIPT}
     assert not verdict.faults
+
+
+def run_until(router, end, master_priority=None):
+    """Let time pass, perhaps with the adverts of a master; return the instance."""
+    for tenth in range(int(START * 10), int(end * 10)):
+        if master_priority is not None and tenth % 10 == 0:
+            router.on_advert(KEY, advert(master_priority), LOW, tenth / 10)
+        while router.deadline() <= tenth / 10:
+            router.on_timer(tenth / 10)
+    return router.instances[KEY]
+
+
+def started(*tracks, statuses=None):
+    router = Router([spec(tracks=tracks)], statuses=statuses)
+    router.start(START)
+    return router
+
+
+@pytest.mark.parametrize(
+    ("statuses", "state"),
+    [({}, State.BACKUP), ({SCRIPT: FAILED}, State.BACKUP), ({SCRIPT: WELL}, State.MASTER)],
+)
+def test_a_backup_preempts_only_with_all_results(statuses, state):
+    router = started(Track(SCRIPT, -20), statuses=statuses)
+    assert run_until(router, START + 10, master_priority=90).state is state
+
+
+def test_without_a_master_it_does_not_wait_for_a_weight():
+    assert run_until(started(Track(SCRIPT, -20)), START + 10).state is State.MASTER
+
+
+@pytest.mark.parametrize(
+    ("track", "priority"),
+    [(Track(SCRIPT, 20), 120), (Track(SCRIPT, -20), 100), (Track(SCRIPT, -20, reverse=True), 120)],
+)
+def test_a_master_counts_the_better_result_of_a_new_tracker(track, priority):
+    router = started()
+    run_until(router, START + 10)
+    router.reload([spec(tracks=(track,))], [], START + 10, statuses={})
+    assert router.instances[KEY].priority == priority
+
+
+def test_a_tracker_that_impairs_causes_no_fault():
+    router = started(Track(SCRIPT, impairs=True), statuses={SCRIPT: FAILED})
+    instance = run_until(router, START + 10)
+    assert (instance.state, instance.priority, instance.blocking) == (State.MASTER, 1, frozenset())
+    router.on_status(SCRIPT, WELL, START + 10)
+    assert (instance.state, instance.priority) == (State.MASTER, 100)
+
+
+def test_in_a_group_the_worse_result_of_a_failure_counts():
+    fault, impairs, weighs = Track(SCRIPT), Track(SCRIPT, impairs=True), Track(SCRIPT, -10)
+    for worse, better in ((fault, impairs), (impairs, weighs)):
+        assert in_group([worse], [better], weights=True) == (worse,)
+        assert in_group([better], [worse], weights=True) == (worse,)
 
 
 def test_an_owner_takes_no_weights_but_has_faults() -> None:

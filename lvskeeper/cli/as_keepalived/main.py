@@ -1,6 +1,5 @@
 """Runs lvskeeper's commands for keepalived's command line, with keepalived's defaults."""
 
-import contextlib
 import os
 import sys
 from collections.abc import Sequence
@@ -8,8 +7,9 @@ from pathlib import Path
 from typing import Final
 
 from lvskeeper import KEEPALIVED_VERSION
-from lvskeeper.cli.as_keepalived.options import Given, file_of, parse, passed, reading, usage
+from lvskeeper.cli.as_keepalived.options import STRAY, Given, file_of, parse, passed, reading, usage
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.keepalived_rules import to_umask
 
 FEATURES: Final = (
     "NFTABLES LVS REGEX VRRP VRRP_AUTH VRRP_VMAC JSON BFD SNMP_VRRP SNMP_CHECKER SNMP_RFCV2 "
@@ -18,6 +18,8 @@ FEATURES: Final = (
 """In keepalived's words; callers look for them in ``--version``."""
 TEST_FAILED: Final = 5
 """keepalived's exit status for a file that ``-t`` refuses."""
+NO_FILE: Final = 6
+"""keepalived's exit status for a start without a file that it can read."""
 
 
 def main(called: str, words: Sequence[str]) -> int:
@@ -36,74 +38,97 @@ def main(called: str, words: Sequence[str]) -> int:
 def _run(given: Given) -> int:
     if "genhash" in given:
         raise OperatorError("--genhash must be the first option", status=ExitStatus.ATTENTION)
+    if STRAY in given:
+        print(f"Unexpected argument(s): {given[STRAY]}", flush=True)
     if "version" in given or "help" in given:
         version = f"{KEEPALIVED_VERSION}\n\nConfig options:  {FEATURES}"
         print(version if "version" in given else usage(), file=sys.stderr)
         return ExitStatus.OK
-    from lvskeeper.cli.main import main as lvskeeper
-
     if "signum" in given:
-        return lvskeeper([f"--signum={given['signum']}"])
+        return _lvskeeper([f"--signum={given['signum']}"])
     file = file_of(given, Path.cwd())
     if "config-test" in given:
         # Without --compat: a start skips a misspelt keyword, but a validator must refuse it.
         test = [f"--config-test={given['config-test']}", f"--file={file}", "--allow-empty"]
-        status = lvskeeper(["run", *test, *passed(given)])
+        status = _lvskeeper(["run", *test, *passed(given)])
         return TEST_FAILED if status == ExitStatus.CONFIG else status
     if "what-differs" in given:
-        if (status := lvskeeper(["check", *reading(given), str(file)])) == ExitStatus.OK:
-            lvskeeper(["plan", *reading(given), str(file)])
+        status = _lvskeeper(["check", *reading(given), str(file)], switching=True)
+        if status == ExitStatus.OK:
+            _lvskeeper(["plan", *reading(given), str(file)])
         return status
     return _start(given, file)
 
 
+def _lvskeeper(words: Sequence[str], **settings: object) -> int:
+    from lvskeeper.cli.main import main as run_command
+
+    return run_command(words, as_keepalived=True, **settings)
+
+
 def _start(given: Given, file: Path) -> int:
     from lvskeeper.cli.as_keepalived.background import Background
-    from lvskeeper.cli.as_keepalived.pid_files import RUN, is_running, pid_files, run_dir_of
-    from lvskeeper.cli.main import main as lvskeeper
+    from lvskeeper.cli.as_keepalived.pid_files import is_running, make_folders, pid_files
 
+    if not _can_read(file):
+        print(f"keepalived: cannot read the configuration file {file}", file=sys.stderr)
+        return NO_FILE
     pids = pid_files(given, file)
     if is_running(pids["pid"]):
         print(f"keepalived: daemon is already running: see {pids['pid']}", file=sys.stderr)
         return ExitStatus.OK  # as keepalived
-    if pids["pid"].is_relative_to(RUN / "keepalived"):
-        with contextlib.suppress(OSError):  # the start reports it
-            pids["pid"].parent.mkdir(parents=True, exist_ok=True)
-    if "umask" in given:
-        os.umask(_mask(given["umask"]))
+    run_dir = make_folders(pids["pid"], keeps_state="pid" not in given)
+    mask = _mask(given["umask"]) if "umask" in given else None
+    if mask is not None:
+        os.umask(mask & 0o077)  # the daemon must still be able to use its own files
     temporary = Path(os.environ.get("TMPDIR") or "/tmp").absolute()  # noqa: S108 - keepalived's
     words = [
         "run", f"--file={file}", *reading(given), *passed(given), *_log_options(given, temporary),
-        f"--run-dir={run_dir_of(pids['pid'])}", f"--dump-dir={temporary}",
+        f"--run-dir={run_dir}", f"--dump-dir={temporary}",
         *(f"--{name}={path}" for name, path in pids.items()),
     ]  # fmt: skip
     if "dont-fork" in given:
         # Under systemd, the journal would have each line twice.
         logged = "no-syslog" not in given and Path("/dev/log").exists()
-        return lvskeeper(words, console="log-console" in given or not logged)
+        return _lvskeeper(words, console="log-console" in given or not logged, umask=mask)
     background = Background()
     if not background.child:
-        return lvskeeper(words, console=False, on_ready=background.ready)
+        return _lvskeeper(words, console=False, on_ready=background.ready, umask=mask)
     if status := background.wait():
         if status == ExitStatus.CONFIG:
-            lvskeeper([*words, "--config-test"])
+            _lvskeeper([*words, "--config-test"])
         print("keepalived: the start failed; the log has more", file=sys.stderr)
     return status
 
 
+def _can_read(file: Path) -> bool:
+    """Return whether *file* can be read, or is a pattern that matches files."""
+    from lvskeeper.kernel.system.config_files import LocalFiles
+
+    try:
+        return any(os.access(path, os.R_OK) for path in (str(file), *LocalFiles().glob(str(file))))
+    except OSError:
+        return os.access(file, os.R_OK)
+
+
 def _log_options(given: Given, temporary: Path) -> list[str]:
+    from lvskeeper.observe.logs.syslog import facility
+
     words = ["--log-compat=keepalived", "--log-format=text"]
+    name = given.get("log-facility", "daemon")
+    try:
+        facility(name)
+    except OperatorError as error:
+        print(f"keepalived: {error.message}; using daemon", file=sys.stderr)
+        name = "daemon"
     if "no-syslog" not in given:
-        words.append(f"--log-facility={given.get('log-facility', 'daemon')}")
+        words.append(f"--log-facility={name}")
     if "log-file" in given:
         words.append(f"--log-file={temporary / (given['log-file'] or 'keepalived.log')}")
     return words
 
 
 def _mask(text: str) -> int:
-    """Read a number as C's strtol does: hexadecimal after 0x, octal after 0."""
-    with contextlib.suppress(ValueError):
-        mask = int(text, 8 if text.startswith("0") and text.isdecimal() else 0)
-        if 0 <= mask <= 0o777:
-            return mask
-    raise OperatorError(f"'{text}' is no umask, such as 022", status=ExitStatus.ATTENTION)
+    if (mask := to_umask(text)) is None:
+        raise OperatorError(f"'{text}' is no umask, such as 022", status=ExitStatus.ATTENTION)
+    return mask

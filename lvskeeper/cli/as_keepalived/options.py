@@ -8,6 +8,8 @@ from lvskeeper.errors import ExitStatus, OperatorError
 
 DEFAULT_FILE: Final = "/etc/keepalived/keepalived.conf"
 NO_EFFECT: Final = "accepted without effect"
+STRAY: Final = "stray arguments"
+"""The key in :data:`Given` for the words that are no options."""
 
 Given: TypeAlias = dict[str, str]
 """The values of the options by their long names; empty for an option without one."""
@@ -33,7 +35,7 @@ OPTIONS: Final = {
     "log-facility": Option("S", "NAME", "daemon (default), user, local0 to local7, or 0 to 7"),
     "log-file": Option("g", "[FILE]", "also log to FILE (default: /tmp/keepalived.log)"),
     "no-syslog": Option("G", "", "do not log to syslog"),
-    "umask": Option("u", "MASK", "umask of the daemon and its scripts"),
+    "umask": Option("u", "MASK", "umask of scripts and dumps, instead of the file's"),
     "dont-release-vrrp": Option("V", "", "leave virtual addresses at a stop", passed=True),
     "dont-release-ipvs": Option("I", "", "leave the IPVS table at a stop", passed=True),
     "dont-fork": Option("n", "", "stay in the foreground"),
@@ -69,15 +71,20 @@ _BY_LETTER: Final = {f"-{one.letter}": name for name, one in OPTIONS.items() if 
 def parse(words: Iterable[str]) -> Given:
     """Read *words* as getopt_long does; argparse and Python's getopt take ``-t FILE`` as a value.
 
-    Raises :class:`OperatorError`.
+    As in keepalived, words that are no options are ignored; :data:`STRAY` has them. Raises
+    :class:`OperatorError`.
     """
     given: Given = {}
     left = list(words)
-    while left and left != ["--"]:
+    stray: list[str] = []
+    while left and left[0] != "--":
         word = left.pop(0)
+        if not word.startswith("-") or word == "-":
+            stray.append(word)
+            continue
         long = word.startswith("--")
         start, has_value, value = word.partition("=") if long else (word[:2], "", word[2:])
-        name = _name_of(start if word.startswith("-") else word)
+        name = _name_of(start)
         wanted = OPTIONS[name].value
         if not wanted and has_value:
             raise _refusal(f"--{name} takes no value")
@@ -89,14 +96,14 @@ def parse(words: Iterable[str]) -> Given:
                 raise _refusal(f"{word} needs a value")
             value = left.pop(0)
         given[name] = value
+    if stray := stray + left[1:]:
+        given[STRAY] = " ".join(stray)
     return given
 
 
 def _name_of(word: str) -> str:
     if word in _BY_LETTER:
         return _BY_LETTER[word]
-    if not word.startswith("-") or word in {"-", "--"}:
-        raise _refusal(f"unexpected argument '{word}'")
     fitting = [name for name in OPTIONS if f"--{name}".startswith(word)]
     if word[2:] in fitting:
         return word[2:]
@@ -135,5 +142,5 @@ def passed(given: Given) -> list[str]:
     return [
         f"--{name}={value}" if OPTIONS[name].value else f"--{name}"
         for name, value in given.items()
-        if OPTIONS[name].passed
+        if name != STRAY and OPTIONS[name].passed
     ]

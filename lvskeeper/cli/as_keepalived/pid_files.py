@@ -1,5 +1,6 @@
 """Where keepalived has its pid files. Callers identify a daemon by them."""
 
+import contextlib
 import json
 import os
 import zlib
@@ -7,7 +8,12 @@ from pathlib import Path
 from typing import Final
 
 from lvskeeper.cli.as_keepalived.options import Given
-from lvskeeper.cli.defaults import DEFAULT_RUN_DIR, FURTHER_RUN_DIR
+from lvskeeper.cli.defaults import (
+    DEFAULT_RUN_DIR,
+    DEFAULT_STATE_DIR,
+    FURTHER_RUN_DIR,
+    default_state_dir,
+)
 
 RUN: Final = Path("/run")
 USUAL: Final = RUN / "keepalived.pid"
@@ -29,8 +35,25 @@ def pid_files(given: Given, file: Path) -> dict[str, Path]:
     return {name: folder / f"{stem}{suffix}.pid" for name, stem in _STEMS.items()} | chosen
 
 
-def run_dir_of(pid_file: Path) -> Path:
-    """Return the runtime directory of the daemon with *pid_file*."""
+def make_folders(pid_file: Path, *, keeps_state: bool) -> Path:
+    """Make the folders of the daemon with *pid_file*, and return its runtime directory.
+
+    With *keeps_state* it gets a state directory, if the package has made one for the usual daemon.
+    """
+    run_dir = _run_dir_of(pid_file)
+    # The start reports a folder that it needs and cannot make.
+    if pid_file.is_relative_to(RUN / "keepalived"):
+        with contextlib.suppress(OSError):
+            pid_file.parent.mkdir(parents=True, exist_ok=True)
+    if os.geteuid() != 0 and not os.access(run_dir if run_dir.exists() else RUN, os.W_OK):
+        return pid_file.with_name(f"{pid_file.stem}.lvskeeper")
+    if keeps_state and DEFAULT_STATE_DIR.is_dir() and (state_dir := default_state_dir(run_dir)):
+        with contextlib.suppress(OSError):
+            state_dir.mkdir(mode=0o750, exist_ok=True)
+    return run_dir
+
+
+def _run_dir_of(pid_file: Path) -> Path:
     path = pid_file.resolve()
     if path == USUAL:
         return DEFAULT_RUN_DIR
@@ -58,7 +81,8 @@ def _read_keywords(file: Path, config_id: str | None) -> dict[str, str]:
             from lvskeeper.config.syntax.tree import parse_file
             from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 
-            tree = parse_file(str(file), LocalFiles(), local_surroundings(config_id))
+            surroundings = local_surroundings(config_id, as_keepalived=True)
+            tree = parse_file(str(file), LocalFiles(), surroundings)
             lines = [one.words for one in tree.directives if one.words[0] in _KEYWORDS]
             os.write(writer, json.dumps({one[0]: "".join(one[1:2]) for one in lines}).encode())
         finally:

@@ -43,6 +43,8 @@ class BlockReader(FindingCollector):
         super().__init__(files, lenient=lenient)
         self.compile_regex = compile_regex
         self.origin = Origin()
+        self.as_keepalived = False
+        """Whether the daemon runs under the name keepalived."""
         self.noted: dict[tuple[str, str], list[Directive]] = {}
 
     def block(
@@ -118,7 +120,7 @@ class BlockReader(FindingCollector):
             return False
         if count > keyword.most:
             self.surplus(directive, keyword, block)
-        if keyword.status is Status.NOTED:
+        if keyword.status is Status.NOTED and not (keyword.as_keepalived and self.as_keepalived):
             self.note(directive, keyword)
             return False
         if keyword.instead:

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
 from msgspec import Struct, convert
+from msgspec.structs import replace
 
 from lvskeeper.config.builder.address_lists import read_lists
 from lvskeeper.config.builder.blocks import BlockReader, RegexCompiler, any_regex
@@ -66,6 +67,7 @@ def build(
     With *starting*, errors in the files of lists are warnings.
     """
     builder = Builder(files, compile_regex, lenient=lenient, known=last_load and last_load.servers)
+    builder.as_keepalived = tree.surroundings.as_keepalived
     try:
         values = builder.root(tree.directives, starting=starting)
         builder.finish()
@@ -73,6 +75,11 @@ def build(
         values = {}
         builder.diagnostics.append(limit.diagnostic)
     config = convert(values, Config)
+    if builder.as_keepalived:
+        defs = config.global_defs
+        user = defs.script_user.user or tree.surroundings.script_user()
+        defs = replace(defs, script_user=replace(defs.script_user, user=user))
+        config = replace(config, global_defs=defs, as_keepalived=True)
     broken = [*config.broken()]
     if last_load is not None:
         read = zip(config.virtual_servers, builder.origin.virtual_servers, strict=False)

@@ -106,6 +106,21 @@ def relax(found: Sequence[Diagnostic]) -> list[Diagnostic]:
     ]
 
 
+def for_switch(found: Sequence[Diagnostic]) -> list[Diagnostic]:
+    """Return the diagnostics, with errors for what a switch from keepalived must not lose."""
+    return [
+        replace(
+            one,
+            severity=Severity.ERROR,
+            logged=False,
+            message=one.message + "; lvskeeper would ignore this line" * (one.code in LOGGED),
+        )
+        if one.blocks_switch and one.severity is Severity.WARNING
+        else one
+        for one in found
+    ]
+
+
 def ignored_lines(found: Iterable[Diagnostic], directives: Iterable[Directive]) -> list[Directive]:
     """Return the lines, entries and blocks that keepalived ignores because of their errors."""
     places = {one.span.sort_key for one in found if one.ignored}

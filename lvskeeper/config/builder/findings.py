@@ -12,7 +12,7 @@ from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, LimitError, error, warning
 from lvskeeper.config.diagnostics.source import Files
 from lvskeeper.config.keywords.keyword import Keyword
-from lvskeeper.config.keywords.table import BLOCKS, NESTED, homes, suggest
+from lvskeeper.config.keywords.table import BLOCKS, COMMANDS, NESTED, homes, suggest
 from lvskeeper.config.model.checks import CHECKS
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.values import readers as v
@@ -21,6 +21,12 @@ from lvskeeper.config.values.value_error import BadValueError
 
 _FIRM: Final = frozenset({"failover_pool"})
 """Keywords that remain errors: without them, real servers would be missing."""
+_WATCHING: Final = frozenset({
+    *COMMANDS, "script_user", "user", "notify_fifo", "vrrp_notify_fifo", "lvs_notify_fifo",
+    "vrrp_script", "vrrp_track_process", "process", "track_file", "vrrp_track_file", "file",
+    "bfd_instance", "neighbor_ip", "path", "regex",
+})  # fmt: skip
+"""Keywords without which a check, a tracker or a notification is lost, or works differently."""
 MAX_ERRORS: Final = 1000
 """Highest number of errors of one configuration, because suggestions take time to compute."""
 
@@ -75,7 +81,9 @@ class FindingCollector:
         self.wrong.add(directive)
         if self.errors + self.refusals > MAX_ERRORS:
             raise LimitError(directive.span(index), f"more than {MAX_ERRORS} errors")
-        self.diagnostics.append(error(code, directive.span(index), message, hint, logged=logged))
+        lost = code in {Code.BAD_VALUE, Code.PLACEHOLDER} and directive.words[0] in _WATCHING
+        span = directive.span(index)
+        self.diagnostics.append(error(code, span, message, hint, logged=logged, blocks_switch=lost))
 
     def warn(
         self, code: Code, directive: Directive, index: int, message: str, hint: str = ""

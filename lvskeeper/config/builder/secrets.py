@@ -17,8 +17,7 @@ from msgspec.structs import replace
 from lvskeeper.config.builder.habits import QUOTES
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic
 from lvskeeper.config.diagnostics.source import Expansion, Source
-from lvskeeper.config.keywords.table import BLOCKS
-from lvskeeper.config.values.value_type import Kind
+from lvskeeper.config.keywords.table import BLOCKS, COMMANDS
 
 _SUSPICIOUS: Final = r"pass|secret|token|hmac|pwd|pw\b"
 """Part of an unknown name whose value is hidden."""
@@ -305,14 +304,8 @@ def _names_secret(line: str, *, first: bool) -> bool:
 
 @cache
 def _secrets() -> dict[str, _Secret]:
-    commands = {
-        keyword.name: _Secret.ARGUMENTS
-        for table in BLOCKS.values()
-        for keyword in table.values()
-        if keyword.read is not None and keyword.type and keyword.type.kind is Kind.COMMAND
-    }
     return {
-        **commands,
+        **dict.fromkeys(COMMANDS, _Secret.ARGUMENTS),
         "auth_pass": _Secret.VALUE,
         "password": _Secret.VALUE,
         "send": _Secret.VALUE,

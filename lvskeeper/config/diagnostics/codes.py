@@ -31,7 +31,7 @@ class Code(Enum):
     QUOTE = (
         "LK0105",
         "A quoted word does not end on its line.",
-        'Add the closing " on the same line. A quoted word cannot contain a double quote.',
+        'Add the closing " on the same line. Only commands can contain a double quote.',
     )
     BRACE_MISSING = "LK0106", "A block is opened but not closed."
     BRACE_EXTRA = (
@@ -145,6 +145,11 @@ class Code(Enum):
         "Remove the ';'. A comment begins with # or !.",
     )
     OLD_NAME = "LK0219", "A keyword has a new name."
+    TWO_READINGS = (
+        "LK0220",
+        "keepalived and `lvskeeper run` read the quotes or backslashes of a command differently.",
+        "Put the command into single quotes, where both read four backslashes as one.",
+    )
 
     FNAT_NO_POOL = "LK0301", "FNAT needs a local-address group."
     POOL_UNKNOWN = "LK0302", "A local-address group is not defined."
@@ -244,7 +249,7 @@ class Code(Enum):
         "A check binds to an address of another family than the address that it connects to.",
         "Bind to an address of the same family.",
     )
-    SCRIPT = "LK0344", "A script is missing, is not executable, or can be changed by other users."
+    SCRIPT = "LK0344", "A script cannot start, or can be changed by other users."
     SCRIPT_SECURITY = "LK0345", "Scripts run as root without a check of who can write to them."
     STICKS = "LK0346", "Persistent clients stay with a server that they should leave."
     NO_DEVICE = "LK0347", "An interface does not exist on this machine."
@@ -255,7 +260,7 @@ class Code(Enum):
         "Use another address of this machine for the real server.",
     )
     UDP_STICKS = "LK0350", "UDP clients stay with a failed server."
-    SCRIPT_USER = "LK0351", "The packaged service cannot run scripts as the configured user."
+    SCRIPT_USER = "LK0351", "A script does not run as the user that the file or keepalived has."
     FTP_DATA = "LK0352", "FTP with FULLNAT cannot transfer files."
     WEAK_FILE = (
         "LK0353",

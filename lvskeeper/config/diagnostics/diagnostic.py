@@ -40,6 +40,8 @@ class Diagnostic(Struct, frozen=True):
     """Whether keepalived logs this error and continues; None: its code decides."""
     ignored: bool = False
     """Whether it ignores the line, entry or block at the place of the error."""
+    blocks_switch: bool = False
+    """Whether a check, a tracker or a notification may work with keepalived, but not here."""
 
     def __str__(self) -> str:
         return f"{self.span}: {self.severity.value}: {self.message} [{self.code.number}]"
@@ -47,18 +49,22 @@ class Diagnostic(Struct, frozen=True):
 
 def error(
     code: Code, span: Span, message: str, hint: str = "", *, logged: bool | None = None,
-    ignored: bool = False,
+    ignored: bool = False, blocks_switch: bool = False,
 ) -> Diagnostic:  # fmt: skip
     """Return a diagnostic that rejects the configuration."""
     text = _short(message, MAX_MESSAGE)
     logged = True if ignored else logged
-    return Diagnostic(Severity.ERROR, code, span, text, hint or code.hint, logged, ignored)
+    hint = hint or code.hint
+    return Diagnostic(Severity.ERROR, code, span, text, hint, logged, ignored, blocks_switch)
 
 
-def warning(code: Code, span: Span, message: str, hint: str = "") -> Diagnostic:
+def warning(
+    code: Code, span: Span, message: str, hint: str = "", *, blocks_switch: bool = False
+) -> Diagnostic:
     """Return a diagnostic that does not reject the configuration."""
     text = _short(message, MAX_MESSAGE)
-    return Diagnostic(Severity.WARNING, code, span, text, hint or code.hint)
+    hint = hint or code.hint
+    return Diagnostic(Severity.WARNING, code, span, text, hint, blocks_switch=blocks_switch)
 
 
 @final

@@ -56,6 +56,10 @@ class Surroundings(Struct, frozen=True):
     """Environment variables, for ``${_ENV NAME}``."""
     random: Callable[[int, int], int] = _lowest
     """Returns a number between two bounds, for ``${_RANDOM}``."""
+    as_keepalived: bool = False
+    """Whether the daemon runs under the name keepalived."""
+    script_user: Callable[[], str] = str
+    """Returns the user of scripts for a file that names none; empty for the daemon's own."""
 
 
 NOWHERE: Final = Surroundings()

@@ -32,7 +32,8 @@ PROCESS: Final = (
 )  # fmt: skip
 
 TRACK: Final = Keyword(
-    "track_bfd", "", "BFD sessions to track; `NAME [weight N [reverse|noreverse]]` per line.", "K",
+    "track_bfd", "",
+    "BFD sessions to track; `NAME [weight N|impaired [reverse|noreverse]]` per line.", "K",
     most=1, block=True, entries=w.track(w.MAX_WEIGHT),
 )  # fmt: skip
 
@@ -69,8 +70,8 @@ _INSTANCE: Final = (
     k.value("max_hops", "N", "Maximum number of routers that received packets may have passed; -1: "
             "any.", w.signed(-1, 255), default="0; -1 with `multihop`"),
     k.flag("multihop", "The neighbour is behind routers: use UDP port 4784 instead of 3784."),
-    Keyword("weight", "N [reverse]", "Change of the priority, -253 to 253.", "K",
-            w.weight(w.MAX_WEIGHT), least=2, most=3, default="0: a failure causes FAULT"),
+    Keyword("weight", "N|impaired [reverse]", f"Change of the priority, -253 to 253. {w.IMPAIRS}",
+            "K", w.weight(w.MAX_WEIGHT), least=2, most=3, default="0: a failure causes FAULT"),
     k.bare("vrrp", "Only VRRP instances use the session, unless `checker` is set too."),
     k.bare("checker", "Only checks use the session, unless `vrrp` is set too."),
 )  # fmt: skip

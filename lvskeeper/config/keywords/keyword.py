@@ -55,6 +55,8 @@ class Keyword(Struct, frozen=True):
     """Reader of one entry, if the block has entries instead of keywords; it may return a list."""
     many: bool = False
     """Whether it can be repeated; the model has all values."""
+    as_keepalived: bool = False
+    """Whether it has an effect under the name keepalived, although it is NOTED."""
 
     def __post_init__(self) -> None:
         if not self.key:

@@ -29,6 +29,7 @@ from lvskeeper.config.values import readers as v
 from lvskeeper.config.values.access import group_entry
 from lvskeeper.config.values.include_check import include_check
 from lvskeeper.config.values.unsupported import name
+from lvskeeper.config.values.value_type import Kind
 from lvskeeper.ipvs.types import SCHEDULERS
 
 ROOT: Final = ""
@@ -83,7 +84,13 @@ _GLOBAL: Final = (
     Keyword(
         "script_user", "USER [GROUP]", "User that runs scripts without a user of their own.", "K",
         v.user,
-        least=2, most=3, default="the daemon's user",
+        least=2, most=3,
+        default="the daemon's user; under the name `keepalived`, `keepalived_script` if it exists",
+    ),
+    k.value(
+        "notify_timeout", "SECONDS", "Time limit of each notify and quorum script; 0: none. Then "
+        "its process group gets SIGTERM, and 2 seconds later SIGKILL.",
+        v.seconds(zero=True), default="60; under the name `keepalived`, none", origin="L",
     ),
     k.flag(
         "lvs_manage_sysctls",
@@ -360,6 +367,14 @@ NESTED: Final[dict[str, frozenset[str]]] = {
     for name, table in BLOCKS.items()
 }
 """The blocks that each block may contain."""
+
+COMMANDS: Final = {
+    name: keyword
+    for table in BLOCKS.values()
+    for name, keyword in table.items()
+    if keyword.whole and keyword.type and keyword.type.kind is Kind.COMMAND
+}
+"""The keywords that take a command."""
 
 ENTRY_BLOCKS: Final = {
     "local_address_group": v.local_address,

@@ -151,9 +151,9 @@ _RELOADS: Final = (
 _FILES: Final = (
     noted(k.value("json_version", "1|2", "Format of the JSON dump.", v.choice("1", "2"),
                   default="1"), "lvskeeper always writes version 1"),
-    noted(Keyword("umask", "MASK|BIT ...", "Permissions of written files.", "K", u.umask,
-                  least=2, most=99, default="0177"),
-          "lvskeeper writes files with fixed, restrictive permissions"),
+    noted(Keyword("umask", "MASK|BIT ...", "The umask of scripts and dumps.", "K", u.umask,
+                  least=2, most=99, default="0177", as_keepalived=True),
+          "it counts only under the name keepalived"),
     noted(k.value("iproute_usr_dir", "FOLDER", "Folder with the names of iproute2.", w.file_path),
           "lvskeeper accepts the kernel's names and numbers"),
     noted(k.value("iproute_etc_dir", "FOLDER", "Second folder with the names of iproute2.",

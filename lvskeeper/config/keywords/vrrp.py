@@ -11,7 +11,7 @@ from lvskeeper.config.values import vrrp_options as o
 
 _BURST: Final = v.integer(1, 2**31 - 1)
 _BURST_OR_NONE: Final = v.integer(0, 2**31 - 1)
-_TRACKED: Final = "`NAME [weight N [reverse|noreverse]]` per line"
+_TRACKED: Final = "`NAME [weight N|impaired [reverse|noreverse]]` per line"
 
 
 def _entries(name: str, doc: str, read: v.Reader, *, key: str = "") -> Keyword:
@@ -150,10 +150,10 @@ _GLOBAL_PROCESS: Final = (
             v.integer(1, 2**31 - 1, "us"), default="none; in keepalived 10000"),
     k.old(k.value("vrrp_rlimit_rttime", "MICROSECONDS", "", v.integer(1, 2**31 - 1, "us")),
           "vrrp_rlimit_rtime"),
-    k.flag("use_symlink_paths", "Has no effect: lvskeeper always follows symbolic links to "
-           "scripts, and checks each of them.", default="yes; in keepalived no"),
-    k.flag("set_supplementary_groups", "Has no effect: scripts always run with the supplementary "
-           "groups of their user.", default="yes; in keepalived no"),
+    k.flag("use_symlink_paths", "Under the name `keepalived`: start a script under its configured "
+           "path, not under the target of its links. `lvskeeper run` always does."),
+    k.flag("set_supplementary_groups", "Under the name `keepalived`: give scripts all groups of "
+           "their user. `lvskeeper run` always does."),
     k.bare("enable_script_security", "Do not run scripts as root if another user can change them."),
 )  # fmt: skip
 
@@ -202,8 +202,8 @@ GLOBAL_KEYS: Final = frozenset(one.key for one in GLOBALS)
 
 _TRACKS: Final = (
     _entries("track_interface",
-             "Interfaces to track; `INTERFACE [weight N [reverse]]` per line. Without a weight, a "
-             "link that is down causes FAULT.",
+             "Interfaces to track; `INTERFACE [weight N|impaired [reverse]]` per line. Without a "
+             "weight, a link that is down causes FAULT.",
              w.track(w.MAX_WEIGHT, link=True)),
     _entries("track_script", f"Scripts to track; {_TRACKED}.", w.track(w.MAX_WEIGHT)),
     _entries("track_file", f"Files to track; {_TRACKED}.", w.track(w.MAX_FILE_WEIGHT)),
@@ -211,8 +211,8 @@ _TRACKS: Final = (
     bfd.TRACK,
     Keyword("track_virtual_server", "",
             "Virtual servers to track; `ADDRESS [PORT]`, `fwmark N` or `group NAME` per line, then "
-            "`[weight -N]`. Without a weight, a lost quorum causes FAULT. It counts only while a "
-            "peer can serve more. Set it on all directors.",
+            "`[weight -N|impaired]`. Without a weight, a lost quorum causes FAULT. It counts only "
+            "while a peer can serve more. Set it on all directors.",
             "L", most=1, block=True, entries=w.tracked_service),
 )  # fmt: skip
 
@@ -384,8 +384,8 @@ _SCRIPT: Final = (
             least=2, most=99, whole=True),
     k.value("interval", "SECONDS", "Time between runs.", w.seconds(0.001, 86_400), default="1"),
     k.value("timeout", "SECONDS", "Time limit of a run.", v.seconds(), default="interval"),
-    Keyword("weight", "N [reverse]", "Change of the priority, -253 to 253.", "K",
-            w.weight(w.MAX_WEIGHT), least=2, most=3, default="0: a failure causes FAULT"),
+    Keyword("weight", "N|impaired [reverse]", f"Change of the priority, -253 to 253. {w.IMPAIRS}",
+            "K", w.weight(w.MAX_WEIGHT), least=2, most=3, default="0: a failure causes FAULT"),
     k.value("rise", "N", "Consecutive successes until it counts as successful.",
             v.integer(1, 2**31 - 1), default="1"),
     k.value("fall", "N", "Consecutive failures until it counts as failed.", v.integer(1, 2**31 - 1),
@@ -403,8 +403,8 @@ _PROCESS: Final = (
             "How to compare arguments. Default: exactly. `partial`: the process may have more "
             "arguments. `initial`: the last one may also be longer.", "K",
             w.argument_match, default="any arguments if none are set"),
-    Keyword("weight", "N [reverse]", "Change of the priority, -254 to 254.", "K",
-            w.weight(w.MAX_FILE_WEIGHT), least=2, most=3, default="0: a failure causes FAULT"),
+    Keyword("weight", "N|impaired [reverse]", f"Change of the priority, -254 to 254. {w.IMPAIRS}",
+            "K", w.weight(w.MAX_FILE_WEIGHT), least=2, most=3, default="0: a failure causes FAULT"),
     k.value("quorum", "N", "Minimum number of processes.", v.integer(1, 65_535), default="1"),
     k.value("quorum_max", "N", "Maximum number of processes.", v.integer(0, 65_535),
             default="0: no bound"),
@@ -421,7 +421,8 @@ _PROCESS: Final = (
 
 _FILE: Final = (
     k.text("file", "PATH", "Path of the file; required.", w.file_path),
-    Keyword("weight", "N [reverse]", "Multiplier of the number in the file, -254 to 254.", "K",
+    Keyword("weight", "N|impaired [reverse]", "Multiplier of the number in the file, -254 to 254. "
+            "With `impaired`, a number other than 0 impairs the instance.", "K",
             w.weight(w.MAX_FILE_WEIGHT), least=2, most=3, default="1"),
     Keyword("init_file", "[N] [overwrite]", "Create the file with this number at the start.", "K",
             w.init_file, most=3, default="off; 0"),

@@ -3,8 +3,9 @@
 from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
+from lvskeeper.config.model.base import ScriptDefaults
 from lvskeeper.config.model.config import Config
-from lvskeeper.errors import OperatorError
+from lvskeeper.errors import OperatorError, Unstartable
 from lvskeeper.units import Address
 
 if TYPE_CHECKING:
@@ -71,12 +72,14 @@ class Host(Protocol):
         """Return a setting below ``net.ipv4.vs``; ``None`` if the kernel does not have it."""
         ...
 
-    def has_program(self, name: str) -> bool:
-        """Return whether the command *name* exists and is executable."""
+    def start_problem(
+        self, argv: Sequence[str], who: ScriptDefaults, *, secure: bool
+    ) -> Unstartable | None:
+        """Return why a command cannot start as *who*, with ``enable_script_security`` or not."""
         ...
 
-    def problem(self, argv: Sequence[str]) -> str:
-        """Return why a command cannot run, or is unsafe; empty if there is no problem."""
+    def script_risk(self, argv: Sequence[str], who: ScriptDefaults) -> str:
+        """Return why a command that can start is unsafe or may fail; empty if there is no cause."""
         ...
 
     def has_group(self, name: str) -> bool:

@@ -9,7 +9,7 @@ from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
 from lvskeeper.config.lint.bfd import lint_bfd
 from lvskeeper.config.lint.checks import checked_files, checked_sessions
-from lvskeeper.config.lint.context import known_names
+from lvskeeper.config.lint.context import known_names, place
 from lvskeeper.config.lint.tracked_services import lint_tracked_services
 from lvskeeper.config.lint.vrrp_advice import advise
 from lvskeeper.config.lint.vrrp_instance import RULES, VrrpSite, entries_of
@@ -60,6 +60,7 @@ def lint_vrrp(built: Built, vrrp: VrrpConfig) -> list[Diagnostic]:
     found += _same_vip(sites)
     found += _same_device(sites)
     found += _groups(vrrp, origin, invalid)
+    found += _quoted_processes(vrrp, origin)
     found += _tracked(vrrp, origin, {
         "track_file": checked_files(built.config.virtual_servers),
         "track_bfd": checked_sessions(built.config.virtual_servers),
@@ -130,6 +131,17 @@ def _same_device(sites: Sequence[VrrpSite]) -> Iterator[Diagnostic]:
                 message = f"'{other.instance.name}' has a virtual device with the same name"
                 hint = "Write another name, or none: lvskeeper then chooses one."
                 yield error(Code.VMAC, site.span(name), message, hint, logged=True)
+
+
+def _quoted_processes(vrrp: VrrpConfig, origin: VrrpOrigin) -> Iterator[Diagnostic]:
+    """Find processes whose arguments stand in the same quotes as their path."""
+    for tracker, at in zip(vrrp.processes, origin.of("processes"), strict=True):
+        path, _, arguments = tracker.process.path.partition(" ")
+        # A name may have a space: many servers write a title such as "nginx: master process".
+        if arguments and not path.endswith(":") and ("/" in path or arguments[0] in "-/"):
+            message = "no process matches, unless the space is a part of the program's name"
+            hint = "Remove the quotes, so that the path and each argument are words of their own."
+            yield warning(Code.BAD_VALUE, place(at, "process"), message, hint)
 
 
 def _members(

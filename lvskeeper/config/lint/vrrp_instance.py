@@ -15,6 +15,7 @@ from lvskeeper.config.model.vrrp_config import VrrpGlobals
 from lvskeeper.config.model.vrrp_entries import AddressEntry
 from lvskeeper.config.model.vrrp_resolve import PASSWORD_SIZE, Resolved, room_of
 from lvskeeper.config.syntax.directive import Directive
+from lvskeeper.config.values.vrrp import IMPAIRED
 from lvskeeper.units import Address, format_address
 from lvskeeper.vrrp.packet import MAX_CENTISECONDS
 from lvskeeper.vrrp.timers import OWNER
@@ -251,7 +252,7 @@ def _weights(site: VrrpSite) -> Iterator[Diagnostic]:
     ):
         for entry in entries_of(site.at, block):
             at = entry.words.index("weight", 1) + 1 if "weight" in entry.words[1:-1] else 0
-            if at and entry.words[at] != "0":
+            if at and entry.words[at] not in {"0", IMPAIRED}:
                 message = "weights have no effect on priority 255, so the entry is ignored"
                 hint = "Remove the weight to cause FAULT on failure, or set a priority up to 254."
                 yield warning(Code.WEIGHT, entry.span(at), message, hint)

@@ -9,6 +9,8 @@ from typing import final
 
 from msgspec import Struct
 
+from lvskeeper.keepalived_rules import KeepalivedRules
+
 
 class Model(Struct, frozen=True, forbid_unknown_fields=True):
     """Base of the structs. ``msgspec.convert`` makes them of the values that were read."""
@@ -29,3 +31,16 @@ class ScriptUser(Model, frozen=True):
 
     user: str = ""
     group: str = ""
+
+
+@final
+class ScriptDefaults(Model, frozen=True):
+    """What all scripts of a file have, unless they name a user."""
+
+    user: str = ""
+    group: str = ""
+    rules: KeepalivedRules | None = None
+
+    def with_user(self, own: Command | ScriptUser | None) -> "ScriptDefaults":
+        """Return these settings with the user of *own*, if it has one."""
+        return ScriptDefaults(own.user, own.group, self.rules) if own and own.user else self

@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Final, Literal, final
 from msgspec import field
 
 from lvskeeper.access.spec import Networks
-from lvskeeper.config.model.base import Command, Model, ScriptUser
+from lvskeeper.config.model.base import Command, Model, ScriptDefaults, ScriptUser
 from lvskeeper.config.model.checks import Ssl
 from lvskeeper.config.model.rules import Broken, Refusal
+from lvskeeper.keepalived_rules import UMASK, KeepalivedRules
 from lvskeeper.units import NO_ADDRESS, Address, format_endpoint
 
 if TYPE_CHECKING:
@@ -40,6 +41,8 @@ class GlobalDefs(Protection, frozen=True):
 
     router_id: str = ""
     script_user: ScriptUser = field(default_factory=ScriptUser)
+    notify_timeout: float | None = None
+    umask: int = UMASK
     lvs_manage_sysctls: bool = True
     lvs_keep_on_stop: bool = False
     announce_stop_delay: float = 5.0
@@ -425,6 +428,21 @@ class Config(Model, frozen=True):
     """Empty: the namespace of the machine's first process."""
     instance: str = ""
     use_pid_dir: bool = False
+    as_keepalived: bool = False
+    """Whether the daemon runs under the name keepalived."""
+
+    @property
+    def script_defaults(self) -> ScriptDefaults:
+        """The user of scripts, and keepalived's rules under its name."""
+        defs, rules = self.global_defs, None
+        if self.as_keepalived:
+            given = self.vrrp.globals if self.vrrp else None
+            rules = KeepalivedRules(
+                defs.umask,
+                supplementary_groups=bool(given and given.set_supplementary_groups),
+                keeps_links=bool(given and given.use_symlink_paths),
+            )
+        return ScriptDefaults(defs.script_user.user, defs.script_user.group, rules)
 
     def broken(self) -> Iterator[Refusal]:
         """Yield the broken rules of the virtual servers and of ``state_sync``."""

@@ -27,14 +27,17 @@ class Tracked(Block):
     name: str
     weight: int | None = None
     reverse: bool | None = None
+    impairs: bool = False
 
 
 @final
 class Weight(Block):
-    """``weight N [reverse]``."""
+    """``weight N|impaired [reverse]``."""
 
     weight: int
     reverse: bool = False
+    impairs: bool = False
+    """``impaired``; the weight is then 0."""
 
 
 @final

@@ -116,8 +116,8 @@ class VrrpGlobals(Model, frozen=True):
     bfd_rt_priority: int = 0
     bfd_cpu_affinity: tuple[int, ...] = ()
     bfd_rlimit_rttime: int = 0
-    use_symlink_paths: bool = True
-    set_supplementary_groups: bool = True
+    use_symlink_paths: bool = False
+    set_supplementary_groups: bool = False
     enable_script_security: bool = False
 
 

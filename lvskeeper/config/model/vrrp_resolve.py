@@ -186,6 +186,7 @@ def weight_of(tracked: Tracked, default: Weight | None, otherwise: int = 0) -> W
     return Weight(
         weight=weight,
         reverse=first(tracked.reverse, default.reverse if default else None, default=False),
+        impairs=default.impairs if default and tracked.weight is None else tracked.impairs,
     )
 
 

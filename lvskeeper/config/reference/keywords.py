@@ -17,9 +17,10 @@ document, `--format github` workflow commands. With Ansible's `template` and `co
 lvskeeper check %s` keeps a wrong file out. `conf/` has commented examples.
 
 `check` also examines the machine that it runs on. A missing interface is an error (with
-`dynamic_interfaces` a warning). A script that is missing, not executable or writable by others is a
-warning. Use `--elsewhere` for files of another machine. The daemon itself starts without an
-interface and waits for it.
+`dynamic_interfaces` a warning). Each script is examined as its user. If it cannot start and would
+put an instance into FAULT, that is an error. Other scripts that cannot start, or that other users
+can change, cause a warning. Use `--elsewhere` for files of another machine. The daemon itself
+starts without an interface and waits for it.
 
 An error refuses the file, even where keepalived only writes a log line. With `--compat keepalived`,
 or `compat keepalived` in `global_defs`, such an error is a warning: lvskeeper leaves out the line
@@ -52,10 +53,10 @@ or block and serves the rest. If that would do harm, it stays an error.
 - BOOL is `true`, `on`, `yes` or `false`, `off`, `no`; the keyword alone means on. In a virtual
   server, keepalived ignores the word after `alpha`, `omega`, `ops` and similar flags and switches
   them on, so `off` there is a warning. SECONDS is a decimal number without a unit.
-- `"CMD ARGS" [USER [GROUP]]` runs a command without a shell. Single and double quotes group its
-  arguments, and a backslash escapes. Double quotes cannot contain double quotes, so use single
-  quotes for arguments: `"/bin/sh -c 'CMD; CMD > FILE'"`. Without a user, the command runs as
-  `script_user`.
+- `"CMD ARGS" [USER [GROUP]]` runs a command without a shell. It stands in double or single quotes,
+  and the other kind groups its arguments: `"/bin/sh -c 'CMD; CMD > FILE'"`. Without a user, the
+  command runs as `script_user`. A backslash escapes; keepalived.md has the
+  [details](keepalived.md#quotes-and-backslashes).
 
 ## The form of YAML
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, final
 from msgspec import Struct
 
 from lvskeeper.config.diagnostics.source import Source
+from lvskeeper.config.syntax.lexer import comment_start
 
 if TYPE_CHECKING:
     from lvskeeper.config.syntax.directive import Directive
@@ -19,7 +20,6 @@ if TYPE_CHECKING:
 MADE: Final = " Made by lvskeeper convert"
 """Beginning of the comment at the top of a converted file; the next conversion removes it."""
 
-_CODE: Final = re.compile(r'(?:"[^"]*(?:"|\Z)|\\[#!]|[^"#!\\]|\\)*+')
 _YAML: Final = re.compile(r"(?:^|(?<=[ \t]))#")
 
 
@@ -56,10 +56,8 @@ def comments_of(source: Source) -> list[Comment]:
 
 def _of_text(source: Source) -> Iterator[Comment]:
     for number, line in enumerate(source.lines, 1):
-        code = _CODE.match(line)
-        assert code is not None
-        if code.end() < len(line):
-            yield Comment(number, line[code.end() + 1 :].rstrip(), not code[0].strip())
+        if (start := comment_start(line)) < len(line):
+            yield Comment(number, line[start + 1 :].rstrip(), not line[:start].strip())
 
 
 def _of_yaml(source: Source) -> Iterator[Comment]:

@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic
-from lvskeeper.config.diagnostics.source import Source, Span
+from lvskeeper.config.diagnostics.source import NOWHERE, Source, Span, Surroundings
 from lvskeeper.config.syntax.lexer import Kind, scan
 
 
@@ -24,8 +24,8 @@ class Directive(Struct, eq=False):
     inner: "list[Directive] | None" = None
     """Its block. Read it through :attr:`children`, which makes it if it is not made yet."""
     marks: list[tuple[int, int, int]] | None = None
-    """Line, column and length of each word. Only set for YAML and for replaced definitions, where
-    they cannot be computed from the line."""
+    """Line, column and length of each word. Only set where they cannot be computed from the line:
+    for YAML, replaced definitions and some commands."""
     closed: int = 0
     """Line of the closing brace."""
     like: "Directive | None" = None
@@ -88,6 +88,8 @@ class Tree(Struct):
     """The names of the nodes in the ``cluster`` blocks."""
     ids: tuple[str, ...] = ()
     """The names in conditions such as ``@lb1``."""
+    surroundings: Surroundings = NOWHERE
+    """What the files were read with."""
 
     @property
     def has_wrong_braces(self) -> bool:

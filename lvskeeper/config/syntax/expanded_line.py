@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from lvskeeper.config.syntax.lexer import comment_start
 from lvskeeper.config.values.pattern import pattern
 
 if TYPE_CHECKING:
@@ -21,7 +22,7 @@ Spot: TypeAlias = tuple[int, int, int]
 The length is 0 for original text: there, each character has its own column.
 """
 
-_PIECES: Final = pattern(r'"[^"]*"?|\\[#!]|[#!].*|\\|[^"\\#!]+', re.DOTALL)
+_PIECES: Final = pattern(r'"[^"]*"?|\\[#!]|\\|[^"\\]+', re.DOTALL)
 
 
 @final
@@ -117,10 +118,8 @@ def decomment(line: str) -> Line:
     texts: list[str] = []
     size = 0
     spots: list[Spot] = []
-    for match in _PIECES.finditer(line):
+    for match in _PIECES.finditer(line[: comment_start(line)]):
         piece = match[0]
-        if piece[0] in "#!":
-            break
         escaped = piece in {"\\#", "\\!"}
         spots.append((size, match.start() + 1, 2 if escaped else 0))
         texts.append(piece[1] if escaped else piece)

@@ -5,6 +5,8 @@ word before it. ``#`` and ``!`` outside quotes start a comment anywhere; ``\#`` 
 characters themselves. Braces always end a word. There are no continuation lines. ``${NAME}`` and
 ``{{ name }}`` are single words, so that they can be reported.
 
+Commands have further rules: :mod:`lvskeeper.config.syntax.commands`.
+
 Lines after the replacement of definitions (:mod:`lvskeeper.config.syntax.definitions`) have no
 comments.
 """
@@ -59,8 +61,24 @@ _EXPANDED: Final = pattern(
     re.VERBOSE | re.DOTALL,
 )
 
-PLAIN: Final = re.compile(r"""[^"#!\\$@~{}]*([{}]?)\s*""")
+_CODE: Final = pattern(r'(?:"[^"]*(?:"|\Z)|\\[#!]|[^"#!])*+')
+_ESCAPED_CODE: Final = pattern(r'(?:"(?:\\.|[^"\\])*+"|\\.?|[^"#!\\])*+')
+"""The text before a comment, where a backslash escapes a double quote too."""
+
+PLAIN: Final = re.compile(r"""[^"'#!\\$@~{}]*([{}]?)\s*""")
 """A line of plain words, as in ``str.split``, perhaps with a brace at its end."""
+
+
+def comment_start(line: str) -> int:
+    r"""Return where the comment of *line* begins; its length if it has none.
+
+    As in keepalived, ``\"`` is no quote, unless that would leave a quote open.
+    """
+    code = _ESCAPED_CODE.match(line) if '\\"' in line else None
+    if code is None or line.startswith('"', code.end()):
+        code = _CODE.match(line)
+    assert code is not None
+    return code.end()
 
 
 def tokens(line: str, start: int = 0, *, comments: bool = True) -> list[Token]:

@@ -6,18 +6,19 @@ and computes the column of a word when its place is needed.
 
 import re
 from enum import Enum
-from itertools import islice
+from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Final, final
 
 from lvskeeper.config.diagnostics.codes import Code
-from lvskeeper.config.diagnostics.diagnostic import LimitError, error
+from lvskeeper.config.diagnostics.diagnostic import LimitError, error, warning
 from lvskeeper.config.diagnostics.source import Source, Span
-from lvskeeper.config.keywords.table import BLOCKS, NESTED, ROOT
+from lvskeeper.config.keywords.table import BLOCKS, COMMANDS, NESTED, ROOT
+from lvskeeper.config.syntax.commands import REGEX, read_command
 from lvskeeper.config.syntax.definitions import DEFINES, MAX_LINE, At
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.syntax.expanded_line import Line, decomment
 from lvskeeper.config.syntax.include import INCLUDES
-from lvskeeper.config.syntax.lexer import PLAIN, Kind, Token, tokens
+from lvskeeper.config.syntax.lexer import PLAIN, Kind, Token, comment_start, scan
 from lvskeeper.config.syntax.tree_parser import TreeParser
 
 if TYPE_CHECKING:
@@ -39,6 +40,8 @@ _HEAD: Final = re.compile(
     r"""\s{0,99}real_server\s{1,99}([0-9a-fA-F.:]{1,50})\s{1,99}([0-9]{1,5})\s{1,99}\{\s{0,99}"""
 )
 """The usual first line of such a block."""
+
+_SPLIT_AGAIN: Final = frozenset({*COMMANDS, REGEX})
 
 AMBIGUOUS: Final = frozenset({"track_file", "track_group"})
 """Top-level keywords that also exist in blocks that this module does not examine."""
@@ -189,9 +192,11 @@ class _TextReader:
         else:
             self._slow(line, number)
 
-    def _error(self, code: Code, span: Span, message: str, hint: str = "") -> None:
+    def _error(
+        self, code: Code, span: Span, message: str, hint: str = "", *, blocks_switch: bool = False
+    ) -> None:
         diagnostics = self.parser.tree.diagnostics
-        diagnostics.append(error(code, span, message, hint))
+        diagnostics.append(error(code, span, message, hint, blocks_switch=blocks_switch))
         if len(diagnostics) > MAX_ERRORS:
             raise LimitError(span, f"more than {MAX_ERRORS} errors")
 
@@ -203,7 +208,7 @@ class _TextReader:
         if "$" in line or line.lstrip().startswith(("@", "~")):
             self._expand(line, number)
         else:
-            self._take(tokens(line), number, line)
+            self._take(line, 0, number)
 
     def _expand(self, line: str, number: int) -> None:
         """Read the lines that a line with definitions produces."""
@@ -219,11 +224,10 @@ class _TextReader:
             self.surplus += _braces(made.text)
             if made.used:
                 self.at, self.made = at, made
-                self._take(tokens(made.text, comments=False), number, made.text)
+                self._take(made.text, 0, number)
                 self.at = self.made = None
             else:
-                start = made.place(0, 0)[0] - 1
-                self._take(tokens(line, start), number, line[start:])
+                self._take(line, made.place(0, 0)[0] - 1, number)
 
     def _continued(self) -> tuple[list[tuple[str, int]], int]:
         """Return the other lines of a definition, and their number of unclosed braces."""
@@ -241,20 +245,28 @@ class _TextReader:
                     break
         return [one for one in more if one[0]], counted
 
-    def _take(self, found: list[Token], number: int, line: str) -> None:
-        """Read the directives of a line; *line* is its text for the pattern of an include."""
-        if found and found[0].text in INCLUDES and found[0].kind is Kind.WORD:
-            self._include(line, found, number)
-            return
+    def _take(self, line: str, start: int, number: int) -> None:
+        """Read the directives of *line* from the column *start*."""
+        comments = self.made is None
+        rest = scan(line, start, comments=comments)
+        code = line[: comment_start(line)] if comments else line
         words: list[Token] = []
-        for token in found:
+        first = True
+        while (token := next(rest, None)) is not None:
+            if token.kind is Kind.WORD and first and token.text in INCLUDES:
+                self._include(line[start:], [token, *rest], number)
+                return
+            first = False
+            if token.kind is Kind.WORD and not words and token.text in _SPLIT_AGAIN:
+                end = self._add_command(code, token, rest, number)
+                rest = scan(code, end, comments=comments)
+                continue
             match token.kind:
                 case Kind.WORD:
                     words.append(token)
                 case Kind.UNCLOSED:
                     words.append(token)
-                    span = self._span(number, token)
-                    self._error(Code.QUOTE, span, "the quoted text does not end on this line")
+                    self._unclosed(token, number)
                 case Kind.OPEN:
                     self._open_at(words, number, token)
                     words = []
@@ -263,6 +275,29 @@ class _TextReader:
                     words = []
                     self._close(number, token.start)
         self._add_tokens(words, number)
+
+    def _unclosed(self, token: Token, number: int, *, blocks_switch: bool = False) -> None:
+        message = "the quoted text does not end on this line"
+        self._error(Code.QUOTE, self._span(number, token), message, blocks_switch=blocks_switch)
+
+    def _add_command(self, line: str, keyword: Token, rest: "Iterator[Token]", number: int) -> int:
+        """Add the directive of a command in *line*; return the column of its end."""
+        ordinary = [*takewhile(lambda token: token.kind in {Kind.WORD, Kind.UNCLOSED}, rest)]
+        as_keepalived = self.parser.surroundings.as_keepalived
+        reading = read_command(line, keyword, ordinary, as_keepalived=as_keepalived)
+        words = [keyword, *reading.words]
+        directive = self._directive(words, number)
+        self.here.append(directive)
+        if directive.marks is None and reading.words is not ordinary:
+            directive.marks = [(number, word.start + 1, word.end - word.start) for word in words]
+        if words[-1].kind is Kind.UNCLOSED:
+            self._unclosed(words[-1], number, blocks_switch=True)
+        if reading.code is not None:
+            span, changed = directive.span(1), reading.code is Code.NOT_UTF8
+            hint = "Move the command into a script." if changed else ""
+            found = warning(reading.code, span, reading.message, hint, blocks_switch=changed)
+            self.parser.tree.diagnostics.append(found)
+        return reading.end
 
     def _span(self, number: int, token: Token) -> Span:
         """Return the original place of a token."""

@@ -4,6 +4,7 @@ Parsing dominates the loading time of large files. A directive therefore stores 
 and computes the column of a word when its place is needed.
 """
 
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, final
 
@@ -33,7 +34,7 @@ class Parser:
         """Make it; *instead* has other texts for some files, by their paths."""
         self.files = files
         self.instead = instead
-        self.tree = Tree()
+        self.tree = Tree(surroundings=surroundings)
         self.surroundings = surroundings
         self.expander = Expander(surroundings, self.tree.diagnostics, self.nodes)
         self.order = 0
@@ -143,13 +144,22 @@ class Parser:
             self.tree.diagnostics.append(error(Code.CLUSTER, at, message, hint))
 
 
+def _files_of(path: str, files: Files, surroundings: Surroundings) -> Sequence[str]:
+    """Return *path*; under the name keepalived it may be a pattern, as in an include."""
+    if surroundings.as_keepalived and not set(path).isdisjoint("*?[{"):
+        with suppress(OSError):  # reported when the path is read
+            return files.glob(path)[:MAX_FILES] or [path]
+    return [path]
+
+
 def parse_file(path: str, files: Files, surroundings: Surroundings = NOWHERE) -> Tree:
     """Read *path* and its includes into a tree."""
 
     def read(instead: dict[str, str]) -> Tree:
         parser = Parser(files, surroundings, instead)
         try:
-            parser.read(path, None, parser.tree.directives, ROOT)
+            for file in _files_of(path, files, surroundings):
+                parser.read(file, None, parser.tree.directives, ROOT)
             parser.finish()
         except LimitError as limit:
             parser.tree.diagnostics.append(limit.diagnostic)

@@ -2,14 +2,18 @@
 
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final, final
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error
+from lvskeeper.config.keywords.table import COMMANDS
 from lvskeeper.config.syntax.builtin_definitions import MOST_WORDS
+from lvskeeper.config.syntax.commands import write_command
 from lvskeeper.config.syntax.comments import Remarks, lines_of
 from lvskeeper.config.syntax.definitions import MAX_LINE
 from lvskeeper.config.syntax.directive import Directive
+from lvskeeper.config.values.value_error import BadValueError
 
 INDENT: Final = "    "
 
@@ -17,6 +21,7 @@ _PLAIN: Final = re.compile(r"(?:[^\s\"{}#!]|\$\{[^{}\"]*\}|\{\{[^{}\"]*\}\})+")
 _FIRST: Final = frozenset("@~$")
 """First characters of lines with a special meaning."""
 _STANDARD: Final = re.compile(rf"\$\{{?(?:{'|'.join(MOST_WORDS)})\b")
+_QUOTING: Final = re.compile(r"""["'\\]""")
 _BREAKS: Final = re.compile(r"[\n\r\0]")
 
 
@@ -84,8 +89,11 @@ def _word(one: Directive, index: int) -> str:
             index,
             f"'{word}' would be replaced, because it is the name of a built-in definition",
         )
+    if index == 1 and one.words[0] in COMMANDS and _QUOTING.search(word):
+        with suppress(BadValueError):  # an invalid command is written as any other word
+            return write_command(word)
     if '"' in word:
-        hint = "In a command, use single quotes, or write \\x22 for a double quote."
+        hint = "In a regex, write \\042 for a double quote."
         raise _refused(one, index, "a value cannot contain a double quote", hint)
     if _BREAKS.search(word):
         raise _refused(one, index, "a value cannot have several lines")

@@ -532,9 +532,8 @@ def command(words: Sequence[str]) -> dict[str, object]:
     """Read ``keyword "CMD ARGS" [USER [GROUP]]``."""
     reject_operator(words)
     if len(words) > 2 and words[1].endswith("\\"):
-        message = r"\" ends the quoted command"
-        hint = "Use single quotes inside the double quotes: \"/path/script 'an arg'\"."
-        raise BadValueError(1, message, hint)
+        message = "the command ends with a backslash"
+        raise BadValueError(1, message, "Remove it, or close each quote.")
     argv = split_command(text(words))
     if not argv or not argv[0]:
         raise BadValueError(1, "the command is empty")

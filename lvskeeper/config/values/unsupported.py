@@ -9,9 +9,13 @@ from lvskeeper.config.values.numbers import to_int
 from lvskeeper.config.values.pattern import pattern
 from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.config.values.value_type import Kind, type_of, typed
+from lvskeeper.keepalived_rules import to_umask
 
-_MASK: Final = pattern(r"0[0-7]{1,3}|[0-7]{1,3}")
-_BITS: Final = frozenset(f"I{bit}{who}" for bit in "RWX" for who in ("USR", "GRP", "OTH"))
+_BITS: Final = {
+    f"I{right}{who}": bit << shift
+    for right, bit in (("R", 4), ("W", 2), ("X", 1))
+    for who, shift in (("USR", 6), ("GRP", 3), ("OTH", 0))
+}
 _RANGE: Final = pattern(r"[0-9a-fA-F.:]+(?:-[0-9a-fA-F.:]+)?")
 
 
@@ -24,13 +28,14 @@ def buffer_policy(words: Sequence[str]) -> str | int:
 
 
 @typed(Kind.WORDS)
-def umask(words: Sequence[str]) -> str:
-    """Read an octal mask, or the names of its bits."""
+def umask(words: Sequence[str]) -> int:
+    """Read a mask as a number, or as the names of its bits."""
     word = words[1]
-    bits = re.split(r"\s*\|\s*|\s+", " ".join(words[1:]))
-    if not _MASK.fullmatch(word) and not _BITS.issuperset(bits):
+    names = set(re.split(r"\s*\|\s*|\s+", " ".join(words[1:])))
+    mask = sum(_BITS[name] for name in names) if names <= _BITS.keys() else to_umask(word)
+    if mask is None:
         raise BadValueError(1, f"'{word}' is not a mask", "Write for example 022 or IWGRP|IWOTH.")
-    return word
+    return mask
 
 
 @typed(Kind.CHOICE, choices=("MII", "ETHTOOL", "IOCTL"))

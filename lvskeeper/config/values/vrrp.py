@@ -18,6 +18,9 @@ from lvskeeper.vrrp.timers import PRIORITY
 MAX_WEIGHT: Final = 253
 MAX_FILE_WEIGHT: Final = 254
 MAX_CPU: Final = 1023
+IMPAIRED: Final = "impaired"
+"""In the place of a weight: a failure impairs the instance."""
+IMPAIRS: Final = "With `impaired`, a failure impairs the instance."
 
 # Compiled on first use, because files without VRRP do not need them.
 _SIGNED: Final = r"\A[+-]?[0-9]{1,9}\Z"
@@ -73,7 +76,7 @@ def signed(low: int, high: int) -> v.Reader:
 
 
 def weight(high: int) -> v.Reader:
-    """Return a reader of ``weight N [reverse]`` with N from -*high* to *high*."""
+    """Return a reader of ``weight N|impaired [reverse]`` with N from -*high* to *high*."""
 
     @typed(Kind.WORDS)
     def read(words: Sequence[str]) -> dict[str, object]:
@@ -90,7 +93,9 @@ def weight(high: int) -> v.Reader:
 
 
 def _weight(words: Sequence[str], index: int, high: int, tails: Sequence[str]) -> dict[str, object]:
-    values: dict[str, object] = {"weight": to_signed(words[index], index, -high, high)}
+    values: dict[str, object] = {"weight": 0, "impairs": True}
+    if words[index] != IMPAIRED:
+        values = {"weight": to_signed(words[index], index, -high, high)}
     if len(words) > index + 1:
         word = words[index + 1]
         if word not in tails:
@@ -104,7 +109,7 @@ def _weight(words: Sequence[str], index: int, high: int, tails: Sequence[str]) -
 
 
 def track(high: int, *, link: bool = False) -> v.Reader:
-    """Return a reader of an entry ``NAME [weight N [reverse|noreverse]]``.
+    """Return a reader of an entry ``NAME [weight N|impaired [reverse|noreverse]]``.
 
     With *link*, the name is an interface.
     """
@@ -114,7 +119,7 @@ def track(high: int, *, link: bool = False) -> v.Reader:
         name = to_device(words[0], 0) if link else to_name(words[0], 0)
         if len(words) == 1:
             return {"name": name}
-        form = "Write `NAME [weight N [reverse|noreverse]]`."
+        form = "Write `NAME [weight N|impaired [reverse|noreverse]]`."
         if words[1] != "weight":
             raise BadValueError(1, f"'{words[1]}' is not allowed here", form)
         if len(words) == 2:
@@ -153,6 +158,8 @@ def tracked_service(words: Sequence[str]) -> dict[str, object]:
         raise BadValueError(end, "'weight' needs a number", form)
     if len(words) > end + 2:
         raise BadValueError(end + 2, f"'{words[end + 2]}' is not allowed here", form)
+    if words[end + 1] == IMPAIRED:
+        return {"name": name, "weight": 0, "impairs": True}
     return {"name": name, "weight": to_signed(words[end + 1], end + 1, -MAX_WEIGHT, 0)}
 
 

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Final, TypeVar, assert_never, final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from lvskeeper.config.model.base import ScriptUser
+from lvskeeper.config.model.base import ScriptDefaults
 from lvskeeper.config.model.checks import (
     AgentCheck,
     AnyCheck,
@@ -60,8 +60,7 @@ def first(*given: T | None, default: T) -> T:
 class Common(Struct, frozen=True):
     """Settings that the checks of all real servers share."""
 
-    user: ScriptUser
-    """User of the scripts that name no user."""
+    scripts: ScriptDefaults
     secure: bool
     """``enable_script_security``."""
     ssl: Ssl
@@ -292,9 +291,9 @@ def _file(check: FileCheck, file: "TrackFile") -> health.FileNumber:
 
 
 def _script(check: MiscCheck, common: Common) -> health.ScriptRun:
-    who = check.user or common.user
+    who = common.scripts.with_user(check.user)
     return health.ScriptRun(
-        check.misc_path.argv, who.user, who.group, check.misc_dynamic, common.secure
+        check.misc_path.argv, who.user, who.group, check.misc_dynamic, common.secure, who.rules
     )
 
 

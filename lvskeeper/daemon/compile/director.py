@@ -35,7 +35,7 @@ from lvskeeper.config.values.numbers import expand
 from lvskeeper.daemon.compile.access import compile_access, peers_of
 from lvskeeper.daemon.compile.checks import Common, compile_check, first
 from lvskeeper.daemon.compile.joined_servers import join_servers
-from lvskeeper.daemon.compile.notify import director_fifos, mail, script
+from lvskeeper.daemon.compile.notify import director_fifos, mail, notify_timeout, script
 from lvskeeper.daemon.notify.server_text import service_label
 from lvskeeper.daemon.specs.director import (
     PLAIN_TUNNEL,
@@ -116,7 +116,7 @@ def compile_message(config: Config, last: LastCompilation | None = None) -> Dire
     mails = settings.smtp_alert_checker
     if mails is None:
         mails = settings.smtp_alert
-    common = Common(defs.script_user, secure, config.ssl, files, mails)
+    common = Common(config.script_defaults, secure, config.ssl, files, mails)
     last = last or LastCompilation()
     context = (groups, defs, common)
     known = last.specs if last.context == context else {}
@@ -156,9 +156,10 @@ def compile_message(config: Config, last: LastCompilation | None = None) -> Dire
         expires_templates=config.expires_templates,
         shares_orders=config.cluster is not None and config.cluster.share_orders,
         keep_on_stop=defs.lvs_keep_on_stop,
-        fifos=tuple(director_fifos(settings, defs.script_user)),
+        fifos=tuple(director_fifos(settings, config.script_defaults)),
         mail=mail(settings),
         init_notifies=settings.rs_init_notifies,
+        notify_timeout=notify_timeout(config),
         script_security=secure,
         tracked=_tracked(config, names),
         address_lists=config.address_lists,
@@ -333,11 +334,11 @@ def _virtual_server(
         syn_proxy=_syn_proxy(server, defs) if server.syn_proxy else None,
         defence=_defence(server, members, defs, forwards),
         sorry_server=sorry,
-        quorum_up=script(server.quorum_up, common.user),
-        quorum_down=script(server.quorum_down, common.user),
+        quorum_up=script(server.quorum_up, common.scripts),
+        quorum_down=script(server.quorum_down, common.scripts),
         failover_threshold=server.failover_threshold,
-        failover_up=script(server.failover_up, common.user),
-        failover_down=script(server.failover_down, common.user),
+        failover_up=script(server.failover_up, common.scripts),
+        failover_down=script(server.failover_down, common.scripts),
         mail=first(server.smtp_alert, common.mails, default=False),
         # If the quorum adds the address, the checks must not wait for it.
         suspends=server.ha_suspend and not device,
@@ -418,7 +419,7 @@ def _flags(server: VirtualServer) -> ServiceFlag:
 def _real_server(
     server: VirtualServer, one: RealServer, members: tuple[GroupMember, ...], common: Common
 ) -> RealServerSpec:
-    given, user = one.settings, common.user
+    given, defaults = one.settings, common.scripts
     kind = given.lvs_method or server.lb_kind
     return RealServerSpec(
         address=one.address,
@@ -431,8 +432,8 @@ def _real_server(
         inhibit_on_failure=first(given.inhibit_on_failure, default=server.inhibit_on_failure),
         alpha=server.announce or first(given.alpha, default=server.alpha),
         checks=tuple(compile_check(server, one, members, check, common) for check in given.checks),
-        notify_up=script(given.notify_up, user),
-        notify_down=script(given.notify_down, user),
+        notify_up=script(given.notify_up, defaults),
+        notify_down=script(given.notify_down, defaults),
         mail=first(given.smtp_alert, common.mails, default=True),
         toa=first(given.toa, default=server.toa) if _carries_toa(server, kind) else 0,
         proxy_protocol=server.sends_header(given),

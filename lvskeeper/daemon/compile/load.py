@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from msgspec.structs import replace
 
-from lvskeeper.daemon.ipc.channel import HEAD, Loaded, LoadFile, encode
+from lvskeeper.daemon.ipc.channel import DUMP_MODE, HEAD, Loaded, LoadFile, encode
 from lvskeeper.daemon.ipc.requests import NOTHING, AccessRules
 from lvskeeper.daemon.specs.common import Namespaces
 from lvskeeper.daemon.specs.load_options import DEFAULT_OPTIONS, LoadOptions
@@ -60,13 +60,16 @@ def load_file(
     off = options.off
     if host is not None:
         host.namespace = options.namespace
+        if options.as_keepalived:
+            host.service = None  # it does not run this file
     if os.geteuid() != 0:
         off = (*off, Code.SCRIPT_SECURITY.number)  # no script of this process runs as root
 
     def read(node: str, here: bool) -> ConfigLoaded:
         files = host.files if host is not None and here else LocalFiles()
+        surroundings = local_surroundings(node, as_keepalived=options.as_keepalived)
         return load(
-            path, files, local_surroundings(node), allow_empty=options.allow_empty, off=off,
+            path, files, surroundings, allow_empty=options.allow_empty, off=off,
             compat=options.compat, host=host if here else None, compile_regex=compile_regex,
             last_load=last and last.load, starting=starting,
         )  # fmt: skip
@@ -105,6 +108,8 @@ def _with_specs(
     from lvskeeper.daemon.compile.notify import lifetime_scripts
     from lvskeeper.daemon.specs.director_message import DirectorMessage
 
+    if options.umask is not None:
+        config = replace(config, global_defs=replace(config.global_defs, umask=options.umask))
     defs, only = config.global_defs, options.only
     control = AccessRules(*defs.control_socket or ())
     if cluster := compile_cluster(config, node):
@@ -135,6 +140,7 @@ def _with_specs(
         namespaces=Namespaces(namespace, config.net_namespace_ipvs),
         virtual_servers=len(config.served),
         dumps=dump_files(config, namespace),
+        dump_mode=0o666 & ~defs.umask if config.as_keepalived else DUMP_MODE,
     )
 
 

@@ -2,7 +2,6 @@
 
 import errno
 import os
-import stat
 import sys
 from collections.abc import Collection, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
@@ -11,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, final
 
 from lvskeeper.daemon.specs.common import Namespaces
-from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.errors import ExitStatus, OperatorError, Unstartable
 from lvskeeper.kernel.bpf.objects import OBJECTS, BpfObject
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.units import Address, format_address
@@ -21,18 +20,17 @@ if TYPE_CHECKING:
 
     from lvskeeper.config.diagnostics.source import Files
     from lvskeeper.config.lint.host import Refused
+    from lvskeeper.config.model.base import ScriptDefaults
     from lvskeeper.config.model.config import Config
     from lvskeeper.daemon.compile.service import Service
 
 NET: Final = Path("/sys/class/net")
 ROUTES: Final = Path("/proc/thread-self/net/route")
-GROUP_LIMIT: Final = 3.0
-"""Seconds. Time limit for a directory service to find a group."""
 
 
 @final
 class LocalHost:
-    """This machine; see :class:`lvskeeper.config.lint.scripts.Host`."""
+    """This machine; see :class:`lvskeeper.config.lint.host.Host`."""
 
     def __init__(self, running: Namespaces | None = None) -> None:
         """Make it; *running* are the namespaces of a daemon that reads its file again."""
@@ -42,6 +40,8 @@ class LocalHost:
         """The files, as the daemon can read them."""
         self.namespace = ""
         """Replaces ``net_namespace``."""
+        self.for_service = False
+        """Whether a user asks about a file that the installed service reads."""
         self._running = running
         self._moved = False
         self._ipvs: str | None = None
@@ -140,61 +140,33 @@ class LocalHost:
         with _inside(self._ipvs):
             return read_number(f"net/ipv4/vs/{name}")
 
-    def problem(self, argv: Sequence[str]) -> str:
-        """Return why a command cannot or should not be run; empty if it can."""
-        import shutil
+    def start_problem(
+        self, argv: Sequence[str], who: "ScriptDefaults", *, secure: bool
+    ) -> Unstartable | None:
+        """Return why the daemon cannot start a command as *who*."""
+        from lvskeeper.daemon.compile.script_start import start_problem
 
-        from lvskeeper.daemon.scripts.child import PATH
-        from lvskeeper.kernel.system.weak_place import weak_place
+        service = self.service if self.for_service else None
+        return start_problem(argv, who, service, secure=secure, is_daemon=not self.for_user)
 
-        name = argv[0]
-        if "\0" in name:
-            return ""
-        if "/" not in name:
-            found = shutil.which(name, path=PATH)
-            if found is None:
-                return f"there is no program '{name}' in {PATH}"
-            path = Path(found)
-        else:
-            # Scripts start in the root directory, so a relative path starts there too.
-            path = Path("/", name)
-        try:
-            # Path.is_file hides PermissionError from Python 3.14 on
-            if not stat.S_ISREG(path.stat().st_mode) or not os.access(path, os.X_OK):
-                return f"{path} is not {'executable' if path.is_file() else 'a file'}"
-            of_service = self.service.command_problem(argv) if self.service else ""
-            return weak_place(str(path)) or of_service
-        except (FileNotFoundError, NotADirectoryError):
-            return f"{path} does not exist"
-        except OSError as failure:
-            return f"cannot read {path}: {failure.strerror}"
+    def script_risk(self, argv: Sequence[str], who: "ScriptDefaults") -> str:
+        """Return who else can change a command, or why the installed service could not run it."""
+        from lvskeeper.daemon.compile.script_start import weakness
 
-    def has_program(self, name: str) -> bool:
-        """Return whether the command *name* exists and is executable."""
-        import shutil
-
-        from lvskeeper.daemon.scripts.child import PATH
-
-        # Scripts start in the root directory, so a relative path starts there too.
-        return shutil.which(str(Path("/", name)) if "/" in name else name, path=PATH) is not None
+        return weakness(argv, who) or (self.service.command_problem(argv) if self.service else "")
 
     def has_group(self, name: str) -> bool:
         """Return whether the group *name* exists; True also if a directory service is silent."""
         import grp
-        import threading
 
-        missing = threading.Event()
+        from lvskeeper.kernel.system.accounts import look_up
 
-        def look() -> None:
-            try:
-                grp.getgrnam(name)
-            except KeyError:
-                missing.set()
-
-        asking = threading.Thread(target=look, daemon=True)
-        asking.start()
-        asking.join(GROUP_LIMIT)
-        return not missing.is_set()
+        try:
+            with suppress(TimeoutError):
+                look_up(lambda: grp.getgrnam(name))
+        except LookupError:
+            return False
+        return True
 
     def file_problem(self, path: str, *, secret: bool) -> tuple[str, str, str] | None:
         """Return why a file cannot be used: the name of a code, the reason and a hint."""

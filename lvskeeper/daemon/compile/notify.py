@@ -3,49 +3,56 @@
 from collections.abc import Iterator
 
 from lvskeeper.config.model import vrrp_config as m
-from lvskeeper.config.model.base import Command, ScriptUser
+from lvskeeper.config.model.base import Command, ScriptDefaults
 from lvskeeper.config.model.config import Config
-from lvskeeper.daemon.specs.common import Fifo, LifetimeScripts, MailSpec, Script
+from lvskeeper.daemon.specs.common import NOTIFY_TIMEOUT, Fifo, LifetimeScripts, MailSpec, Script
 
 
-def script(command: Command | None, user: ScriptUser) -> Script | None:
+def script(command: Command | None, defaults: ScriptDefaults) -> Script | None:
     """Return *command* with the user that runs it."""
     if command is None:
         return None
-    if command.user:
-        return Script(command.argv, command.user, command.group)
-    return Script(command.argv, user.user, user.group)
+    who = defaults.with_user(command)
+    return Script(command.argv, who.user, who.group, who.rules)
+
+
+def notify_timeout(config: Config) -> float:
+    """Return the seconds that a notify script may run; 0 for no limit."""
+    given = config.global_defs.notify_timeout
+    if given is not None:
+        return given
+    return 0.0 if config.as_keepalived else NOTIFY_TIMEOUT
 
 
 def lifetime_scripts(config: Config) -> LifetimeScripts:
     """Return what runs before the start and after the stop."""
     given = config.global_defs
     return LifetimeScripts(
-        script(given.startup_script, given.script_user),
+        script(given.startup_script, config.script_defaults),
         float(given.startup_script_timeout),
-        script(given.shutdown_script, given.script_user),
+        script(given.shutdown_script, config.script_defaults),
         float(given.shutdown_script_timeout),
         secure=bool(config.vrrp and config.vrrp.globals.enable_script_security),
     )
 
 
-def fifos(settings: m.VrrpGlobals, user: ScriptUser, *, director: bool) -> Iterator[Fifo]:
+def fifos(settings: m.VrrpGlobals, defaults: ScriptDefaults, *, director: bool) -> Iterator[Fifo]:
     """Yield the FIFOs of the router, the general one first; a *director* runs its reader."""
     reader = None if director else settings.notify_fifo_script
-    yield from _fifo(settings.notify_fifo, reader, user)
-    yield from _fifo(settings.vrrp_notify_fifo, settings.vrrp_notify_fifo_script, user)
+    yield from _fifo(settings.notify_fifo, reader, defaults)
+    yield from _fifo(settings.vrrp_notify_fifo, settings.vrrp_notify_fifo_script, defaults)
 
 
-def director_fifos(settings: m.VrrpGlobals, user: ScriptUser) -> Iterator[Fifo]:
+def director_fifos(settings: m.VrrpGlobals, defaults: ScriptDefaults) -> Iterator[Fifo]:
     """Yield the FIFOs of the director."""
-    yield from _fifo(settings.notify_fifo, settings.notify_fifo_script, user)
-    yield from _fifo(settings.lvs_notify_fifo, settings.lvs_notify_fifo_script, user)
+    yield from _fifo(settings.notify_fifo, settings.notify_fifo_script, defaults)
+    yield from _fifo(settings.lvs_notify_fifo, settings.lvs_notify_fifo_script, defaults)
 
 
-def _fifo(fifo: m.Fifo | None, reader: Command | None, user: ScriptUser) -> Iterator[Fifo]:
+def _fifo(fifo: m.Fifo | None, reader: Command | None, defaults: ScriptDefaults) -> Iterator[Fifo]:
     if fifo is not None:
-        who = (fifo.user, fifo.group) if fifo.user else (user.user, user.group)
-        yield Fifo(fifo.path, *who, reader=script(reader, user))
+        who = (fifo.user, fifo.group) if fifo.user else (defaults.user, defaults.group)
+        yield Fifo(fifo.path, *who, reader=script(reader, defaults))
 
 
 def mail(settings: m.VrrpGlobals) -> MailSpec:

@@ -10,7 +10,7 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from lvskeeper.config.model import vrrp as m
-from lvskeeper.config.model.base import ScriptUser
+from lvskeeper.config.model.base import ScriptDefaults
 from lvskeeper.config.model.config import Config
 from lvskeeper.config.model.vrrp_config import VrrpConfig
 from lvskeeper.config.model.vrrp_entries import AddressEntry
@@ -26,7 +26,7 @@ from lvskeeper.config.model.vrrp_resolve import (
     weight_of,
 )
 from lvskeeper.daemon.compile import tracking as t
-from lvskeeper.daemon.compile.notify import fifos, mail, script
+from lvskeeper.daemon.compile.notify import fifos, mail, notify_timeout, script
 from lvskeeper.daemon.compile.vrrp_entries import Priorities, held_address, route, rule
 from lvskeeper.daemon.specs import router as r
 from lvskeeper.daemon.specs.common import ProcessClass
@@ -52,8 +52,8 @@ def compile_router(config: Config) -> r.RouterSpec | None:
     if vrrp is None or vrrp.idle:
         return None
     settings = vrrp.globals
-    user = config.global_defs.script_user
-    compiler = _Compiler(vrrp, user)
+    defaults = config.script_defaults
+    compiler = _Compiler(vrrp, defaults)
     priorities = compiler.priorities
     device = settings.default_interface
     return r.RouterSpec(
@@ -66,9 +66,10 @@ def compile_router(config: Config) -> r.RouterSpec | None:
         static_policies=tuple(rule(entry, priorities) for entry in vrrp.static_rules),
         instances=tuple(compiler.instance(one) for one in vrrp.instances),
         groups=tuple(compiler.group(one) for one in vrrp.groups),
-        scripts=tuple(t.scripts(vrrp, user)),
+        scripts=tuple(t.scripts(vrrp, defaults)),
         files=tuple(t.files(vrrp)),
         processes=tuple(t.processes(vrrp)),
+        bfd_sessions=tuple(one.name for one in vrrp.bfd_instances),
         link_delays=tuple((one.interface, one.up) for one in vrrp.link_delays if one.up),
         fence=settings.vrrp_fence,
         director_timeout=first(settings.vrrp_director_timeout, default=DIRECTOR_TIMEOUT)
@@ -77,7 +78,8 @@ def compile_router(config: Config) -> r.RouterSpec | None:
         startup_delay=settings.vrrp_startup_delay,
         boot_delay=settings.vrrp_delay_after_boot,
         unknown_vrids=settings.log_unknown_vrids,
-        fifos=tuple(fifos(settings, user, director=bool(config.served))),
+        fifos=tuple(fifos(settings, defaults, director=bool(config.served))),
+        notify_timeout=notify_timeout(config),
         script_security=settings.enable_script_security,
         mail=mail(settings),
         scheduling=ProcessClass(
@@ -95,7 +97,7 @@ def compile_router(config: Config) -> r.RouterSpec | None:
 def written_tracks(config: Config) -> dict[str, tuple[Track, ...]]:
     """Return what the file lets each instance and its group track, also where it has no effect."""
     vrrp = config.vrrp or VrrpConfig()
-    compiler = _Compiler(vrrp, config.global_defs.script_user)
+    compiler = _Compiler(vrrp, config.script_defaults)
     of_group = {name: (*compiler.tracks(one),) for one in vrrp.groups for name in one.group}
     return {
         one.name: (
@@ -118,10 +120,10 @@ def _followed(config: Config, vrrp: VrrpConfig) -> str:
 class _Compiler:
     """Compiles instances and groups, which share the names of scripts, files and devices."""
 
-    def __init__(self, vrrp: VrrpConfig, user: ScriptUser) -> None:
+    def __init__(self, vrrp: VrrpConfig, defaults: ScriptDefaults) -> None:
         self.vrrp = vrrp
         self.settings = vrrp.globals
-        self.user = user
+        self.defaults = defaults
         self.priorities = Priorities()
         self.services = vrrp.services
         self.weights = {
@@ -322,9 +324,10 @@ class _Compiler:
         for group in self.vrrp.groups:
             if one.name in group.group:
                 trackers = [*(it for it in self.vrrp.instances if it.name in group.group), group]
-        weights = {it.name: it.weight for each in trackers for it in each.track_virtual_server}
-        for name, weight in weights.items():
-            yield Track(TrackId(TrackKind.SERVICE, name, one.name), weight or 0)
+        entries = {it.name: it for each in trackers for it in each.track_virtual_server}
+        for name, entry in entries.items():
+            track = TrackId(TrackKind.SERVICE, name, one.name)
+            yield Track(track, entry.weight or 0, impairs=entry.impairs)
 
     def group_tracks(self, one: m.SyncGroup) -> tuple[Track, ...]:
         """Return what all members of a group track.
@@ -358,22 +361,24 @@ class _Compiler:
                 known = self.weights[kind][tracked.name] if kind in self.weights else None
                 otherwise = FILE_WEIGHT if kind is TrackKind.FILE else 0
                 weight = weight_of(tracked, known, otherwise)
-                yield Track(TrackId(kind, tracked.name), weight.weight, weight.reverse)
+                yield Track(
+                    TrackId(kind, tracked.name), weight.weight, weight.reverse, weight.impairs
+                )
 
     def notifies(self, one: m.VrrpInstance | m.SyncGroup) -> r.Notifies:
         """Return the scripts and the other notifications for transitions."""
-        settings, user = self.settings, self.user
+        settings, defaults = self.settings, self.defaults
         mail = first(settings.smtp_alert_vrrp, settings.smtp_alert, default=False)
         changes = settings.vrrp_notify_priority_changes
         instance = one if isinstance(one, m.VrrpInstance) else None
         return r.Notifies(
-            master=script(one.notify_master, user),
-            backup=script(one.notify_backup, user),
-            fault=script(one.notify_fault, user),
-            stop=script(one.notify_stop, user),
-            deleted=script(instance.notify_deleted, user) if instance else None,
-            any=script(one.notify, user),
-            lower_heard=script(instance.notify_master_rx_lower_pri, user) if instance else None,
+            master=script(one.notify_master, defaults),
+            backup=script(one.notify_backup, defaults),
+            fault=script(one.notify_fault, defaults),
+            stop=script(one.notify_stop, defaults),
+            deleted=script(instance.notify_deleted, defaults) if instance else None,
+            any=script(one.notify, defaults),
+            lower_heard=script(instance.notify_master_rx_lower_pri, defaults) if instance else None,
             priority_changes=first(one.notify_priority_changes, default=changes),
             mail=first(one.smtp_alert, default=mail),
         )

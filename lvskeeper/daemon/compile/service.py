@@ -13,6 +13,8 @@ from typing import Final, final
 
 from msgspec import Struct
 
+from lvskeeper.kernel.system.accounts import Account, acting_as
+
 UNIT: Final = "lvskeeper.service"
 PACKAGED: Final = Path("/usr/lib/systemd/system")
 LOCAL: Final = Path("/usr/local/lib/systemd/system")
@@ -61,9 +63,14 @@ class Service(Struct, frozen=True):
     """The words after ``lvskeeper run``."""
     state: UnitState = UnitState()
 
+    @property
+    def changes_user(self) -> bool:
+        """Whether it can run scripts as other users."""
+        return self.user == "root" or "cap_setuid" in self.capabilities
+
     def user_problem(self, user: str) -> str:
         """Return the problem of a script that must run as *user*; empty if it works."""
-        if user in {"", self.user} or self.user == "root" or "cap_setuid" in self.capabilities:
+        if user in {"", self.user} or self.changes_user:
             return ""
         if user == "root":
             return f"the service runs it as {self.user}, not as root"
@@ -77,15 +84,20 @@ class Service(Struct, frozen=True):
                     return f"the service does not see {path}: {folder} is empty for it"
         return ""
 
+    def hidden_file(self, path: str) -> str:
+        """Return why the service does not see *path*, or the file that it leads to."""
+        for place in (path, os.path.realpath(path)):
+            if folder := self._hiding(place):
+                return f"the service does not see {place}: {folder} is empty for it"
+        return ""
+
     def command_problem(self, argv: Sequence[str]) -> str:
         """Return why the service cannot run *argv*, or which file of it the service cannot see."""
-        import shutil
-
-        from lvskeeper.daemon.scripts.child import PATH
+        from lvskeeper.daemon.scripts.child import locate
 
         if why := self.unseen(argv):
             return why
-        path = shutil.which(argv[0], path=PATH) if "/" not in argv[0] else f"/{argv[0]}"
+        path = locate(argv[0], None, "")
         if not path:
             return ""
         try:
@@ -94,9 +106,9 @@ class Service(Struct, frozen=True):
                 needed = os.X_OK | (os.R_OK if file.read(2) == b"#!" else 0)
         except OSError:
             return ""  # unknown, or reported by another check
-        if folder := self._hiding(os.path.realpath(path)):
-            return f"the service does not see {os.path.realpath(path)}: {folder} is empty for it"
-        with self._as_user() as switched:
+        if why := self.hidden_file(path):
+            return why
+        with acting_as(self.account()) as switched:
             if switched and not os.access(path, needed, effective_ids=True):
                 return f"the service runs as {self.user}, who may not execute {argv[0]}"
         return ""
@@ -111,7 +123,7 @@ class Service(Struct, frozen=True):
             return ""
         steps = [(one, os.X_OK) for place in places for one in reversed(place.parents)]
         steps = [(one, needed) for one, needed in (*steps, (places[1], os.R_OK)) if one.exists()]
-        with self._as_user() as switched:
+        with acting_as(self.account()) as switched:
             for place, needed in steps if switched else ():
                 if not os.access(place, needed, effective_ids=True):
                     name = shlex.quote(str(place))
@@ -127,28 +139,18 @@ class Service(Struct, frozen=True):
             return ""
         return next((one for one in self.hidden if path.startswith(f"{one}/")), "")
 
-    @contextlib.contextmanager
-    def _as_user(self) -> Iterator[bool]:
-        """Run the block as the service's user; yield whether this process can do that."""
+    def account(self) -> Account | None:
+        """Return the IDs of the service; ``None`` if its user or a group is missing."""
         import grp
         import pwd
 
-        before = os.geteuid(), os.getegid(), os.getgroups()
         try:
             entry = pwd.getpwnam(self.user)
-            more = (int(one) if one.isdigit() else grp.getgrnam(one).gr_gid for one in self.groups)
-            os.setgroups([*os.getgrouplist(self.user, entry.pw_gid), *more])
-        except (KeyError, OSError):
-            yield False
-            return
-        try:
-            os.setegid(entry.pw_gid)
-            os.seteuid(entry.pw_uid)
-            yield True
-        finally:
-            os.seteuid(before[0])
-            os.setegid(before[1])
-            os.setgroups(before[2])
+            more = [int(one) if one.isdigit() else grp.getgrnam(one).gr_gid for one in self.groups]
+        except KeyError:
+            return None
+        groups = [*os.getgrouplist(self.user, entry.pw_gid), *more]
+        return Account(entry.pw_uid, entry.pw_gid, groups)
 
 
 def read_service() -> Service | None:

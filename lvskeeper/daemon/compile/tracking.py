@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from lvskeeper.config.model.base import ScriptUser
+from lvskeeper.config.model.base import ScriptDefaults
 from lvskeeper.config.model.vrrp_config import VrrpConfig
 from lvskeeper.config.model.vrrp_resolve import first, used_names
 from lvskeeper.daemon.compile.notify import script
@@ -10,11 +10,11 @@ from lvskeeper.daemon.specs import router as r
 from lvskeeper.vrrp.trackers import ProcessSpec, ScriptSpec
 
 
-def scripts(vrrp: VrrpConfig, user: ScriptUser) -> Iterator[r.TrackedScript]:
+def scripts(vrrp: VrrpConfig, defaults: ScriptDefaults) -> Iterator[r.TrackedScript]:
     """Yield the scripts that an instance or a group tracks."""
     used = used_names(vrrp, "track_script")
     for one in vrrp.scripts:
-        command = script(one.script, one.user or user)
+        command = script(one.script, defaults.with_user(one.user))
         if one.name in used and command is not None:
             spec = ScriptSpec(one.interval, one.timeout, one.rise, one.fall, one.init_fail)
             secure = vrrp.globals.enable_script_security

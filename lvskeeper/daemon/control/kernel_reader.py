@@ -53,11 +53,12 @@ class KernelReader:
     def _complete(self, body: msgspec.Raw, cluster: ClusterSummary | None) -> Snapshot:
         snapshot = msgspec.json.decode(body, type=Snapshot)
         addresses = addresses_of(snapshot)
-        devices = of_vrrp = _devices(addresses)
+        devices, dummies = _devices(addresses)
+        of_vrrp = devices
         if ipvs_is_separate():
             with outside_ipvs():
-                of_vrrp = _devices(addresses)
-        state = KernelState(devices, of_vrrp, self._traffic(snapshot))
+                of_vrrp, dummies = _devices(addresses)
+        state = KernelState(devices, of_vrrp, self._traffic(snapshot), dummies)
         return msgspec.structs.replace(with_kernel(snapshot, state), cluster=cluster)
 
     def _traffic(self, snapshot: Snapshot) -> Traffic | None:
@@ -82,13 +83,17 @@ class KernelReader:
             client.close()
 
 
-def _devices(addresses: Iterable[str]) -> dict[str, str] | None:
-    """Return the devices that have *addresses*; ``None`` if the kernel does not answer."""
+def _devices(addresses: Iterable[str]) -> tuple[dict[str, str] | None, frozenset[str]]:
+    """Return the devices that have *addresses*, and the names of all dummy devices.
+
+    The first is ``None`` if the kernel does not answer.
+    """
     loopback = index_of("lo")
     found: dict[str, str] = {}
     try:
         with RouteClient() as client:
-            names = {link.index: link.name for link in client.links()}
+            links = client.links()
+            names = {link.index: link.name for link in links}
             placed: defaultdict[Address, list[str]] = defaultdict(list)
             for one in client.addresses():
                 placed[one.address].append(names.get(one.index, f"interface {one.index}"))
@@ -100,8 +105,8 @@ def _devices(addresses: Iterable[str]) -> dict[str, str] | None:
                 elif client.way_out(address) == loopback and address not in withdrawn:
                     found[text] = LOCAL_ROUTE
     except OperatorError:
-        return None
-    return found
+        return None, frozenset()
+    return found, frozenset(link.name for link in links if link.kind == "dummy")
 
 
 def _view(stats: DestinationStats) -> TrafficView:

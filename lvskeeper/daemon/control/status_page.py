@@ -147,12 +147,15 @@ async def serve_web(listener: socket.socket, look: Looker, history: "History") -
 
 
 def without_commands(whole: Snapshot) -> bytes:
-    """Return the JSON of a snapshot without the commands of checks, for every local user."""
+    """Return the JSON of a snapshot without commands and their output, for every local user."""
     snapshot = msgspec.to_builtins(whole)
     for virtual in (snapshot["director"] or {}).get("virtual_servers", ()):
         for server in virtual["servers"]:
             for check in server["checks"]:
                 del check["command"]
+    for instance in (snapshot["router"] or {}).get("instances", ()):
+        for track in instance["tracks"]:
+            del track["output"]
     return msgspec.json.encode(snapshot)
 
 

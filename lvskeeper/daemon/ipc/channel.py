@@ -19,6 +19,9 @@ if TYPE_CHECKING:
 MAX_MESSAGE: Final = 256 * 1024 * 1024
 """Largest message in bytes; 100,000 real servers that all differ need about a tenth."""
 
+DUMP_MODE: Final = 0o640
+"""An exporter in the daemon's group may read the dumps."""
+
 MAX_OFFERED: Final = 256 * 1024
 """Bytes that may wait in the channel when a message is offered that may also be lost."""
 
@@ -195,6 +198,7 @@ class Loaded(msgspec.Struct, frozen=True, tag=True):
     """Equal for equal files; empty without a cluster, whose nodes compare it."""
     dumps: dict[str, str] = {}
     """The files of the dumps in keepalived's format, by their usual names."""
+    dump_mode: int = DUMP_MODE
 
 
 ToDirector: TypeAlias = Apply | Stop | SyncRole | CheckServices | Report | Request

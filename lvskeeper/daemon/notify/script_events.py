@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from lvskeeper.daemon.notify.script_queue import ScriptOutcome
+from lvskeeper.daemon.specs.common import Script
 from lvskeeper.observe.events import notify as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.units import format_duration
@@ -19,6 +20,11 @@ def script_events(outcome: ScriptOutcome) -> Iterator[Event]:
     else:
         output = outcome.output.strip()
         yield events.ScriptFailed(outcome.subject, command, _how(outcome), output, arguments)
+
+
+def waiting_event(subject: str, script: Script, running: Script) -> Event:
+    """Return the event for a *script* that waits for the script *running*."""
+    return events.ScriptWaiting(subject, script.argv[0], running.argv[0])
 
 
 def _how(outcome: ScriptOutcome) -> str:

@@ -1,15 +1,18 @@
-"""Runs the scripts of events: in order for each subject, without a shell, with a deadline.
+"""Runs the scripts of events: in order for each subject, without a shell.
 
 The scripts of one subject (a real server, a VRRP instance) run one after the other, so that *down*
-never overtakes *up*. The script host runs them (:mod:`lvskeeper.daemon.scripts.runner`). If this
-process dies they go on to their deadline, because no other process would run them again. Each has
-its own session; at the deadline its whole process group gets SIGTERM, then SIGKILL. A process that
-leaves the group by its own ``setsid`` is out of reach. A script that leaves a process in the
-background is done when the script itself ends; its output is then closed, so such a process must
-not write to it.
+never overtakes *up*. Under the name keepalived, a script waits only for a moment, and then runs
+beside the earlier ones.
+
+The script host runs them (:mod:`lvskeeper.daemon.scripts.runner`). If this process dies they go on
+to their time limit, because no other process would run them again. Each has its own session; at the
+limit its whole process group gets SIGTERM, then SIGKILL. A process that leaves the group by its own
+``setsid`` is out of reach. A script that leaves a process in the background is done when the script
+itself ends.
 """
 
 import asyncio
+import contextlib
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, final
@@ -18,14 +21,14 @@ from msgspec import Struct, field
 
 from lvskeeper.daemon.scripts.host import RunOptions
 from lvskeeper.daemon.scripts.runner import ScriptResult, ScriptRunner
-from lvskeeper.daemon.specs.common import Script
+from lvskeeper.daemon.specs.common import NOTIFY_TIMEOUT, Script
 
 MAX_WAITING: Final = 16
 """Events that wait for one subject. If one more comes, only the latest state is kept."""
-MAX_RUNNING: Final = 8
-"""Scripts that run at the same time; the same number of urgent ones may run in addition."""
-SCRIPT_DEADLINE: Final = 60.0
-"""Seconds that a script may run."""
+ORDER_TIMEOUT: Final = 0.3
+"""Seconds that a script waits for earlier ones of its subject under the name keepalived."""
+REPORT_DELAY: Final = 0.5
+"""Seconds after which a script that waits for an earlier one of its subject is reported."""
 DROPPED: Final = "dropped at stop"
 
 
@@ -75,35 +78,46 @@ class _Event(Struct):
     scripts: Sequence[Script]
     facts: Mapping[str, str]
     passing: bool
+    submitted: float
     skipped: int = 0
 
 
 @final
 class _Subject(Struct):
-    slots: asyncio.Semaphore
+    urgent: bool
     waiting: deque[_Event] = field(default_factory=deque)
     task: asyncio.Task[None] | None = None
+    running: Script | None = None
+    """The script that later ones wait for."""
 
 
 @final
 class ScriptQueue:
-    """A queue of events for each subject. *on_done* gets the outcome of each script."""
+    """A queue of events for each subject.
+
+    *on_done* gets the outcome of each script. *on_waiting* gets a subject, a script that waits, and
+    the script that it waits for.
+    """
 
     def __init__(
         self,
         on_done: Callable[[ScriptOutcome], None],
         runner: ScriptRunner,
         *,
-        deadline: float = SCRIPT_DEADLINE,
-        limit: int = MAX_RUNNING,
+        on_waiting: Callable[[str, Script, Script], None] = lambda *_: None,
+        limit: int = 0,
     ) -> None:
-        """Make it; a script may run for *deadline* seconds, and *limit* scripts in parallel."""
+        """Make it. With a *limit*, that many subjects run at a time, and as many urgent ones."""
         self._on_done = on_done
+        self._on_waiting = on_waiting
         self._runner = runner
-        self._deadline = deadline
-        self._slots = asyncio.Semaphore(limit)
-        self._urgent = asyncio.Semaphore(limit)
+        self._timeout = NOTIFY_TIMEOUT
+        self._slots: Final = {
+            urgent: asyncio.Semaphore(limit) if limit else contextlib.nullcontext()
+            for urgent in (False, True)
+        }
         self._subjects: dict[str, _Subject] = {}
+        self._runs: Final[set[asyncio.Task[None]]] = set()
         self._closed = False
         self._stop = asyncio.Event()
         self._secure = False
@@ -111,14 +125,15 @@ class ScriptQueue:
     @property
     def busy(self) -> bool:
         """Whether any script runs or waits."""
-        return bool(self._subjects)
+        return bool(self._subjects or self._runs)
 
-    def configure(self, *, secure: bool, ready: bool) -> None:
+    def configure(self, *, secure: bool, ready: bool, timeout: float = NOTIFY_TIMEOUT) -> None:
         """Apply ``enable_script_security`` if *secure*; start the script host now if *ready*.
 
-        Otherwise the host starts with the first script, which then has to wait for it.
+        Otherwise the host starts with the first script, which then has to wait for it. Scripts may
+        run for *timeout* seconds; with 0 there is no limit.
         """
-        self._secure = secure
+        self._secure, self._timeout = secure, timeout
         if ready:
             self._runner.prepare()
 
@@ -139,12 +154,12 @@ class ScriptQueue:
         """
         if not scripts:
             return
-        event = _Event(scripts, dict(facts), passing)
+        loop = asyncio.get_running_loop()
+        event = _Event(scripts, dict(facts), passing, loop.time())
         if self._closed:
             self._drop(subject, event)
             return
-        slots = self._urgent if urgent else self._slots
-        state = self._subjects.setdefault(subject, _Subject(slots))
+        state = self._subjects.setdefault(subject, _Subject(urgent))
         waiting = state.waiting
         full = len(waiting) >= MAX_WAITING
         if passing and waiting and (full or waiting[-1].passing):
@@ -155,7 +170,13 @@ class ScriptQueue:
             waiting.clear()
         waiting.append(event)
         if state.task is None:
-            state.task = asyncio.get_running_loop().create_task(self._work(subject, state))
+            state.task = loop.create_task(self._work(subject, state))
+        else:
+            loop.call_later(REPORT_DELAY, self._report_wait, subject, state, event)
+
+    def _report_wait(self, subject: str, state: _Subject, event: _Event) -> None:
+        if state.running is not None and any(event is other for other in state.waiting):
+            self._on_waiting(subject, event.scripts[0], state.running)
 
     async def close(self, deadline: float) -> None:
         """Refuse new events, give the waiting ones *deadline* seconds, then kill and drop them.
@@ -163,36 +184,55 @@ class ScriptQueue:
         Each dropped script has an outcome too.
         """
         self._closed = True
-        tasks = [state.task for state in self._subjects.values() if state.task is not None]
-        if tasks:
-            _, late = await asyncio.wait(tasks, timeout=deadline)
-            self._stop.set()
-            if late:
-                await asyncio.wait(late)
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self._finish(), deadline)
+        self._stop.set()
+        await self._finish()
+
+    async def _finish(self) -> None:
+        while tasks := {*self._runs, *(one.task for one in self._subjects.values() if one.task)}:
+            await asyncio.wait(tasks)
 
     async def _work(self, subject: str, state: _Subject) -> None:
+        loop = asyncio.get_running_loop()
         while state.waiting:
-            async with state.slots:
+            asked = loop.time()
+            async with self._slots[state.urgent]:
                 # Taken only now, because later events may have replaced it while it waited.
                 event = state.waiting.popleft()
-                for place, script in enumerate(event.scripts):
-                    if self._stop.is_set():
-                        event.scripts = event.scripts[place:]
-                        self._drop(subject, event)
-                        break
-                    outcome = await self._run(subject, script, event)
-                    event.skipped = 0
-                    self._on_done(outcome)
+                due = event.submitted + loop.time() - asked + ORDER_TIMEOUT
+                while event.scripts and not self._stop.is_set():
+                    await self._start_next(subject, state, event, due)
+                self._drop(subject, event)
         del self._subjects[subject]
+
+    async def _start_next(self, subject: str, state: _Subject, event: _Event, due: float) -> None:
+        """Start the next script of *event*, and wait for its end; with its rules, until *due*."""
+        loop = asyncio.get_running_loop()
+        script, *event.scripts = event.scripts
+        run = loop.create_task(self._run(subject, script, event.facts, event.skipped))
+        self._runs.add(run)
+        run.add_done_callback(self._runs.discard)
+        event.skipped = 0
+        if script.rules is not None:
+            await asyncio.wait({run}, timeout=max(0.0, due - loop.time()))
+            return
+        state.running = script
+        await asyncio.wait({run}, timeout=REPORT_DELAY)
+        if event.scripts and not run.done():
+            self._on_waiting(subject, event.scripts[0], script)
+        await run
+        state.running = None
 
     def _drop(self, subject: str, event: _Event) -> None:
         for script in event.scripts:
             self._on_done(ScriptOutcome(subject, script.argv, error=DROPPED, skipped=event.skipped))
             event.skipped = 0
 
-    async def _run(self, subject: str, script: Script, event: _Event) -> ScriptOutcome:
-        options = RunOptions(secure=self._secure, stays=self._deadline)
-        end = await self._runner.run(
-            script, self._deadline, event.facts, stop=self._stop, options=options
-        )
-        return outcome_of(subject, script, end, event.skipped)
+    async def _run(
+        self, subject: str, script: Script, facts: Mapping[str, str], skipped: int
+    ) -> None:
+        limit = self._timeout
+        options = RunOptions(secure=self._secure, stays=limit, detached=not limit)
+        end = await self._runner.run(script, limit or None, facts, stop=self._stop, options=options)
+        self._on_done(outcome_of(subject, script, end, skipped))

@@ -53,6 +53,7 @@ _SETTINGS: Final[dict[str, Meaning]] = {
     "init_notifies": ("rs_init_notifies", Effect.NOTHING),
     "tracked": ("the virtual servers that VRRP tracks", Effect.NOTHING),
     "peers": ("addresses of the directors, which are never refused,", Effect.NOTHING),
+    "notify_timeout": ("notify_timeout", Effect.NOTHING),
     "script_security": ("enable_script_security", Effect.NOTHING),
 }
 _SHOWN_ELSEWHERE: Final = frozenset(

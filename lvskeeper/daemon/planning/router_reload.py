@@ -30,6 +30,7 @@ _SETTINGS: Final[dict[str, Meaning]] = {
     "boot_delay": ("vrrp_delay_after_boot", Effect.RESTART),
     "unknown_vrids": ("log_unknown_vrids", Effect.NOTHING),
     "fifos": ("FIFOs of the router", Effect.NOTHING),
+    "notify_timeout": ("notify_timeout", Effect.NOTHING),
     "script_security": ("enable_script_security", Effect.NOTHING),
     "mail": ("mail of the router", Effect.NOTHING),
     "scheduling": ("how the router is scheduled", Effect.NOTHING),
@@ -39,7 +40,7 @@ _SETTINGS: Final[dict[str, Meaning]] = {
 _PARTS: Final = frozenset(
     {
         "instances", "groups", "scripts", "files", "processes", "static_addresses",
-        "static_routes", "static_policies",
+        "static_routes", "static_policies", "bfd_sessions",
     }
 )  # fmt: skip
 _SPEC: Final[dict[str, Meaning]] = {

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from lvskeeper.config.model.vrrp import Peer, SyncGroup, VrrpInstance
 from lvskeeper.config.model.vrrp_config import VrrpConfig
+from lvskeeper.config.values.vrrp import IMPAIRED
 from lvskeeper.daemon.rehearsal.layout import Part
 from lvskeeper.daemon.rehearsal.node import Member, Node
 from lvskeeper.units import format_address
@@ -94,13 +95,14 @@ def swapped_source(member: Member) -> Iterator[Edit]:
         yield setting(member, text, unicast_src_ip=own, unicast_peer=(Peer(address=source),))
 
 
-def weight(track: Track, value: int) -> Edit:
-    """Return the edit that gives *track* another weight on all nodes."""
+def weight(track: Track, value: int, *, impairs: bool = False) -> Edit:
+    """Return the edit that gives *track* another weight on all nodes, or ``weight impaired``."""
     block = f"track_{track.id.kind.value}"
+    values = {"weight": value, "impairs": impairs}
 
     def changed(one: Tracker) -> Tracker:
         entries = tuple(
-            entry.model_copy(update={"weight": value}) if entry.name == track.id.name else entry
+            entry.model_copy(update=values) if entry.name == track.id.name else entry
             for entry in getattr(one, block)
         )
         return one.model_copy(update={block: entries})
@@ -109,7 +111,7 @@ def weight(track: Track, value: int) -> Edit:
         instances, groups = (changed(it) for it in vrrp.instances), map(changed, vrrp.groups)
         return replace(vrrp, instances=tuple(instances), groups=tuple(groups))
 
-    words = f"weight {value}{' reverse' * track.reverse}"
+    words = f"weight {IMPAIRED if impairs else value}{' reverse' * track.reverse}"
     return Edit(f"Write `{words}` for all nodes", change)
 
 

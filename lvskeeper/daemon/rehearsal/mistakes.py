@@ -247,11 +247,12 @@ def _stays(played: Played, outcome: Outcome, track: Track, able: list[Member]) -
     """Return why the failure of *track* leaves the addresses where they are."""
     holder, other = outcome.during[0], max(able, key=lambda member: outcome.priorities[member])
     low, high = outcome.priorities[holder], outcome.priorities[other]
-    fault = edits.weight(track, 0)
+    # A tracked virtual server never fails on all nodes, so its FAULT costs nothing.
+    without = edits.weight(track, 0, impairs=track.id.kind is not TrackKind.SERVICE)
     if track.id.kind is not TrackKind.SERVICE:
-        fault = fault._replace(price="No node has the address while it fails on all.")
+        without = without._replace(price="keepalived does not know this value.")
     gap = min(_without(holder, track) - _without(other, track) + 1, MAX_TERM)
-    possible = [edits.weight(track, gap if track.reverse else -gap)] * (gap > 0) + [fault]
+    possible = [edits.weight(track, gap if track.reverse else -gap)] * (gap > 0) + [without]
     advice = "Let the same failure lower the priority below that of the other node."
     if outcome.failure.kind is Kind.SERVICE and not has_reporting_peer(
         outcome.failure, played.part

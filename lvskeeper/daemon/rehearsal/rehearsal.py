@@ -66,7 +66,10 @@ class Rehearsal:
                 lost.setdefault(one.failure, {})[one.addresses] = None
             elif one.failure.kind is Kind.SERVERS and len(one.addresses.members) > 1:
                 unreached[one.addresses] = None
-        notes = [f"if {failure}, no node has {listed(sets)}" for failure, sets in lost.items()]
+        notes = [
+            f"if {failure}, no node has {listed(sets)}; `weight impaired` keeps one node serving"
+            for failure, sets in lost.items()
+        ]
         if unreached:
             notes.append(
                 f"if only the master cannot reach the real servers, it keeps {listed(unreached)}; "

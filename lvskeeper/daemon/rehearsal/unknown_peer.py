@@ -35,7 +35,8 @@ def _demands(member: Member) -> Iterator[tuple[str, str]]:
         span = f"{fitting[0]} to {fitting[-1]}" if len(fitting) > 1 else str(spec.priority)
         demand = f"only if the peer has the same weights, priority {span} and no nopreempt"
         if not spec.preempts:
-            demand += "; with nopreempt here, it never moves anything to this node"
+            demand += "; with nopreempt here, it never moves anything to this node, but "
+            demand += "`weight impaired` does"
         yield str(track.id), demand
 
 

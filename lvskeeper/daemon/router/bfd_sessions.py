@@ -2,7 +2,7 @@
 
 import asyncio
 import socket
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final, final
 
 from msgspec.structs import replace
@@ -78,8 +78,10 @@ class BfdSessions:
             name = instances[key].spec.name
             self._driver.emit(events.VrrpBfdMissing(name, format_address(watched[key])))
 
-    def statuses(self) -> Mapping[TrackId, Status]:
-        """Return the status of each configured session that BFD has reported."""
+    def track(self, names: Collection[str]) -> Mapping[TrackId, Status]:
+        """Return what BFD has reported of the configured sessions *names*; forget other ones."""
+        for track in [track for track in self._statuses if track.name not in names]:
+            del self._statuses[track]
         return self._statuses
 
     def follow_soon(self) -> None:

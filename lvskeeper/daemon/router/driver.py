@@ -15,7 +15,7 @@ from typing import Final, Protocol, final
 from lvskeeper.daemon.router.advert_sockets import AdvertSockets
 from lvskeeper.daemon.router.events import address_text, event_of, report
 from lvskeeper.daemon.router.garp_sender import GarpSender
-from lvskeeper.daemon.router.instance import InstanceRuntime, SocketKey
+from lvskeeper.daemon.router.instance import InstanceRuntime, OtherCluster, SocketKey
 from lvskeeper.daemon.runtime.event_queue import EventQueue
 from lvskeeper.daemon.specs.router import InstanceConfig
 from lvskeeper.errors import OperatorError
@@ -28,6 +28,7 @@ from lvskeeper.units import NO_ADDRESS, Address
 from lvskeeper.vrrp import effects as fx
 from lvskeeper.vrrp import events as ev
 from lvskeeper.vrrp.announce import Announcement, Planner
+from lvskeeper.vrrp.contention import SILENT_AFTER
 from lvskeeper.vrrp.packet import NO_VRID
 from lvskeeper.vrrp.recording import Tape
 from lvskeeper.vrrp.router import Effects, Faults, Router
@@ -35,7 +36,7 @@ from lvskeeper.vrrp.spec import GroupSpec, InstanceSpec
 from lvskeeper.vrrp.states import Fault, FaultKind, State
 from lvskeeper.vrrp.tracking import Status, TrackId
 from lvskeeper.vrrp.types import InstanceKey
-from lvskeeper.vrrp.validate import Accepted, Received, Reject
+from lvskeeper.vrrp.validate import Accepted, Received, Reject, RejectKind
 
 TICK_MAX: Final = 1.0
 """Seconds. Longest time between two checks of how late the event loop is."""
@@ -96,6 +97,8 @@ class VrrpDriver:
         self.runtimes: dict[InstanceKey, InstanceRuntime] = {}
         self.unknown_vrids = False
         self._by_wire: dict[SocketKey, dict[int, InstanceRuntime]] = {}
+        self._own_addresses: Final[set[Address]] = set()
+        """The virtual addresses of all configurations since the start."""
         self._foreign: set[tuple[object, ...]] = set()
         """Reported problems with packets that belong to no instance."""
         self._core = Router(())
@@ -171,6 +174,7 @@ class VrrpDriver:
         groups: Iterable[GroupSpec],
         faults: Faults,
         served: set[Address],
+        statuses: Mapping[TrackId, Status],
     ) -> None:
         """Apply *configs*, after :meth:`retire` has removed the instances that leave.
 
@@ -192,7 +196,10 @@ class VrrpDriver:
                 specs.append(config.spec)
             self._apply_instances()
             if self._running:
-                self.apply(self._core.reload(specs, groups, now, faults, successors), now)
+                effects = self._core.reload(
+                    specs, groups, now, faults, successors, statuses=statuses
+                )
+                self.apply(effects, now)
 
     def _apply_instances(self) -> None:
         """Adapt the sockets and the tick to the present instances."""
@@ -200,6 +207,9 @@ class VrrpDriver:
         self._by_wire = {}
         for runtime in self.runtimes.values():
             self._by_wire.setdefault(runtime.wire, {})[runtime.key.vrid] = runtime
+            # A peer may still have an older file, or the address in another instance.
+            runtime.own_addresses = self._own_addresses
+            self._own_addresses.update(held.address for held in runtime.config.addresses)
         self.advert_sockets.replace(self.runtimes.values())
         shortest = min(
             (runtime.config.spec.interval for runtime in self.runtimes.values()), default=inf
@@ -368,6 +378,9 @@ class VrrpDriver:
         verdict = runtime.judge(packet, master.address if master else NO_ADDRESS, time.time())
         if isinstance(verdict, Reject):
             runtime.counters.rejected[verdict.kind] += 1
+            if verdict.kind is RejectKind.OTHER_CLUSTER:
+                until = now + SILENT_AFTER * packet.message.interval
+                runtime.other_cluster = OtherCluster(packet.source, verdict.detail, until)
             if runtime.first(verdict.kind):
                 self.emit(vrrp_events.VrrpAdvertRejected(
                     runtime.name, str(runtime.key), verdict.kind.value, verdict.detail,

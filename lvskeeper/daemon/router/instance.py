@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterator
+from collections.abc import Set as AbstractSet
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
@@ -23,7 +24,15 @@ from lvskeeper.vrrp.packet import (
 )
 from lvskeeper.vrrp.states import State
 from lvskeeper.vrrp.types import Advert, InstanceKey
-from lvskeeper.vrrp.validate import Accepted, NoteKind, Received, Reject, RejectKind, validate
+from lvskeeper.vrrp.validate import (
+    Accepted,
+    NoteKind,
+    Received,
+    Reject,
+    RejectKind,
+    other_cluster,
+    validate,
+)
 from lvskeeper.vrrp.virtual_resources import HeldAddress
 
 if TYPE_CHECKING:
@@ -42,6 +51,15 @@ class PeerSeen(Struct):
     heard: float
     """When the last advert came, in monotonic seconds."""
     checksum: ChecksumKind
+
+
+@final
+class OtherCluster(NamedTuple):
+    """The master of another cluster with the same VRID; it counts as present *until* that time."""
+
+    source: Address
+    detail: str
+    until: float
 
 
 @final
@@ -94,6 +112,9 @@ class InstanceRuntime:
         """When the last advert was sent."""
         self.rival: Rival | None = None
         """A second master whose adverts do not arrive here."""
+        self.other_cluster: OtherCluster | None = None
+        self.own_addresses: AbstractSet[Address] = frozenset()
+        """The addresses by which the adverts of its peers are known, besides its present ones."""
         self.last_advert: Advert | None = None
         """The last accepted advert."""
         self.last_advert_at = -inf
@@ -230,6 +251,10 @@ class InstanceRuntime:
             guard=self._replay_guard,
         )
         if isinstance(verdict, Accepted):
+            if verdict.notes and verdict.source not in self.peers:
+                own = {*self.own_addresses, *(held.address for held in self.config.addresses)}
+                if (stranger := other_cluster(verdict, self.config.rules, own)) is not None:
+                    return stranger
             if verdict.sequence is not None:
                 self.heard_sequence = verdict.sequence
                 self.sequence = max(self.sequence, verdict.sequence)

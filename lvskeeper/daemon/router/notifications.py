@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from lvskeeper.daemon.ipc.channel import Mail, SyncRole
 from lvskeeper.daemon.notify.fifo_reader import PAUSE_FIRST
 from lvskeeper.daemon.notify.fifos import Fifos
-from lvskeeper.daemon.notify.script_events import script_events
-from lvskeeper.daemon.notify.script_queue import SCRIPT_DEADLINE, ScriptOutcome, ScriptQueue
+from lvskeeper.daemon.notify.script_events import script_events, waiting_event
+from lvskeeper.daemon.notify.script_queue import ScriptOutcome, ScriptQueue
 from lvskeeper.daemon.notify.vrrp_text import alert, state_line
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.daemon.scripts.runner import ScriptRunner
@@ -46,7 +46,6 @@ class VrrpNotifier:
         send: Callable[[msgspec.Struct], None],
         runner: ScriptRunner,
         *,
-        script_deadline: float = SCRIPT_DEADLINE,
         reader_pause: float = PAUSE_FIRST,
     ) -> None:
         """Create a notifier without pipes; *runner* runs its scripts, times are in seconds."""
@@ -62,7 +61,9 @@ class VrrpNotifier:
         """Event name and script of the last event of each instance."""
         self._masters: set[str] = set()
         self._role = SyncRole(master=False)
-        self._scripts = ScriptQueue(self._on_script, runner, deadline=script_deadline)
+        self._scripts = ScriptQueue(
+            self._on_script, runner, on_waiting=lambda *wait: emit(waiting_event(*wait))
+        )
         self._pipes = Fifos(
             lambda text: emit(notify_events.NotifyTroubled(text)), runner, reader_pause=reader_pause
         )
@@ -86,7 +87,9 @@ class VrrpNotifier:
         }
         notifies_of_all = (*groups.values(), *(one.notifies for one in spec.instances))
         ready = any(notifies != QUIET for notifies in notifies_of_all)
-        self._scripts.configure(secure=spec.script_security, ready=ready)
+        self._scripts.configure(
+            secure=spec.script_security, ready=ready, timeout=spec.notify_timeout
+        )
         self._pipes.replace(spec.fifos, secure=spec.script_security)
 
     async def close(self, patience: float) -> None:

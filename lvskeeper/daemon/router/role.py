@@ -39,7 +39,7 @@ from lvskeeper.daemon.router.instance import InstanceRuntime, SocketKey
 from lvskeeper.daemon.router.interface_monitor import InterfaceMonitor
 from lvskeeper.daemon.router.notifications import VrrpNotifier
 from lvskeeper.daemon.router.service_tracking import ServiceTracking
-from lvskeeper.daemon.router.snapshot import view_router
+from lvskeeper.daemon.router.snapshot import other_clusters, view_router
 from lvskeeper.daemon.router.takeover_hold import TakeoverHold
 from lvskeeper.daemon.router.vip_firewall import VipFirewallManager
 from lvskeeper.daemon.runtime.fork import abort_on_unhandled_error
@@ -185,6 +185,7 @@ class RouterRole:
                     *self._interface_monitor.problems,
                     *self._vip_firewall.failures,
                     *self._refused.current,
+                    *other_clusters(self._driver, self._loop.time()),
                 )
                 view = view_router(
                     self._driver,
@@ -193,6 +194,7 @@ class RouterRole:
                     unwatched=self._bfd.unwatched,
                     ended=self._bfd.ended,
                     decisions=self._service_tracking.decisions,
+                    failures=self._tracking.failures(),
                 )
                 self._send_soon(Response(number, msgspec.Raw(msgspec.json.encode(view))))
             case _:
@@ -263,7 +265,7 @@ class RouterRole:
         return {
             **self._tracking.statuses(),
             **dict(self._interface_monitor.statuses()),
-            **self._bfd.statuses(),
+            **self._bfd.track(spec.bfd_sessions),
             **self._service_tracking.track(spec.instances),
         }
 
@@ -305,9 +307,8 @@ class RouterRole:
         self._interface_monitor.prepare(spec)
         configs, faults = self._look(spec)
         self._notifier.configure(spec)
-        for track, status in self._statuses(spec).items():
-            self._driver.on_status(track, status)
-        self._driver.reload(configs, [group.spec for group in spec.groups], faults, served)
+        groups = [group.spec for group in spec.groups]
+        self._driver.reload(configs, groups, faults, served, self._statuses(spec))
         staying = {key: addresses for key, addresses in held.items() if key not in leaving}
         self._address_moves.on_reload(runtimes, staying)
         self._interface_monitor.vips.on_reload({key: before[key] for key in staying}, staying)

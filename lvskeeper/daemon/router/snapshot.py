@@ -1,8 +1,9 @@
 """The router's view of its instances and sync groups, as values for ``status``."""
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from math import isfinite
 from types import MappingProxyType
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -11,6 +12,7 @@ from lvskeeper.daemon.router.claim_listener import UNHEARD
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.events import address_text
 from lvskeeper.daemon.router.instance import InstanceRuntime
+from lvskeeper.daemon.tracking.events import ScriptEnd
 from lvskeeper.observe.status.problems import ProblemEvent, view_problem
 from lvskeeper.observe.status.router_views import (
     CountersView,
@@ -21,11 +23,15 @@ from lvskeeper.observe.status.router_views import (
     TermView,
     TrackView,
 )
+from lvskeeper.observe.status.views import ProblemView
 from lvskeeper.units import NO_ADDRESS, format_address
 from lvskeeper.vrrp.instance import Instance
 from lvskeeper.vrrp.states import State
 from lvskeeper.vrrp.tracking import TrackId, TrackKind
 from lvskeeper.vrrp.types import InstanceKey
+
+MAX_OUTPUT: Final = 400
+"""Characters of a failed script's output that are shown: the last ones."""
 
 
 def view_router(
@@ -36,12 +42,13 @@ def view_router(
     unwatched: Collection[InstanceKey] = (),
     ended: Collection[str] = (),
     decisions: Mapping[TrackId, str] = MappingProxyType({}),
+    failures: Mapping[TrackId, ScriptEnd] = MappingProxyType({}),
 ) -> RouterView:
     """Return the state of *driver*'s instances and groups at the time *now*.
 
     *problems* are the events of what the kernel refuses, *unwatched* the backups without their BFD
-    session, *ended* the tracked sessions that a neighbour has ended, and *decisions* the reasons
-    for the statuses of tracked virtual servers.
+    session, *ended* the tracked sessions that a neighbour has ended, *decisions* the reasons
+    for the statuses of tracked virtual servers, and *failures* the last runs of failed scripts.
     """
     core = driver.core
     group_of = {member.key: name for name, group in core.groups.items() for member in group.members}
@@ -59,6 +66,9 @@ def view_router(
                     track.reverse,
                     status.value,
                     decisions.get(track.id, ""),
+                    str(failures.get(track.id, "")),
+                    failures[track.id].output[-MAX_OUTPUT:] if track.id in failures else "",
+                    track.impairs,
                 )
                 for track, status in core.tracks(key)
             ),
@@ -77,6 +87,18 @@ def view_router(
     return RouterView(
         now, tuple(instances), tuple(groups), refusals=tuple(map(view_problem, problems))
     )
+
+
+def other_clusters(driver: VrrpDriver, now: float) -> Iterator[ProblemView]:
+    """Yield a problem for each instance whose VRID the master of another cluster uses."""
+    for runtime in driver.runtimes.values():
+        if (other := runtime.other_cluster) is not None and now < other.until:
+            text = (
+                f"{format_address(other.source)} is master of another cluster with the VRID "
+                f"{runtime.key.vrid} of instance {runtime.name}: {other.detail}"
+            )
+            hint = "give one cluster another VRID; if it is the peer, give both the same addresses"
+            yield ProblemView(text, hint, runtime.name, keyword="virtual_router_id")
 
 
 def _view_instance(
@@ -110,7 +132,7 @@ def _view_instance(
         preempt_left=instance.preempt_at - now if instance.preempt_at > now else None,
         due=max(0.0, deadline - now) if isfinite(deadline) else None,
         faults=tuple(sorted(map(str, instance.blocking))),
-        pending=tuple(sorted(map(str, instance.verdict.pending))),
+        pending=tuple(sorted(map(str, instance.verdict.waiting))),
         master=address_text(master.address if master else NO_ADDRESS),
         master_priority=master.priority if master else 0,
         master_age=max(0.0, now - master.received) if master else None,

@@ -84,7 +84,7 @@ def fork_child(
         raise
     if pid == 0:
         try:
-            _name_process(name)
+            name_process(name)
             os._exit(_run_child(main, child_end, blocked, die_with_parent=die_with_parent))
         finally:
             os._exit(ExitStatus.INTERNAL)
@@ -93,7 +93,7 @@ def fork_child(
     return ForkedChild(name, pid, parent_end)
 
 
-def _name_process(name: str) -> None:
+def name_process(name: str) -> None:
     """Set the name that ``ps -o comm`` and ``top`` show; the kernel keeps 15 characters."""
     with contextlib.suppress(OSError):
         Path("/proc/self/comm").write_text(f"{PROCESS_PREFIX}{name}", encoding="ascii")

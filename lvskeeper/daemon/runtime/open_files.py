@@ -5,6 +5,8 @@ from typing import Final
 
 MAX_FILES: Final = 65_536
 """An instance with a VMAC needs five, and a BFD session one. The usual limit is 1,024."""
+FIRST_LIMIT: Final = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+"""The soft limit with which the daemon was started."""
 
 
 def allow_open_files(number: int = MAX_FILES) -> int:

@@ -102,6 +102,7 @@ def write_pid_file(path: Path | None) -> None:
         return
     try:
         with open(path, "w", encoding="ascii", opener=_open_narrow) as file:
+            os.fchmod(file.fileno(), 0o644)  # monitors read it, whatever the umask is
             file.write(f"{os.getpid()}\n")
     except OSError as error:
         if error.errno == errno.ENOSPC:

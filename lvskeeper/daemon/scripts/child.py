@@ -9,17 +9,21 @@ import asyncio
 import contextlib
 import ctypes
 import errno
+import fcntl
 import grp
 import os
 import pwd
 import re
+import resource
 import signal
 import subprocess
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Any, Final, TypeVar, final
 
 from msgspec import Struct
 
+from lvskeeper.keepalived_rules import KeepalivedRules
 from lvskeeper.kernel.system.capabilities import effective, without_ambient
 from lvskeeper.kernel.system.older_kernels import open_exit_descriptor, open_memory_file
 
@@ -37,6 +41,8 @@ STALL: Final = 0.1
 time."""
 PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 """Where the program of a script is searched, as by `check`. The script gets more folders."""
+OPEN_FILES: Final = 1024
+"""Soft limit of open files for scripts. Programs that use select(2) fail with more."""
 FACT_PREFIX: Final = "LVSKEEPER_"
 _INHERITED: Final = "LVSKEEPER_FOR_SCRIPTS_"
 
@@ -64,22 +70,26 @@ class Identity(Struct, frozen=True):
 OURSELVES: Final = Identity()
 
 
-def identity(user: str, group: str) -> Identity:
-    """Return the IDs of *user* and *group*, with that user's groups; empty names change nothing.
+def identity(user: str, group: str, *, all_groups: bool = True) -> Identity:
+    """Return the IDs of *user* and *group*, with *all_groups* also the user's other groups.
 
-    If this process cannot become root, a script for root runs as the process's own user. That is
-    enough for most scripts, and the others report what they were refused. Raises ``LookupError``.
-    It may block while a directory service does not answer.
+    Empty names change nothing. If this process cannot become root, a script for root runs as the
+    process's own user. That is enough for most scripts, and the others report what they were
+    refused. Raises ``LookupError``. It may block while a directory service does not answer.
     """
     if not user and not group:
-        return OURSELVES
+        drops_groups = not all_groups and {*os.getgroups()} - {os.getegid()} and os.geteuid() == 0
+        return Identity(extra_groups=()) if drops_groups else OURSELVES
     if not user:
         return Identity(group=grp.getgrnam(group).gr_gid, extra_groups=())
     entry = pwd.getpwnam(user)
-    if entry.pw_uid == 0 and os.geteuid() != 0 and "SETUID" not in effective():
+    may_change = os.geteuid() == 0 or "SETUID" in effective()
+    if entry.pw_uid == 0 and not may_change:
         return OURSELVES
     gid = grp.getgrnam(group).gr_gid if group else entry.pw_gid
-    groups = os.getgrouplist(user, gid)
+    if (entry.pw_uid, gid) == (os.geteuid(), os.getegid()) and not may_change:
+        return OURSELVES
+    groups = os.getgrouplist(user, gid) if all_groups else [gid]
     # If nothing changes, vfork is possible, and only vfork is cheap in a big process.
     if (entry.pw_uid, gid) == (os.geteuid(), os.getegid()) and set(groups) == {
         gid,
@@ -91,18 +101,33 @@ def identity(user: str, group: str) -> Identity:
 
 def for_scripts() -> dict[str, str]:
     """Return the daemon's environment under names that do not affect the script host itself."""
-    names = (name for name in os.environ if not _OF_SYSTEMD.fullmatch(name))
-    return {_INHERITED + name: os.environ[name] for name in names}
+    variables = dict(os.environ)
+    with contextlib.suppress(OSError):
+        # Python sets this variable itself if the locale is C (PEP 538).
+        first = os.fsdecode(Path("/proc/self/environ").read_bytes()).split("\0")
+        if variables.get("LC_CTYPE") == "C.UTF-8":
+            del variables["LC_CTYPE"]
+            variables.update(
+                item.partition("=")[::2] for item in first if item.startswith("LC_CTYPE=")
+            )
+    names = (name for name in variables if not _OF_SYSTEMD.fullmatch(name))
+    return {_INHERITED + name: variables[name] for name in names}
 
 
-def environment(facts: Mapping[str, str]) -> dict[str, str]:
-    """Return the environment of a script: the daemon's, a path, a locale and the *facts*."""
+def environment(facts: Mapping[str, str], *, locale: bool = True) -> dict[str, str]:
+    """Return the environment of a script: the daemon's, a path, the *facts*, perhaps a *locale*."""
     names = (name for name in os.environ if name.startswith(_INHERITED))
-    env = {"LANG": "C.UTF-8"} | {name.removeprefix(_INHERITED): os.environ[name] for name in names}
-    folders = filter(None, f"{env.get('PATH', '')}:{PATH}".split(":"))
-    env["PATH"] = ":".join(dict.fromkeys(folders))
+    env = {name.removeprefix(_INHERITED): os.environ[name] for name in names}
+    if locale:
+        env.setdefault("LANG", "C.UTF-8")
+    env["PATH"] = with_system_folders(env.get("PATH", ""))
     env.update({FACT_PREFIX + name.upper(): value for name, value in facts.items()})
     return env
+
+
+def with_system_folders(path: str) -> str:
+    """Return the search path *path* with the folders of :data:`PATH` at its end."""
+    return ":".join(dict.fromkeys(filter(None, f"{path}:{PATH}".split(":"))))
 
 
 def signal_group(group: int, number: int) -> None:
@@ -140,6 +165,31 @@ async def first_of(*awaited: F, limit: float | None) -> None:
         await asyncio.wait(awaited, timeout=min(late, limit), return_when=first)
 
 
+def _lift(descriptor: int) -> int:
+    """Move *descriptor* above :data:`OPEN_FILES` if it is close to that limit.
+
+    While a child starts, the limit holds for this process too, and it needs free numbers below it.
+    """
+    if descriptor >= OPEN_FILES // 8:
+        with contextlib.suppress(OSError):  # the hard limit is no higher
+            lifted = fcntl.fcntl(descriptor, fcntl.F_DUPFD_CLOEXEC, OPEN_FILES)
+            os.close(descriptor)
+            return lifted
+    return descriptor
+
+
+@contextlib.contextmanager
+def _file_limit(soft: int) -> Iterator[None]:
+    """Let children that start in the block inherit this limit of open files."""
+    before, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    most = soft if hard == resource.RLIM_INFINITY else min(soft, hard)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, hard))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (before, hard))
+
+
 @final
 class ChildProcess:
     """A started process. Its exit status is always collected, so that no zombie remains."""
@@ -156,7 +206,7 @@ class ChildProcess:
         self.kill_rest = False
         """Kill the rest of its process group when it ends."""
         try:
-            self._descriptor: Final = open_exit_descriptor(pid)
+            self._descriptor: Final = _lift(open_exit_descriptor(pid))
         except OSError:
             os.kill(pid, signal.SIGKILL)
             wait()
@@ -197,26 +247,33 @@ def start_child(
     output: int | None = None,
     rights: Collection[str] = (),
     tied: bool = False,
+    rules: KeepalivedRules | None = None,
+    open_files: int = OPEN_FILES,
 ) -> ChildProcess:
     """Start *argv* in its own session; raise ``OSError`` or ``ValueError`` if that fails.
 
     *source* is the descriptor for standard input. *output* is the one for standard output and
     error; without it the child shares this process's. *rights* are the capabilities that the
     program inherits. With *tied* the kernel sends it SIGTERM when this process ends for any reason.
+    With *rules* it starts as under keepalived, in the folder of this process.
     """
     # Not in the script's own path: the program must be the one whose owner was checked
     program = find_script(argv[0])
     if program is None:
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))
+    if rules is not None and not rules.keeps_links:
+        program = _without_links(program)
+        argv = (program, *argv[1:])
     # This does not wait for the program: Popen returns when it runs or could not be started.
-    with without_ambient(keep=rights):
+    with without_ambient(keep=rights), _file_limit(open_files):
         process = subprocess.Popen(  # noqa: S603 - no shell
             argv,
             executable=program,
             stdin=source,
             stdout=output,
             stderr=output,
-            cwd="/",
+            cwd=None if rules else "/",
+            umask=rules.umask if rules else -1,
             env=dict(environment),
             start_new_session=True,
             user=who.user,
@@ -226,6 +283,19 @@ def start_child(
             preexec_fn=_tie if tied else None,  # noqa: PLW1509 - see above
         )
     return ChildProcess(process.pid, process.wait)
+
+
+def _without_links(program: str) -> str:
+    """Return the real path of *program*, but with its own name if a link of that name is there too.
+
+    keepalived does so, because programs such as busybox act according to their name.
+    """
+    real = Path(os.path.realpath(program))
+    named = real.parent / Path(program).name
+    with contextlib.suppress(OSError):
+        if named.samefile(real):
+            return str(named)
+    return str(real)
 
 
 @contextlib.contextmanager
@@ -249,7 +319,9 @@ class Output:
     """
 
     def __init__(self) -> None:
-        self._read_end, self.write_end = os.pipe2(os.O_CLOEXEC)
+        read_end, self.write_end = os.pipe2(os.O_CLOEXEC)
+        self._read_end: Final = _lift(read_end)
+        self._has_writers = False
         os.set_blocking(self._read_end, False)
         self._tail = bytearray()
         self._loop = asyncio.get_running_loop()
@@ -261,6 +333,8 @@ class Output:
     def __exit__(self, *_: object) -> None:
         self._unpause()
         self._loop.remove_reader(self._read_end)
+        if self._has_writers:
+            self._discard_rest()
         os.close(self._read_end)
         if self.write_end >= 0:
             os.close(self.write_end)
@@ -269,6 +343,7 @@ class Output:
         """Close this process's write end, and read what the script writes."""
         os.close(self.write_end)
         self.write_end = -1
+        self._has_writers = True
         self._resume()
 
     def finish(self) -> str:
@@ -279,6 +354,16 @@ class Output:
             if not self._read():
                 break
         return self._tail.decode(errors="replace").strip()
+
+    def _discard_rest(self) -> None:
+        """Start a process that reads the pipe until its last writer has closed it.
+
+        Without a reader, a program that the script has left in the background would die at its next
+        output. That program may outlive the daemon, so this process cannot be the reader.
+        """
+        os.set_blocking(self._read_end, True)
+        with contextlib.suppress(OSError):
+            start_child(("cat",), {}, source=self._read_end, output=subprocess.DEVNULL)
 
     def _unpause(self) -> None:
         if self._pause is not None:
@@ -299,15 +384,27 @@ class Output:
             data = os.read(self._read_end, READ_SIZE)
         except BlockingIOError:
             return 0
+        self._has_writers = bool(data)
         self._tail += data
         del self._tail[:-MAX_OUTPUT]
         return len(data)
 
 
-def find_script(name: str) -> str | None:
-    """Return *name* if it is a path, else the program of this name in :data:`PATH`."""
+def find_script(name: str, folders: str = PATH) -> str | None:
+    """Return *name* if it is a path, else the program of this name in *folders*."""
     if "/" in name:
         return name
     import shutil  # it loads three compressors, a megabyte in each role
 
-    return shutil.which(name, path=PATH)
+    return shutil.which(name, path=folders)
+
+
+def locate(name: str, rules: KeepalivedRules | None, daemon_path: str) -> str | None:
+    """Return the absolute path of the program *name*; ``None`` if no folder has that name.
+
+    keepalived searches *daemon_path*, the daemon's ``PATH``, and starts from the daemon's folder.
+    """
+    found = find_script(name, with_system_folders(daemon_path) if rules else PATH)
+    if found is None or found.startswith("/"):
+        return found
+    return f"{str(Path.cwd()).rstrip('/') if rules else ''}/{found}"

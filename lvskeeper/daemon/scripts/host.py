@@ -10,21 +10,23 @@ transition go on, because no other process would report it again.
 
 import asyncio
 import contextlib
+import errno
 import os
-import resource
 import signal
 import socket
 import sys
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from types import FrameType
 from typing import Final, TypeAlias, assert_never, final
 
 import msgspec
 
 from lvskeeper.daemon.ipc.packets import PacketSocket
+from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.daemon.scripts.child import (
     KILL_DELAY,
+    OPEN_FILES,
     OURSELVES,
     ChildProcess,
     Identity,
@@ -33,10 +35,12 @@ from lvskeeper.daemon.scripts.child import (
     explain,
     first_of,
     identity,
+    locate,
     standard_input,
     start_child,
 )
 from lvskeeper.daemon.scripts.security import weak_command, weak_program
+from lvskeeper.keepalived_rules import KeepalivedRules
 from lvskeeper.kernel.system.capabilities import inherited
 from lvskeeper.kernel.system.scheduling import drop_oom_protection
 
@@ -47,8 +51,6 @@ LOOK_UP: Final = 5.0
 process and with it all other scripts."""
 LOOK_AGAIN: Final = 0.2
 """Seconds to wait if an earlier answer is known, because a script's own time limit may be short."""
-OPEN_FILES: Final = 1024
-"""Soft limit of open files for scripts. Programs that use select(2) fail with more."""
 NICE: Final = -10
 """Nice value of this process, so that scripts start in time on a busy machine."""
 EXAMINING: Final = frozenset({"KILL", "NET_RAW"})
@@ -81,6 +83,8 @@ class RunOptions(msgspec.Struct, frozen=True):
     """Give it the capabilities of the role: it is a program of the system, not a script."""
     examines: bool = False
     """It checks whether something works, and gets the capabilities for that."""
+    detached: bool = False
+    """It is never killed, and may outlive the host. To end it, only the program gets SIGTERM."""
 
 
 PLAIN: Final = RunOptions()
@@ -97,6 +101,9 @@ class Run(msgspec.Struct, frozen=True, tag=True):
     facts: dict[str, str] = msgspec.field(default_factory=dict)
     """Environment variables for it."""
     options: RunOptions = PLAIN
+    rules: KeepalivedRules | None = None
+    open_files: int = OPEN_FILES
+    """Its soft limit of open files."""
 
 
 @final
@@ -145,6 +152,8 @@ class Ended(msgspec.Struct, frozen=True, tag=True):
     output: str
 
 
+_Name: TypeAlias = tuple[str, str, bool]
+"""A user, a group, and whether the user's other groups count too."""
 ToHost: TypeAlias = Input | Run | Signal | Abandon
 ToRole: TypeAlias = Ready | Started | Unstarted | Ended
 
@@ -159,26 +168,27 @@ class _Host:
         self._runs: Final[dict[int, asyncio.Task[None]]] = {}
         self._children: Final[dict[int, ChildProcess]] = {}
         self._inputs: Final[defaultdict[int, list[str]]] = defaultdict(list)
-        self._known: Final[dict[tuple[str, str], tuple[float, Identity]]] = {}
-        self._lookups: Final[dict[tuple[str, str], asyncio.Task[Identity]]] = {}
+        self._known: Final[dict[_Name, tuple[float, Identity]]] = {}
+        self._lookups: Final[dict[_Name, asyncio.Task[Identity]]] = {}
         """Lookups in progress, by user and group."""
         self._staying: Final[dict[int, float]] = {}
         """Runs that may continue after the role has ended, and for how many seconds."""
+        self._detached: Final[set[int]] = set()
         self._over: Final = asyncio.Event()
 
     async def serve(self) -> None:
         """Work until the role is gone, then end the remaining programs."""
         self._send(Ready())
         await self._over.wait()
-        for number in self._children.keys() - self._staying.keys():
-            self._signal(number, signal.SIGTERM)
-        await self._wait(self._runs.keys() - self._staying.keys(), STOP_GRACE)
-        for number in self._children.keys() - self._staying.keys():
-            self._signal(number, signal.SIGKILL)
+        for what in (signal.SIGTERM, signal.SIGKILL):
+            ending = self._runs.keys() - self._staying.keys() - self._detached
+            for number in ending & self._children.keys():
+                self._signal(number, what)
+            if what is signal.SIGTERM:
+                await self._wait(ending, STOP_GRACE)
         await self._wait(self._staying.keys(), max(self._staying.values(), default=0.0))
-        for child in self._children.values():
-            child.kill_rest = True
-            child.signal(signal.SIGKILL)
+        for number in [*self._children]:
+            self._signal(number, signal.SIGKILL)
         runs = list(self._runs.values())
         for run in runs:
             run.cancel()
@@ -210,7 +220,11 @@ class _Host:
                 assert_never(message)
 
     def _signal(self, number: int, what: int) -> None:
-        if child := self._children.get(number):
+        child = self._children.get(number)
+        if number in self._detached:
+            if child and what == signal.SIGTERM and not child.ended.done():
+                os.kill(child.pid, what)
+        elif child:
             child.kill_rest = True
             child.signal(what)
         elif task := self._runs.get(number):
@@ -219,29 +233,38 @@ class _Host:
     async def _run(self, run: Run) -> None:
         start = self._loop.time()
         text = "".join(self._inputs.pop(run.id, ()))
+        argv = run.argv
         try:
-            who = await self._identity(run.user, run.group)
-            rights = await self._rights(run, who)
+            all_groups = run.rules is None or run.rules.supplementary_groups
+            who = await self._identity((run.user, run.group, all_groups))
+            variables = environment(run.facts, locale=run.rules is None)
+            if run.rules is not None:
+                argv = (locate(argv[0], run.rules, variables["PATH"]) or argv[0], *argv[1:])
+            rights = await self._rights(argv, run.options, who)
             with Output() as output, standard_input(text) as source:
                 child = start_child(
-                    run.argv,
-                    environment(run.facts),
+                    argv,
+                    variables,
                     who=who,
                     source=source,
                     output=output.write_end,
                     rights=rights,
                     tied=run.options.alone,
+                    rules=run.rules,
+                    open_files=run.open_files,
                 )
                 child.kill_rest = run.options.alone
                 self._children[run.id] = child
                 if run.options.stays:
                     self._staying[run.id] = run.options.stays
+                if run.options.detached:
+                    self._detached.add(run.id)
                 self._send(Started(run.id, child.pid))
                 output.listen()
                 code = await asyncio.shield(child.ended)
                 written = output.finish()
         except (OSError, ValueError, LookupError) as error:
-            self._send(Unstarted(run.id, explain(error)))
+            self._send(Unstarted(run.id, _why_unstarted(error, argv[0])))
         except asyncio.CancelledError:
             self._send(Unstarted(run.id, "the lookup of its user and group timed out"))
         else:
@@ -249,34 +272,37 @@ class _Host:
         finally:
             self._children.pop(run.id, None)
             self._staying.pop(run.id, None)
+            self._detached.discard(run.id)
 
-    async def _rights(self, run: Run, who: Identity) -> frozenset[str]:
-        """Return the capabilities that the program of *run* inherits from this process.
+    async def _rights(
+        self, argv: Sequence[str], options: RunOptions, who: Identity
+    ) -> frozenset[str]:
+        """Return the capabilities that the program of *argv* inherits from this process.
 
         Raises ``ValueError`` if it must not run as root.
         """
         own = os.geteuid()
         user = own if who.user is None else who.user
-        as_root = user == 0 and (run.options.secure or own != 0)
+        as_root = user == 0 and (options.secure or own != 0)
         # In threads, because the file system may hang
-        if as_root and (risk := await asyncio.to_thread(weak_program, run.argv)):
+        if as_root and (risk := await asyncio.to_thread(weak_program, argv)):
             raise ValueError(f"not run as root: {risk}")
-        if run.options.trusted:
+        if options.trusted:
             return inherited()
         rights = inherited() & EXAMINING
-        if not (run.options.examines and rights and who == OURSELVES):
+        if not (options.examines and rights and who == OURSELVES):
             return frozenset()
-        weak = await asyncio.to_thread(weak_command, run.argv)
+        weak = await asyncio.to_thread(weak_command, argv)
         return frozenset() if weak else rights
 
-    async def _identity(self, user: str, group: str) -> Identity:
-        """Return the IDs of *user* and *group*; raise ``LookupError``, also if that takes too long.
+    async def _identity(self, name: _Name) -> Identity:
+        """Return the IDs of *name*; raise ``LookupError``, also if that takes too long.
 
         If a directory service does not answer, use its last answer, if there is one.
         """
+        user, group, all_groups = name
         if not user and not group:
-            return OURSELVES
-        name = (user, group)
+            return identity(user, group, all_groups=all_groups)
         known = self._known.get(name)
         if known is not None and self._loop.time() <= known[0]:
             return known[1]
@@ -292,10 +318,10 @@ class _Host:
         self._known[name] = self._loop.time() + KNOWN_FOR, known[1]
         return known[1]
 
-    async def _look_up(self, name: tuple[str, str]) -> Identity:
+    async def _look_up(self, name: _Name) -> Identity:
         """Look up *name* in a thread, because the lookup may hang; never twice at the same time."""
         try:
-            found = await asyncio.to_thread(identity, *name)
+            found = await asyncio.to_thread(identity, *name[:2], all_groups=name[2])
         finally:
             del self._lookups[name]
         self._known[name] = self._loop.time() + KNOWN_FOR, found
@@ -305,6 +331,18 @@ class _Host:
         self._packets.send(self._encoder.encode(message))
 
 
+def _why_unstarted(error: OSError | ValueError | LookupError, program: str) -> str:
+    """Return the reason for *error*. The kernel's own would call a file missing that exists."""
+    if isinstance(error, OSError) and error.errno in {errno.ENOENT, errno.ENOEXEC}:
+        from lvskeeper.daemon.scripts.startable import file_problem
+
+        path = locate(program, None, "")
+        problem = path and file_problem(path, "", lambda *_: True, lambda name: name)
+        if problem and not problem.missing:
+            return problem.reason
+    return explain(error)
+
+
 def _use_normal_scheduling() -> None:
     """Use normal scheduling with a higher priority. Scripts inherit neither."""
     with contextlib.suppress(OSError):
@@ -312,10 +350,6 @@ def _use_normal_scheduling() -> None:
         os.sched_setscheduler(0, kind, os.sched_param(0))
         os.setpriority(os.PRIO_PROCESS, 0, NICE)
     drop_oom_protection()
-    # The role's limit is for its probes; a script that needs more files can raise its own limit.
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft == resource.RLIM_INFINITY or soft > OPEN_FILES:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, hard))
 
 
 def _ignore_signal(_number: int, _frame: FrameType | None) -> None:
@@ -325,8 +359,11 @@ def _ignore_signal(_number: int, _frame: FrameType | None) -> None:
 def main() -> None:
     """Serve the socket whose descriptor is the only argument."""
     _use_normal_scheduling()
-    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+    allow_open_files()
+    ignored = {one for one in signal.valid_signals() if signal.getsignal(one) == signal.SIG_IGN}
+    for number in {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, *ignored}:
         signal.signal(number, _ignore_signal)
+    signal.pthread_sigmask(signal.SIG_SETMASK, ())
     end = socket.socket(fileno=int(sys.argv[1]))
     end.setblocking(False)
     # Scripts must not inherit it, because the role would not notice the end of the host.

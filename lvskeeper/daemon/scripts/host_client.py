@@ -15,7 +15,9 @@ from msgspec import Struct
 
 from lvskeeper.daemon.ipc.packets import MAX_PACKET, PacketSocket, packet_pair
 from lvskeeper.daemon.runtime.backoff import Backoff
+from lvskeeper.daemon.runtime.open_files import FIRST_LIMIT
 from lvskeeper.daemon.scripts.child import (
+    OPEN_FILES,
     PATH,
     STALL,
     ChildProcess,
@@ -75,6 +77,7 @@ class _Run(Struct):
     given: float
     packets: list[bytes]
     """Packets that the next host must get."""
+    detached: bool
     pid: int = 0
 
 
@@ -135,10 +138,13 @@ class ScriptHostClient:
         number = self._number
         loop = asyncio.get_running_loop()
         pieces = (text[at : at + INPUT_PIECE] for at in range(0, len(text), INPUT_PIECE))
-        order = Run(number, script.argv, script.user, script.group, facts or {}, options)
+        order = Run(
+            number, script.argv, script.user, script.group, facts or {}, options, script.rules,
+            FIRST_LIMIT if script.rules else OPEN_FILES,
+        )  # fmt: skip
         packets = [self._encoder.encode(Input(number, piece)) for piece in pieces]
         packets.append(self._encoder.encode(order))
-        run = self._runs[number] = _Run(on_answer, loop.time(), packets)
+        run = self._runs[number] = _Run(on_answer, loop.time(), packets, options.detached)
         if (size := len(packets[-1])) > MAX_PACKET:
             run.packets.clear()
             reason = f"its arguments are too long: {size} bytes"
@@ -279,7 +285,7 @@ class ScriptHostClient:
 
 def _kill(runs: Iterable[_Run]) -> None:
     for run in runs:
-        if run.pid:
+        if run.pid and not run.detached:
             signal_group(run.pid, signal.SIGKILL)
 
 

@@ -107,10 +107,10 @@ class ScriptRunner:
             self._host.start()
             return self._host.run(script, options, on_answer, facts=dict(facts or {}), text=text)
 
-        result = await self._run_once(start, limit, stop)
+        result = await self._run_once(start, limit, stop, detached=options.detached)
         if result.host and not result.begun and not stop.is_set():
             # It has not started yet, so the next host can run it.
-            result = await self._run_once(start, limit, stop)
+            result = await self._run_once(start, limit, stop, detached=options.detached)
         return result
 
     async def run_program(
@@ -135,6 +135,8 @@ class ScriptRunner:
         start: Callable[[Callable[[Answer], None]], int],
         limit: float | None,
         stop: asyncio.Event,
+        *,
+        detached: bool,
     ) -> ScriptResult:
         """Start a run and return its result; end it by force at the limit."""
         if self._closed:
@@ -151,6 +153,8 @@ class ScriptRunner:
                 return ScriptResult(error="it did not start before the stop", begun=False)
             await first_of(run.ended, stopped, limit=limit)
             late = not run.ended.done()
+            if late and detached:
+                return ScriptResult(error="it still ran at the stop, and got SIGTERM")
             for what in (signal.SIGTERM, signal.SIGKILL):
                 if not run.ended.done():
                     self._host.signal(number, what)

@@ -1,8 +1,13 @@
 """What the configurations of several roles share: scripts, FIFOs, mail and process settings."""
 
-from typing import NamedTuple, final
+from typing import Final, NamedTuple, final
 
 from msgspec import Struct
+
+from lvskeeper.keepalived_rules import KeepalivedRules
+
+NOTIFY_TIMEOUT: Final = 60.0
+"""Seconds that a notify script may run under ``lvskeeper run``, unless the file sets a limit."""
 
 
 @final
@@ -12,6 +17,8 @@ class Script(Struct, frozen=True):
     argv: tuple[str, ...]
     user: str = ""
     group: str = ""
+    rules: KeepalivedRules | None = None
+    """Set under the name keepalived."""
 
 
 @final

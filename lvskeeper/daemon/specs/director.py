@@ -10,7 +10,7 @@ from typing import Final, TypeAlias, final
 from msgspec import Struct
 
 from lvskeeper.access.spec import Access, Networks
-from lvskeeper.daemon.specs.common import Fifo, MailSpec, Script
+from lvskeeper.daemon.specs.common import NOTIFY_TIMEOUT, Fifo, MailSpec, Script
 from lvskeeper.health.spec import CheckSpec, QuorumSpec
 from lvskeeper.ipvs.kernel_info import SyncDaemon, Timeouts
 from lvskeeper.ipvs.types import NO_FLAGS, DestKey, Forward, ServiceFlag, ServiceKey, TunnelType
@@ -268,6 +268,8 @@ class DirectorSpec(Struct, frozen=True, omit_defaults=True):
     mail: MailSpec = MailSpec()
     init_notifies: bool = False
     """``rs_init_notifies``: also notify about real servers that are up from the start."""
+    notify_timeout: float = NOTIFY_TIMEOUT
+    """0 for no limit."""
     script_security: bool = False
     """``enable_script_security``: root runs no script that another user could change."""
     tracked: tuple[tuple[str, tuple[str, ...]], ...] = ()

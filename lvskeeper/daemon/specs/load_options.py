@@ -19,6 +19,10 @@ class LoadOptions(Struct, frozen=True, kw_only=True):
     """Codes of the warnings that are not reported."""
     compat: bool = False
     """Be as lenient with the file as keepalived."""
+    as_keepalived: bool = False
+    """The daemon runs under the name keepalived."""
+    umask: int | None = None
+    """Replaces the file's, as with keepalived's ``-u``."""
     only: RoleName | None = None
     """Serve only this part of the configuration, as with keepalived's ``-P`` and ``-C``."""
     namespace: str = ""

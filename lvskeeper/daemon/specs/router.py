@@ -9,7 +9,7 @@ from typing import final
 
 from msgspec import Struct, field
 
-from lvskeeper.daemon.specs.common import Fifo, MailSpec, ProcessClass, Script
+from lvskeeper.daemon.specs.common import NOTIFY_TIMEOUT, Fifo, MailSpec, ProcessClass, Script
 from lvskeeper.units import NO_ADDRESS, Address
 from lvskeeper.vrrp.packet import LOCAL_TTL
 from lvskeeper.vrrp.spec import GroupSpec, InstanceSpec
@@ -179,6 +179,8 @@ class RouterSpec(Struct, frozen=True):
     scripts: tuple[TrackedScript, ...] = ()
     files: tuple[TrackedFile, ...] = ()
     processes: tuple[TrackedProcess, ...] = ()
+    bfd_sessions: tuple[str, ...] = ()
+    """The names of the ``bfd_instance`` blocks."""
     link_delays: tuple[tuple[str, float], ...] = ()
     """``interface_up_down_delays``: seconds that an interface must be up before it counts as up."""
     static_addresses: tuple[HeldAddress, ...] = ()
@@ -197,6 +199,8 @@ class RouterSpec(Struct, frozen=True):
     unknown_vrids: bool = False
     """Report adverts for VRIDs that are not configured here (``log_unknown_vrids``)."""
     fifos: tuple[Fifo, ...] = ()
+    notify_timeout: float = NOTIFY_TIMEOUT
+    """0 for no limit."""
     script_security: bool = False
     """``enable_script_security``: root runs no script that another user could change."""
     mail: MailSpec = field(default_factory=MailSpec)

@@ -28,9 +28,6 @@ from lvskeeper.observe.status.router_views import InstanceView, RouterView
 from lvskeeper.vrrp.tracking import TrackKind
 from lvskeeper.vrrp.virtual_resources import HeldAddress
 
-MODE: Final = 0o640
-"""An exporter in the daemon's group may read the dumps."""
-
 _STATES: Final = {"INIT": 0, "BACKUP": 1, "MASTER": 2, "FAULT": 3}
 _SCOPES: Final = {0: "global", 200: "site", 253: "link", 254: "host", 255: "nowhere"}
 """``RT_SCOPE_*``."""
@@ -212,11 +209,12 @@ class KeepalivedDumper:
     """Writes a dump to *path* when a signal requests it."""
 
     def __init__(
-        self, request_handler: RequestHandler, router: RoleSlot, path: Path, emit: Emit
+        self, request_handler: RequestHandler, router: RoleSlot, path: Path, mode: int, emit: Emit
     ) -> None:
         self._request_handler = request_handler
         self._router = router
         self._path = path
+        self._mode = mode
         self._emit = emit
 
     async def write(self, name: str, wall: float) -> None:
@@ -242,7 +240,7 @@ class KeepalivedDumper:
                 return
             text = nothing  # keepalived's dump without VRRP is empty too
         try:
-            write_whole(self._path, text.encode(), mode=MODE)
+            write_whole(self._path, text.encode(), mode=self._mode)
             # Readers wait for inotify's IN_CLOSE_WRITE of this name, which a rename does not cause.
             os.close(os.open(self._path, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK))
         except OSError as error:

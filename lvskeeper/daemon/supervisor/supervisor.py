@@ -19,6 +19,7 @@ from msgspec import Struct
 
 from lvskeeper import __version__
 from lvskeeper.daemon.ipc.channel import (
+    DUMP_MODE,
     Applied,
     CheckServices,
     DirectorHeartbeat,
@@ -229,8 +230,9 @@ class Supervisor:
         folder = self._settings.dump_dir or self._settings.run_dir
         running = self._reloads.running
         path = folder / (running.dumps.get(name, name) if running else name)
+        mode = running.dump_mode if running else DUMP_MODE
         dumper = KeepalivedDumper(
-            self._request_handler, self._role_manager.router, path, self._emit
+            self._request_handler, self._role_manager.router, path, mode, self._emit
         )
         self._role_manager.start_task(dumper.write(name, time.time()))
 

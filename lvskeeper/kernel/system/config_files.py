@@ -5,12 +5,14 @@ import errno
 import os
 import stat
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from glob import glob, has_magic
 from pathlib import Path
 from typing import Final, final
 
 from lvskeeper.config.diagnostics.source import Surroundings
 from lvskeeper.config.syntax.glob_braces import expand_braces
+from lvskeeper.keepalived_rules import SCRIPT_USER
 from lvskeeper.kernel.system.weak_place import weak_place
 
 MAX_SIZE: Final = 64 * 1024 * 1024
@@ -105,14 +107,31 @@ class LocalFiles:
             )
 
 
-def local_surroundings(config_id: str | None = None) -> Surroundings:
+def local_surroundings(
+    config_id: str | None = None, *, as_keepalived: bool = False
+) -> Surroundings:
     """Return the facts about this machine that a configuration may use.
 
     *config_id* defaults to the node's name up to its first dot.
     """
     if config_id is None:
         config_id = os.uname().nodename.partition(".")[0]
-    return Surroundings(config_id, str(Path.cwd()), os.environ, _random)
+    return Surroundings(
+        config_id, str(Path.cwd()), os.environ, _random, as_keepalived, _script_user
+    )
+
+
+def _script_user() -> str:
+    """Return keepalived's user for scripts, if it exists and this process can change to it."""
+    import pwd
+
+    from lvskeeper.kernel.system.accounts import look_up
+    from lvskeeper.kernel.system.capabilities import effective
+
+    with suppress(LookupError, TimeoutError):
+        if "SETUID" in effective():
+            return look_up(lambda: pwd.getpwnam(SCRIPT_USER)).pw_name
+    return ""
 
 
 def _random(low: int, high: int) -> int:

@@ -18,6 +18,18 @@ class ScriptDone(Event, frozen=True):
 
 
 @final
+class ScriptWaiting(Event, frozen=True):
+    """A notify or quorum script cannot begin, because an earlier one of its subject still runs."""
+
+    NAME: ClassVar = "script_waiting"
+    LEVEL: ClassVar = Level.WARNING
+    CURE: ClassVar = "Make the earlier script faster, or set a shorter `notify_timeout`."
+    subject: Annotated[str, "the instance, group or server that changed its state"]
+    command: Annotated[str, "the program that waits"]
+    running: Annotated[str, "the program that it waits for"]
+
+
+@final
 class ScriptsSkipped(Event, frozen=True):
     """The state changed again before the scripts for earlier changes had ended.
 

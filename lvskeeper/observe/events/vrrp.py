@@ -269,7 +269,8 @@ class VrrpAdvertRejected(Event, frozen=True):
     NAME: ClassVar = "vrrp_advert_rejected"
     LEVEL: ClassVar = Level.WARNING
     CURE: ClassVar = (
-        "Configure the same version, interval, authentication and peers on both routers."
+        "Configure the same version, interval, authentication, peers and addresses on both "
+        "routers. If the sender belongs to another cluster, use another VRID."
     )
     instance: Annotated[str, "name of the instance; empty for a VRID that is not configured here"]
     where: Annotated[str, "interface and VRID"]

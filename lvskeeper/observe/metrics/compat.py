@@ -21,6 +21,7 @@ _NUMBERS: Final = {"INIT": 0, "BACKUP": 1, "MASTER": 2, "FAULT": 3}
 _LABELS: Final = ("iname", "intf", "vrid")
 
 _REJECTS: Final = {
+    "address_list_errors": (RejectKind.OTHER_CLUSTER,),
     "packet_length_errors": (RejectKind.LENGTH, RejectKind.IP_LENGTH),
     "advertisements_interval_errors": (RejectKind.INTERVAL,),
     "ip_ttl_errors": (RejectKind.TTL,),
@@ -133,7 +134,6 @@ COMPAT_METRICS: Final = (
         lambda it: it.counters.zero_received,
     ),
     _counter("priority_zero_sent", "Sent adverts of priority 0.", lambda it: it.counters.zero_sent),
-    _counter("address_list_errors", "Always 0: lvskeeper accepts such adverts.", lambda _it: 0),
     *map(_rejects, _REJECTS),
     _totals("connections", "Connections of all services.", lambda it: it.connections),
     _totals("incoming_packets", "Packets from clients.", lambda it: it.incoming_packets),

@@ -7,6 +7,7 @@ from lvskeeper.observe.status.explain import Explanation, Reason
 from lvskeeper.observe.status.kernel_state import missing_addresses, placement
 from lvskeeper.observe.status.router_views import InstanceView, RouterView, TrackView
 from lvskeeper.observe.status.text_table import count, format_age, in_words
+from lvskeeper.units import CONTROL
 from lvskeeper.vrrp.states import FaultKind
 from lvskeeper.vrrp.timers import OWNER
 
@@ -73,6 +74,7 @@ def explain_instance(instance: InstanceView, router: RouterView, delay: float = 
         *_in_kernel(instance),
         *([Reason(instance.moving)] if instance.moving else []),
         *(Reason(f"{track.name}: {track.decision}") for track in instance.tracks if track.decision),
+        *_failed_scripts(instance),
         *(
             Reason(
                 f"BFD session {name} is DOWN; that is no failure, because the neighbour ended it"
@@ -82,6 +84,14 @@ def explain_instance(instance: InstanceView, router: RouterView, delay: float = 
         *(Reason(f"{one.heading} {one}") for one in refused),
     )
     return Explanation(Reason(f"{how}.", because), tuple(changes))
+
+
+def _failed_scripts(instance: InstanceView) -> Iterable[Reason]:
+    """Yield the exit status and the output of each script whose last run has failed."""
+    for track in instance.tracks:
+        if track.failure:
+            lines = (Reason(CONTROL.sub(" ", line)) for line in track.output.splitlines())
+            yield Reason(f"the last run of {track.name}: {track.failure}", tuple(lines))
 
 
 def _in_kernel(instance: InstanceView) -> Iterable[Reason]:
@@ -187,6 +197,8 @@ def _compare(instance: InstanceView, delay: float) -> str:
         return "the same as the master's, and a backup does not replace an equal master"
     if not instance.preempt:
         return "higher than the master's, but `nopreempt` keeps the master"
+    if instance.pending:
+        return f"higher than the master's, but it waits for {in_words(instance.pending)}"
     if instance.preempt_left is not None:
         left = format_age(max(0.0, instance.preempt_left - delay))
         return f"higher than the master's, but `preempt_delay` keeps the master for {left}"
@@ -293,7 +305,9 @@ def _what_if_fails(instance: InstanceView) -> Iterable[str]:
         turns = f"{track.name} {'succeeds' if track.reverse else 'fails'}"
         if track.decision:
             turns = f"{track.name} has no quorum, and a peer can serve more"
-        if not track.weight:
+        if track.impairs:
+            yield f"{turns}: it is impaired, and leaves the addresses to a healthy director"
+        elif not track.weight:
             yield f"{turns}: it goes to FAULT"
         else:
             yield f"{turns}: its priority drops to {max(1, instance.priority - abs(track.weight))}"

@@ -11,15 +11,12 @@ _PACKET_ERRORS: Final[Mapping[str, tuple[RejectKind, ...]]] = {
     "advert_interval_err": (RejectKind.INTERVAL,),
     "ip_ttl_err": (RejectKind.TTL,),
     "invalid_type_rcvd": (RejectKind.TYPE,),
-    "addr_list_err": (),
+    "addr_list_err": (RejectKind.OTHER_CLUSTER,),
     "invalid_authtype": (RejectKind.AUTH_TYPE,),
     "authtype_mismatch": (RejectKind.AUTH_MISMATCH,),
     "auth_failure": (RejectKind.AUTH_FAILURE, RejectKind.REPLAY),
 }
-"""Which rejected packets each of keepalived's error counters counts.
-
-``addr_list_err`` stays 0, because lvskeeper accepts adverts with unexpected addresses.
-"""
+"""Which rejected packets each of keepalived's error counters counts."""
 
 
 def stats_of(view: InstanceView) -> dict[str, int]:

@@ -33,6 +33,8 @@ class KernelState(Struct, frozen=True):
     vrrp_devices: Mapping[str, str] | None = None
     """The same for VRRP instances: IPVS may have a network namespace of its own."""
     traffic: Traffic | None = None
+    dummy_devices: frozenset[str] = frozenset()
+    """The interfaces of VRRP's namespace that are connected to no network."""
 
 
 def addresses_of(snapshot: Snapshot) -> frozenset[str]:
@@ -51,10 +53,7 @@ def with_kernel(snapshot: Snapshot, kernel: KernelState) -> Snapshot:
         virtual_servers = tuple(_virtual(one, kernel) for one in director.virtual_servers)
         director = replace(director, virtual_servers=virtual_servers)
     if router is not None:
-        instances = tuple(
-            replace(one, devices=_devices(one.addresses, kernel.vrrp_devices))
-            for one in router.instances
-        )
+        instances = tuple(_instance(one, kernel) for one in router.instances)
         router = replace(router, instances=instances)
     made = replace(snapshot, director=director, router=router)
     return replace(made, mismatches=tuple(_mismatches(made)))
@@ -64,6 +63,13 @@ def _devices(addresses: tuple[str, ...], known: Mapping[str, str] | None) -> dic
     if known is None:
         return None
     return {one: known[one] for one in addresses if one in known}
+
+
+def _instance(instance: InstanceView, kernel: KernelState) -> InstanceView:
+    devices = _devices(instance.addresses, kernel.vrrp_devices)
+    names = {name for where in (devices or {}).values() for name in where.split(", ")}
+    dummies = tuple(sorted(names & kernel.dummy_devices))
+    return replace(instance, devices=devices, dummy_devices=dummies)
 
 
 def _virtual(virtual: VirtualView, kernel: KernelState) -> VirtualView:
@@ -118,8 +124,13 @@ def _of_instance(instance: InstanceView, devices: Mapping[str, str]) -> Iterator
         if missing := [address for address in instance.addresses if address not in devices]:
             yield f"{who}, but the kernel does not have {in_words(missing)}"
         return
-    # Real servers have the address on lo and send no ARP replies for it.
-    found = [f"{address} on {where}" for address, where in devices.items() if where not in _QUIET]
+    # Real servers have the address on lo, and the nodes of k0s on a dummy device.
+    quiet = _QUIET | (set(instance.dummy_devices) - set(instance.interfaces))
+    found = [
+        f"{address} on {where}"
+        for address, where in devices.items()
+        if not quiet.issuperset(where.split(", "))
+    ]
     if found:
         yield f"{who}, but the kernel has {in_words(found)}: two directors may respond to clients"
 

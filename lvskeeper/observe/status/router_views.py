@@ -40,6 +40,12 @@ class TrackView(Struct, frozen=True):
     """Number in the file, for tracked files."""
     decision: str = ""
     """Which directors can serve it, for tracked virtual servers."""
+    failure: str = ""
+    """How the last run of a script has failed, such as ``exit status 1``; empty if it has not."""
+    output: str = ""
+    """The end of the output of that run."""
+    impairs: bool = False
+    """Whether its failure impairs the instance, instead of putting it into FAULT."""
 
 
 @final
@@ -134,6 +140,8 @@ class InstanceView(Struct, frozen=True):
     """The configured interface of each of ``addresses``."""
     excluded: tuple[str, ...] = ()
     """The ``networks`` that are in no advert."""
+    dummy_devices: tuple[str, ...] = ()
+    """The interfaces in ``devices`` that are connected to no network."""
 
 
 @final

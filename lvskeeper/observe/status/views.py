@@ -99,6 +99,8 @@ class OverridesView(Struct, frozen=True):
     """With ``share_orders``, by name of each other node: why it lacks the order, or nothing."""
     not_stored: str = ""
     """Why the orders, which hold, could not be stored."""
+    until_reboot: bool = False
+    """Whether the daemon has no state directory, so that a reboot ends the orders."""
 
 
 @final

@@ -255,8 +255,18 @@ def test_an_unknown_block_may_have_something_that_keepalived_uses(
         ("vrrp_instance", "garp_master_delay 7s", "garp_master_delay", 7.0),
         ("vrrp_instance", "advert_int 7s", "advert_int", 1.0),
         ("vrrp_instance", "version 4", "version", None),
-        ("vrrp_script", "weight -20%", "weight", {"weight": -20, "reverse": False}),
-        ("vrrp_script", "weight 300", "weight", {"weight": 253, "reverse": False}),
+        (
+            "vrrp_script",
+            "weight -20%",
+            "weight",
+            {"weight": -20, "reverse": False, "impairs": False},
+        ),
+        (
+            "vrrp_script",
+            "weight 300",
+            "weight",
+            {"weight": 253, "reverse": False, "impairs": False},
+        ),
     ],
 )
 def test_a_number_counts_as_far_as_it_can_be_read(

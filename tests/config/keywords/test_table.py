@@ -133,6 +133,7 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         ("startup_script", '"/bin/true a"', Command(argv=("/bin/true", "a"))),
         ("shutdown_script", '"/bin/true" nobody', Command(argv=("/bin/true",), user="nobody")),
         ("startup_script_timeout", "30", 30),
+        ("notify_timeout", "0", 0.0),
         ("announce_stop_delay", "2.5", 2.5),
         ("shutdown_script_timeout", "1000", 1000),
         ("lvs_timeouts", "tcp 9 udp 3", {"tcp": 9, "udp": 3}),

@@ -1,6 +1,5 @@
 """What is allowed and seldom meant: each finding, and a file that has no reason for it."""
 
-import os
 from pathlib import Path
 
 import pytest
@@ -43,6 +42,7 @@ PAIR = instance("A", 1, "%s") + instance("B", 2, "%s") + "vrrp_sync_group G { gr
 MANY = "".join(instance(f"I{number}", number, "version 3\nadvert_int %s") for number in (1, 2))
 
 
+PROCESS = "vrrp_track_process P {\nprocess %s\n}\n" + instance("A", 1, "track_process { P }")
 GROUPED = SCRIPT % "weight 5" + instance("A", 1, "%s") + instance("B", 2)
 GROUP = "vrrp_sync_group G {\ngroup { A %s }\n%s\n}\n"
 
@@ -50,6 +50,8 @@ GROUP = "vrrp_sync_group G {\ngroup { A %s }\n%s\n}\n"
 @pytest.mark.parametrize(
     ("code", "bad", "good"),
     [
+        (Code.BAD_VALUE, PROCESS % '"/usr/sbin/nginx -c a"', PROCESS % "/usr/sbin/nginx -c a"),
+        (Code.BAD_VALUE, PROCESS % '"nginx -c a"', PROCESS % '"nginx: master process"'),
         (
             Code.WEIGHT,
             GROUPED % "track_script { S }" + GROUP % ("B", ""),
@@ -219,33 +221,10 @@ def test_a_service_without_root_is_no_risk_and_says_who_runs_scripts() -> None:
     assert codes(text, host) == [Code.PING_PONG, Code.SCRIPT_USER]
 
 
-def test_this_machine_is_asked_for_its_interfaces_and_scripts(tmp_path: Path) -> None:
+def test_this_machine_is_asked_for_its_interfaces() -> None:
     host = LocalHost()
     assert "lo" in host.interfaces()
     assert host.megabits("lo") == 0
-    assert host.problem(["/bin/true"]) == ""
-    assert host.problem(["true"]) == ""
-    assert "there is no program" in host.problem(["no-such-program"])
-    assert host.problem(["/no/such/script"]).endswith("does not exist")
-    script = tmp_path / "script"
-    script.write_text("#!/bin/sh\n")
-    assert host.problem([str(tmp_path)]).endswith("is not a file")
-    script.chmod(0o644)
-    if not host.problem([str(script)]).endswith("is not executable"):
-        pytest.fail(host.problem([str(script)]))
-    script.chmod(0o777)
-    assert host.problem([str(script)]) != ""
-
-
-@pytest.mark.root
-def test_a_script_that_this_user_may_not_see_is_not_called_missing(tmp_path: Path) -> None:
-    tmp_path.chmod(0o700)
-    (tmp_path / "script").touch()
-    os.seteuid(65534)
-    try:
-        assert LocalHost().problem([str(tmp_path / "script")]).endswith("Permission denied")
-    finally:
-        os.seteuid(0)
 
 
 def test_check_looks_at_this_machine_unless_the_file_is_for_another(

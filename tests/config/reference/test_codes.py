@@ -84,10 +84,7 @@ def test_a_code_is_explained(capsys: pytest.CaptureFixture[str]) -> None:
         "                ^^^^^^^",
         "    error: the quoted text does not end on this line",
         "",
-        (
-            'What to do: Add the closing " on the same line. A quoted word cannot contain a double '
-            "quote."
-        ),
+        'What to do: Add the closing " on the same line. Only commands can contain a double quote.',
     ]
 
 

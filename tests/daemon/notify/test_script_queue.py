@@ -23,6 +23,7 @@ from lvskeeper.daemon.scripts.child import MAX_OUTPUT, OURSELVES, Identity
 from lvskeeper.daemon.scripts.host import Ended, Run, ToRole, Unstarted
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.common import Script
+from lvskeeper.keepalived_rules import KeepalivedRules
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 
@@ -34,7 +35,11 @@ def sh(text: str) -> Script:
 class Outcomes:
     def __init__(self) -> None:
         self.all: list[ScriptOutcome] = []
+        self.waiting: list[tuple[str, Script, Script]] = []
         self._changed = asyncio.Event()
+
+    def waits(self, subject: str, script: Script, running: Script) -> None:
+        self.waiting.append((subject, script, running))
 
     def __call__(self, outcome: ScriptOutcome) -> None:
         self.all.append(outcome)
@@ -58,7 +63,8 @@ async def queue(
     outcomes: Outcomes, *, kill_delay: float = 0.3, deadline: float = 5, limit: int = 8
 ) -> AsyncIterator[ScriptQueue]:
     runner = ScriptRunner(kill_delay=kill_delay)
-    made = ScriptQueue(outcomes, runner, deadline=deadline, limit=limit)
+    made = ScriptQueue(outcomes, runner, limit=limit, on_waiting=outcomes.waits)
+    made.configure(secure=False, ready=False, timeout=deadline)
     yield made
     await made.close(0)
     await runner.close()
@@ -169,6 +175,47 @@ async def test_one_subject_runs_in_order_others_beside_it(
     assert reported[1:] == ["a0", "a1", "a2", "a3"]
 
 
+def until_there(path: Path) -> str:
+    return f"until [ -e {path} ]; do sleep 0.02; done"
+
+
+def as_keepalived(text: str) -> Script:
+    return Script(("/bin/sh", "-c", text), rules=KeepalivedRules())
+
+
+async def test_a_script_that_waits_for_an_earlier_one_is_reported(runner, outcomes, tmp_path):
+    slow, second, later = sh(until_there(tmp_path / "go")), sh("echo second"), sh("echo later")
+    runner.submit("a", [slow, second], {})
+    runner.submit("a", [later], {})
+    await until(lambda: len(outcomes.waiting) == 2)
+    assert set(outcomes.waiting) == {("a", second, slow), ("a", later, slow)}
+    assert outcomes.all == []
+    (tmp_path / "go").touch()
+    assert [outcome.output for outcome in await outcomes.wait_for(3)] == ["", "second", "later"]
+
+
+async def test_under_the_name_keepalived_a_slow_script_delays_no_later_one(
+    runner, outcomes, tmp_path
+):
+    """Each script can end only after all later ones have begun."""
+    files = [tmp_path / str(number) for number in range(MAX_WAITING)]
+    for file in files:
+        runner.submit("a", [as_keepalived(f"touch {file}; {until_there(files[-1])}")], {})
+    assert all(outcome.ok for outcome in await outcomes.wait_for(len(files)))
+
+
+async def test_without_a_limit_no_subject_waits_for_another(outcomes, tmp_path):
+    """Each script ends when the FIFO is closed, which happens after all have begun."""
+    os.mkfifo(fifo := tmp_path / "fifo")
+    writer = os.open(fifo, os.O_RDWR)
+    async with queue(outcomes, deadline=0, limit=0) as runner:
+        for number in range(255):
+            runner.submit(str(number), [sh(f"exec <{fifo}; : >{tmp_path}/{number}.on; read x")], {})
+        await until(lambda: len([*tmp_path.glob("*.on")]) == 255)
+        os.close(writer)
+        assert {outcome.status for outcome in await outcomes.wait_for(255)} == {1}
+
+
 async def test_limit_of_scripts_at_a_time(outcomes: Outcomes, tmp_path: Path) -> None:
     async with queue(outcomes, limit=2) as runner:
         for number in range(6):
@@ -241,6 +288,16 @@ async def test_a_background_process_does_not_hold_up_the_queue(
     assert outcome.ok
     assert outcome.seconds < 3
     os.kill(int(outcome.output), signal.SIGKILL)
+
+
+async def test_a_background_process_can_write_after_the_end_of_its_script(
+    runner, outcomes, tmp_path
+):
+    go, done = tmp_path / "go", tmp_path / "done"
+    runner.submit("a", [sh(f"({until_there(go)}; seq 100000 && touch {done}) &")], {})
+    await outcomes.wait_for(1)
+    go.touch()
+    await until(done.exists)
 
 
 async def test_only_the_end_of_a_long_output_is_kept(
@@ -388,9 +445,10 @@ async def test_a_slow_lookup_of_a_user_delays_no_other_script(
     over = threading.Event()
     asked: list[str] = []
 
-    def hang(user: str, _group: str) -> Identity:
-        asked.append(user)
-        over.wait(2 * LIMIT)
+    def hang(user: str, _group: str, **_how: bool) -> Identity:
+        if user:
+            asked.append(user)
+            over.wait(2 * LIMIT)
         return OURSELVES
 
     monkeypatch.setattr(script_host, "identity", hang)

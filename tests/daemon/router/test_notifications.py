@@ -60,14 +60,12 @@ def there(path: Path) -> bool:
 class Bench:
     """A notifier and its events."""
 
-    def __init__(self, monkeypatch: pytest.MonkeyPatch, deadline: float = 5) -> None:
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(notifications, "script_events", self._keep)
         self.scripts: list[ScriptOutcome] = []
         self.problems: list[str] = []
         self._runner = ScriptRunner(kill_delay=0.3)
-        self.notifier = VrrpNotifier(
-            self._report, print, self._runner, script_deadline=deadline, reader_pause=0.05
-        )
+        self.notifier = VrrpNotifier(self._report, print, self._runner, reader_pause=0.05)
 
     def _keep(self, outcome: ScriptOutcome) -> Iterator[Event]:
         self.scripts.append(outcome)
@@ -295,16 +293,13 @@ async def test_too_many_events_leave_all_scripts_of_the_latest_state(
     ]
 
 
-async def test_a_script_that_hangs_is_killed_and_the_next_event_runs(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    bench = Bench(monkeypatch, deadline=0.3)
+async def test_a_script_that_hangs_is_killed_and_the_next_event_runs(bench: Bench) -> None:
+    bench.notifier.configure(RouterSpec(notify_timeout=0.3))
     hang = Notifies(backup=sh("trap '' TERM; sleep 1000"), master=sh("echo on"))
     bench.notifier.entered("INSTANCE", "VI_1", State.BACKUP, 100, hang)
     bench.notifier.entered("INSTANCE", "VI_1", State.MASTER, 100, hang)
     first, second = await bench.ran(2)
     assert (first.timed_out, second.output) == (True, "on")
-    await bench.close(1)
 
 
 async def test_close_lets_stop_scripts_run(bench: Bench) -> None:

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 from support.incidents import SITE, Incident
 
 from lvskeeper.observe.status.explain_vrrp import CURES, explain_instance
+from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
 from lvskeeper.observe.status.router_views import PeerView
 from lvskeeper.observe.status.views import ProblemView
 from lvskeeper.vrrp.states import FaultKind
@@ -35,3 +36,17 @@ async def test_it_names_the_cause(fields, words):
     text = str(explain_instance(replace(router.instances[0], **fields), router))
     assert words in text
     assert ("ipvlan" in text) is ("faults" in fields)
+
+
+@pytest.mark.asyncio
+@pytest.mark.parametrize(("devices", "problems"), [("dummyvip0", 0), ("dummyvip0, eth0", 1)])
+async def test_a_backup_may_have_its_address_on_a_dummy_device(devices, problems):
+    """k0s keeps it there on every node."""
+    snapshot = await Incident(SITE).snapshot()
+    backup = replace(snapshot.router.instances[0], state="BACKUP", held=False, for_seconds=5.0)
+    snapshot = replace(
+        snapshot, director=None, router=replace(snapshot.router, instances=(backup,))
+    )
+    where = dict.fromkeys(backup.addresses, devices)
+    kernel = KernelState(where, where, dummy_devices=frozenset({"dummyvip0"}))
+    assert len(with_kernel(snapshot, kernel).mismatches) == problems

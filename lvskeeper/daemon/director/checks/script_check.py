@@ -46,7 +46,7 @@ class ScriptProber:
                 Phase.INTERNAL, f"{MAX_RUNNING} scripts are already running", TURN_WAIT
             )
         given = spec.script
-        script = Script(given.argv, given.user, given.group)
+        script = Script(given.argv, given.user, given.group, given.rules)
         try:
             begin = asyncio.get_running_loop().time()
             end = await self._runs.run(

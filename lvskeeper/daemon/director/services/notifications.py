@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from typing import assert_never, final
+from typing import Final, assert_never, final
 
 import msgspec
 
@@ -10,7 +10,7 @@ from lvskeeper.daemon.director.base.desired_ipvs import server_key
 from lvskeeper.daemon.ipc.channel import Mail
 from lvskeeper.daemon.notify import server_text as alerts
 from lvskeeper.daemon.notify.fifos import Fifos
-from lvskeeper.daemon.notify.script_events import script_events
+from lvskeeper.daemon.notify.script_events import script_events, waiting_event
 from lvskeeper.daemon.notify.script_queue import ScriptOutcome, ScriptQueue
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.common import Script
@@ -41,6 +41,10 @@ from lvskeeper.observe.events.notify import NotifyTroubled
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
 
+MAX_RUNNING: Final = 8
+"""Servers whose scripts run at the same time, because thousands may fail at once. The scripts of as
+many quorums run in addition."""
+
 
 @final
 class DirectorNotifier:
@@ -52,7 +56,10 @@ class DirectorNotifier:
         self._spec = DirectorSpec()
         self._mail_settings = msgspec.Raw()
         self._runner = ScriptRunner()
-        self._scripts = ScriptQueue(self._on_script_done, self._runner)
+        self._scripts = ScriptQueue(
+            self._on_script_done, self._runner, on_waiting=lambda *wait: emit(waiting_event(*wait)),
+            limit=MAX_RUNNING,
+        )  # fmt: skip
         self._pipes = Fifos(lambda text: emit(NotifyTroubled(text)), self._runner)
         self._waiting: list[Callable[[], None]] | None = None
         """Scripts, pipe lines and mails that wait for :meth:`release`, in order."""
@@ -83,7 +90,9 @@ class DirectorNotifier:
         self._spec = spec
         self._mail_settings = msgspec.Raw(msgspec.json.encode(spec.mail))
         ready = any(map(_scripted, spec.virtual_servers))
-        self._scripts.configure(secure=spec.script_security, ready=ready)
+        self._scripts.configure(
+            secure=spec.script_security, ready=ready, timeout=spec.notify_timeout
+        )
         self._pipes.replace(spec.fifos, secure=spec.script_security)
 
     @property

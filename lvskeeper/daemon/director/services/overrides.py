@@ -77,6 +77,7 @@ class Overrides:
         # The state directory may lack what an earlier version or a full disk has left out.
         self._unsaved = bool(self.book.entries or self.book.ended)
         self._not_stored = ""
+        self._until_reboot: Final = state_dir is None
         self._node = os.uname().nodename
         self._tracked: Mapping[Subject, int] | None = None
         """Connections of draining servers in connection tracking; ``None`` if IPVS has all."""
@@ -284,7 +285,9 @@ class Overrides:
                 view = self._view(subject, order, specs.get(subject.virtual), now, kernel)
                 found.append(OrderView(*_words(subject), view, order.orphaned is not None))
             await time_slice.yield_if_used()
-        return OverridesView(now, tuple(found), not_stored=self._not_stored)
+        return OverridesView(
+            now, tuple(found), not_stored=self._not_stored, until_reboot=self._until_reboot
+        )
 
     def view_of(self, virtual: VirtualServerSpec, now: float) -> OverrideView | None:
         """Return the order for *virtual* as a whole."""

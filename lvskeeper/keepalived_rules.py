@@ -1,0 +1,30 @@
+"""How scripts start if lvskeeper runs under the name keepalived."""
+
+from typing import Final, final
+
+from msgspec import Struct
+
+SCRIPT_USER: Final = "keepalived_script"
+"""The user of scripts for which the file names none, if it exists."""
+UMASK: Final = 0o177
+"""keepalived's default."""
+
+
+@final
+class KeepalivedRules(Struct, frozen=True):
+    """A script with these rules finds what it finds under keepalived; see docs/keepalived.md."""
+
+    umask: int = UMASK
+    supplementary_groups: bool = False
+    """``set_supplementary_groups``."""
+    keeps_links: bool = False
+    """``use_symlink_paths``: a program starts under the configured path, not under its real one."""
+
+
+def to_umask(text: str) -> int | None:
+    """Read a mask as C's strtol does, which is octal only after a 0; ``None`` if it is invalid."""
+    try:
+        mask = int(text, 8 if text.startswith("0") and text.isdecimal() else 0)
+    except ValueError:
+        return None
+    return mask if 0 <= mask <= 0o777 else None

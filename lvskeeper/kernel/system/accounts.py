@@ -1,0 +1,65 @@
+"""Look up users and groups with a time limit, and try what a user may do with files."""
+
+import contextlib
+import os
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from typing import Final, NamedTuple, TypeVar, final
+
+LOOKUP_TIMEOUT: Final = 3.0
+"""Seconds that a directory service gets to answer."""
+
+T = TypeVar("T")
+
+
+@final
+class Account(NamedTuple):
+    """The IDs of a user."""
+
+    user: int
+    group: int
+    groups: Sequence[int]
+
+
+def look_up(lookup: Callable[[], T]) -> T:
+    """Return the result of *lookup*, or raise its ``LookupError``; or raise ``TimeoutError``."""
+    answers: list[T | LookupError] = []
+
+    def ask() -> None:
+        try:
+            answers.append(lookup())
+        except LookupError as error:
+            answers.append(error)
+
+    thread = threading.Thread(target=ask, daemon=True)
+    thread.start()
+    thread.join(LOOKUP_TIMEOUT)
+    if not answers:
+        raise TimeoutError
+    if isinstance(answer := answers[0], LookupError):
+        raise answer
+    return answer
+
+
+@contextlib.contextmanager
+def acting_as(account: Account | None) -> Iterator[bool]:
+    """Run the block with the IDs of *account*; yield whether it could, as only root can."""
+    if account is None or os.geteuid() != 0:
+        yield False
+        return
+    steps = (
+        (partial(os.setgroups, account.groups), partial(os.setgroups, os.getgroups())),
+        (partial(os.setegid, account.group), partial(os.setegid, os.getegid())),
+        (partial(os.seteuid, account.user), partial(os.seteuid, 0)),
+    )
+    with contextlib.ExitStack() as undo:
+        switched = True
+        try:
+            for step, back in steps:
+                step()
+                undo.callback(back)
+        except OSError:  # a user namespace may lack these IDs
+            undo.close()
+            switched = False
+        yield switched

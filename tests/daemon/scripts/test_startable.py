@@ -1,0 +1,157 @@
+"""`check` names each reason for which a script does not start, and a real start fails for it."""
+
+import asyncio
+import shutil
+import tempfile
+from pathlib import Path
+
+import pytest
+from support.commands import command
+
+from lvskeeper.cli.as_keepalived.main import main as keepalived
+from lvskeeper.daemon.scripts.host import RunOptions
+from lvskeeper.daemon.scripts.runner import ScriptRunner
+from lvskeeper.daemon.specs.common import Script
+from lvskeeper.errors import ExitStatus
+
+pytestmark = pytest.mark.root
+
+GOOD = b"#!/bin/sh\nexit 0\n"
+TRUE = Path("/bin/true").read_bytes()
+FAULT = "so each instance that tracks it enters FAULT, on every director with this file"
+FILE = """\
+global_defs {{
+ enable_script_security
+ script_user root
+}}
+vrrp_script check {{
+ {script}
+}}
+vrrp_instance one {{
+ interface lo
+ virtual_router_id 5
+ virtual_ipaddress {{ 192.0.2.10 }}
+ track_script {{ check }}
+ {more}
+}}
+"""
+
+CASES = {
+    "does not begin with #!": (b"exit 0\n", 0o755, ""),
+    "begins with a byte order mark": (b"\xef\xbb\xbf" + GOOD, 0o755, ""),
+    "has the line ends of Windows": (GOOD.replace(b"\n", b"\r\n"), 0o755, ""),
+    "/bin/absent does not exist": (b"#!/bin/absent\n", 0o755, ""),
+    "there is no program 'absent'": (b"#!/usr/bin/env absent\n", 0o755, ""),
+    "there is no program 'sh -e'": (b"#!/usr/bin/env sh -e\n", 0o755, ""),
+    "leads to no program": (b"#!\n", 0o755, ""),
+    "is not executable": (GOOD, 0o644, ""),
+    "nobody may not execute": (GOOD, 0o744, "nobody"),
+    "nobody may not read": (GOOD, 0o711, "nobody"),
+    "there is no user 'absent'": (GOOD, 0o755, "absent"),
+    "there is no group 'absent'": (GOOD, 0o755, "nobody absent"),
+    "root does not run a script that others can change": (GOOD, 0o757, ""),
+    "is for another type of processor": (TRUE[:18] + b"\x04\0" + TRUE[20:], 0o755, ""),
+    "which does not exist": (TRUE.replace(b"/ld-linux", b"/no-linux"), 0o755, ""),
+    "is damaged": (TRUE[:70], 0o755, ""),
+}
+
+
+@pytest.fixture
+def folder():
+    """A folder that each user can enter, and only root can change."""
+    made = Path(tempfile.mkdtemp(dir="/var/lib"))
+    made.chmod(0o755)
+    yield made
+    shutil.rmtree(made)
+
+
+def program(folder, content=GOOD, mode=0o755):
+    path = folder / "check"
+    path.write_bytes(content)
+    path.chmod(mode)
+    return path
+
+
+def file_with(folder, script, more=""):
+    path = folder / "a.conf"
+    path.write_text(FILE.format(script=script, more=more))
+    return path
+
+
+def tracking(path, user):
+    return f"script {path}\n" + f"user {user}" * bool(user)
+
+
+def succeeds(path, user):
+    async def run():
+        runner, script = ScriptRunner(), Script((str(path),), *user.split())
+        end = await runner.run(script, None, {}, options=RunOptions(secure=True))
+        await runner.close()
+        return end.code == 0
+
+    return asyncio.run(run())
+
+
+@pytest.mark.parametrize("reason", CASES)
+def test_check_refuses_a_tracked_script_that_cannot_start(folder, reason):
+    content, mode, user = CASES[reason]
+    path = program(folder, content, mode)
+    done = command("check", file_with(folder, tracking(path, user)))
+    assert done.status == ExitStatus.CONFIG
+    assert reason in done.out
+    assert FAULT in done.out
+    assert not succeeds(path, user)
+
+
+@pytest.mark.parametrize(
+    ("content", "mode", "user"),
+    [
+        (GOOD, 0o700, ""),
+        (GOOD, 0o757, "nobody"),
+        (b"#! /usr/bin/env -S sh -e\n", 0o755, "nobody daemon"),
+        (TRUE, 0o711, "nobody"),
+    ],
+    ids=["only for root", "not as root", "env with options", "unreadable program"],
+)
+def test_check_accepts_what_starts(folder, content, mode, user):
+    path = program(folder, content, mode)
+    assert command("check", file_with(folder, tracking(path, user))).status == ExitStatus.OK
+    assert succeeds(path, user)
+
+
+def test_a_folder_that_the_user_may_not_enter(folder):
+    file = file_with(folder, tracking(program(folder), "nobody"))
+    folder.chmod(0o700)
+    assert f"nobody may not execute {folder}/check, {FAULT}" in command("check", file).out
+
+
+@pytest.mark.parametrize(
+    ("weight", "result"),
+    [
+        ("-20", "it always counts as failed"),
+        ("impaired", "each instance that tracks it is impaired"),
+    ],
+)
+def test_with_a_weight_it_is_a_warning_that_names_the_result(folder, weight, result):
+    done = command("check", file_with(folder, f"script {folder}/absent\nweight {weight}"))
+    assert done.status == ExitStatus.OK
+    assert f"{folder}/absent does not exist, so {result}" in done.out
+
+
+@pytest.mark.parametrize(
+    ("script", "more", "refused"),
+    [
+        ("script /bin/true", "", False),
+        ("script '/bin/true a'", "notify_master '/bin/true \"a b\"'", False),
+        ("script /bin/true", "notify_master /bin/absent", False),  # nor does keepalived run it
+        ("script {path}", "", True),
+        ("script {path}\nweight -20", "", True),
+        ("script /bin/true", "notify_master {path}", True),
+        ("script /bin/true", "notify_master '/bin/true \\\\0'", True),
+    ],
+)
+def test_a_switch_is_refused_if_it_would_lose_a_script(folder, script, more, refused):
+    path = program(folder, b"exit 0\n")
+    file = file_with(folder, script.format(path=path), more.format(path=path))
+    status = keepalived("keepalived", ["--what-differs", "-f", str(file)])
+    assert status == (ExitStatus.CONFIG if refused else ExitStatus.OK)

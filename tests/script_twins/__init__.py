@@ -1,0 +1,1 @@
+"""Generated commands in keepalived and in lvskeeper under that name: what the programs find."""
