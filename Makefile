@@ -6,6 +6,7 @@ PYTHON := .venv/bin/python
 # sudo drops the variables that the laboratory and the tests read
 KEPT := $(foreach name,$(filter CI LVSKEEPER_% PYTEST_ADDOPTS,$(.VARIABLES)),$(name)="$$$(name)")
 AS_ROOT := $(SUDO) env $(KEPT)
+COMMANDS := LVSKEEPER_COMMANDS=500 $(PYTHON) -m pytest -p no:cacheprovider tests/as_keepalived/test_scripts.py
 
 .PHONY: help demo test quick kernels lint bench bench-long boots schedules services twins commands chaos soak fuzz lock package bundle package-test releases ready-build ready-demo ready-test ready-servers ready-package clean
 
@@ -46,9 +47,9 @@ services: ready-test ## the checks of 500 random services, beside keepalived (20
 twins: ready-test ## 500 random VRRP files in keepalived and in lvskeeper (1 hour)
 	@$(AS_ROOT) LVSKEEPER_TWINS=500 $(PYTHON) -m pytest -p no:cacheprovider -s tests/vrrp/test_twins.py
 
-commands: ready-test ## 500 random commands of scripts in keepalived and in lvskeeper, in a VM (5 minutes)
-	@$(PYTHON) -m lvskeeper.lab run --timeout 3000 -- env LVSKEEPER_COMMANDS=500 \
-		$(PYTHON) -m pytest -p no:cacheprovider -o timeout=0 tests/as_keepalived/test_scripts.py
+commands: ready-test ## 500 random commands of scripts in keepalived and in lvskeeper (3 minutes)
+	@$(AS_ROOT) $(COMMANDS) -m 'not ipvs'
+	@$(PYTHON) -m lvskeeper.lab run -- env $(COMMANDS) -m ipvs
 
 chaos: ready-test ## random faults, alone and in pairs, on two directors with all features (30 minutes)
 	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m chaos

@@ -51,7 +51,7 @@ END
 ENVIRONMENT: Final = {
     "PATH": f"{FOLDER}/bin:/usr/bin:/bin", "WEB_PORT": "80 80", "INVOCATION_ID": "1",
 }  # fmt: skip
-AT_STOP: Final = ("notify_stop", "shutdown_script", "notify_down", "quorum_down")
+AT_STOP: Final = ("notify_stop", "shutdown_script")
 
 
 def unusual_start() -> None:
@@ -96,7 +96,10 @@ def run_daemon(file: File) -> None:
             stdout=output, stderr=output, preexec_fn=unusual_start,  # noqa: PLW1509 - no threads
         )  # fmt: skip
     deleted, lower = file.names("notify_deleted"), file.names("notify_master_rx_lower_pri")
-    wait_for(file.lines.keys() - file.names(*AT_STOP) - deleted - lower)
+    down = file.names("notify_down", "quorum_down")
+    wait_for(file.lines.keys() - file.names(*AT_STOP) - deleted - lower - down)
+    (CASE / "down").write_text("1\n")
+    wait_for(down)
     if file.removed:
         wait_for(lower, send_lower_advert)
         conf.write_text(file.text)

@@ -92,17 +92,18 @@ class File:
             vrid += 1
 
     def _add_servers(self, size: int) -> None:
+        self.text += self._block("track_file down", f"file {FOLDER}/down", "init_file 0")
+        switch = self._block("FILE_CHECK", "track_file down", "weight 0")
         port = 80
         while port == 80 or len(self.lines) < size:
             check = self._block(
                 "MISC_CHECK", self._line("misc_path"), "misc_timeout 1000", "warmup 0"
             )
-            server = self._block(
-                "real_server 192.0.2.9 80", check, *map(self._line, ("notify_up", "notify_down"))
-            )
+            notifies = map(self._line, ("notify_up", "notify_down"))
+            server = self._block("real_server 192.0.2.9 80", check, switch, *notifies)
             self.text += self._block(
                 f"virtual_server 192.0.2.100 {port}", "protocol TCP", "lb_algo rr", "lb_kind NAT",
-                "delay_loop 1000", "alpha", "omega", *map(self._line, ("quorum_up", "quorum_down")),
+                "delay_loop 1000", "alpha", *map(self._line, ("quorum_up", "quorum_down")),
                 server,
             )  # fmt: skip
             port += 1
