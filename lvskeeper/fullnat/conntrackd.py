@@ -98,6 +98,22 @@ def takes_path(path: str) -> bool:
     return re.search(r'[\s"]', path) is None
 
 
+def _filters(link: Link, part: Part, own: Iterable[Address]) -> tuple[str, ...]:
+    """Return the filters for protocols and addresses."""
+    if part is Part.BACKUP:
+        # No connection has these addresses (RFC 7600, RFC 6666). A filter for an unused protocol
+        # would not do: without /etc/protocols, conntrackd skips it.
+        return ("Address Accept {\nIPv4_address 192.0.0.8\nIPv6_address 100::1\n}",)
+    peer = () if link.peer is None else (link.peer,)
+    ignored = [_LOOPBACK[4], _LOOPBACK[16], *map(format_address, (link.address, *peer, *own))]
+    return (
+        "Protocol Accept {\nTCP\nUDP\nSCTP\n}",
+        "Address Ignore {",
+        *(f"{_version(text)}_address {text}" for text in dict.fromkeys(ignored)),
+        "}",
+    )
+
+
 def render(link: Link, paths: Paths, limit: int, part: Part, own: Iterable[Address] = ()) -> str:
     """Return conntrackd.conf for a machine whose ``nf_conntrack_max`` is *limit*.
 
@@ -109,13 +125,7 @@ def render(link: Link, paths: Paths, limit: int, part: Part, own: Iterable[Addre
     family = "IPv4" if len(link.address) == 4 else "IPv6"
     entries = max(limit, LEAST_ENTRIES)
     queue = max(entries, RESEND_QUEUE)  # a refresh has a message for each entry
-    # The filter needs a protocol, and IPVS does not balance DCCP.
-    protocols = "DCCP" if part is Part.BACKUP else "TCP\nUDP\nSCTP"
     buckets = min(max(1 << (entries // 2).bit_length(), BUCKETS[0]), BUCKETS[1])
-    ignored = [_LOOPBACK[4], _LOOPBACK[16], format_address(link.address)]
-    if link.peer is not None:
-        ignored.append(format_address(link.peer))
-    ignored += map(format_address, own)
     return "\n".join(
         (
             "# Written by lvskeeper: changes are lost.",
@@ -138,10 +148,7 @@ def render(link: Link, paths: Paths, limit: int, part: Part, own: Iterable[Addre
             # conntrackd's default, 99, would have priority over VRRP.
             "Scheduler {\nType RR\nPriority 1\n}",
             "Filter From Kernelspace {",
-            f"Protocol Accept {{\n{protocols}\n}}",
-            "Address Ignore {",
-            *(f"{_version(text)}_address {text}" for text in dict.fromkeys(ignored)),
-            "}",
+            *_filters(link, part, own),
             "State Accept {\nESTABLISHED CLOSED TIME_WAIT CLOSE_WAIT for TCP\n}",
             "}",
             "}",
