@@ -6,9 +6,8 @@ global_defs:
     expire_nodest_conn: 1 # DNS clients leave a failed server at once
 
 track_files:
-  - name: drain # echo 1 > /run/lvskeeper/drain-12 takes a server out
-    file: /run/lvskeeper/drain-12
-    init_file: 0
+  - name: drain # echo 1 > /run/drain-12 takes a server out
+    file: /run/drain-12
 
 virtual_servers:
   - address: 192.0.2.10

@@ -44,4 +44,5 @@ fi
 /usr/bin/lvskeeper-toa
 /usr/lib/lvskeeper-toa
 /usr/lib/systemd/system/lvskeeper-toa.service
+/usr/share/man/man8/lvskeeper-toa.8.gz
 %doc /usr/share/doc/lvskeeper-toa

@@ -29,23 +29,33 @@ install -d %{buildroot}/run/lvskeeper %{buildroot}/var/lib/lvskeeper %{buildroot
 systemd-sysusers --replace=/usr/lib/sysusers.d/lvskeeper.conf - <<'END'
 %(cat %{_sourcedir}/packaging/systemd/lvskeeper.sysusers)
 END
+if [ "$1" -gt 1 ]; then
+    # rpm sets the modes again at each upgrade
+    stat -c '%%a %%u:%%g %%n' /etc/lvskeeper /etc/lvskeeper/lvskeeper.conf >/run/lvskeeper-modes || :
+%(cat %{_sourcedir}/packaging/upgrade/before-upgrade)
+fi
 
 %post
+if [ -e /run/lvskeeper-modes ]; then
+    while read -r mode owner path; do
+        [ -L "$path" ] || { chown "$owner" "$path"; chmod "$mode" "$path"; }
+    done </run/lvskeeper-modes
+    rm /run/lvskeeper-modes
+fi
 # The package ipvsadm keeps its own program: update-alternatives replaces no file
 update-alternatives --install /usr/sbin/ipvsadm ipvsadm /usr/lib/lvskeeper/bin/ipvsadm 10 >/dev/null 2>&1 || :
 if [ -d /run/systemd/system ]; then
-    # Version 0.1.0 may have pinned eBPF programs there
-    umount --quiet /run/lvskeeper/bpf 2>/dev/null || :
+    # Version 0.1.0 may have pinned eBPF programs there. A link in that place is no mount.
+    ! grep -q '^[^ ]* /run/lvskeeper/bpf ' /proc/mounts || umount --quiet /run/lvskeeper/bpf || :
     systemd-tmpfiles --create lvskeeper.conf || :
     systemctl daemon-reload
 fi
 
 %posttrans
-# An upgrade: the kernel goes on with services, rules and connections, and the new daemon adopts them
-if [ -d /run/systemd/system ] && systemctl --quiet is-active lvskeeper.service; then
-    : >/run/lvskeeper/keep
-    chown lvskeeper:lvskeeper /run/lvskeeper/keep
-    systemctl restart lvskeeper.service
+/usr/lib/lvskeeper/bin/keep-libraries || :
+if [ -d /run/systemd/system ]; then
+    /usr/lib/lvskeeper/bin/package-step upgrade systemctl || :
+    /usr/lib/lvskeeper/bin/keep-libraries || :
 fi
 
 %preun
@@ -63,7 +73,8 @@ if [ -d /run/systemd/system ]; then
 fi
 # There is no purge here: what is not configuration goes with the package
 if [ "$1" = 0 ]; then
-    rm -rf /run/lvskeeper /var/lib/lvskeeper /var/lib/lvskeeper-keepalived-* /var/log/lvskeeper
+    rm -rf /usr/lib/lvskeeper /run/lvskeeper /run/lvskeeper-keepalived-* /var/log/lvskeeper \
+        /var/lib/lvskeeper /var/lib/lvskeeper-keepalived-*
 fi
 
 %files

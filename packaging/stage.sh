@@ -6,10 +6,13 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 stage=$(realpath -m "${1:?directory}")
 home=/usr/lib/lvskeeper
-python=${PYTHON:-/usr/bin/python3}
+# By its version, so that it stays when the system gets a newer one
+python=$(realpath "${PYTHON:-/usr/bin/python3}")
 pip=.venv/bin/python
 wheel=${2:-}
 zsh=${ZSH_FUNCTIONS:-/usr/share/zsh/vendor-completions}
+# The libraries that the tests run with
+export PIP_CONSTRAINT=$PWD/packaging/constraints.txt
 
 fail() { echo "stage: $1" >&2; echo "hint: $2" >&2; exit 4; }
 [ -x $pip ] || fail "there is no .venv" "packaging/bootstrap.sh build makes it"
@@ -35,14 +38,20 @@ for script in "$stage$home"/bin/*; do
     fi
 done
 ln -s lvskeeper "$stage$home/bin/ipvsadm" # the same program under the name of an alternative
-ln -s lvskeeper "$stage$home/bin/keepalived" # for links, and for the package lvskeeper-keepalived
+ln -s lvskeeper "$stage$home/bin/keepalived" # for links
 sed -i "s,$stage,,g; /^command/d" "$stage$home/pyvenv.cfg"
 rm -rf "$stage$home/include" "$stage$home/.gitignore"
-rm "$stage$home"/lib/python*/site-packages/lvskeeper-*.dist-info/direct_url.json
-find "$stage$home/lib" -type d \( -name tests -o -name test \) -prune -exec rm -rf {} +
-find "$stage$home/lib" -name '*.pyi' -delete
+site=$(echo "$stage$home"/lib/python*/site-packages)
+libraries=$stage$home/libraries
+mv "$site" "$libraries"
+install -D -m 644 -t "$site" packaging/upgrade/lvskeeper_libraries.py
+echo 'import lvskeeper_libraries' >"$site/lvskeeper_libraries.pth"
+install -m 755 -t "$stage$home/bin" packaging/upgrade/{keep-libraries,package-step}
+rm "$libraries"/lvskeeper-*.dist-info/direct_url.json
+find "$libraries" -type d \( -name tests -o -name test \) -prune -exec rm -rf {} +
+find "$libraries" -name '*.pyi' -delete
 # -s takes the build's place off the names in tracebacks
-"$stage$home/bin/python3" -m compileall -q -s "$stage" "$stage$home/lib"
+"$python" -m compileall -q -s "$stage" "$site" "$libraries"
 "$stage$home/bin/python3" -c 'import lvskeeper.daemon.director.role, lvskeeper.daemon.router.role, lvskeeper.cli.top_app'
 
 put() { install -D -m "$1" "$2" "$stage$3"; }

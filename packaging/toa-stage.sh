@@ -17,5 +17,7 @@ done
 put 755 packaging/toa/lvskeeper-toa /usr/bin/lvskeeper-toa
 put 644 packaging/toa/lvskeeper-toa.service /usr/lib/systemd/system/lvskeeper-toa.service
 put 644 packaging/toa/lvskeeper-toa.default /etc/default/lvskeeper-toa
+put 644 packaging/toa/lvskeeper-toa.8 /usr/share/man/man8/lvskeeper-toa.8
+gzip -9n "$stage/usr/share/man/man8/lvskeeper-toa.8"
 put 644 docs/client-address.md /usr/share/doc/lvskeeper-toa/client-address.md
 put 644 LICENSE /usr/share/doc/lvskeeper-toa/copyright

@@ -132,9 +132,12 @@ def _check(args: argparse.Namespace) -> int:
     kept: list[object] = [loaded]
     kept.append(kept)
     gc.freeze()
+    unit = "" if host is None else args.installation.unit
     if args.format == "json":
-        _print_json(loaded)
+        _print_json(loaded, unit or None)
     else:
+        if unit:
+            print(f"{args.file}: note: {args.installation.speaks_for}")
         _print_text(args.file, loaded, github=args.format == "github")
     if loaded.config is None:
         return ExitStatus.CONFIG
@@ -143,13 +146,14 @@ def _check(args: argparse.Namespace) -> int:
     return ExitStatus.OK
 
 
-def _print_json(loaded: "Loaded") -> None:
+def _print_json(loaded: "Loaded", unit: str | None) -> None:
     import json
 
     from lvskeeper.config.diagnostics.diagnostic import as_json
 
     document = {
         "ok": loaded.config is not None,
+        "unit": unit,
         "errors": len(loaded.errors),
         "warnings": len(loaded.warnings),
         "switched_off": loaded.switched_off,

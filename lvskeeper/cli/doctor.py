@@ -56,7 +56,7 @@ def run(args: argparse.Namespace) -> int:
     parts = _needs(args, host, named=named)
     if parts is None:
         return ExitStatus.CONFIG
-    from lvskeeper.doctor.findings import Verdict, render
+    from lvskeeper.doctor.findings import Verdict, ok, render
     from lvskeeper.doctor.needs import examine
     from lvskeeper.kernel.system.namespace import inside_ipvs_namespace
 
@@ -64,8 +64,11 @@ def run(args: argparse.Namespace) -> int:
     for needs, namespace in parts:
         with inside_ipvs_namespace(namespace):
             found += examine(needs, args.run_dir, listen=args.listen, service=host.service)
-    service = host.service if args.named_run_dir == DEFAULT_RUN_DIR else None
+    installation = args.installation
+    service = installation.service if args.named_run_dir == installation.run_dir else None
     findings = [*dict.fromkeys(found), *_daemon(args.run_dir, service)]
+    if installation.speaks_for:
+        findings.insert(0, ok("service", f"{args.file}: {installation.speaks_for}"))
     if args.output == "json":
         lines = [
             {"topic": one.topic, "verdict": one.verdict.value, "text": one.text,
@@ -84,18 +87,21 @@ def run(args: argparse.Namespace) -> int:
 def _daemon(run_dir: Path, service: "Service | None") -> "Iterator[Finding]":
     """Yield what a running daemon and systemd report."""
     from lvskeeper.cli.client import Client
+    from lvskeeper.cli.outdated import outdated
+    from lvskeeper.daemon.compile.service import UNIT
     from lvskeeper.doctor.daemon import restarts, running
-    from lvskeeper.doctor.findings import problem
+    from lvskeeper.doctor.findings import problem, warning
 
-    age = None
+    age, client = None, Client(run_dir)
     try:
-        snapshot = Client(run_dir).snapshot()
+        snapshot = client.snapshot()
     except OperatorError as error:
         if error.status is ExitStatus.TIMED_OUT:
             yield problem("daemon", error.message, f"({error.hint})")
     else:
         age = snapshot.daemon.age
-        yield from running(snapshot)
+        yield from (warning("daemon", *difference) for difference in outdated(client, snapshot))
+        yield from running(snapshot, service.unit if service else UNIT)
     if service is not None:
         yield from restarts(service, age)
 

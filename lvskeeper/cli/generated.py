@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from lvskeeper.cli import completion, manual, schema
+from lvskeeper.cli import completion, manual, schema, toa
 from lvskeeper.cli.arguments import Command, command_of
 from lvskeeper.cli.main import build_parser
 from lvskeeper.config.reference import keywords
@@ -28,6 +28,7 @@ FILES: Final[dict[str, Callable[[], str]]] = {
     "docs/metrics.md": lambda: metrics_reference.render() + snmp_reference.render(),
     "docs/lvskeeper.schema.json": schema.render,
     "packaging/man/lvskeeper.8": lambda: manual.command_page(_root()),
+    "packaging/toa/lvskeeper-toa.8": lambda: manual.toa_page(command_of(toa.build_parser())),
     "packaging/man/lvskeeper.conf.5": manual.file_page,
     "packaging/completion/lvskeeper.bash": lambda: completion.bash(_root()),
     "packaging/completion/_lvskeeper": lambda: completion.zsh(_root()),

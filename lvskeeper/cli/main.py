@@ -27,6 +27,7 @@ COMMANDS: Final = {
     "replay": "show a file that dump wrote, and repeat its VRRP decisions",
     "reload": "apply the changed configuration file",
     "confirm": "keep the configuration that reload --confirm applied",
+    "restart": "restart the service if its file is accepted, and keep the connections",
     "drain": "take a real server out of service without cutting its connections",
     "undrain": "give a drained real server its weight back",
     "weight": "change the weight of a real server at runtime",

@@ -58,6 +58,17 @@ def command_page(root: Command) -> str:
     return "\n".join(lines) + "\n"
 
 
+def toa_page(command: Command) -> str:
+    """Return lvskeeper-toa(8)."""
+    lines = [*_head("LVSKEEPER-TOA", 8, "lvskeeper-toa", command.description)]
+    lines += [".SH SYNOPSIS", _synopsis(command, "lvskeeper\\-toa")]
+    lines += [".SH DESCRIPTION", *_text(command.epilog), ".SH OPTIONS"]
+    for argument in command.arguments:
+        lines += _option(argument)
+    lines += [".SH FILES", ".TP", ".I /etc/default/lvskeeper\\-toa", "The addresses to trust."]
+    return "\n".join(lines) + "\n"
+
+
 def file_page() -> str:
     """Return lvskeeper.conf(5)."""
     from lvskeeper.config.keywords.keyword import Keyword, Status
@@ -116,8 +127,8 @@ def _foot(own: str) -> Iterator[str]:
         yield f".BR {_plain(name)} ({section}){',' if index < len(others) - 1 else ''}"
 
 
-def _synopsis(one: Command) -> str:
-    parts = [f"\\fBlvskeeper {' '.join(one.path)}\\fR"]
+def _synopsis(one: Command, program: str = "lvskeeper") -> str:
+    parts = [f"\\fB{' '.join((program, *one.path))}\\fR"]
     if one.options:
         parts.append("[\\fIOPTIONS\\fR]")
     for argument in one.positionals:

@@ -1,6 +1,7 @@
 """``lvskeeper pair``: make the files with which directors share their state and their orders."""
 
 import argparse
+import os
 import re
 import secrets
 import shutil
@@ -15,6 +16,7 @@ from lvskeeper.cli.defaults import DEFAULT_FILE
 from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.config.model.config import Cluster
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.system.safe_paths import held, located
 
 HOME: Final = Path(DEFAULT_FILE).parent / "cluster"
 """Where each director keeps its files."""
@@ -85,11 +87,17 @@ def run(args: argparse.Namespace) -> int:
         raise OperatorError(f"{folder} exists already", status=ExitStatus.CONFIG, hint=hint)
     try:
         # Only the user can enter a temporary folder, and a failure leaves nothing.
-        with tempfile.TemporaryDirectory(dir=folder.parent) as draft:
-            made = Path(draft, "files")
+        with (
+            located(folder) as entry,
+            tempfile.TemporaryDirectory(dir=entry.parent) as name,
+            held(name) as draft,
+        ):
+            if os.geteuid() == 0 and draft.stat().st_uid != 0:
+                raise PermissionError(0, "another user has replaced the temporary folder")
+            made = draft / "files"
             made.mkdir(mode=0o700)
             _make_files(made, directors)
-            made.rename(folder)
+            made.rename(entry)
     except OSError as error:
         message, hint = f"cannot make {folder}: {error.strerror}", "Name another one with --into."
         raise OperatorError(message, status=ExitStatus.CONFIG, hint=hint) from error

@@ -88,7 +88,7 @@ def run(args: argparse.Namespace) -> int:
         changes = _compare(before, specs)
     else:
         changes, remarks = _of_kernel(specs, args.run_dir, state_dir_of(args))
-        remarks += refusals
+        remarks += filter(None, (args.installation.speaks_for, *refusals))
     if not (specs[0].virtual_servers or args.allow_empty):
         count = len(before[0].virtual_servers) if before else _count_running(args.run_dir)
         if count:

@@ -17,6 +17,7 @@ from lvskeeper.cli.keepalived_options import add_keepalived
 from lvskeeper.cli.service_view import host_for
 from lvskeeper.daemon.runtime.spare_dir import dir_for_start, is_read_only
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.system.safe_paths import write_file
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -109,10 +110,11 @@ def run(args: argparse.Namespace) -> int:
         fork_daemon()
     if not args.log_file:
         return _serve(args, -1, None)
+    from lvskeeper.daemon.runtime.fork import name_process
     from lvskeeper.observe.logs.log_file import LogFile, await_writer, start_writer
 
     file = LogFile(args.log_file)
-    writer, pid = start_writer(file)
+    writer, pid = start_writer(file, lambda: name_process("log"))
     try:
         return _serve(args, writer, file.trouble)
     finally:
@@ -143,6 +145,7 @@ def _serve(args: argparse.Namespace, writer: int, log_trouble: OperatorError | N
     with GC.paused():  # modules stay
         import lvskeeper.daemon.specs.director  # noqa: F401 - all children need it, and share it so
         from lvskeeper.daemon.ipc.packets import packet_pair
+        from lvskeeper.daemon.runtime.fork import name_roles
         from lvskeeper.daemon.specs.role_name import RoleName
         from lvskeeper.daemon.supervisor.supervisor import Settings, Supervisor
         from lvskeeper.kernel.system.heap import return_large_blocks
@@ -150,6 +153,8 @@ def _serve(args: argparse.Namespace, writer: int, log_trouble: OperatorError | N
         from lvskeeper.observe.logs.setup import Log
 
     return_large_blocks()
+    if args.as_keepalived:
+        name_roles("keepalived")
     settings = _log_settings(args, writer)
     state_dir = None if args.dry_run else _state_dir(args)
     # Each role inherits its ends whenever it starts, so no restart cuts the connections.
@@ -284,13 +289,16 @@ def _test(args: argparse.Namespace) -> int:
 
     options = replace(load_options(args), namespace=args.namespace)
     loaded = load_file(str(args.file), options, host=host_for(args))
+    report = loaded.report
+    if report and (note := args.installation.speaks_for):
+        report = f"{args.file}: note: {note}\n{report}"
     if args.config_test:
         try:
-            Path(args.config_test).write_text(loaded.report, encoding="utf-8")
+            write_file(args.config_test, report.encode(), 0o666, follow=True)
         except OSError as error:
             raise OperatorError(
                 f"{args.config_test}: {error.strerror}", status=ExitStatus.PERMISSION
             ) from error
     else:
-        sys.stderr.write(loaded.report)
+        sys.stderr.write(report)
     return ExitStatus.CONFIG if loaded.errors else ExitStatus.OK

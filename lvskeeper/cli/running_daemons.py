@@ -31,8 +31,15 @@ def keepalived_words(run_dir: Path) -> list[str] | None:
     return None
 
 
-def _command_line(run_dir: Path) -> list[str]:
+def daemon_pid(run_dir: Path) -> int | None:
+    """Return the process ID of the last daemon of *run_dir*."""
     with contextlib.suppress(OSError, ValueError):
-        pid = int((run_dir / "lvskeeper.pid").read_bytes())
-        return os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")[:-1]
+        return int((run_dir / "lvskeeper.pid").read_bytes())
+    return None
+
+
+def _command_line(run_dir: Path) -> list[str]:
+    with contextlib.suppress(OSError):
+        line = Path(f"/proc/{daemon_pid(run_dir)}/cmdline").read_bytes()
+        return os.fsdecode(line).split("\0")[:-1]
     return []

@@ -1,7 +1,6 @@
 """Lets ``check``, ``plan``, ``doctor`` and ``run -t`` read a file as the service would."""
 
 import argparse
-import contextlib
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -17,58 +16,33 @@ _READING: Final = ("config_id", "compat", "off", "allow_empty")
 
 
 def host_for(args: argparse.Namespace) -> "LocalHost":
-    """Return this machine for ``args.file``.
+    """Return this machine for ``args.file``, and set ``args.installation`` to what reads that file.
 
-    Without a file, *args* get the service's file, and its options that say how to read it.
+    Without a file, *args* get the file of what runs here, and its options that say how to read it.
     """
+    from lvskeeper.cli.what_runs import parse_options, under_keepalived_s_name, what_runs
     from lvskeeper.daemon.compile.local_host import LocalHost
     from lvskeeper.daemon.compile.service_files import ServiceFiles
 
-    host = LocalHost()
-    replacing = _replacing_options(args) if args.file is None else ()
-    args.as_keepalived = args.as_keepalived or bool(replacing)
-    if args.as_keepalived:
-        host.service = None  # that daemon runs as root, and sees all files
-    service = host.service
-    given = _parse(service.options if service else replacing)
-    own = Path("/", given.file if given else DEFAULT_FILE)
-    if args.file is None:
-        args.file = str(own)
+    file = None if args.file is None else Path(args.file).absolute()
+    run_dir = getattr(args, "run_dir", None)
+    found = under_keepalived_s_name(run_dir) if args.as_keepalived else what_runs(file, run_dir)
+    args.installation, args.as_keepalived = found, found.as_keepalived
+    if file is None:
+        file, args.file, given = found.file, str(found.file), parse_options(found.options)
         for name in _READING if given else ():
             setattr(args, name, getattr(args, name) or getattr(given, name))
+    host = LocalHost()
+    # Under the name keepalived, the daemon runs as root and sees all files.
+    host.service = service = None if found.as_keepalived else found.service
     if service is None:
         return host
-    file = Path(args.file).absolute()
-    if file == own:
+    if file == found.file:
         host.files = ServiceFiles(service)
-    elif file.parent == own.parent:
+    elif file.parent == found.file.parent:
         host.files = ServiceFiles(service, str(args.file))
-    elif service.state.enabled or service.state.active != "inactive":
+    elif service.state.in_use:
         # Otherwise the file is probably for a daemon that root starts in another way.
         host.files = ServiceFiles(service, str(args.file), moves=True)
     host.for_service = isinstance(host.files, ServiceFiles)
     return host
-
-
-def _replacing_options(args: argparse.Namespace) -> tuple[str, ...]:
-    """Return the file and the options of a daemon that runs in the place of keepalived."""
-    from lvskeeper.cli.as_keepalived.options import file_of, parse, reading
-    from lvskeeper.cli.running_daemons import keepalived_words, usual_run_dir
-
-    words = keepalived_words(getattr(args, "run_dir", None) or usual_run_dir())
-    if words is None:
-        return ()
-    given = parse(words)
-    return f"--file={file_of(given, Path.cwd())}", *reading(given)
-
-
-def _parse(options: tuple[str, ...]) -> argparse.Namespace | None:
-    """Return the *options* as ``run`` reads them; ``None`` if there are none, or invalid ones."""
-    if options:
-        from lvskeeper.cli import run
-
-        parser = argparse.ArgumentParser(add_help=False, exit_on_error=False)
-        run.add_arguments(parser)
-        with contextlib.suppress(argparse.ArgumentError, SystemExit):
-            return parser.parse_known_args(options)[0]
-    return None

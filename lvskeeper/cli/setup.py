@@ -12,6 +12,7 @@ from typing import Final
 from lvskeeper.cli.defaults import DEFAULT_FILE
 from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.system.safe_paths import make_folder, remove, write_file
 
 _PACKAGE: Final = Path(__file__).parents[1]
 _PREFIX: Final = Path("/usr/local/lib")
@@ -59,7 +60,7 @@ def run(args: argparse.Namespace) -> int:
             _call("systemctl", "--quiet", "disable", "--now", UNIT, SOCKET_UNIT)
         present = list(filter(Path.exists, files.values()))
         for path in present:
-            path.unlink()
+            remove(path)
         _call("systemctl", "daemon-reload")
         _report(args, "removed", present, "" if present else "nothing to remove")
         return ExitStatus.OK
@@ -95,11 +96,18 @@ def _install(files: dict[str, Path]) -> None:
     for name, path in files.items():
         text = (source / name).read_text(encoding="utf-8")
         text = text.replace("/usr/bin/lvskeeper", str(command))
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(text.replace("/usr/lib/lvskeeper/bin/python3", sys.executable))
-    DEFAULT_FILE.parent.mkdir(exist_ok=True)
+        text = text.replace("/usr/lib/lvskeeper/bin/python3", sys.executable)
+        try:
+            make_folder(path.parent)
+            write_file(path, text.encode(), follow=True)
+        except OSError as error:
+            message = f"cannot write {path}: {error.strerror}"
+            raise OperatorError(message, status=ExitStatus.PERMISSION) from error
     _call("systemd-sysusers", str(_OTHER_FILES["lvskeeper.sysusers"]))
-    _call("systemd-tmpfiles", "--create", str(_OTHER_FILES["lvskeeper.tmpfiles"]))
+    try:
+        _call("systemd-tmpfiles", "--create", str(_OTHER_FILES["lvskeeper.tmpfiles"]))
+    except OperatorError:  # before systemd 252; the unit makes the other folders
+        make_folder(DEFAULT_FILE.parent)
     _call("systemctl", "daemon-reload")
 
 

@@ -73,7 +73,7 @@ def run(args: argparse.Namespace) -> int:
     if args.is_master is not None or args.is_serving is not None:
         return _answer(client.snapshot(args.is_serving or ""), args.is_master, args.is_serving)
     if args.watch is None:
-        return _show_cluster(client, args) if args.cluster else _show(client.snapshot(), args)
+        return _show_cluster(client, args) if args.cluster else _show(client, args)
     if args.watch <= 0:
         raise OperatorError("--watch needs a time above 0", status=ExitStatus.CONFIG)
     return _watch(client, args)
@@ -111,8 +111,9 @@ def _names(snapshot: "Snapshot", kind: str) -> "Iterable[str]":
     return dict.fromkeys(server.name for one in virtuals for server in one.servers)
 
 
-def _show(snapshot: "Snapshot", args: argparse.Namespace) -> int:
-    sys.stdout.write(_text(snapshot, args))
+def _show(client: Client, args: argparse.Namespace) -> int:
+    snapshot = client.snapshot()
+    sys.stdout.write(_text(client, snapshot, args))
     sys.stdout.flush()
     if snapshot.problems:
         for problem in snapshot.problems:
@@ -140,7 +141,7 @@ def _cluster_text(view: "ClusterView", args: argparse.Namespace) -> str:
     return render_cluster(view, wide=args.output == "wide")
 
 
-def _text(snapshot: "Snapshot", args: argparse.Namespace) -> str:
+def _text(client: Client, snapshot: "Snapshot", args: argparse.Namespace) -> str:
     from lvskeeper.observe.status.text import SECTIONS, render_status
 
     now = time.monotonic()
@@ -151,7 +152,10 @@ def _text(snapshot: "Snapshot", args: argparse.Namespace) -> str:
         shown = msgspec.json.encode(_part(snapshot, args.part))
         return msgspec.json.format(shown, indent=2).decode() + "\n"
     if args.part is None:
-        return render_status(snapshot, now, wide=wide)
+        from lvskeeper.cli.outdated import outdated
+
+        notes = [f"note: {text}: run `{command}`" for text, command in outdated(client, snapshot)]
+        return render_status(snapshot, now, wide=wide, notes=notes)
     return str(
         SECTIONS["overrides" if args.part == "drains" else args.part](snapshot, now, wide=wide)
     )
@@ -180,7 +184,7 @@ def _watch(client: Client, args: argparse.Namespace) -> int:
             if args.cluster:
                 text = _cluster_text(client.get("/cluster", ClusterView), args)
             else:
-                text = _text(client.snapshot(), args)
+                text = _text(client, client.snapshot(), args)
         except OperatorError as error:
             ago = "" if seen is None else f"; it last answered {time.monotonic() - seen:.0f} s ago"
             text = f"NO ANSWER: {error.message}{ago}\n"

@@ -69,15 +69,20 @@ def run(args: argparse.Namespace) -> int:
     return ExitStatus.OK
 
 
-def main() -> int:
-    """Run the command ``lvskeeper-toa`` and return its exit status."""
+def build_parser() -> argparse.ArgumentParser:
+    """Return the parser of the command ``lvskeeper-toa``."""
     parser = argparse.ArgumentParser(
         prog="lvskeeper-toa",
         description="Let applications see the client's address behind a director with FULLNAT.",
     )
     add_arguments(parser)
+    return parser
+
+
+def main() -> int:
+    """Run the command ``lvskeeper-toa`` and return its exit status."""
     try:
-        return run(parser.parse_args())
+        return run(build_parser().parse_args())
     except OperatorError as error:
         print(f"lvskeeper-toa: {error}", file=sys.stderr)
         return error.status

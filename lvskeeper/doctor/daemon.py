@@ -3,9 +3,8 @@
 from collections.abc import Iterator
 from typing import Final
 
-from lvskeeper import __version__
 from lvskeeper.daemon.compile.service import UNIT, Service
-from lvskeeper.doctor.findings import Finding, carried, problem, warning
+from lvskeeper.doctor.findings import Finding, carried, problem
 from lvskeeper.doctor.weights import weights
 from lvskeeper.observe.status.kernel_state import misplaced_vips
 from lvskeeper.observe.status.snapshot import DEATHS_KEPT, Snapshot
@@ -15,24 +14,20 @@ OFTEN: Final = 3
 """So many restarts are no single accident."""
 _BETWEEN: Final = frozenset({"activating", "deactivating"})
 """The unit is in the second state while ``ExecStopPost`` runs after a failure."""
-_LOG: Final = f"journalctl -u {UNIT} -n 50"
 
 
-def running(snapshot: Snapshot) -> Iterator[Finding]:
+def running(snapshot: Snapshot, unit: str = UNIT) -> Iterator[Finding]:
     """Yield what a running daemon reports about itself."""
-    daemon = snapshot.daemon
-    if daemon.version != __version__:
-        text = f"version {daemon.version} runs, but {__version__} is installed"
-        yield warning("daemon", text, f"systemctl restart {UNIT}")
+    daemon, log = snapshot.daemon, _log_of(unit)
     for role in daemon.roles:
         if role.deaths >= OFTEN:
             text = f"the {role.name} process has died {role.deaths} times in the last"
-            yield problem("daemon", f"{text} {format_duration(DEATHS_KEPT)}", _LOG)
-    yield from (problem("daemon", one.message, _LOG) for one in snapshot.problems)
+            yield problem("daemon", f"{text} {format_duration(DEATHS_KEPT)}", log)
+    yield from (problem("daemon", one.message, log) for one in snapshot.problems)
     for one in snapshot.refusals:
         yield problem("daemon", f"it runs, but {one.text}", f"({one.hint})" if one.hint else "")
     if daemon.snmp_problem:
-        yield problem("SNMP", f"the daemon reports: {daemon.snmp_problem}", _LOG)
+        yield problem("SNMP", f"the daemon reports: {daemon.snmp_problem}", log)
     for text in misplaced_vips(snapshot):
         yield problem("VIPs", text, "(lvskeeper explain instance NAME)")
     if snapshot.router is not None:
@@ -43,13 +38,17 @@ def running(snapshot: Snapshot) -> Iterator[Finding]:
 
 def restarts(service: Service, age: float | None) -> Iterator[Finding]:
     """Yield whether systemd cannot keep the service up; *age* is that of a daemon that answers."""
-    state = service.state
+    state, unit, log = service.state, service.unit, _log_of(service.unit)
     if state.active == "failed":
-        text = f"{UNIT} has failed with status {state.status}, and systemd does not start it again"
-        yield problem("service", text, _LOG)
+        text = f"{unit} has failed with status {state.status}, and systemd does not start it again"
+        yield problem("service", text, log)
     elif state.sub == "auto-restart" or (state.active in _BETWEEN and state.restarts):
-        text = f"{UNIT} is not up after {format_count(state.restarts, 'restart')} by systemd"
-        yield problem("service", text, _LOG)
+        text = f"{unit} is not up after {format_count(state.restarts, 'restart')} by systemd"
+        yield problem("service", text, log)
     elif state.active == "active" and state.restarts >= OFTEN and (age or 0.0) < DEATHS_KEPT:
-        text = f"systemd has restarted {UNIT} {state.restarts} times, last a moment ago"
-        yield problem("service", text, _LOG)
+        text = f"systemd has restarted {unit} {state.restarts} times, last a moment ago"
+        yield problem("service", text, log)
+
+
+def _log_of(unit: str) -> str:
+    return f"journalctl -u {unit} -n 50"

@@ -9,6 +9,8 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final
 
+from lvskeeper.daemon.compile.service import DROP_IN
+from lvskeeper.daemon.runtime.fork import PROCESS_PREFIX
 from lvskeeper.doctor.findings import Finding, Needs, Router, ok, problem, warning
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network.addresses import Network
@@ -289,14 +291,26 @@ def managers(
 
 
 def programs_here(processes: Path = Path("/proc")) -> frozenset[str]:
-    """Return the names of the processes of this network namespace."""
+    """Return the names of the processes of this network namespace.
+
+    A process of lvskeeper that is named keepalived gets the prefix of its other processes.
+    """
     here = network_namespace(processes / f"self/task/{threading.get_native_id()}")
     names = set()
     for one in processes.glob("[0-9]*"):
         with contextlib.suppress(OSError):
             if network_namespace(one) == here:
-                names.add((one / "comm").read_text(encoding="utf-8", errors="replace").strip())
+                name = (one / "comm").read_text(encoding="utf-8", errors="replace").strip()
+                is_lvskeeper = name == "keepalived" and _runs_python(one)
+                names.add(PROCESS_PREFIX * is_lvskeeper + name)
     return frozenset(names)
+
+
+def _runs_python(process: Path) -> bool:
+    try:
+        return b"python" in (process / "maps").read_bytes()
+    except PermissionError:
+        return DROP_IN.exists()
 
 
 def _networkd(device: str, index: int, root: Path) -> Finding | None:

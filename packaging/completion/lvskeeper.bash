@@ -28,7 +28,7 @@ _lvskeeper() {
     [[ $prev == : ]] && prev=${COMP_WORDS[COMP_CWORD - 3]}
     for word in "${COMP_WORDS[@]:1:COMP_CWORD-1}"; do
         case "${path:+$path }$word" in
-            run | check | rehearse | convert | schema | status | events | top | metrics | dump | replay | reload | confirm | drain | undrain | weight | disable | enable | deny | undeny | handover | explain | plan | trace | doctor | cleanup | setup | pair | toa | ipvs | demo) path=${path:+$path }$word ;;
+            run | check | rehearse | convert | schema | status | events | top | metrics | dump | replay | reload | confirm | restart | drain | undrain | weight | disable | enable | deny | undeny | handover | explain | plan | trace | doctor | cleanup | setup | pair | toa | ipvs | demo) path=${path:+$path }$word ;;
         esac
     done
     case "$path:$prev" in
@@ -99,6 +99,7 @@ _lvskeeper() {
         'reload:--run-dir') _lvskeeper_files -d; return ;;
         'confirm:-o' | 'confirm:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'confirm:--run-dir') _lvskeeper_files -d; return ;;
+        'restart:-o' | 'restart:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'drain:--vs') _lvskeeper_names vs; return ;;
         'drain:--deadline') :; return ;;
         'drain:--for') :; return ;;
@@ -199,7 +200,7 @@ _lvskeeper() {
             if [[ $cur == -* ]]; then
                 COMPREPLY=($(compgen -W '-h --help --signum -V --version' -- "$cur"))
             else
-                COMPREPLY=($(compgen -W 'run check rehearse convert schema status events top metrics dump replay reload confirm drain undrain weight disable enable deny undeny handover explain plan trace doctor cleanup setup pair toa ipvs demo' -- "$cur"))
+                COMPREPLY=($(compgen -W 'run check rehearse convert schema status events top metrics dump replay reload confirm restart drain undrain weight disable enable deny undeny handover explain plan trace doctor cleanup setup pair toa ipvs demo' -- "$cur"))
             fi
             ;;
         'run')
@@ -289,6 +290,13 @@ _lvskeeper() {
         'confirm')
             if [[ $cur == -* ]]; then
                 COMPREPLY=($(compgen -W '-h --help -o --output --run-dir' -- "$cur"))
+            else
+                :
+            fi
+            ;;
+        'restart')
+            if [[ $cur == -* ]]; then
+                COMPREPLY=($(compgen -W '-h --help -o --output' -- "$cur"))
             else
                 :
             fi

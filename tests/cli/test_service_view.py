@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from lvskeeper.cli import what_runs
 from lvskeeper.cli.main import main
 from lvskeeper.daemon.compile import service
 from lvskeeper.kernel.bpf import libbpf
@@ -65,7 +66,31 @@ def test_without_a_file_it_takes_the_file_and_the_options_of_the_service(here) -
     file = here.write("etc/main.conf", text("@lb1 unknown_keyword"))
     assert here.run("check")[0] == 2
     status, output = here.run("check", "-i", "lb2")
-    assert (status, output.startswith(f"{file}: ok")) == (0, True)
+    note = f"{file}: note: judged for lvskeeper.service, which runs as daemon"
+    assert (status, output.startswith(f"{note}\n{file}: ok")) == (0, True)
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "unit"),
+    [
+        ("", "MainPID=9\nActiveState=active", "keepalived.service"),
+        ("MainPID=9\nActiveState=active", "UnitFileState=enabled", "lvskeeper.service"),
+        ("", "", "lvskeeper.service"),
+    ],
+)
+def test_with_the_drop_in_it_speaks_for_the_unit_in_use(here, monkeypatch, own, other, unit):
+    files = {
+        "lvskeeper.service": here.write("etc/main.conf", text()),
+        "keepalived.service": here.write("keepalived/a.conf", text()),
+    }
+    start = f"argv[]=/usr/sbin/keepalived -n -f {files['keepalived.service']} ; ignore_errors=no"
+    shown = f"LoadState=loaded\nExecStart={{ path=/usr/sbin/keepalived ; {start} }}\n{other}\n"
+    here.shown += f"{own}\n"
+    monkeypatch.setattr(what_runs, "DROP_IN", here.write("drop-in", ""))
+    monkeypatch.setattr(service, "_show", lambda _unit: shown)
+    assert here.run("check")[1].startswith(f"{files[unit]}: note: judged for {unit},")
+    for name, file in files.items():
+        assert here.run("check", file)[1].startswith(f"{file}: note: judged for {name},")
 
 
 @pytest.mark.parametrize("command", [("check",), ("run", "-t", "-f")])

@@ -1,14 +1,18 @@
 """What doctor says of a daemon that lacks something, or keeps dying."""
 
 import os
+import re
 import signal
 from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
+from support.commands import command
 from support.waiting import wait_until
 
+from lvskeeper import __version__
 from lvskeeper.cli.client import Client
+from lvskeeper.cli.outdated import outdated
 from lvskeeper.daemon.compile.service import Service, UnitState
 from lvskeeper.doctor.daemon import restarts, running
 from lvskeeper.doctor.findings import Verdict
@@ -65,7 +69,33 @@ def test_a_process_that_keeps_dying_and_what_the_daemon_lacks(laboratory, tmp_pa
         snapshot = client.snapshot()
     assert problems(snapshot) == ["the router process has died 3 times in the last 5 min 0 s"]
     lacking = replace(snapshot.router, refusals=(ProblemView("`toa` does not work"),))
-    older = replace(snapshot.daemon, version="0.0.9", roles=())
-    version, refusal = problems(replace(snapshot, router=lacking, daemon=older))
-    assert version.startswith("version 0.0.9 runs, but ")
-    assert refusal == "it runs, but `toa` does not work"
+    calm = replace(snapshot, router=lacking, daemon=replace(snapshot.daemon, roles=()))
+    assert problems(calm) == ["it runs, but `toa` does not work"]
+
+
+@pytest.mark.root
+def test_status_and_doctor_say_what_differs_from_the_disk(laboratory, tmp_path: Path) -> None:
+    file, old, new = (tmp_path / name for name in ("main.conf", "a.inc", "b.inc"))
+    file.write_text(f"{ROUTER}include *.inc\n")
+    old.touch()
+    client = Client(tmp_path / "run")
+
+    def notes(*words):
+        found = command(*words, "--run-dir", tmp_path / "run").out
+        return re.findall("the running configuration differs from (.*) on the disk", found)
+
+    with Daemon(laboratory.director, file, tmp_path / "run") as daemon:
+        daemon.start()
+        file.touch()
+        assert notes("status") == []
+        file.write_text(f"# changed\n{file.read_text()}")
+        old.rename(new)
+        assert notes("status") == [f"{old}, {new}, {file}"]
+        assert notes("doctor", "--listen", "0") == notes("status")
+        assert command("reload", "--run-dir", tmp_path / "run").status == 0
+        assert notes("status") == []
+        snapshot = client.snapshot()
+        older = replace(snapshot, daemon=replace(snapshot.daemon, version="0.0.9"))
+        assert [*outdated(client, older)] == [
+            (f"version 0.0.9 runs, but {__version__} is installed", "lvskeeper restart")
+        ]

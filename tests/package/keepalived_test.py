@@ -97,7 +97,7 @@ def is_master(machine):
 
 def runs_lvskeeper(machine):
     machine.run("systemctl is-active keepalived")
-    return "lvs:router" in machine.run("cat /proc/[0-9]*/comm 2>/dev/null || true")
+    return "python" in machine.run("cat /proc/$(systemctl show -P MainPID keepalived)/maps")
 
 
 def connections_counted(machine):

@@ -6,12 +6,12 @@ host's, and may be without ip_vs: what is served is VRRP.
 
 import re
 import shutil
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from support.debian_box import ROOT, Machine
+from support.debian_builds import upgraded
 from support.packaged import (
     CONFIG,
     FILE,
@@ -61,15 +61,15 @@ def test_what_was_installed_is_whole_and_has_its_user(machine: Machine) -> None:
 def test_its_libraries_are_its_own(machine: Machine) -> None:
     assert machine.chroot("python3", "-c", "import msgspec", check=False).returncode == 1
     names = machine.chroot("dpkg", "-L", "lvskeeper").stdout.splitlines()
-    outside = [name for name in names if "site-packages" in name
+    outside = [name for name in names if ".dist-info" in name
                and not name.startswith("/usr/lib/lvskeeper/")]  # fmt: skip
     assert not outside
     # Nothing reveals the place where it was built, and nothing is compiled when it runs
     assert not machine.chroot(
         "grep", "-rl", str(ROOT), "/usr/lib/lvskeeper/bin", check=False
     ).stdout
-    sources = [name for name in names if re.search(r"site-packages/lvskeeper/.*\.py$", name)]
-    compiled = [name for name in names if re.search(r"site-packages/lvskeeper/.*\.pyc$", name)]
+    sources = [name for name in names if re.search(r"libraries/lvskeeper/.*\.py$", name)]
+    compiled = [name for name in names if re.search(r"libraries/lvskeeper/.*\.pyc$", name)]
     assert len(sources) == len(compiled) > 200
 
 
@@ -297,18 +297,6 @@ def test_a_frozen_daemon_is_ended_by_the_watchdog(booted: Machine) -> None:
         booted.run("systemctl", "daemon-reload")
     booted.run("systemctl", "restart", UNIT)
     becomes_master(booted)
-
-
-def upgraded(package: Path, folder: Path) -> Path:
-    """Return the same package with a higher version."""
-    tree, made = folder / "tree", folder / "next.deb"
-    subprocess.run(["dpkg-deb", "-R", package, tree], check=True)
-    control = tree / "DEBIAN/control"
-    control.write_text(
-        re.sub(r"^(Version: .*)$", r"\1+next", control.read_text(), flags=re.MULTILINE)
-    )
-    subprocess.run(["dpkg-deb", "--root-owner-group", "-Zgzip", "-b", tree, made], check=True)
-    return made
 
 
 def test_an_upgrade_keeps_what_is_served_and_what_was_edited(

@@ -169,6 +169,7 @@ def test_its_files_match_the_debian_package(first: Release, package: Path) -> No
     ).stdout.decode()
     theirs = {name[1:] for name in listed.splitlines() if not name.endswith("/")}
     theirs = {name.replace("/zsh/vendor-completions/", "/zsh/site-functions/") for name in theirs}
+    theirs = {name for name in theirs if not re.search("/lintian/|/changelog.gz", name)}
     own = {
         f"/{path.relative_to(first.tree)}" for path in first.tree.rglob("*")
         if path.is_symlink() or not path.is_dir()

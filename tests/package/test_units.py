@@ -11,6 +11,8 @@ from support.own_user import CAPABILITIES
 from support.paths import ROOT
 
 from lvskeeper.cli.main import COMMANDS, build_parser
+from lvskeeper.cli.package.drop_in import MARK
+from lvskeeper.cli.package.steps import STEPS
 from lvskeeper.errors import ExitStatus
 from lvskeeper.kernel.bpf.loader import SOCKET, SOCKET_UNIT, obtain
 
@@ -45,6 +47,18 @@ def test_the_loader_listens_where_the_daemon_asks() -> None:
     assert f" -m {obtain.__module__}\n" in loader
 
 
+def test_the_scripts_and_units_call_steps_that_exist() -> None:
+    files = [*PACKAGING.glob("debian/*"), *PACKAGING.glob("keepalived/*")]
+    texts = "".join(file.read_text() for file in files)
+    assert set(re.findall(r"(?:package-step|\$step) ([a-z-]+)", texts)) == set(STEPS)
+
+
+def test_the_two_units_agree_on_the_mark() -> None:
+    assert setting("AssertPathExists") == [f"!{MARK}"]
+    assert f"\nRuntimeDirectory={MARK.name}\n" in (PACKAGING / "keepalived/unit.conf").read_text()
+    assert f"rmdir {MARK} " in (PACKAGING / "keepalived/postrm").read_text()
+
+
 def test_no_command_of_the_unit_runs_as_root() -> None:
     assert not re.search(r"^Exec\w+=[-@:]*[+!]", UNIT, re.MULTILINE)
 
@@ -57,8 +71,9 @@ def test_what_no_restart_mends_ends_it() -> None:
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="no systemd-analyze here")
-def test_the_unit_is_hardened() -> None:
-    unit = PACKAGING / "systemd/lvskeeper.service"
+@pytest.mark.parametrize("name", ["systemd/lvskeeper.service", "toa/lvskeeper-toa.service"])
+def test_the_unit_is_hardened(name: str) -> None:
+    unit = PACKAGING / name
     done = subprocess.run(
         ["systemd-analyze", "security", "--offline=true", "--no-pager", unit],
         check=False, capture_output=True, text=True,
@@ -100,7 +115,8 @@ def test_all_packages_have_the_same_files(stage: str, name: str) -> None:
     "deb.sh", "stage.sh", "docs.sh", "debian/preinst", "debian/postinst", "debian/prerm",
     "debian/postrm",
     "bootstrap.sh", "test.sh", "bpf.sh", "toa-deb.sh", "toa-stage.sh", "toa/postinst", "toa/prerm",
-    "toa/postrm",
+    "toa/postrm", "build-deb.sh", "keepalived-deb.sh", "keepalived/preinst", "keepalived/postinst",
+    "keepalived/prerm", "keepalived/postrm", "upgrade/keep-libraries",
 ])  # fmt: skip
 def test_the_scripts_are_right_for_the_shell(name: str) -> None:
     shell = "bash" if name.endswith(".sh") else "sh"
@@ -110,26 +126,25 @@ def test_the_scripts_are_right_for_the_shell(name: str) -> None:
 
 @pytest.mark.root
 @pytest.mark.skipif(shutil.which("systemd-tmpfiles") is None, reason="no systemd-tmpfiles here")
-def test_a_boot_leaves_folders_and_scripts_of_the_configuration_usable(tmp_path: Path) -> None:
-    folder = tmp_path / "etc/lvskeeper"
-    (folder / "conf.d").mkdir(parents=True)
+def test_a_boot_leaves_modes_and_owners_as_they_are(tmp_path: Path) -> None:
+    names = ("etc/lvskeeper/conf.d", "run/lvskeeper", "var/lib/lvskeeper")
+    for name in names:
+        (tmp_path / name).mkdir(parents=True)
+        (tmp_path / name / "key").touch(0o600)
     (tmp_path / "etc/passwd").write_text("root:x:0:0::/:/bin/sh\nlvskeeper:x:998:998::/:/bin/sh\n")
     (tmp_path / "etc/group").write_text("root:x:0:\nlvskeeper:x:998:\n")
-    modes = {"conf.d": 0o755, "conf.d/a.conf": 0o644, "check.sh": 0o755, "key": 0o600}
-    for name, mode in modes.items():
-        if name != "conf.d":
-            (folder / name).touch()
-        (folder / name).chmod(mode)
+
+    def access(path: Path) -> tuple[int, int, int]:
+        return path.stat().st_mode & 0o777, path.stat().st_uid, path.stat().st_gid
+
+    before = {path: access(path) for path in tmp_path.rglob("*")}
     subprocess.run(
         ["systemd-tmpfiles", "--create", f"--root={tmp_path}",
          PACKAGING / "systemd/lvskeeper.tmpfiles"],
         check=True,
     )  # fmt: skip
-    found = {name: (folder / name).stat() for name in modes}
-    assert {name: oct(one.st_mode & 0o777) for name, one in found.items()} == {
-        "conf.d": "0o750", "conf.d/a.conf": "0o640", "check.sh": "0o750", "key": "0o640",
-    }  # fmt: skip
-    assert {(one.st_uid, one.st_gid) for one in found.values()} == {(0, 998)}
+    assert {path: access(path) for path in before} == before
+    assert access(tmp_path / "var/log/lvskeeper") == (0o750, 998, 998)
 
 
 def test_links_and_paths_of_the_documentation_lead_somewhere_once_installed(

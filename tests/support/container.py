@@ -69,6 +69,8 @@ class Container:
         )
         self._init = int(children.read_text().split()[0])
         wait_until(self._up, "systemd did not come up", pause=0.2)
+        # It has kept packages from starting services before the boot.
+        (self.root / "usr/sbin/policy-rc.d").unlink(missing_ok=True)
 
     def halt(self) -> None:
         """End all of its processes."""

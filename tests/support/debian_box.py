@@ -1,9 +1,11 @@
 """A small Debian of its own, from debootstrap, that systemd boots in namespaces of its own."""
 
+import contextlib
 import platform
 import shutil
 import subprocess
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 from typing import IO, Final, Self
 
@@ -86,6 +88,15 @@ class Machine(Container):
     def __exit__(self, *_: object) -> None:
         self.halt()
         shutil.rmtree(self._folder)
+
+    @contextlib.contextmanager
+    def copy(self) -> Iterator["Machine"]:
+        """Yield a machine that begins with the present files of this one."""
+        other = Machine(self._release)
+        subprocess.run(["cp", "-a", self.root, other.root], check=True)
+        with contextlib.ExitStack() as stack:
+            stack.push(other)
+            yield other
 
     def chroot(
         self, *argv: str, check: bool = True, **environment: str

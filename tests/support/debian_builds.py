@@ -1,6 +1,7 @@
 """Debian packages of lvskeeper, of any commit and for any release, built once."""
 
 import platform
+import re
 import shutil
 import subprocess
 import tempfile
@@ -49,12 +50,34 @@ def package_of(commit: str, release: str) -> Path:
             return _keep(inner, file, log)
 
 
+def drop_in_of(package: Path) -> Path:
+    """Return the package lvskeeper-keepalived that was built together with *package*."""
+    if package.parent == CACHE:
+        return package.with_name(f"keepalived-{package.name}")
+    (found,) = package.parent.glob("lvskeeper-keepalived_*.deb")
+    return found
+
+
 def _keep(clone: Path, file: Path, log: Path) -> Path:
     built = list(clone.glob("dist/lvskeeper_*.deb"))
     assert built, f"`make package` failed: see {log}"
+    for drop_in in clone.glob("dist/lvskeeper-keepalived_*.deb"):
+        shutil.copy(drop_in, drop_in_of(file))
     return Path(shutil.copy(built[0], file.with_suffix(".new"))).replace(file)
 
 
 def _git(*words: str | Path) -> str:
     done = subprocess.run(["git", *words], check=True, stdout=subprocess.PIPE, text=True)
     return done.stdout.strip()
+
+
+def upgraded(package: Path, folder: Path) -> Path:
+    """Return the same package with a higher version, in *folder*."""
+    tree, made = folder / package.stem, folder / package.name
+    subprocess.run(["dpkg-deb", "-R", package, tree], check=True)
+    control = tree / "DEBIAN/control"
+    control.write_text(re.sub(r"(?m)^(Version: .*)$", r"\1+next", control.read_text()))
+    for file in tree.glob("usr/lib/lvskeeper/libraries/lvskeeper/VERSION"):
+        file.write_text(f"{file.read_text()}+next")
+    subprocess.run(["dpkg-deb", "--root-owner-group", "-Znone", "-b", tree, made], check=True)
+    return made

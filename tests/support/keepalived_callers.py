@@ -214,6 +214,21 @@ def found_by_pgrep():
 
 
 @shared
+def counted_and_signalled_by_name():
+    """Nagios counts the processes, and many scripts use killall."""
+    process = start("-n")
+    until(lambda: sh("pgrep -xc keepalived").stdout == "2\n")
+    before = sh("pgrep -x keepalived").stdout
+    FILE.write_text(conf(VIP, SECOND_VIP))
+    sh("killall -USR1 keepalived; killall -USR2 keepalived; killall -HUP keepalived")
+    until(lambda: has(SECOND_VIP))
+    assert sh("pgrep -x keepalived").stdout == before
+    sh("killall keepalived")
+    assert process.wait() == 0
+    assert not has(VIP)
+
+
+@shared
 def found_by_pidof():
     process = start("-n")
     for name in ("keepalived", PROGRAM):
@@ -426,6 +441,7 @@ def commands_find_the_daemon():
     until(lambda: has(VIP))
     assert sh(f"{LVSKEEPER} status --is-master VI_1").returncode == 0
     assert f"{FILE}: ok" in sh(f"{LVSKEEPER} check").stdout
+    assert "keepalived also runs here" not in sh(f"{LVSKEEPER} doctor --listen 0").stdout
 
     Path("/tmp/two.conf").write_text(conf(SECOND_VIP, vrid=52))
     assert sh(f"cd /tmp; {PROGRAM} -f two.conf -p two.pid").returncode == 0

@@ -14,6 +14,7 @@ from lvskeeper.cli.defaults import (
     FURTHER_RUN_DIR,
     default_state_dir,
 )
+from lvskeeper.kernel.system.safe_paths import make_folder
 
 RUN: Final = Path("/run")
 USUAL: Final = RUN / "keepalived.pid"
@@ -44,12 +45,12 @@ def make_folders(pid_file: Path, *, keeps_state: bool) -> Path:
     # The start reports a folder that it needs and cannot make.
     if pid_file.is_relative_to(RUN / "keepalived"):
         with contextlib.suppress(OSError):
-            pid_file.parent.mkdir(parents=True, exist_ok=True)
+            make_folder(pid_file.parent)
     if os.geteuid() != 0 and not os.access(run_dir if run_dir.exists() else RUN, os.W_OK):
         return pid_file.with_name(f"{pid_file.stem}.lvskeeper")
     if keeps_state and DEFAULT_STATE_DIR.is_dir() and (state_dir := default_state_dir(run_dir)):
         with contextlib.suppress(OSError):
-            state_dir.mkdir(mode=0o750, exist_ok=True)
+            make_folder(state_dir, 0o750)
     return run_dir
 
 

@@ -55,6 +55,7 @@ def load_file(
     from lvskeeper.config.load import Loaded as ConfigLoaded
     from lvskeeper.config.load import load, unless_all_go
     from lvskeeper.daemon.compile.local_host import compile_regex
+    from lvskeeper.daemon.compile.read_files import ReadFiles
     from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 
     off = options.off
@@ -65,8 +66,10 @@ def load_file(
     if os.geteuid() != 0:
         off = (*off, Code.SCRIPT_SECURITY.number)  # no script of this process runs as root
 
+    own_files = ReadFiles(host.files if host is not None else LocalFiles())
+
     def read(node: str, here: bool) -> ConfigLoaded:
-        files = host.files if host is not None and here else LocalFiles()
+        files = own_files if here else LocalFiles()
         surroundings = local_surroundings(node, as_keepalived=options.as_keepalived)
         return load(
             path, files, surroundings, allow_empty=options.allow_empty, off=off,
@@ -89,6 +92,7 @@ def load_file(
     )
     if loaded.config is None:
         return findings
+    findings = replace(findings, files=_encoded(own_files.view(loaded.sources)))
     result = _with_specs(findings, loaded.config, options, own, last)
     return replace(result, fingerprint=loaded.fingerprint) if result.control.cluster else result
 

@@ -16,7 +16,10 @@ from msgspec import Struct
 from lvskeeper.kernel.system.accounts import Account, acting_as
 
 UNIT: Final = "lvskeeper.service"
+KEEPALIVED_UNIT: Final = "keepalived.service"
 PACKAGED: Final = Path("/usr/lib/systemd/system")
+DROP_IN: Final = PACKAGED / f"{KEEPALIVED_UNIT}.d/lvskeeper.conf"
+"""It exists while the package lvskeeper-keepalived is installed."""
 LOCAL: Final = Path("/usr/local/lib/systemd/system")
 """Where ``lvskeeper setup`` puts the units."""
 PATIENCE: Final = 10.0
@@ -29,8 +32,8 @@ HIDDEN: Final = {
 _BOUND: Final = ("BindPaths", "BindReadOnlyPaths")
 _PROPERTIES: Final = (
     "LoadState", "ActiveState", "SubState", "UnitFileState", "NRestarts", "ExecMainStatus",
-    "ExecStart", "Environment", "EnvironmentFiles", "User", "Group", "SupplementaryGroups",
-    "AmbientCapabilities", *HIDDEN, *_BOUND,
+    "MainPID", "ExecStart", "Environment", "EnvironmentFiles", "User", "Group",
+    "SupplementaryGroups", "AmbientCapabilities", *HIDDEN, *_BOUND,
 )  # fmt: skip
 
 
@@ -45,6 +48,12 @@ class UnitState(Struct, frozen=True):
     """Automatic ones since an operator last started it."""
     status: int = 0
     """The last exit status, or the number of the signal."""
+    main_pid: int = 0
+
+    @property
+    def in_use(self) -> bool:
+        """Whether it runs, or the next boot starts it."""
+        return self.enabled or self.active != "inactive"
 
 
 @final
@@ -60,8 +69,9 @@ class Service(Struct, frozen=True):
     bound: tuple[str, ...] = ()
     """Places in these folders that it sees."""
     options: tuple[str, ...] = ()
-    """The words after ``lvskeeper run``."""
+    """The words after ``lvskeeper run``, or after ``keepalived``."""
     state: UnitState = UnitState()
+    unit: str = UNIT
 
     @property
     def changes_user(self) -> bool:
@@ -161,13 +171,26 @@ def read_service() -> Service | None:
     return parse_service(_show(UNIT))
 
 
+def read_keepalived() -> Service | None:
+    """Read keepalived's unit from systemd; ``None`` if it is not installed."""
+    return parse_service(_show(KEEPALIVED_UNIT), KEEPALIVED_UNIT)
+
+
+def keepalived_defaults() -> tuple[str, ...]:
+    """Return the options that keepalived's init script would use."""
+    with contextlib.suppress(OSError):
+        text = Path("/etc/default/keepalived").read_text(errors="replace")
+        return tuple(_split(dict(_variables(text)).get("DAEMON_ARGS", "")))
+    return ()
+
+
 def read_state(unit: str) -> UnitState | None:
     """Return the state of *unit*; ``None`` if it is missing or masked."""
     values = _values(_show(unit))
     return _state(values) if values.get("LoadState") == "loaded" else None
 
 
-def parse_service(text: str) -> Service | None:
+def parse_service(text: str, unit: str = UNIT) -> Service | None:
     """Parse the output of ``systemctl show``; return ``None`` if the unit is not loaded."""
     values = _values(text)
     if values.get("LoadState") != "loaded":
@@ -183,8 +206,9 @@ def parse_service(text: str) -> Service | None:
         frozenset(values.get("AmbientCapabilities", "").split()),
         tuple(hidden),
         tuple(bound),
-        _options(values),
+        _options(values, " run" if unit == UNIT else "/keepalived"),
         _state(values),
+        unit,
     )
 
 
@@ -215,17 +239,19 @@ def _state(values: Mapping[str, str]) -> UnitState:
         values.get("UnitFileState", "").startswith("enabled"),
         int(values.get("NRestarts") or 0),
         int(values.get("ExecMainStatus") or 0),
+        int(values.get("MainPID") or 0),
     )
 
 
-def _options(values: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the words of ``ExecStart`` after ``run``, with variables replaced as systemd does."""
+def _options(values: Mapping[str, str], program: str) -> tuple[str, ...]:
+    """Return the words of ``ExecStart`` after *program*; replace variables as systemd does."""
     assignments = _split(values.get("Environment", ""))
     variables = dict(one.split("=", 1) for one in assignments if "=" in one)
     for line in values.get("EnvironmentFiles", "").splitlines():
         with contextlib.suppress(OSError):
             variables |= _variables(Path(line.rpartition(" (")[0]).read_text(errors="replace"))
-    command = re.search(r"argv\[\]=.*? run (.*?) ; ignore_errors", values.get("ExecStart", ""))
+    pattern = rf"argv\[\]=.*?{program}((?: .*?)??) ; ignore_errors"
+    command = re.search(pattern, values.get("ExecStart", ""))
     words: list[str] = []
     for word in command[1].split() if command else ():
         if re.fullmatch(r"\$\w+", word):

@@ -17,6 +17,7 @@ from lvskeeper.daemon.control.status_page import Looker, Pages
 from lvskeeper.daemon.ipc.requests import (
     Confirm,
     Deny,
+    GetFiles,
     GetHandover,
     GetSnapshot,
     ListOverrides,
@@ -73,6 +74,7 @@ ROUTES: Final = (
     Route("POST", "/handover", OrderHandover, ORDER_LIMIT),
     Route("POST", "/reload", Reload, RELOAD_LIMIT),
     Route("POST", "/confirm", Confirm),
+    Route("GET", "/files", GetFiles),
 )
 
 

@@ -3,11 +3,11 @@
 import ipaddress
 import os
 import socket
-import stat
 from pathlib import Path
 from typing import Final
 
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.system.safe_paths import located
 
 BACKLOG: Final = 32
 MODE: Final = 0o660
@@ -57,14 +57,14 @@ def _open_unix(path: Path) -> socket.socket:
         raise _refusal(f"unix:{path}")
     made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        if path.exists() and stat.S_ISSOCK(path.stat().st_mode):
-            path.unlink()
-        before = os.umask(0o117)
-        try:
-            made.bind(str(path))
-        finally:
-            os.umask(before)
-        path.chmod(MODE)
+        with located(path) as entry:
+            if entry.is_socket():
+                entry.unlink()
+            before = os.umask(0o777 & ~MODE)
+            try:
+                made.bind(str(entry))
+            finally:
+                os.umask(before)
         return _ready(made)
     except BaseException:
         made.close()

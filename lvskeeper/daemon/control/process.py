@@ -37,6 +37,7 @@ from lvskeeper.daemon.runtime.gc_pause import GC
 from lvskeeper.daemon.runtime.name_lookup import SILENCE, look_up
 from lvskeeper.errors import ExitStatus
 from lvskeeper.kernel.system.namespace import separate_ipvs
+from lvskeeper.kernel.system.safe_paths import held, located
 from lvskeeper.observe.status.access_views import DenyResult
 from lvskeeper.observe.status.snapshot import SOCKET_NAME, Snapshot
 
@@ -121,7 +122,7 @@ class ControlServer:
         wanted, before, self._access = (mode, group), self._access, None
         try:
             if before != wanted:
-                self._path.chmod(0o600)
+                _close_access(self._path)
             answer = look_up(partial(_group_id, group))
             await asyncio.wait({answer}, timeout=SILENCE)
             if not answer.done():
@@ -130,7 +131,7 @@ class ControlServer:
             self._access = wanted
         except (OSError, LookupError) as error:
             with contextlib.suppress(OSError):
-                self._path.chmod(0o600)
+                _close_access(self._path)
             unknown = isinstance(error, KeyError)
             await self._report(f"there is no group {group}" if unknown else str(error))
 
@@ -240,18 +241,19 @@ def listen(path: Path) -> socket.socket:
 
     It replaces whatever is at *path*.
     """
-    draft = path.with_suffix(".new")
-    draft.unlink(missing_ok=True)
     made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        before = os.umask(0o177)
-        try:
-            made.bind(str(draft))
-        finally:
-            os.umask(before)
-        made.setblocking(False)
-        made.listen(BACKLOG)
-        draft.replace(path)
+        with located(path) as entry:
+            draft = entry.with_suffix(".new")
+            draft.unlink(missing_ok=True)
+            before = os.umask(0o177)
+            try:
+                made.bind(str(draft))
+            finally:
+                os.umask(before)
+            made.setblocking(False)
+            made.listen(BACKLOG)
+            draft.replace(entry)
     except BaseException:
         made.close()
         raise
@@ -260,9 +262,15 @@ def listen(path: Path) -> socket.socket:
 
 def set_access(path: Path, mode: int, group: int) -> None:
     """Give *mode* and *group* access to the socket at *path*; raise ``OSError``."""
-    path.chmod(0o600)
-    os.chown(path, -1, group)
-    path.chmod(mode)
+    with held(path) as file:
+        file.chmod(0o600)
+        os.chown(file, -1, group)
+        file.chmod(mode)
+
+
+def _close_access(path: Path) -> None:
+    with held(path) as file:
+        file.chmod(0o600)
 
 
 def _group_id(group: str) -> int:

@@ -17,6 +17,7 @@ from lvskeeper.kernel.bpf.libbpf import is_bpf_file_system
 from lvskeeper.kernel.bpf.objects import Hook
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.kernel.nft.dumps import lasting_tables
+from lvskeeper.kernel.system.safe_paths import held, remove
 from lvskeeper.kernel_names import PREFIX, numbered
 
 
@@ -60,6 +61,6 @@ async def remove_leftovers(found: Leftovers, run_dir: Path) -> None:
 
 def _unpin(folder: Path) -> None:
     """Free the programs that version 0.1.0 has loaded for the daemon."""
-    with contextlib.suppress(OSError):
-        for pin in folder.glob("*_0_1_0/*") if is_bpf_file_system(folder) else ():
-            pin.unlink()
+    with contextlib.suppress(OSError), held(folder) as pins:
+        for pin in pins.glob("*_0_1_0/*") if is_bpf_file_system(pins) else ():
+            remove(pin)

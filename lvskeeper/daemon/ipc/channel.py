@@ -199,6 +199,8 @@ class Loaded(msgspec.Struct, frozen=True, tag=True):
     dumps: dict[str, str] = {}
     """The files of the dumps in keepalived's format, by their usual names."""
     dump_mode: int = DUMP_MODE
+    files: msgspec.Raw = msgspec.Raw(b"{}")
+    """The encoded ``FilesView``."""
 
 
 ToDirector: TypeAlias = Apply | Stop | SyncRole | CheckServices | Report | Request

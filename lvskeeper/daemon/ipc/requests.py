@@ -149,6 +149,11 @@ class Confirm(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True)
     """Supervisor: keep the running configuration, which would be rolled back otherwise."""
 
 
+@final
+class GetFiles(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
+    """Supervisor: the files of the running configuration."""
+
+
 RoleQuestion: TypeAlias = (
     GetSnapshot
     | GetNode
@@ -164,7 +169,7 @@ RoleQuestion: TypeAlias = (
     | Withdraw
 )
 """Requests that a role handles."""
-Question: TypeAlias = RoleQuestion | ReadEvents | WriteRecording | Reload | Confirm
+Question: TypeAlias = RoleQuestion | ReadEvents | WriteRecording | Reload | Confirm | GetFiles
 """Requests that the supervisor handles, with the help of its roles."""
 
 

@@ -11,6 +11,7 @@ from typing import Final, final
 from lvskeeper.daemon.runtime.name_lookup import SILENCE
 from lvskeeper.daemon.scripts.runner import TRUSTED, ScriptRunner
 from lvskeeper.daemon.specs.common import Fifo, Script
+from lvskeeper.kernel.system.safe_paths import located, open_file, remove
 
 MAX_LATE: Final = 65_536
 """Lines that wait for room in a full pipe, one per subject: a site may lose ten thousand servers at
@@ -44,7 +45,7 @@ class FifoWriter:
             self._fd = _open(spec.path)
         except OSError:
             if self._made:
-                os.unlink(spec.path)  # noqa: PTH108 - a path is a text here
+                remove(spec.path)
             raise
         if spec.user or spec.group:
             self.own(spec)
@@ -60,13 +61,17 @@ class FifoWriter:
         """Change the owner. Until the user is found, the pipe belongs to this process."""
         # Without a group use the user's primary group.
         group = spec.group or ("" if spec.user else os.getegid())
-        argv = (
-            "chown",
-            "--no-dereference",
-            "--",
-            f"{spec.user or os.geteuid()}:{group}",
-            spec.path,
-        )
+        owner = f"{spec.user or os.geteuid()}:{group}"
+        try:
+            with located(spec.path) as entry:
+                reason = await self._chown(("chown", "--no-dereference", "--", owner, str(entry)))
+        except OSError as error:
+            reason = error.strerror or str(error)
+        if reason is not None:
+            self._on_problem(f"FIFO {self.path}: its owner cannot be set: {reason}")
+
+    async def _chown(self, argv: tuple[str, ...]) -> str | None:
+        """Run *argv*; return why it has failed."""
         change = self._loop.create_task(self._runner.run(Script(argv), None, options=TRUSTED))
         try:
             await asyncio.wait({change}, timeout=SILENCE)
@@ -77,9 +82,7 @@ class FifoWriter:
             result = await change
         finally:
             change.cancel()
-        if result.code != 0:
-            reason = result.error or result.output
-            self._on_problem(f"FIFO {self.path}: its owner cannot be set: {reason}")
+        return None if result.code == 0 else result.error or result.output
 
     async def owned(self) -> None:
         """Wait for the change of the owner, with a time limit: a reader cannot open it before."""
@@ -121,7 +124,7 @@ class FifoWriter:
             self._loop.remove_writer(self._fd)
         if self._made and self.there():
             with contextlib.suppress(OSError):
-                os.unlink(self.path)  # noqa: PTH108 - a path is a text here
+                remove(self.path)
         os.close(self._fd)
 
     def _on_room(self) -> None:
@@ -150,7 +153,8 @@ class FifoWriter:
 
 def _make(path: str) -> bool:
     try:
-        os.mkfifo(path, MODE)
+        with located(path) as entry:
+            os.mkfifo(entry, MODE)
     except FileExistsError:
         return False
     return True
@@ -161,7 +165,7 @@ def _open(path: str) -> int:
     if not stat.S_ISFIFO(os.lstat(path).st_mode):
         # Check the type before opening, because opening a device may have side effects.
         raise FileExistsError(0, "the path exists and is not a FIFO", path)
-    fd = os.open(path, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC | os.O_NOFOLLOW)
+    fd = open_file(path, os.O_RDWR | os.O_NONBLOCK | os.O_NOFOLLOW)
     if not stat.S_ISFIFO(os.fstat(fd).st_mode):
         os.close(fd)
         raise FileExistsError(0, "the path exists and is not a FIFO", path)

@@ -20,6 +20,7 @@ from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.daemon.runtime.saved_file import this_kernel, write_whole
 from lvskeeper.daemon.specs.router import InstanceConfig, Notifies
 from lvskeeper.errors import OperatorError
+from lvskeeper.kernel.system.safe_paths import remove
 
 STATE_FILE: Final = "adverts.json"
 FORM: Final = 1
@@ -58,7 +59,7 @@ class SavedInstances:
     def forget(self) -> None:
         """Remove the file, because the router has resigned."""
         with contextlib.suppress(OSError):
-            self._path.unlink()
+            remove(self._path)
 
 
 def resign(configs: Iterable[InstanceConfig]) -> None:

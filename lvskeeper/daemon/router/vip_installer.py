@@ -31,6 +31,7 @@ from lvskeeper.kernel.network.rtnetlink_changes import (
 )
 from lvskeeper.kernel.network.rtnetlink_codec import comparable
 from lvskeeper.kernel.network.secondaries import kept_secondaries
+from lvskeeper.kernel.system.safe_paths import remove
 from lvskeeper.units import Address
 from lvskeeper.vrrp.virtual_resources import HeldAddress, Route, Rule
 
@@ -230,7 +231,7 @@ class VipInstaller:
     def forget(self) -> None:
         """Remove the note, because nothing is held any more."""
         with contextlib.suppress(OSError):
-            self._path.unlink()
+            remove(self._path)
 
     def _load(self) -> _Saved:
         return _load(self._path)

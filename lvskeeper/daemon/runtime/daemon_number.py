@@ -11,6 +11,7 @@ import socket
 from pathlib import Path
 from typing import Final
 
+from lvskeeper.kernel.system.safe_paths import located
 from lvskeeper.kernel_names import choose_number
 
 LINK: Final = "daemon_number"
@@ -33,9 +34,10 @@ def claim_number(run_dir: Path) -> socket.socket:
     number = next((number for number in (stored, *FURTHER) if _bind(claim, number)), stored)
     choose_number(number)
     if number != stored:
-        with contextlib.suppress(OSError):  # the roles report such a directory
-            (run_dir / LINK).unlink(missing_ok=True)
-            (run_dir / LINK).symlink_to(str(number))
+        # The roles report a directory that cannot be written.
+        with contextlib.suppress(OSError), located(run_dir / LINK) as link:
+            link.unlink(missing_ok=True)
+            link.symlink_to(str(number))
     return claim
 
 

@@ -12,6 +12,7 @@ from lvskeeper.daemon.runtime.kernel_file import KernelFile
 from lvskeeper.ipvs.fast_traffic import Counts, Subject, Tally
 from lvskeeper.ipvs.kernel_info import Counters, DestinationStats, ServiceStats
 from lvskeeper.ipvs.types import ServiceKey
+from lvskeeper.kernel.system.safe_paths import remove
 
 FILE: Final = "fast_path.json"
 RATES_LAST: Final = 30.0
@@ -43,7 +44,7 @@ def save_tallies(run_dir: Path, tallies: Mapping[Subject, Tally]) -> None:
     if tallies:
         KernelFile(run_dir / FILE, _Saved).save(format=1, tallies=list(tallies.items()))
     else:
-        (run_dir / FILE).unlink(missing_ok=True)
+        remove(run_dir / FILE)
 
 
 def with_tally(

@@ -16,6 +16,7 @@ from typing import Final, final
 
 from msgspec import Struct
 
+from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.errors import ExitStatus
 from lvskeeper.kernel.system.older_kernels import open_exit_descriptor
 
@@ -24,6 +25,9 @@ _LEFT_TO_PARENT: Final = (signal.SIGINT, signal.SIGHUP, signal.SIGTERM)
 
 PROCESS_PREFIX: Final = "lvs:"
 """How the names of the child processes begin."""
+
+_names: Final[dict[str, str]] = {}
+"""The processes that have a name without that prefix."""
 
 _PR_SET_PDEATHSIG: Final = 1
 """``linux/prctl.h``"""
@@ -93,10 +97,19 @@ def fork_child(
     return ForkedChild(name, pid, parent_end)
 
 
+def name_roles(name: str) -> None:
+    """Give *name* to the processes of all roles that start later.
+
+    Monitors count the processes named keepalived: a parent, and one for each role.
+    """
+    _names.update(dict.fromkeys(RoleName, name))
+
+
 def name_process(name: str) -> None:
     """Set the name that ``ps -o comm`` and ``top`` show; the kernel keeps 15 characters."""
     with contextlib.suppress(OSError):
-        Path("/proc/self/comm").write_text(f"{PROCESS_PREFIX}{name}", encoding="ascii")
+        shown = _names.get(name, f"{PROCESS_PREFIX}{name}")
+        Path("/proc/self/comm").write_text(shown, encoding="ascii")
 
 
 def _run_child(

@@ -9,11 +9,13 @@ import shlex
 import signal
 import stat
 import time
+from functools import partial
 from pathlib import Path
 from typing import Final, TextIO
 
 from lvskeeper.daemon.specs.common import Namespaces
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.system.safe_paths import make_folder, open_file, remove, write_file
 
 LOCK_PATIENCE: Final = 10.0
 """Seconds to wait until the roles of a killed daemon have ended, with the scripts that they run."""
@@ -50,9 +52,9 @@ def write_namespaces(run_dir: Path, names: Namespaces) -> None:
     if names != Namespaces():
         text = "\n".join(name for name in names if name is not None)
         with contextlib.suppress(OSError):  # the roles report a full directory
-            (run_dir / NAMESPACE_FILE).write_text(text, encoding="utf-8")
+            write_file(run_dir / NAMESPACE_FILE, text.encode())
     else:
-        (run_dir / NAMESPACE_FILE).unlink(missing_ok=True)
+        remove(run_dir / NAMESPACE_FILE)
 
 
 async def take_run_dir(run_dir: Path) -> TextIO:
@@ -101,7 +103,7 @@ def write_pid_file(path: Path | None) -> None:
     if path is None:
         return
     try:
-        with open(path, "w", encoding="ascii", opener=_open_narrow) as file:
+        with open(path, "w", encoding="ascii", opener=partial(open_file, follow=True)) as file:
             os.fchmod(file.fileno(), 0o644)  # monitors read it, whatever the umask is
             file.write(f"{os.getpid()}\n")
     except OSError as error:
@@ -119,34 +121,31 @@ def remove_pid_file(path: Path | None) -> None:
     if path is not None:
         with contextlib.suppress(OSError):
             if path.read_text(encoding="ascii").strip() == str(os.getpid()):
-                path.unlink()
+                remove(path)
+
+
+def set_keep_mark(run_dir: Path) -> None:
+    """Ask the daemon of *run_dir* to leave its services in the kernel at its next stop."""
+    remove(run_dir / KEEP_MARK)
+    write_file(run_dir / KEEP_MARK, b"")
 
 
 def take_keep_mark(run_dir: Path) -> bool:
     """Return whether this stop must leave the services in the kernel, and forget the request.
 
-    An upgrade requests it with a file. The request is for one stop, so the file is removed.
+    The request is for one stop, so the file is removed.
     """
     try:
-        (run_dir / KEEP_MARK).unlink()
+        return remove(run_dir / KEEP_MARK)
     except OSError:
         return False
-    return True
-
-
-def _open_narrow(path: str, flags: int) -> int:
-    """Open a file that only its owner may write, whatever the umask is."""
-    return os.open(path, flags, 0o644)
 
 
 def _open_pid_file(run_dir: Path) -> TextIO:
     try:
-        for folder in (*reversed(run_dir.parents), run_dir):
-            if not folder.exists():
-                folder.mkdir(mode=0o755, exist_ok=True)
+        make_folder(run_dir)
         _refuse_strange(run_dir)
-        file = run_dir / "lvskeeper.pid"
-        return open(file, "a+", encoding="ascii", opener=_open_narrow)
+        return open(run_dir / "lvskeeper.pid", "a+", encoding="ascii", opener=open_file)
     except OSError as error:
         raise OperatorError(
             f"runtime directory {run_dir}: {error.strerror}",

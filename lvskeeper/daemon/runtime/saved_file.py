@@ -7,6 +7,7 @@ from pathlib import Path
 
 from lvskeeper.errors import ExitStatus, NotStoredError, OperatorError
 from lvskeeper.kernel.system.older_kernels import network_namespace
+from lvskeeper.kernel.system.safe_paths import located
 
 
 def write_whole(
@@ -17,23 +18,24 @@ def write_whole(
     With *sync* that is also true after the machine has crashed. The file gets *mode*, whatever the
     umask is. Raises ``OSError``; without *overwrite* ``FileExistsError`` if the file exists.
     """
-    draft = path.with_name(f".{path.name}.{os.getpid()}")
-    draft.unlink(missing_ok=True)  # left by a killed process with the same process ID
-    try:
-        number = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
-        with os.fdopen(number, "wb") as file:
-            os.fchmod(number, mode)
-            file.write(content)
-            if sync:
-                file.flush()
-                os.fsync(number)
-        if overwrite:
-            draft.replace(path)
-        else:
-            path.hardlink_to(draft)
-    finally:
-        with contextlib.suppress(OSError):
-            draft.unlink()
+    with located(path) as entry:
+        draft = entry.with_name(f".{path.name}.{os.getpid()}")
+        draft.unlink(missing_ok=True)  # left by a killed process with the same process ID
+        try:
+            number = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+            with os.fdopen(number, "wb") as file:
+                os.fchmod(number, mode)
+                file.write(content)
+                if sync:
+                    file.flush()
+                    os.fsync(number)
+            if overwrite:
+                draft.replace(entry)
+            else:
+                os.link(draft, entry, follow_symlinks=False)
+        finally:
+            with contextlib.suppress(OSError):
+                draft.unlink()
 
 
 def save_state(path: Path, content: bytes) -> None:

@@ -13,6 +13,7 @@ import msgspec
 from lvskeeper import __version__
 from lvskeeper.daemon.ipc.requests import NOTHING, RequestError, Response
 from lvskeeper.daemon.runtime.saved_file import write_whole
+from lvskeeper.kernel.system.safe_paths import held, make_folder
 from lvskeeper.observe.events.catalogue import FlightRecorded, UpkeepFailed
 from lvskeeper.observe.events.event_ring import Entry, EventRing
 from lvskeeper.observe.logs.render import Emit
@@ -131,16 +132,18 @@ class FlightRecorder:
         """Let the group of the control socket read the recording *path*: it may request one."""
         with contextlib.suppress(OSError):
             group = (self._folder.parent / SOCKET_NAME).stat().st_gid
-            for shared in (self._folder, path):
-                os.chown(shared, -1, group)
+            with held(self._folder) as folder, held(folder / path.name) as file:
+                for shared in (folder, file):
+                    os.chown(shared, -1, group)
 
     def _put(self, path: Path, body: bytes) -> None:
-        self._folder.mkdir(mode=0o750, exist_ok=True)
-        write_whole(path, body, mode=0o640)
-        # Keep the new file even if the clock was set back, so that older files have later names.
-        others = sorted(old for old in self._folder.glob("*.json.gz") if old != path)
-        for old in others[: 1 - MAX_FILES]:
-            old.unlink(missing_ok=True)
+        make_folder(self._folder, 0o750)
+        with held(self._folder) as folder:
+            write_whole(folder / path.name, body, mode=0o640)
+            # Keep the new file even if the clock was set back, so that older ones have later names.
+            others = sorted(old for old in folder.glob("*.json.gz") if old.name != path.name)
+            for old in others[: 1 - MAX_FILES]:
+                old.unlink(missing_ok=True)
 
     def _begin(self, reason: str) -> None:
         self._waiting = None

@@ -13,6 +13,7 @@ from lvskeeper.daemon.ipc.requests import (
     NOTHING,
     Confirm,
     Deny,
+    GetFiles,
     GetHandover,
     GetNode,
     GetRecording,
@@ -128,7 +129,7 @@ class RequestHandler:
         """Return the response to a request of the control socket."""
         try:
             match asked.question:
-                case GetSnapshot() | GetNode():
+                case GetSnapshot() | GetNode() | GetFiles():
                     return await self._state(asked.number, asked.question)
                 case (
                     ListOverrides()
@@ -200,7 +201,10 @@ class RequestHandler:
         given = ROLE_LIMIT if limit is None else limit
         return await slot.role.query(question, given, by, longest=longest)
 
-    async def _state(self, number: int, question: GetSnapshot | GetNode) -> Response:
+    async def _state(self, number: int, question: GetSnapshot | GetNode | GetFiles) -> Response:
+        if isinstance(question, GetFiles):
+            running = self._reloads.running
+            return Response(number, running.files if running else msgspec.Raw(b"{}"))
         if isinstance(question, GetNode):
             return await self._node(number)
         return await self._snapshot(number, question)

@@ -19,6 +19,7 @@ from lvskeeper.daemon.scripts.child import explain
 from lvskeeper.daemon.specs.router import TrackedFile
 from lvskeeper.daemon.tracking.events import FileChanged, FileUnwatched, FileUnwritten, TrackNews
 from lvskeeper.kernel.system.inotify import Change, Inotify
+from lvskeeper.kernel.system.safe_paths import write_file
 from lvskeeper.vrrp.trackers import file_status
 from lvskeeper.vrrp.tracking import Status, TrackId, TrackKind
 
@@ -140,13 +141,7 @@ class TrackedFiles:
         path = Path(file.path)
         try:
             if (file.overwrite and overwrites) or not path.exists():
-                # One short write. O_NONBLOCK, because a FIFO without a reader would block.
-                flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NONBLOCK
-                descriptor = os.open(path, flags, 0o644)
-                try:
-                    os.write(descriptor, b"%d\n" % file.initial)
-                finally:
-                    os.close(descriptor)
+                write_file(path, b"%d\n" % file.initial, follow=True)
         except (OSError, ValueError) as error:
             self._on_news(FileUnwritten(file.name, file.path, explain(error)))
 

@@ -173,13 +173,16 @@ class Programs:
         pinned: tuple[str, ...] = (),
         constants: bytes = b"",
         inherited: tuple[str, int] | None = None,
+        *,
+        folder: Path | None = None,
     ) -> None:
         """Load *name*. The maps *pinned* are shared with an earlier load through folder *pins*.
 
         *constants* are the values of its ``const volatile`` variables. *inherited* has the name and
-        number of a map of earlier programs; it is used again if it still exists.
+        number of a map of earlier programs; it is used again if it still exists. *folder* has the
+        objects of another version.
         """
-        path = require_installed(name)
+        path = require_installed(name, folder)
         library = _library()
         _lines.clear()
         self._links: Final[list[int]] = []
@@ -338,9 +341,9 @@ class Descriptors:
                 os.close(descriptors.popitem()[1])
 
 
-def require_installed(name: str) -> Path:
+def require_installed(name: str, folder: Path | None = None) -> Path:
     """Return the object file *name*; raise :class:`OperatorError` if it or libbpf is missing."""
-    path = PROGRAMS / f"{name}.bpf.o"
+    path = (folder or PROGRAMS) / f"{name}.bpf.o"
     if not path.exists():
         raise OperatorError(
             "the eBPF programs are not compiled in this installation",

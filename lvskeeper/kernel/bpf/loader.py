@@ -13,9 +13,11 @@ import os
 import socket
 import struct
 import subprocess
+import sys
 from pathlib import Path
 from typing import Final
 
+from lvskeeper import __version__
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.libbpf import Descriptors, Programs
 from lvskeeper.kernel.bpf.objects import OBJECTS, BpfObject
@@ -55,7 +57,7 @@ def ask_loader(wanted: BpfObject, run_dir: Path | None = None, inherited: int = 
         connection.settimeout(DEADLINE)
         _connect(connection, run_dir)
         try:
-            connection.send(f"{wanted.keyword} {inherited}".encode())
+            connection.send(f"{wanted.keyword} {inherited} {__version__}".encode())
             data, numbers, flags, _ = socket.recv_fds(connection, _MOST_BYTES, _MOST_DESCRIPTORS)
         except OSError as error:
             raise _no_answer(error.strerror or f"not within {DEADLINE:g} s") from error
@@ -116,7 +118,9 @@ def answer(connection: socket.socket) -> None:
 def _require_daemon(connection: socket.socket) -> None:
     """Refuse scripts: they have the daemon's user, but not its capabilities."""
     found = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-    if "NET_ADMIN" not in effective(_CREDENTIALS.unpack(found)[0]):
+    process = _CREDENTIALS.unpack(found)[0]
+    # Everybody has all capabilities in a user namespace of their own.
+    if "NET_ADMIN" not in effective(process) or _user_map(process) != _user_map("self"):
         raise OperatorError(
             "the loader of eBPF programs serves only processes with CAP_NET_ADMIN",
             status=ExitStatus.PERMISSION,
@@ -124,11 +128,20 @@ def _require_daemon(connection: socket.socket) -> None:
         )
 
 
-def _read(request: bytes) -> tuple[BpfObject, int]:
-    keyword, _, number = request.partition(b" ")
+def _user_map(process: int | str) -> bytes:
+    """Return the users of *process*; two user namespaces differ in them unless root made both."""
+    try:
+        return Path(f"/proc/{process}/uid_map").read_bytes()
+    except FileNotFoundError:
+        return b""  # a kernel without user namespaces
+
+
+def _read(request: bytes) -> tuple[BpfObject, int, Path | None]:
+    keyword, _, rest = request.partition(b" ")
+    number, _, version = rest.partition(b" ")
     for known in OBJECTS:
         if known.keyword.encode() == keyword and number.isdigit() and len(number) <= 10:
-            return known, int(number)
+            return known, int(number), _programs_of(os.fsdecode(version))
     raise OperatorError(
         "the loader does not know these eBPF programs",
         status=ExitStatus.UNSUPPORTED,
@@ -136,9 +149,15 @@ def _read(request: bytes) -> tuple[BpfObject, int]:
     )
 
 
-def _load(wanted: BpfObject, inherited: int) -> Descriptors:
+def _programs_of(version: str) -> Path | None:
+    """Return the programs that the package keeps for a running daemon of *version*."""
+    kept = Path(sys.prefix, "in-use").glob("*/lvskeeper/bpf")
+    return next((folder for folder in kept if folder.parents[1].name == version), None)
+
+
+def _load(wanted: BpfObject, inherited: int, folder: Path | None = None) -> Descriptors:
     earlier = (wanted.inherits, inherited) if wanted.inherits and inherited else None
-    with contextlib.closing(Programs(wanted.name, inherited=earlier)) as programs:
+    with contextlib.closing(Programs(wanted.name, inherited=earlier, folder=folder)) as programs:
         return programs.descriptors()
 
 
@@ -153,5 +172,6 @@ def _require_conntrack() -> None:
 
 
 if __name__ == "__main__":
-    with contextlib.suppress(ConnectionError, FileNotFoundError):  # the daemon has ended
+    # The other side has ended, or is silent.
+    with contextlib.suppress(ConnectionError, FileNotFoundError, ProcessLookupError, TimeoutError):
         answer(socket.socket(fileno=0))

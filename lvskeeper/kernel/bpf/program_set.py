@@ -13,6 +13,7 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.bpf.device_programs import attach
 from lvskeeper.kernel.bpf.loader import obtain
 from lvskeeper.kernel.bpf.objects import BpfObject, Hook
+from lvskeeper.kernel.system.safe_paths import write_file
 
 
 class ProgramSet:
@@ -35,7 +36,7 @@ class ProgramSet:
         self._maps = {name: self._loaded.table(name, *size) for name, size in sizes.items()}
         if note:
             with contextlib.suppress(OSError):  # then the next programs begin with an empty map
-                note.write_text(str(self._loaded.number(inherits)))
+                write_file(note, b"%d" % self._loaded.number(inherits))
 
     def attach_to(self, devices: Iterable[int], hook: Hook | None = None) -> tuple[str, ...]:
         """Attach the programs at their own hook, or at *hook*; see :func:`attach`."""

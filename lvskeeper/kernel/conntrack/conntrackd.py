@@ -16,6 +16,7 @@ from typing import Final, final
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.conntrackd import Figures, parse_figures, takes_path
 from lvskeeper.kernel.system.programs import find_program, start_program
+from lvskeeper.kernel.system.safe_paths import open_file
 
 PROGRAM: Final = "conntrackd"
 WRAPPER: Final = "setpriv"
@@ -130,7 +131,7 @@ def start(config: Path, log: Path) -> int:
     try:
         with (
             Path(os.devnull).open("rb") as nothing,
-            os.fdopen(os.open(log, flags, 0o600), "wb") as output,
+            os.fdopen(open_file(log, flags, 0o600), "wb") as output,
         ):
             files = (nothing.fileno(), output.fileno(), output.fileno())
             return start_program(arguments, os.environ, files, session=True)

@@ -50,7 +50,7 @@ def weak_place(path: str, *, trusted: int = 0) -> str:
 
 def _weakness(place: str, found: os.stat_result, trusted: int) -> str:
     if found.st_uid not in {0, trusted}:
-        return f"{place} belongs to {_user_name(found.st_uid)}"
+        return f"{place} belongs to {user_name(found.st_uid)}"
     if stat.S_ISLNK(found.st_mode):
         return ""  # its mode means nothing
     if stat.S_ISDIR(found.st_mode) and found.st_mode & stat.S_ISVTX:
@@ -70,7 +70,8 @@ def _has_acl(place: str) -> bool:
         return False
 
 
-def _user_name(uid: int) -> str:
+def user_name(uid: int) -> str:
+    """Return the name of the user *uid*, for a message."""
     try:
         return pwd.getpwuid(uid).pw_name
     except KeyError:

@@ -7,12 +7,14 @@
 import contextlib
 import os
 from collections.abc import Iterator
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
+from lvskeeper.kernel.system.safe_paths import held, located, make_folder, open_file, write_file
 from lvskeeper.observe.events.catalogue import FlightRecorded
 from lvskeeper.observe.events.event_ring import Entry
 
@@ -47,9 +49,9 @@ def _append(folder: Path, lines: bytes) -> None:
     paths = _files(folder)
     if _is_finished(paths[0]):
         for newer, older in reversed([*pairwise(paths)]):
-            with contextlib.suppress(FileNotFoundError):
-                newer.replace(older)
-    with open(paths[0], "a+b", opener=lambda path, flags: os.open(path, flags, MODE)) as file:
+            with contextlib.suppress(FileNotFoundError), located(newer) as entry:
+                entry.replace(entry.with_name(older.name))
+    with open(paths[0], "a+b", opener=partial(open_file, mode=MODE)) as file:
         if not (size := file.seek(0, os.SEEK_END)):
             file.write(HEAD)
         elif os.pread(file.fileno(), 1, size - 1) != b"\n":
@@ -60,15 +62,21 @@ def _append(folder: Path, lines: bytes) -> None:
 
 
 def _keep(folder: Path, recording: Path) -> None:
-    import shutil
-
-    (folder / RECORDINGS).mkdir(mode=0o750, exist_ok=True)
-    new = Path(shutil.copy(recording, folder / RECORDINGS))
-    total = new.stat().st_size
-    for old in sorted({*recordings(folder)} - {new}, reverse=True):
-        total += old.stat().st_size
-        if total > RECORDINGS_SIZE:
-            old.unlink()
+    with (
+        held(recording.parent) as source,
+        open(source / recording.name, "rb", opener=open_file) as file,
+    ):
+        content = file.read()
+    make_folder(folder / RECORDINGS, 0o750)
+    with held(folder / RECORDINGS) as target:
+        write_file(target / recording.name, content, MODE)
+        total = len(content)
+        for old in sorted(target.glob("*.json.gz"), reverse=True):
+            if (
+                old.name != recording.name
+                and (total := total + old.stat().st_size) > RECORDINGS_SIZE
+            ):
+                old.unlink()
 
 
 def stored_events(folder: Path) -> Iterator[Entry]:

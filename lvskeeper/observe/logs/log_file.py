@@ -10,11 +10,13 @@ import os
 import select
 import signal
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.older_kernels import open_exit_descriptor
+from lvskeeper.kernel.system.safe_paths import open_file
 
 LOOK: Final = 1.0
 """Seconds between checks that the path still refers to the open file."""
@@ -69,9 +71,9 @@ class LogFile:
             self._number = -1
 
     def _open(self) -> None:
-        flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC | os.O_NOCTTY
+        flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_NOCTTY
         flags |= os.O_NONBLOCK  # do not block on a FIFO without a reader
-        number = os.open(self._path, flags, MODE)
+        number = open_file(self._path, flags, MODE, follow=True)
         self.close()
         self._number = number
 
@@ -89,16 +91,17 @@ class LogFile:
             self._open()
 
 
-def start_writer(file: LogFile) -> tuple[int, int]:
+def start_writer(file: LogFile, on_start: Callable[[], None] = lambda: None) -> tuple[int, int]:
     """Start the process that writes *file*; return the write end of its pipe and its process ID.
 
-    The process exits when every copy of the write end is closed.
+    The process first calls *on_start*, and exits when every copy of the write end is closed.
     """
     reader, writer = os.pipe2(os.O_CLOEXEC)
     pid = os.fork()
     if pid == 0:
         try:
             os.close(writer)
+            on_start()
             _write_all(reader, file)
         finally:
             os._exit(ExitStatus.OK)

@@ -85,6 +85,16 @@ class Problem(msgspec.Struct, frozen=True):
 
 
 @final
+class FilesView(msgspec.Struct, frozen=True):
+    """``/v1/files``: what the running configuration was read from."""
+
+    checksums: dict[str, int] = {}
+    """The CRC-32 of the text of each file, in UTF-8."""
+    patterns: dict[str, tuple[str, ...]] = {}
+    """The files that each pattern of an ``include`` has matched."""
+
+
+@final
 class RecordingView(msgspec.Struct, frozen=True):
     """Response to a request for a flight recording."""
 

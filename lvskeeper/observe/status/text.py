@@ -32,9 +32,11 @@ MAX_DOWN: Final = 20
 """Highest number of failed real servers, or of denied clients, that the overview lists."""
 
 
-def render_status(snapshot: Snapshot, now: float, *, wide: bool = False) -> str:
-    """Return the overview of the daemon, its VRRP instances and its virtual servers."""
-    parts = [render_daemon(snapshot, now)]
+def render_status(
+    snapshot: Snapshot, now: float, *, wide: bool = False, notes: Iterable[str] = ()
+) -> str:
+    """Return the overview of the daemon, with *notes*, its VRRP instances and virtual servers."""
+    parts = [render_daemon(snapshot, now) + "".join(f"{note}\n" for note in notes)]
     router, director = snapshot.router, snapshot.director
     if router is not None or snapshot.problem_of("router") is not None:
         parts.append(str(vrrp_section(snapshot, now, wide=wide)))

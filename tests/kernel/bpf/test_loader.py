@@ -77,6 +77,24 @@ def test_a_script_of_that_user_gets_none(place: Place) -> None:
     place.start_loader()
     script = [word for word in place.user if "-caps" not in word]
     assert "serves only processes with CAP_NET_ADMIN" in place.use(script).stderr
+    in_own_namespace = [*script, "unshare", "--map-root-user"]
+    if subprocess.run([*in_own_namespace, "true"], check=False).returncode == 0:
+        without_bpf = [*in_own_namespace, "setpriv", "--bounding-set=-all,+net_admin"]
+        assert "serves only processes with CAP_NET_ADMIN" in place.use(without_bpf).stderr
+
+
+def test_a_silent_client_ends_the_loader_without_a_traceback() -> None:
+    code = (
+        "import runpy, socket; socket.socket.settimeout = lambda self, _: "
+        "super(socket.socket, self).settimeout(0.01); "
+        "runpy.run_module('lvskeeper.kernel.bpf.loader', run_name='__main__')"
+    )
+    silent, end = socket.socketpair(type=socket.SOCK_SEQPACKET)
+    with silent, end:
+        done = subprocess.run(
+            [sys.executable, "-c", code], stdin=end, capture_output=True, check=True
+        )
+    assert done.stderr == b""
 
 
 def test_a_second_loader_replaces_the_first(place: Place) -> None:

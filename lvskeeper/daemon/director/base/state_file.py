@@ -12,6 +12,7 @@ from lvskeeper.daemon.runtime.kernel_file import KernelFile
 from lvskeeper.daemon.specs.director import LocalAddressSpec
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.ipvs.types import DestKey, ServiceKey
+from lvskeeper.kernel.system.safe_paths import remove
 
 _FILE: Final = "director.json"
 
@@ -84,3 +85,8 @@ class StateFile:
         if state != self._saved:
             self._file.save(state=state)
         self._saved = state
+
+
+def forget_owned(run_dir: Path) -> None:
+    """Forget what the last director has left in the kernel, because another program takes it."""
+    remove(run_dir / _FILE)

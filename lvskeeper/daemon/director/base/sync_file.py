@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from lvskeeper.daemon.runtime.kernel_file import KernelFile
 from lvskeeper.errors import OperatorError
+from lvskeeper.kernel.system.safe_paths import remove
 
 _FILE: Final = "sync_daemons.json"
 
@@ -36,5 +37,5 @@ class SyncFile:
                 if interface:
                     self._file.save(interface=interface)
                 else:
-                    self._file.path.unlink(missing_ok=True)
+                    remove(self._file.path)
                 self.interface = interface

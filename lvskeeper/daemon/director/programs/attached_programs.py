@@ -33,6 +33,7 @@ from lvskeeper.kernel.bpf.program_set import ProgramSet
 from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
 from lvskeeper.kernel.network.rtnetlink_monitor import FILTERS, WAYS, PathMonitor
 from lvskeeper.kernel.network.tc_codec import SIDES
+from lvskeeper.kernel.system.safe_paths import remove, write_file
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.programs import ProgramsRepaired
 from lvskeeper.observe.status.views import DirectorView, ProblemView
@@ -232,7 +233,7 @@ class AttachedPrograms(Component, Generic[P]):
                 await asyncio.to_thread(lambda: detach(self._hook, attached_devices(self._hook)))
                 self._placed = False
                 with contextlib.suppress(OSError):  # then the next start looks in vain
-                    self._marker.unlink()
+                    remove(self._marker)
 
     async def _load(self) -> P:
         return await asyncio.to_thread(self.PROGRAMS, self._director.run_dir)
@@ -302,7 +303,7 @@ class AttachedPrograms(Component, Generic[P]):
 
     def _set_marker(self) -> None:
         with storing(self._marker):
-            self._marker.touch()
+            write_file(self._marker, b"")
 
     async def _place_optional(self, programs: P) -> None:
         if missing := self._optional - (self._complete & self._devices):

@@ -19,6 +19,7 @@ from lvskeeper.daemon.runtime.saved_file import save_state, this_kernel
 from lvskeeper.errors import ExitStatus, NotStoredError, OperatorError
 from lvskeeper.ipvs.overrides import Book, Order, Stamp, Subject
 from lvskeeper.ipvs.types import DestKey
+from lvskeeper.kernel.system.safe_paths import remove
 from lvskeeper.units import escape_controls
 
 _FILE: Final = "overrides.json"
@@ -73,7 +74,7 @@ class OverrideFile:
         if running is not None and lasting is None:
             # The next director would prefer the outdated copy
             with contextlib.suppress(OSError):
-                self._running.unlink(missing_ok=True)
+                remove(self._running)
                 raise _with_consequence(running, "`plan` does not see")
         if running is not None:
             raise _with_consequence(running, "a restart would undo")

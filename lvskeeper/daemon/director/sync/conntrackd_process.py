@@ -20,6 +20,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.conntrackd import Figures, Link, Part, Paths, render
 from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd, Request
+from lvskeeper.kernel.system.safe_paths import remove, write_file
 from lvskeeper.observe.events import state_sync as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import Address, format_address, format_duration
@@ -122,7 +123,7 @@ class ConntrackdProcess:
         """Truncate the log if it exceeds its limit; conntrackd appends to it."""
         with contextlib.suppress(OSError):
             if self._log.stat().st_size > LOG_LIMIT:
-                self._log.write_bytes(b"")
+                write_file(self._log, b"")
 
     async def _start_own(self, spec: StateSyncSpec, part: Part) -> str:
         await self._kill_stuck()
@@ -148,7 +149,7 @@ class ConntrackdProcess:
     def _write_files(self, folder: Path, spec: StateSyncSpec, part: Part) -> None:
         self._use(folder)
         # A killed conntrackd leaves its lock file, and no other would start.
-        Path(self._paths.lock).unlink(missing_ok=True)
+        remove(self._paths.lock)
         write_whole(self._config, os.fsencode(self._text(spec, part)), mode=0o644)
 
     def _text(self, spec: StateSyncSpec, part: Part) -> str:

@@ -1,0 +1,25 @@
+"""Finds out where a running daemon differs from what is on the disk, for status and doctor."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final
+
+from lvskeeper import __version__
+from lvskeeper.cli.client import Client
+from lvskeeper.errors import OperatorError
+from lvskeeper.observe.status.snapshot import FilesView, Snapshot
+
+MAX_NAMED: Final = 3
+
+
+def outdated(client: Client, snapshot: Snapshot) -> Iterator[tuple[str, str]]:
+    """Yield each difference, with the command that ends it."""
+    from lvskeeper.daemon.compile.read_files import changed_files
+
+    if (version := snapshot.daemon.version) != __version__:
+        yield f"version {version} runs, but {__version__} is installed", "lvskeeper restart"
+    with suppress(OperatorError):  # an older daemon does not know the request
+        if changed := changed_files(client.get("/files", FilesView)):
+            more = len(changed) - MAX_NAMED
+            names = ", ".join(changed[:MAX_NAMED]) + f" and {more} more" * (more > 0)
+            yield f"the running configuration differs from {names} on the disk", "lvskeeper reload"

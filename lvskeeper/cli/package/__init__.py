@@ -1,0 +1,1 @@
+"""What the scripts of the packages and their units ask lvskeeper to do."""

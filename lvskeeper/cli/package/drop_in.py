@@ -1,0 +1,129 @@
+"""Puts lvskeeper in the place of keepalived in keepalived.service, and keepalived back."""
+
+import os
+import subprocess
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from lvskeeper.cli.defaults import DEFAULT_RUN_DIR, DEFAULT_STATE_DIR
+from lvskeeper.cli.restart import control_unit, keeping_services
+from lvskeeper.cli.what_runs import Installation, under_keepalived_s_name
+from lvskeeper.daemon.compile.service import KEEPALIVED_UNIT, UNIT, read_state
+from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.system.safe_paths import held, make_folder
+
+POLICY: Final = Path("/usr/sbin/policy-rc.d")
+MARK: Final = Path("/run/lvskeeper-is-keepalived.service")
+"""It exists while lvskeeper runs in keepalived.service; lvskeeper.service then does not start."""
+
+
+def examine_switch() -> None:
+    """Show what differs; raise ``OperatorError`` if lvskeeper cannot take keepalived's place."""
+    from lvskeeper.cli.as_keepalived.main import main as keepalived
+
+    found = under_keepalived_s_name()
+    if found.service and found.service.state.main_pid:
+        _refuse_second_unit()
+    elif not _has_content(found.file):
+        return
+    if keepalived("keepalived", ["--what-differs", *(found.keepalived_options or ())]):
+        raise OperatorError(
+            "nothing was changed, and keepalived goes on",
+            status=ExitStatus.CONFIG,
+            hint="Correct the errors above, and install the package again.",
+        )
+
+
+def switch(kind: str) -> None:
+    """After the ``first`` installation, replace the running keepalived; an upgrade never does."""
+    from lvskeeper.cli.package.real_keepalived import end_keepalived
+
+    found = under_keepalived_s_name()
+    if found.service is None:
+        print("lvskeeper: each running keepalived becomes lvskeeper at its next start")
+    elif found.runs_in_unit:
+        make_folder(MARK)  # it may have started with the settings of an earlier package
+    elif kind == "first" and found.service.state.active != "inactive" and _may_restart():
+        if pid := found.service.state.main_pid:
+            end_keepalived(pid)
+        # deb-systemd-invoke would not start a unit that is disabled, now that it has ended.
+        control_unit("systemctl", "restart", KEEPALIVED_UNIT)
+
+
+def take_folders() -> None:
+    """Give the usual folders to root, unless lvskeeper.service uses them."""
+    _refuse_second_unit()
+    for folder, mode in ((DEFAULT_RUN_DIR, 0o755), (DEFAULT_STATE_DIR, 0o750)):
+        # The daemon reports a folder that it cannot use. systemd gives them back.
+        with suppress(OSError):
+            make_folder(folder, mode)
+            with held(folder.resolve()) as place:
+                os.chown(place, 0, 0)
+
+
+def examine_way_back() -> None:
+    """Raise ``OperatorError`` if keepalived would skip lines that lvskeeper uses."""
+    from lvskeeper.cli.package.real_keepalived import skipped_lines
+
+    found = under_keepalived_s_name()
+    if (found.service and not found.service.state.in_use) or not _has_content(found.file):
+        return
+    if lines := skipped_lines(found):
+        raise OperatorError(
+            "nothing was changed, because keepalived does not know these lines:\n"
+            + "\n".join(lines),
+            status=ExitStatus.CONFIG,
+            hint="Change them, and remove the package again. If keepalived is no longer needed, "
+            "run `systemctl disable --now keepalived` first.",
+        )
+
+
+def go_back() -> None:
+    """Replace the running lvskeeper by keepalived, which finds only the IPVS table."""
+    from lvskeeper.cli.main import main as lvskeeper
+
+    found = under_keepalived_s_name()
+    if not (found.runs_in_unit and _may_restart()):
+        return
+    # It removes the addresses and settings of lines that were just deleted from the file.
+    lvskeeper(["reload", f"--run-dir={found.run_dir}"])
+    with keeping_services(found):
+        control_unit("systemctl", "stop", KEEPALIVED_UNIT)
+    try:
+        _leave_only_services(found)
+    finally:
+        subprocess.run(["systemctl", "daemon-reload"], check=False)  # noqa: S607 - as users call it
+        control_unit("systemctl", "start", KEEPALIVED_UNIT)
+
+
+def _leave_only_services(found: Installation) -> None:
+    """Remove lvskeeper's tables and programs: they would hide a fault until the next reboot."""
+    from lvskeeper.cli.main import main as lvskeeper
+    from lvskeeper.daemon.director.base.state_file import forget_owned
+
+    forget_owned(found.run_dir)
+    lvskeeper(["cleanup", f"--run-dir={found.run_dir}"])
+
+
+def _refuse_second_unit() -> None:
+    if (state := read_state(UNIT)) and state.active not in {"inactive", "failed"}:
+        raise OperatorError(
+            f"{UNIT} runs, so lvskeeper cannot also run in {KEEPALIVED_UNIT}",
+            status=ExitStatus.BUSY,
+            hint="Stop and disable the unit that you do not use.",
+        )
+
+
+def _may_restart() -> bool:
+    """Return whether policy-rc.d allows a restart. Debian's helper cannot be asked beforehand."""
+    if os.access(POLICY, os.X_OK):
+        answer = subprocess.run([POLICY, KEEPALIVED_UNIT, "restart"], check=False)  # noqa: S603 - fixed words
+        if answer.returncode == 101:
+            print(f"lvskeeper: {POLICY} forbids a restart, so the running daemon goes on")
+            return False
+    return True
+
+
+def _has_content(file: Path) -> bool:
+    return file.is_file() and file.stat().st_size > 0

@@ -1,0 +1,116 @@
+"""Finds out what runs lvskeeper on this machine: which unit, as which user, with which files.
+
+It is either ``lvskeeper.service``, or a daemon under the name keepalived, usually in
+``keepalived.service``. Commands and the scripts of the packages all ask here.
+"""
+
+import argparse
+import contextlib
+from pathlib import Path
+from typing import NamedTuple, final
+
+from lvskeeper.cli.defaults import DEFAULT_FILE, DEFAULT_RUN_DIR
+from lvskeeper.cli.running_daemons import daemon_pid, keepalived_words, usual_run_dir
+from lvskeeper.daemon.compile import service as units
+from lvskeeper.daemon.compile.service import DROP_IN, Service
+
+
+@final
+class Installation(NamedTuple):
+    """One way in which lvskeeper runs here, or would run."""
+
+    service: Service | None = None
+    """Its unit; ``None`` if systemd does not start it."""
+    options: tuple[str, ...] = ()
+    """Its options, as ``lvskeeper run`` has them."""
+    file: Path = DEFAULT_FILE
+    run_dir: Path = DEFAULT_RUN_DIR
+    keepalived_options: tuple[str, ...] | None = None
+    """Its own command line, if it has the name keepalived."""
+
+    @property
+    def as_keepalived(self) -> bool:
+        """Whether it has the name keepalived, and so keepalived's rules."""
+        return self.keepalived_options is not None
+
+    @property
+    def runs_in_unit(self) -> bool:
+        """Whether lvskeeper is the present main process of the unit."""
+        return self.service is not None and self.service.state.main_pid == daemon_pid(self.run_dir)
+
+    @property
+    def is_started(self) -> bool:
+        """Whether its unit runs lvskeeper, or has tried to."""
+        if self.service is None or self.service.state.active == "inactive":
+            return False
+        # After a switch that policy-rc.d has put off, keepalived itself still runs there.
+        return not self.as_keepalived or self.runs_in_unit or not self.service.state.main_pid
+
+    @property
+    def unit(self) -> str:
+        """The name of its unit; empty without one."""
+        return self.service.unit if self.service else ""
+
+    @property
+    def speaks_for(self) -> str:
+        """A sentence for the output of a command that judges a file; empty without a unit."""
+        if self.service is None:
+            return ""
+        return f"judged for {self.service.unit}, which runs as {self.service.user}"
+
+
+def what_runs(file: Path | None = None, run_dir: Path | None = None) -> Installation:
+    """Return what has the folder of *file*, or else what runs in *run_dir* or at the next boot."""
+    run_dir = run_dir or usual_run_dir()
+    own = _own_service()
+    runs = keepalived_words(run_dir) is not None
+    if not (runs or DROP_IN.exists()):
+        return own
+    other = under_keepalived_s_name(run_dir)
+    found = (other, own) if runs or _rank(other) > _rank(own) else (own, other)
+    folder = file and file.absolute().parent
+    return next((one for one in found if one.file.parent == folder), found[0])
+
+
+def under_keepalived_s_name(run_dir: Path | None = None) -> Installation:
+    """Return the daemon that has the name keepalived, or would get it by a switch."""
+    from lvskeeper.cli.as_keepalived.options import file_of, parse, passed, reading
+
+    run_dir = run_dir or usual_run_dir()
+    service, words, folder = units.read_keepalived(), keepalived_words(run_dir), Path("/")
+    pid = daemon_pid(run_dir)
+    if words is None or (service is not None and service.state.main_pid == pid):
+        words = [*(service.options if service else units.keepalived_defaults())]
+    else:
+        service, folder = None, Path.cwd()  # other software has started it
+    given = parse(words)
+    file = file_of(given, folder)
+    options = (f"--file={file}", *reading(given), *passed(given))
+    return Installation(service, options, file, run_dir, tuple(words))
+
+
+def parse_options(options: tuple[str, ...]) -> argparse.Namespace | None:
+    """Return the *options* as ``run`` reads them; ``None`` if there are none, or invalid ones."""
+    if options:
+        from lvskeeper.cli import run
+
+        parser = argparse.ArgumentParser(add_help=False, exit_on_error=False)
+        run.add_arguments(parser)
+        with contextlib.suppress(argparse.ArgumentError, SystemExit):
+            return parser.parse_known_args(options)[0]
+    return None
+
+
+def _own_service() -> Installation:
+    service = units.read_service()
+    if service is None or (given := parse_options(service.options)) is None:
+        return Installation(service)
+    return Installation(service, service.options, Path("/", given.file), Path("/", given.run_dir))
+
+
+def _rank(installation: Installation) -> tuple[bool, bool, bool]:
+    """Order by how surely it is the one in use; Debian enables keepalived also without a file."""
+    if installation.service is None:
+        return False, False, False
+    state = installation.service.state
+    return bool(state.main_pid), state.in_use and installation.file.exists(), state.in_use
