@@ -7,14 +7,16 @@ import sys
 import textwrap
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 
 import pytest
-from support.conf_sites import Site
+from support.conf_sites import SITES, Site
 from support.debian_box import ROOT
+from support.debian_builds import RELEASED, drop_in_of, package_of
 from support.debian_disk import disk_with
 from support.debian_vm import TEST_SECONDS, DebianVm
 from support.installed_director import installed_director, set_up_machine, who
-from support.joined_pair import VIP
+from support.joined_pair import FIRST_CONFIGURATION, VIP
 
 pytestmark = [
     pytest.mark.root,
@@ -73,13 +75,12 @@ def disk(package, release):
 @pytest.fixture
 def pair(package, disk):
     """Yield the network with its client, the master and the backup, both with keepalived."""
-    (replacement,) = package.parent.glob("lvskeeper-keepalived_*.deb")
     with installed_director(disk, site(1)) as network, DebianVm(disk, beside=network.vm) as two:
         set_up_machine(two, site(2))
 
         def start(machine):
             machine.write({FILE: CONFIGURATION})
-            machine.copy(replacement, "/root")
+            machine.copy(drop_in_of(package), "/root")
             machine.run("systemctl start keepalived")
 
         with ThreadPoolExecutor() as pool:
@@ -156,10 +157,65 @@ def test_apt_switches_a_pair_and_back_while_clients_are_served(pair):
                 assert "nothing to do" in master.run("lvskeeper plan")
 
 
+def first_site(number):
+    addresses = (f"eth0 192.0.2.{number + 1}/24", f"eth1 198.51.100.{number + 1}/24")
+    return replace(SITES["first"], director=addresses, host_name=f"lb{number}")
+
+
+def test_the_manual_upgrades_a_released_pair_that_then_reboots_under_traffic(package, release):
+    old = package_of(RELEASED, release)
+    disk = disk_with(old, release, f"{PREPARE} netbase; systemctl disable snmpd")
+    version = package.name.split("_")[1].rpartition("+")[0]
+    manual = (ROOT / "docs/install.md").read_text()
+    upgrade = re.search(r"(?m)^    (apt install .*keepalived_NEW.deb)", manual)[1]
+    with (
+        installed_director(disk, first_site(1)) as network,
+        DebianVm(disk, beside=network.vm) as two,
+    ):
+        machines = network.vm, two
+        set_up_machine(two, first_site(2))
+
+        def prepare(machine):
+            for file in (drop_in_of(old), package, drop_in_of(package)):
+                machine.copy(file, "/root")
+            machine.run(f"apt-get install -y /root/{drop_in_of(old).name}")
+            machine.write({FILE: FIRST_CONFIGURATION})
+            machine.run("systemctl start keepalived")
+
+        def install(machine):
+            sys.stdout.write(machine.run(f"cd /root; {upgrade.replace('NEW', '*')} -y"))
+
+        def reboot(machine):
+            machine.reboot()
+            machine.run("systemctl is-system-running --wait")
+
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(prepare, machines))
+        network.wait(lambda: sum(map(is_master, machines)) == 1, "not one master")
+        network.serves()
+        with clients(network) as outcomes:
+            for step in (install, reboot):
+                for number, machine in enumerate(sorted(machines, key=is_master)):
+                    before = len(outcomes)
+                    step(machine)
+                    network.wait(lambda: sum(map(is_master, machines)) == 1, "not one master")
+                    status = machine.run("lvskeeper status")
+                    assert status.startswith(f"lvskeeper {version} "), status
+                    enough = len(outcomes) + 10
+                    network.wait(lambda count=enough: len(outcomes) > count, "no clients")
+                    errors = [one for one in outcomes[before:] if isinstance(one, OSError)]
+                    sys.stdout.write(
+                        f"{step.__name__}: {len(outcomes) - before} clients, {errors}\n"
+                    )
+                    assert len(errors) <= number  # the client of the moment of the fail-over
+        assert all(map(runs_lvskeeper, machines))
+        assert "PROBLEM" not in max(machines, key=is_master).run("lvskeeper status")
+
+
 @pytest.fixture
 def alone(package, disk):
     with installed_director(disk, site(1)) as network:
-        network.vm.copy(*package.parent.glob("lvskeeper-keepalived_*.deb"), "/root")
+        network.vm.copy(drop_in_of(package), "/root")
         yield network
 
 

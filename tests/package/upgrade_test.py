@@ -11,14 +11,14 @@ import sys
 
 import pytest
 from support.debian_box import ROOT, Machine, host_release
-from support.debian_builds import drop_in_of, package_of, upgraded
+from support.debian_builds import RELEASED, drop_in_of, package_of, upgraded
 from support.debian_vm import TEST_SECONDS
 from support.packaged import addresses
 from support.waiting import wait_until
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(TEST_SECONDS)]
 
-RELEASED, EARLIER = "28ba09f5", "1cb8859e"
+EARLIER = "1cb8859e"
 OWN, KEEPALIVED = "/etc/lvskeeper/lvskeeper.conf", "/etc/keepalived/keepalived.conf"
 CONFIG = """vrrp_instance web {
     version 3

@@ -11,6 +11,8 @@ from typing import Final
 from support.debian_box import Machine, host_release
 from support.paths import ROOT
 
+RELEASED: Final = "28ba09f5"
+"""The last release."""
 CACHE: Final = ROOT / ".cache/service"
 CERTIFICATES: Final = "usr/local/share/ca-certificates"
 """Of a proxy, through which the machine may get its packages."""
