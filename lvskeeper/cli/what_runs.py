@@ -10,7 +10,12 @@ from pathlib import Path
 from typing import NamedTuple, final
 
 from lvskeeper.cli.defaults import DEFAULT_FILE, DEFAULT_RUN_DIR
-from lvskeeper.cli.running_daemons import daemon_pid, keepalived_words, usual_run_dir
+from lvskeeper.cli.running_daemons import (
+    daemon_pid,
+    further_daemons,
+    keepalived_words,
+    usual_run_dir,
+)
 from lvskeeper.daemon.compile import service as units
 from lvskeeper.daemon.compile.service import DROP_IN, Service
 
@@ -76,9 +81,11 @@ def under_keepalived_s_name(run_dir: Path | None = None) -> Installation:
     """Return the daemon that has the name keepalived, or would get it by a switch."""
     from lvskeeper.cli.as_keepalived.options import file_of, parse, passed, reading
 
-    run_dir = run_dir or usual_run_dir()
-    service, words, folder = units.read_keepalived(), keepalived_words(run_dir), Path("/")
-    pid = daemon_pid(run_dir)
+    run_dir, service = run_dir or usual_run_dir(), units.read_keepalived()
+    if service is not None and run_dir == DEFAULT_RUN_DIR:  # its file may name another pid file
+        of_unit = (it for it in further_daemons() if daemon_pid(it) == service.state.main_pid)
+        run_dir = next(of_unit, run_dir)
+    words, pid, folder = keepalived_words(run_dir), daemon_pid(run_dir), Path("/")
     if words is None or (service is not None and service.state.main_pid == pid):
         words = [*(service.options if service else units.keepalived_defaults())]
     else:

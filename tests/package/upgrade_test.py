@@ -268,6 +268,14 @@ def test_the_way_back_examines_the_file_and_leaves_no_table(box):
     assert box.start("lvskeeper")
 
 
+def test_the_way_back_starts_keepalived_after_lvskeeper_has_died(box):
+    box.run(f"kill -9 {switched(box)}")
+    wait_until(lambda: box.call("systemctl is-failed keepalived")[0] == 0, "it has not failed")
+    box.run("nft add table inet lvskeeper; apt-get remove -y lvskeeper-keepalived")
+    assert box.serves("keepalived")
+    assert "lvskeeper" not in box.run("nft list tables")
+
+
 def test_a_local_diversion_refuses_the_switch_and_leaves_dpkg_in_order(box):
     box.install("new/main")
     box.run("dpkg-divert --local --add --rename /usr/sbin/keepalived")

@@ -83,27 +83,36 @@ def go_back() -> None:
     """Replace the running lvskeeper by keepalived, which finds only the IPVS table."""
     from lvskeeper.cli.main import main as lvskeeper
 
-    found = under_keepalived_s_name()
-    if not (found.runs_in_unit and _may_restart()):
+    found, own = under_keepalived_s_name(), read_state(UNIT)
+    if found.service is None or not found.service.state.in_use:
         return
-    # It removes the addresses and settings of lines that were just deleted from the file.
-    lvskeeper(["reload", f"--run-dir={found.run_dir}"])
+    if not found.runs_in_unit and (found.service.state.main_pid or (own and own.in_use)):
+        return  # keepalived runs already, or the files belong to lvskeeper.service
+    restarts = found.is_started
+    if restarts and not _may_restart():
+        return
+    if found.runs_in_unit:
+        # It removes the addresses and settings of lines that were just deleted from the file.
+        lvskeeper(["reload", f"--run-dir={found.run_dir}"])
     with keeping_services(found):
         control_unit("systemctl", "stop", KEEPALIVED_UNIT)
     try:
         _leave_only_services(found)
     finally:
-        subprocess.run(["systemctl", "daemon-reload"], check=False)  # noqa: S607 - as users call it
-        control_unit("systemctl", "start", KEEPALIVED_UNIT)
+        if restarts:
+            subprocess.run(["systemctl", "daemon-reload"], check=False)  # noqa: S607 - as users call it
+            control_unit("systemctl", "start", KEEPALIVED_UNIT)
 
 
 def _leave_only_services(found: Installation) -> None:
     """Remove lvskeeper's tables and programs: they would hide a fault until the next reboot."""
     from lvskeeper.cli.main import main as lvskeeper
     from lvskeeper.daemon.director.base.state_file import forget_owned
+    from lvskeeper.daemon.runtime.runtime_dir import is_taken
 
-    forget_owned(found.run_dir)
-    lvskeeper(["cleanup", f"--run-dir={found.run_dir}"])
+    if not is_taken(found.run_dir):
+        forget_owned(found.run_dir)
+        lvskeeper(["cleanup", f"--run-dir={found.run_dir}"])
 
 
 def _refuse_second_unit() -> None:
