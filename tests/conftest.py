@@ -1,6 +1,7 @@
 """What all tests share: where they can run, and the laboratory."""
 
 import gc
+import subprocess
 from collections.abc import Generator, Iterator
 
 import pytest
@@ -86,3 +87,13 @@ def laboratory() -> Iterator[Laboratory]:
     """A client, a director, a router and three real servers; needs root."""
     with Laboratory() as made:
         yield made
+
+
+@pytest.fixture(scope="session")
+def _ipvs_modules() -> None:
+    """Load the modules of IPVS that register with each network namespace.
+
+    IPVS would load them while it holds its lock. If the kernel is deleting the namespace of an
+    earlier test at that moment, each waits for the other for good.
+    """
+    subprocess.run(["modprobe", "-qa", "ip_vs_lblc", "ip_vs_lblcr", "ip_vs_pe_sip"], check=False)

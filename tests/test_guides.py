@@ -80,7 +80,7 @@ def test_the_files_of_a_take_over_come_with_their_folders(
     (old / "conf.d/mail.conf").write_text(server.format(25))
     assert main(["check", str(old / "keepalived.conf")]) == ExitStatus.OK
     before = capsys.readouterr().out.splitlines()[-1]
-    assert copy_files(tmp_path) == "lvskeeper check"
+    assert copy_files(tmp_path) == f"lvskeeper check {new}/lvskeeper.conf"
     assert main(["check", str(new / "lvskeeper.conf")]) == ExitStatus.OK
     after = capsys.readouterr().out.splitlines()[-1]
     assert after.partition(" ok: ")[2] == before.partition(" ok: ")[2]

@@ -178,7 +178,9 @@ def _refuse_command(name: str) -> NoReturn:
     """End as argparse does, and name the closest commands."""
     import difflib
 
-    close = " or ".join(f"'{one}'" for one in difflib.get_close_matches(name, COMMANDS, n=2))
+    find = difflib.get_close_matches
+    found = find(name, COMMANDS, n=2, cutoff=0.8) or find(name, COMMANDS, n=2)
+    close = " or ".join(f"'{one}'" for one in found)
     hint = f"Did you mean {close}?" if close else "`lvskeeper help` lists all commands."
     print(f"lvskeeper: unknown command '{name}'\nhint: {hint}", file=sys.stderr)
     raise SystemExit(ExitStatus.CONFIG)

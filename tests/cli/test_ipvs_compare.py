@@ -11,7 +11,7 @@ from lvskeeper.cli.ipvs_kernel import Kernel
 from lvskeeper.cli.ipvs_tool import Tool
 from lvskeeper.lab.netns import delete, inside, laboratory_prefix, run_ip
 
-pytestmark = [pytest.mark.ipvs, pytest.mark.root]
+pytestmark = [pytest.mark.ipvs, pytest.mark.root, pytest.mark.usefixtures("_ipvs_modules")]
 
 SERVICES = (
     ("-t", "192.0.2.1:80"), ("-t", "192.0.2.1:443"), ("-t", "192.0.2.2"), ("-u", "192.0.2.1:53"),

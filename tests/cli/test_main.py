@@ -109,9 +109,10 @@ def test_a_user_who_may_not_read_the_packaged_file_gets_a_hint(tmp_path):
     tmp_path.chmod(0o755)
     # This user may not be able to read the checkout: import everything before.
     code = (
-        "import os, sys; from pathlib import Path; from lvskeeper.cli import main, service_view;"
+        "import os, sys; from pathlib import Path; from lvskeeper.cli import main, what_runs;"
         "import lvskeeper.doctor.needs; main.main(['doctor', '-f', 'missing']); os.setuid(65534);"
-        f"sys.path.clear(); service_view.DEFAULT_FILE = Path({str(place / 'lvskeeper.conf')!r});"
+        f"sys.path.clear(); own = what_runs.Installation(file=Path('{place}/lvskeeper.conf'));"
+        "what_runs._own_service = lambda: own;"
         "sys.exit(main.main(['doctor', '--listen', '0']))"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)

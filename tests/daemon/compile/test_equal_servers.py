@@ -6,12 +6,14 @@ from pathlib import Path
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.syntax.tree import parse_file
 from lvskeeper.daemon.compile.director import LastCompilation
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.ipc.channel import Loaded
+from lvskeeper.daemon.ipc.requests import NOTHING
 from lvskeeper.daemon.specs.load_options import LoadOptions
 from lvskeeper.kernel.system.config_files import LocalFiles
 
@@ -74,7 +76,8 @@ def skipped(directives: list[Directive]) -> Iterator[Directive]:
 
 def load(file: Path, text: str, *, compat: bool, last: LastCompilation | None = None) -> Loaded:
     file.write_text(text)
-    return load_file(str(file), LoadOptions(compat=compat), last=last)
+    loaded = load_file(str(file), LoadOptions(compat=compat), last=last)
+    return replace(loaded, files=NOTHING)  # the checksums of the texts differ
 
 
 @pytest.mark.parametrize("seed", range(5))

@@ -42,7 +42,7 @@ from lvskeeper.ipvs.types import (
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.units import NO_ADDRESS, parse_address
 
-pytestmark = [pytest.mark.ipvs, pytest.mark.root]
+pytestmark = [pytest.mark.ipvs, pytest.mark.root, pytest.mark.usefixtures("_ipvs_modules")]
 
 CLONE_NEWNET = 0x40000000
 WEB = KEYS[0]

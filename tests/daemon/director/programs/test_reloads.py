@@ -137,7 +137,7 @@ async def test_state_files_that_cannot_be_used_stop_nothing(tmp_path: Path) -> N
         found = await problems(here)
         assert "director.json: Is a directory; the daemon has started without" in found
         assert "overrides.json: Is a directory; the daemon has started without" in found
-        assert "toa: Too many levels of symbolic links" in found
+        assert "toa is a link of root, and root does not follow it" in found
         assert "lvskeeper_toa" in run("tc filter show dev lo egress")
         servers[PORTS[0]].close()
         await here.until(lambda: here.destinations() == [*PORTS[1:]])
