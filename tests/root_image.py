@@ -27,7 +27,7 @@ GENERATED: Final = (
 GENERATED_TREES: Final = ("/etc/alternatives", "/usr/lib/ssl")
 """Files, and folders with files, that no package owns."""
 UNUSED: Final = re.compile(
-    r"^/usr/share/(doc|man|info|locale|perl)|^/usr/lib/[^/]+/(perl|gconv)"
+    r"^/usr/share/(doc|man|info|locale|perl)|^/usr/lib/[^/]+/(perl(?!-base)|gconv)"
     r"|/\.venv/(bin/ruff|.*/site-packages/(mypy|pip|\w*mypyc))"
     r"|/kernel/(sound|fs|drivers/(?!net/([^/]+\.ko|ipvlan|bonding)))"
 )
