@@ -29,7 +29,7 @@ packaging/build-deb.sh "$stage" packaging/debian dist <<END
 Package: lvskeeper
 Version: $version
 Architecture: $(dpkg --print-architecture)
-Depends: ${python##*/}, lib${python##*/}, libc6, iproute2, kmod, netbase, nftables, libbpf1, libpcre2-8-0, systemd | systemd-standalone-sysusers
+Depends: python3, ${python##*/}, lib${python##*/}, libc6, iproute2, kmod, netbase, nftables, libbpf1, libpcre2-8-0, systemd | systemd-standalone-sysusers
 Recommends: ipvsadm, libnftables1, openssl
 Suggests: conntrackd, keepalived
 Description: high availability for Linux Virtual Server

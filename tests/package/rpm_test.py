@@ -156,7 +156,9 @@ def test_it_needs_what_it_uses_and_names_no_library_of_its_own(first: Release) -
     }  # fmt: skip
     # The account is made before there are files for it to own
     assert "pre systemd" in first.ask("--qf", r"[%{REQUIREFLAGS:deptype} %{REQUIRENAME}\n]")
-    assert first.ask("--recommends") == ["conntrack-tools", "ipvsadm", "libbpf", "logrotate"]
+    assert first.ask("--recommends") == [
+        "conntrack-tools", "ipvsadm", "libbpf", "logrotate", "openssl",
+    ]  # fmt: skip
     assert {one.split("(")[0] for one in provided - account} == {"config", "lvskeeper"}
 
 
