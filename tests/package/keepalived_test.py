@@ -230,6 +230,7 @@ def test_ebpf_works_under_keepalived_s_unit_and_the_manual_moves_on_to_the_servi
     seen = network.ask(SERVICE)
     assert seen["proxy"] == seen["client"], seen
     master.run(f"lvskeeper drain {SERVERS[0]}")
+    network.wait(lambda: connections_counted(master), "IPVS adds up its counters every 2 s")
     counted = connections_counted(master)
     steps = (ROOT / "docs/take-over.md").read_text().partition("## Move on")[2].partition("\n#")[0]
     master.run("\n".join(re.findall(r"^ {7}(\S.*)", steps, re.MULTILINE)))
