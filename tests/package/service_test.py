@@ -203,7 +203,8 @@ def test_keywords_work_for_one_host_in_the_file_of_keepalived(director: Installe
 
 def test_an_upgrade_and_the_way_back_keep_connections(release_package: Path, release: str) -> None:
     old = package_of(OLD_COMMIT, release)
-    with ebpf_director(disk_with(old, release)) as director:
+    new_needs = "apt-get install -y netbase 'libpython3.[0-9]+$'"  # the VM cannot download them
+    with ebpf_director(disk_with(old, release, new_needs)) as director:
         vm = director.vm
         vm.write({
             "/tmp/old.deb": old.read_bytes(), "/tmp/new.deb": release_package.read_bytes(),
