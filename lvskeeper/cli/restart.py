@@ -47,6 +47,7 @@ def run(args: argparse.Namespace) -> int:
 def restart(installation: "Installation", program: str) -> None:
     """Let *program* restart the unit if this version accepts the file; raise ``OperatorError``."""
     from lvskeeper.cli.main import main as lvskeeper
+    from lvskeeper.daemon.compile.service import read_state
 
     test = ["run", *installation.options, "--config-test"]
     if lvskeeper(test, as_keepalived=installation.as_keepalived) != ExitStatus.OK:
@@ -58,6 +59,11 @@ def restart(installation: "Installation", program: str) -> None:
         )
     with keeping_services(installation):
         control_unit(program, "restart", installation.unit)
+    # systemctl also succeeds if a condition of the unit has prevented the start.
+    if (state := read_state(installation.unit)) and state.active == "inactive":
+        message = f"{installation.unit} has stopped, and systemd has not started it again"
+        hint = f"`systemctl status {installation.unit}` has the reason, such as an empty file."
+        raise OperatorError(message, status=ExitStatus.KERNEL, hint=hint)
 
 
 @contextlib.contextmanager

@@ -276,6 +276,14 @@ def test_the_way_back_starts_keepalived_after_lvskeeper_has_died(box):
     assert "lvskeeper" not in box.run("nft list tables")
 
 
+def test_restart_reports_what_has_become_of_the_unit(box):
+    switched(box)
+    box.write(KEEPALIVED, "")  # lvskeeper accepts it, but the unit's condition does not
+    status, output = box.call("lvskeeper restart")
+    assert (status, "systemd has not started it again" in output) == (5, True), output
+    assert box.call("lvskeeper restart")[0] == 7
+
+
 def test_a_local_diversion_refuses_the_switch_and_leaves_dpkg_in_order(box):
     box.install("new/main")
     box.run("dpkg-divert --local --add --rename /usr/sbin/keepalived")
