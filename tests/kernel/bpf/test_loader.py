@@ -16,6 +16,7 @@ from support.toa import NEEDS_PROGRAMS
 from support.waiting import wait_until
 
 from lvskeeper.errors import OperatorError
+from lvskeeper.kernel.bpf import loader
 from lvskeeper.kernel.bpf.loader import OWN_SOCKET, ask_loader
 from lvskeeper.kernel.bpf.objects import OBJECTS, PROXY_PROTOCOL, TOA
 
@@ -141,3 +142,11 @@ def test_a_map_of_another_version_is_refused(place: Place) -> None:
 def test_each_object_of_the_director_is_in_the_list() -> None:
     sources = {path.name.removesuffix(".bpf.c") for path in ROOT.glob("lvskeeper/bpf/*.bpf.c")}
     assert sources - {one.name for one in OBJECTS} == {"toa_server", "trace"}
+
+
+def test_an_older_daemon_gets_the_programs_of_its_own_version(tmp_path, monkeypatch) -> None:
+    kept = tmp_path / "in-use/0.1.1/lvskeeper/bpf"
+    kept.mkdir(parents=True)
+    monkeypatch.setattr(sys, "prefix", str(tmp_path))
+    for version, folder in ((b" 0.1.1", kept), (b" ../in-use/0.1.1", None), (b"", None)):
+        assert loader._read(b"toa 0" + version) == (TOA, 0, folder)
