@@ -1,13 +1,14 @@
 """Transactions in this process, against the kernel and beside other programs' transactions."""
 
 import asyncio
-import os
+import json
 import re
+import subprocess
+import sys
 import threading
 import time
 from collections.abc import Iterator
 from functools import partial
-from pathlib import Path
 
 import pytest
 from support.fullnat_net import empty_namespace, run
@@ -37,11 +38,6 @@ def nft() -> Iterator[Nft]:
         client.close()
 
 
-def resident() -> int:
-    pages = Path("/proc/self/statm").read_text().split()[1]
-    return int(pages) * os.sysconf("SC_PAGE_SIZE")
-
-
 def change(verb: str, number: int) -> str:
     verdict = " : accept" if verb == "add" else ""
     return (
@@ -54,23 +50,49 @@ def elements() -> set[str]:
 
 
 @pytest.mark.asyncio
-async def test_a_thousand_element_changes_are_what_the_table_holds_and_what_memory_does_not(
-    nft: Nft,
-) -> None:
+async def test_the_table_holds_the_result_of_a_thousand_element_changes(nft: Nft) -> None:
     await nft.apply(TABLE)
     wanted: set[int] = set()
-    before = 0
     for step in range(1000):
         number = step * 7919 % 300
         verb = "delete" if number in wanted else "add"
         wanted ^= {number}
         assert await nft.apply(change(verb, number)) == nft.generation()
-        if step == 200:
-            before = resident()
-    assert resident() - before < 2 << 20, "libnftables keeps what it makes"
     assert nft.in_process
     assert wanted
     assert elements() == {f"10.0.{number >> 8}.{number & 255}" for number in wanted}
+
+
+GROWTH = """
+import asyncio, json, os, sys
+from lvskeeper.kernel.nft.client import Nft
+
+def private():
+    with open("/proc/self/statm") as file:
+        _, resident, shared, *_ = map(int, file.read().split())
+    return (resident - shared) * os.sysconf("SC_PAGE_SIZE")
+
+async def main():
+    nft = Nft()
+    for step, text in enumerate(json.load(sys.stdin)):
+        await nft.apply(text)
+        if step == 200:
+            before = private()
+    assert nft.in_process
+    print(private() - before)
+
+asyncio.run(main())
+"""
+
+
+def test_a_thousand_element_changes_leave_no_memory_behind() -> None:
+    # In a process of its own: that of the tests grows for other reasons
+    texts = [TABLE] + [change(verb, number) for number in range(500) for verb in ("add", "delete")]
+    with empty_namespace():
+        growth = subprocess.check_output(
+            [sys.executable, "-c", GROWTH], input=json.dumps(texts), text=True
+        )
+    assert int(growth) < 2 << 20, "libnftables keeps what it makes"
 
 
 @pytest.mark.asyncio
