@@ -81,7 +81,8 @@ class Client:
         self, path: str, fields: dict[str, object], kind: type[View], limit: float = LIMIT
     ) -> View:
         """Send *fields* to *path*; return the answer."""
-        status, body = self.exchange("POST", path, msgspec.json.encode(fields), limit)
+        request = msgspec.json.encode({name: _as_text(value) for name, value in fields.items()})
+        status, body = self.exchange("POST", path, request, limit)
         if status != 200:
             raise problem_of(body)
         return _decode(body, kind)
@@ -118,6 +119,15 @@ class Client:
                 status=ExitStatus.NO_DAEMON,
                 hint=_where_else(),
             ) from error
+
+
+def _as_text(value: object) -> object:
+    """Replace the bytes of arguments that are not UTF-8: JSON cannot carry them."""
+    if isinstance(value, list | tuple):
+        return list(map(_as_text, value))
+    if isinstance(value, str):
+        return value.encode(errors="surrogateescape").decode(errors="replace")
+    return value
 
 
 def _where_else() -> str:

@@ -12,7 +12,7 @@ from typing import Final, TypeVar, final
 from lvskeeper.cli.client import Client, add_run_dir
 from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.observe.status.nodes import ClusterView
+from lvskeeper.observe.status.nodes import ClusterView, DirectorHealth, SharedOrder
 from lvskeeper.observe.status.override_text import in_words
 from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.views import OrderView, OverridesView, OverrideView, VirtualView
@@ -261,7 +261,7 @@ def wait(client: Client, given: Sequence[OrderView], *, quiet: bool = False) -> 
         for subject in sorted(subjects):
             one = held.get(subject)
             left = f"{one.override.connections} left" if one else ""
-            if one is None:
+            if one is None or one.override.kind == "weight":
                 lifted = True
             elif one.override.state == "draining":
                 if shown.get(subject) != left and one.override.connections is not None:
@@ -282,7 +282,7 @@ def wait(client: Client, given: Sequence[OrderView], *, quiet: bool = False) -> 
 def wait_for_nodes(client: Client, given: Sequence[OrderView], *, quiet: bool = False) -> int:
     """Wait until the other nodes have drained *given* too; return the exit status.
 
-    A node that does not report these orders has :data:`PATIENCE` to do so.
+    A node that does not report these very orders has :data:`PATIENCE` to do so.
     """
     subjects = {(order.virtual_server, order.real_server) for order in given}
     shown: dict[str, str] = {}
@@ -290,13 +290,16 @@ def wait_for_nodes(client: Client, given: Sequence[OrderView], *, quiet: bool = 
     while True:
         view = _ask_patiently(client, "/cluster", ClusterView)
         others = [node.name for node in view.nodes if node.name != view.own]
-        if view.own in view.directors and len(_held_on(view, view.own, subjects)) < len(subjects):
+        own = view.directors.get(view.own)
+        drains = _drains(own, subjects) if own else []
+        if own and len(drains) < len(subjects):
             print("lifted before it was drained", file=sys.stderr)
             return ExitStatus.REFUSED
         unknown, draining = [], False
         for name in others:
-            held = _held_on(view, name, subjects)
-            if len(held) < len(subjects):
+            director = view.directors.get(name)
+            held = _copies(drains, director) if own and director else None
+            if held is None:
                 unknown.append(name)
                 continue
             left = [override.connections or 0 for override in held if override.state == "draining"]
@@ -319,10 +322,19 @@ def wait_for_nodes(client: Client, given: Sequence[OrderView], *, quiet: bool = 
     return ExitStatus.OK
 
 
-def _held_on(view: ClusterView, name: str, subjects: set[tuple[str, str]]) -> list[OverrideView]:
-    director = view.directors.get(name)
-    orders = (director.orders or ()) if director else ()
-    return [order.override for order in orders if order.override and order.subject in subjects]
+def _drains(director: DirectorHealth, subjects: set[tuple[str, str]]) -> list[SharedOrder]:
+    return [
+        order
+        for order in director.orders or ()
+        if order.subject in subjects and order.override and order.override.kind != "weight"
+    ]
+
+
+def _copies(orders: Sequence[SharedOrder], director: DirectorHealth) -> list[OverrideView] | None:
+    """Return the state of *orders* on *director*; ``None`` if it lacks one of them."""
+    held = {(one.subject, one.stamp): one.override for one in director.orders or ()}
+    found = [held.get((one.subject, one.stamp)) for one in orders if director.has(one.subject)]
+    return None if None in found else list(filter(None, found))
 
 
 def _ask_patiently(client: Client, path: str, kind: type[T]) -> T:

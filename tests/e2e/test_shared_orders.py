@@ -1,5 +1,6 @@
 """Orders of an operator on a pair: two real daemons, each with an IPVS table in memory."""
 
+import os
 import subprocess
 
 import pytest
@@ -7,6 +8,7 @@ from support.joined_pair import SERVERS, joined_pair
 from support.paths import ROOT
 from support.waiting import wait_until
 
+from lvskeeper.errors import ExitStatus
 from lvskeeper.ipvs.types import DestKey
 from lvskeeper.observe.page import overview
 from lvskeeper.units import parse_address
@@ -74,6 +76,48 @@ def test_a_drain_waits_for_the_connections_of_both(pair):
         end_connections(two)
         assert waiting.stdout.read().endswith("on lb2: drained\n")
     assert waiting.returncode == 0
+
+
+def test_a_drain_does_not_take_an_older_order_of_the_peer_for_its_own(pair):
+    one, two = pair
+    start(one, two)
+    end_connections(one)
+    assert one.command("weight", SECOND, "5").returncode == 0
+    rule = "type filter hook input priority 0; tcp dport 7443 reject with tcp reset;"
+    one.host.run(["nft", f"table ip closed {{ chain in {{ {rule} }}; }}"])
+    command = one.command_line("drain", SECOND, "--wait")
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as waiting:
+        assert any("drained" in line for line in waiting.stdout)
+        for _ in range(3):  # as the command does meanwhile
+            assert "weight 5 on lb2" in one.command("status", "--cluster").stdout
+        assert waiting.poll() is None
+        one.host.run(["nft", "delete table ip closed"])
+        end_connections(two)
+        assert one.command("drain", SECOND).returncode == 0
+        assert waiting.stdout.read().endswith("on lb2: drained\n")
+    assert (waiting.returncode, two.weights()) == (0, {21: 1})
+
+
+def test_a_weight_that_replaces_a_drain_is_no_end_of_the_drain(pair):
+    one, two = pair
+    start(one, two)
+    command = one.command_line("drain", SECOND, "--wait")
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as waiting:
+        assert any("also on lb2" in line for line in waiting.stdout)
+        assert two.command("weight", SECOND, "5").returncode == 0
+    assert waiting.returncode == ExitStatus.REFUSED
+
+
+def test_a_server_that_only_one_file_has_fails_no_order(pair):
+    one, two = pair
+    two.daemon.file.write_text(two.daemon.file.read_text().replace(SECOND, "192.0.2.29"))
+    start(one, two)
+    end_connections(one)
+    assert one.command("drain", SECOND, "--wait").returncode == 0
+    done = one.command("weight", FIRST, "5", "--reason", os.fsdecode(b"d\xe9j\xe0 vu"))
+    assert (done.returncode, done.stderr) == (0, "")
+    assert two.weights() == {21: 5, 29: 1}
+    assert "d\ufffdj\ufffd vu" in two.command("status", "overrides").stdout
 
 
 def test_a_director_that_was_away_fetches_orders_and_does_not_revive_ended_ones(pair):

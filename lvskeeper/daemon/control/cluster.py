@@ -9,6 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from lvskeeper.daemon.control.node_changes import (
+    lacks_orders,
     later_orders,
     message_of,
     reports_of,
@@ -153,7 +154,7 @@ class Cluster:
         for name in problems.keys() & directors.keys():
             if not directors[name].shares:
                 problems[name] = "its file lacks share_orders, or its version does"
-            elif own is not None and later_orders(own.orders or (), directors[name]):
+            elif own is not None and lacks_orders(directors[name], own.orders or ()):
                 problems[name] = problems[name] or "it has not taken all orders"
         return msgspec.json.encode(replace(given, shared=True, nodes=problems))
 

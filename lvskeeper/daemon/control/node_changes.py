@@ -57,9 +57,16 @@ def later_orders(
     orders: Iterable[SharedOrder], director: DirectorHealth
 ) -> tuple[SharedOrder, ...]:
     """Return the *orders* that are later than what *director* knows of their subjects."""
-    known = {order.subject: (order.given, order.node) for order in director.orders or ()}
-    return tuple(
-        order for order in orders if (order.given, order.node) > known.get(order.subject, (0.0, ""))
+    known = {order.subject: order.stamp for order in director.orders or ()}
+    return tuple(order for order in orders if order.stamp > known.get(order.subject, (0.0, "")))
+
+
+def lacks_orders(director: DirectorHealth, orders: Iterable[SharedOrder]) -> bool:
+    """Return whether any of *orders* would change what *director* does."""
+    held = {order.subject for order in director.orders or () if order.override}
+    return any(
+        director.has(order.subject) if order.override else order.subject in held
+        for order in later_orders(orders, director)
     )
 
 

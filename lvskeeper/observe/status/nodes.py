@@ -37,6 +37,11 @@ class SharedOrder(msgspec.Struct, frozen=True):
         """Both names."""
         return self.virtual_server, self.real_server
 
+    @property
+    def stamp(self) -> tuple[float, str]:
+        """The same in all copies of an order; greater in a later one."""
+        return self.given, self.node
+
 
 @final
 class DirectorHealth(msgspec.Struct, frozen=True):
@@ -51,6 +56,12 @@ class DirectorHealth(msgspec.Struct, frozen=True):
     """The same for ``drain``, ``weight`` and ``disable``; ``None`` from an older version."""
     shares: bool = False
     """Whether its file has ``share_orders``."""
+
+    def has(self, subject: tuple[str, str]) -> bool:
+        """Return whether its file has the *subject* of an order; it reports no other orders."""
+        virtual, server = subject
+        service = self.virtual_servers.get(virtual)
+        return service is not None and (not server or server in service.servers)
 
 
 @final
