@@ -103,7 +103,9 @@ class Denials(Struct, frozen=True):
                     one, by=stored(one.by), node=stored(one.node), reason=stored(one.reason)
                 )
         holding = [one for one in found.values() if one.holds(now)]
-        ended = [one for one in found.values() if not one.holds(now) and one.end > now - KEPT]
+        # The clock alone must not decide: it may be far ahead after a boot.
+        oldest = min(now, max((one.given for one in found.values()), default=now)) - KEPT
+        ended = [one for one in found.values() if not one.holds(now) and one.end > oldest]
         kept = holding + nlargest(MOST, ended, key=lambda one: (one.end, one.network))
         return Denials({one.network: one for one in kept})
 

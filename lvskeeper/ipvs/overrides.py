@@ -7,13 +7,17 @@ boot, so that orders survive a restart of the daemon. The daemon applies the res
 :meth:`Book.orders_of`.
 
 Directors may share orders. For each subject the latest one holds, and the stamp of an ended one is
-kept for a while, so that a director that was away does not bring an older one back.
+kept, so that a director that was away does not bring an older one back.
+
+Only the time of day says how old an order from before a reboot is, and that clock may be wrong at
+first. So such an order follows each step of the clock, and comes back if it has ended too early.
 """
 
 from collections.abc import Iterable, Mapping
 from collections.abc import Set as AbstractSet
 from enum import Enum
 from heapq import nlargest
+from math import nextafter
 from operator import itemgetter
 from typing import Final, NamedTuple, TypeAlias, final
 
@@ -34,8 +38,8 @@ LOOKS: Final = 2
 
 MAX_ORDERS: Final = 10_000
 """Orders in force, and as many ended ones."""
-KEPT: Final = 30 * 86_400.0
-"""Seconds for which the stamp of an ended order is kept."""
+CLOCK_STEP: Final = 1.0
+"""Seconds. Orders from before a reboot ignore smaller changes of the time of day."""
 
 
 @final
@@ -86,11 +90,35 @@ class Order(Struct, frozen=True):
     orphaned: float | None = None
     """Since when the configuration does not contain the subject."""
     stamp: Stamp = Stamp()
+    boot: float | None = None
+    """For an order from before a reboot: the time of day at which its times would be 0."""
 
     @property
     def drains(self) -> bool:
         """Whether it waits for connections to end."""
         return self.kind is not Kind.WEIGHT
+
+    def has_expired(self, now: float) -> bool:
+        """Return whether its own time is over."""
+        return self.until is not None and now >= self.until
+
+    def is_over(self, now: float) -> bool:
+        """Return whether it has expired, or has been without its subject for too long."""
+        abandoned = self.orphaned is not None and now >= self.orphaned + ORPHAN_LIFE
+        return abandoned or self.has_expired(now)
+
+    def on_clock(self, boot: float) -> "Order":
+        """Return it with times on a monotonic clock that began at the time of day *boot*."""
+        if self.boot is None or abs(shift := self.boot - boot) < CLOCK_STEP:
+            return self
+        until, deadline, orphaned = (
+            None if moment is None else moment + shift
+            for moment in (self.until, self.deadline, self.orphaned)
+        )
+        since = self.since + shift
+        return replace(
+            self, since=since, until=until, deadline=deadline, orphaned=orphaned, boot=boot
+        )
 
 
 @final
@@ -192,10 +220,13 @@ class Book:
         self,
         entries: Mapping[Subject, Order] | None = None,
         ended: Mapping[Subject, Stamp] | None = None,
+        lapsed: Mapping[Subject, Order] | None = None,
     ) -> None:
         self._entries = dict(entries or {})
         self.ended = dict(ended or {})
         """The subjects whose last order was lifted or has expired."""
+        self.lapsed = dict(lapsed or {})
+        """Orders from before a reboot that have ended, if the time of day is right."""
         self._looks: dict[str, dict[DestKey, _Look]] = {}
         """By virtual server, the last poll of each draining server."""
 
@@ -213,10 +244,10 @@ class Book:
         """Return *now*, or a stamp that replaces the known one although another clock is ahead."""
         return Stamp(max(now.given, self.stamp_of(subject).given + 0.001), now.node)
 
-    def forget_ended(self, time: float) -> None:
-        """Forget old and surplus stamps of ended orders; *time* is in seconds since 1970."""
-        recent = (item for item in self.ended.items() if item[1].given > time - KEPT)
-        self.ended = dict(nlargest(MAX_ORDERS, recent, key=itemgetter(1)))
+    def forget_surplus(self) -> None:
+        """Forget the oldest ended orders if there are too many."""
+        self.ended = dict(nlargest(MAX_ORDERS, self.ended.items(), key=itemgetter(1)))
+        self.lapsed = dict(list(self.lapsed.items())[-MAX_ORDERS:])
 
     def left(self, virtual: str, server: DestKey) -> Left | None:
         """Return what the last poll of a draining server found."""
@@ -238,15 +269,18 @@ class Book:
             self._forget_looks(subject)
         self._entries[subject] = order
         self.ended.pop(subject, None)
+        self.lapsed.pop(subject, None)
 
     def restore(self, earlier: "Book") -> None:
         """Take the orders of *earlier*; that undoes all changes since."""
         self._entries, self.ended = dict(earlier.entries), dict(earlier.ended)
+        self.lapsed = dict(earlier.lapsed)
 
     def lift(self, subject: Subject, stamp: Stamp | None = None) -> Order | None:
         """Remove the order for *subject*, and return it; no order up to *stamp* comes back."""
         if stamp is not None:
             self.ended[subject] = stamp
+            self.lapsed.pop(subject, None)
         order = self._entries.pop(subject, None)
         if order is not None:
             self._forget_looks(subject)
@@ -287,15 +321,31 @@ class Book:
                 orphans.append(subject)
         return orphans
 
+    def follow_clock(self, boot: float, now: float) -> list[Subject]:
+        """Process the time of day at which ``now`` was 0; return the orders that come back."""
+        self._entries = {subject: one.on_clock(boot) for subject, one in self._entries.items()}
+        self.lapsed = {subject: one.on_clock(boot) for subject, one in self.lapsed.items()}
+        back = [subject for subject, order in self.lapsed.items() if not order.is_over(now)]
+        for subject in back:
+            self._entries[subject] = self.lapsed.pop(subject)
+            self.ended.pop(subject, None)
+        return back
+
     def on_time(self, now: float) -> list[Effect]:
         """Return the orders that have ended by now, and remove them."""
         ended: list[Effect] = []
         for subject, order in [*self._entries.items()]:
-            expired = order.until is not None and now >= order.until
-            if expired or (order.orphaned is not None and now >= order.orphaned + ORPHAN_LIFE):
-                # Another director may still have an orphan's subject, and its order holds there.
-                self.lift(subject, order.stamp if expired else None)
-                ended.append(Ended(subject, order, expired))
+            if not order.is_over(now):
+                continue
+            expired, stamp = order.has_expired(now), order.stamp
+            if order.boot is not None:
+                # This ends all earlier orders, but lets a peer with a better clock return this one.
+                stamp = Stamp(nextafter(stamp.given, 0.0), stamp.node)
+            # Another director may still have an orphan's subject, and its order holds there.
+            self.lift(subject, stamp if expired else None)
+            if order.boot is not None:
+                self.lapsed[subject] = order
+            ended.append(Ended(subject, order, expired))
         return ended
 
     def on_left(

@@ -52,7 +52,13 @@ def test_an_order_for_another_reason_does_not_end_a_longer_one(until, reason, li
 def test_a_node_that_was_away_does_not_bring_a_lifted_order_back():
     old, lifted = Denial(A, 1, None), Denial(A, 2, 2)
     assert Denials().merged([lifted], KEPT).merged([old], KEPT).holding(KEPT) == []
-    assert Denials().merged([lifted], KEPT + 3).orders == {}
+    later = Denial("192.0.2.99", KEPT + 3, None)
+    assert list(Denials().merged([lifted, later], KEPT + 3).orders.values()) == [later]
+
+
+def test_a_clock_that_is_far_ahead_forgets_no_order():
+    order = Denial(A, 1, 3600)
+    assert Denials().merged([order], 100 * KEPT).holding(10) == [order]
 
 
 def test_an_order_replaces_that_of_a_clock_that_is_ahead():

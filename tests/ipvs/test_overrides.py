@@ -3,8 +3,8 @@
 import pytest
 
 from lvskeeper.ipvs.overrides import (
-    KEPT,
     LOOKS,
+    MAX_ORDERS,
     NO_ORDERS,
     ORPHAN_LIFE,
     Book,
@@ -150,10 +150,52 @@ def test_a_drain_that_follows_another_order_looks_twice_again() -> None:
     assert len(look(it, Left(0))) == 1
 
 
-def test_the_end_of_an_order_is_remembered_for_a_limited_time() -> None:
-    it = book((Subject(VS, A), DRAIN))
-    it.lift(Subject(VS, A), Stamp(5.0, "lb1"))
-    it.forget_ended(KEPT)
-    assert it.stamp_of(Subject(VS, A)) == Stamp(5.0, "lb1")
-    it.forget_ended(KEPT + 6.0)
+def test_the_latest_ends_of_orders_are_remembered() -> None:
+    it = book()
+    for number in range(MAX_ORDERS + 1):
+        it.lift(Subject(f"fwmark {number}"), Stamp(number + 1.0, "lb1"))
+    it.forget_surplus()
+    assert it.stamp_of(Subject("fwmark 0")) == Stamp()
+    assert it.stamp_of(Subject("fwmark 1")) == Stamp(2.0, "lb1")
+
+
+BEFORE_REBOOT = Order(Kind.DRAIN, 0.0, until=3600.0, stamp=Stamp(5000.0, "lb1"), boot=5000.0)
+
+
+def lapsed() -> Book:
+    """Return the book after a boot at 5,100 whose clock was two hours ahead."""
+    it = book((Subject(VS, A), BEFORE_REBOOT))
+    it.follow_clock(5100.0 + 7200, 10.0)
+    assert len(it.on_time(10.0)) == 1
+    return it
+
+
+def test_an_order_that_a_wrong_clock_has_ended_comes_back_with_the_right_one() -> None:
+    it = lapsed()
+    assert it.follow_clock(5100.0, 20.0) == [Subject(VS, A)]
+    assert it.entries[Subject(VS, A)].until == 3500.0
+    assert not it.ended
+
+
+def test_a_peer_may_return_that_order_but_no_earlier_one() -> None:
+    assert Stamp(4999.999, "lb2") < lapsed().stamp_of(Subject(VS, A)) < BEFORE_REBOOT.stamp
+
+
+def test_it_does_not_come_back_after_its_end_has_come_from_a_peer() -> None:
+    it = lapsed()
+    it.lift(Subject(VS, A), Stamp(5050.0, "lb2"))
+    assert it.follow_clock(5100.0, 20.0) == []
+
+
+def test_a_clock_that_was_behind_does_not_prolong_an_order() -> None:
+    it = book((Subject(VS, A), BEFORE_REBOOT))
+    it.follow_clock(0.0, 10.0)
+    it.follow_clock(9000.0, 20.0)
+    assert len(it.on_time(20.0)) == 1
+
+
+def test_an_order_of_this_boot_ignores_the_time_of_day() -> None:
+    it = book((Subject(VS, A), Order(Kind.DRAIN, 0.0, until=3600.0)))
+    it.follow_clock(1e9, 10.0)
+    assert it.on_time(10.0) == []
     assert not it.ended

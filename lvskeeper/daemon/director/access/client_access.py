@@ -76,6 +76,7 @@ class ClientAccess(Component):
             self._lost = [ProblemView(error.message, error.hint, of_file=True)]
         self._holding = {order.network: order for order in self.denials.holding(time.time())}
         """The orders that are in the table."""
+        self._polled = time.time()
 
     @override
     def jobs(self) -> Iterator[Job]:
@@ -231,8 +232,14 @@ class ClientAccess(Component):
 
     async def _poll_denials(self) -> None:
         async with self._lock:
-            if min((order.end for order in self._holding.values()), default=inf) <= time.time():
-                await self._enforce(self.denials, time.time())
+            now, first_end = (
+                time.time(),
+                min((one.end for one in self._holding.values()), default=inf),
+            )
+            # If the clock was ahead, orders have ended too early.
+            if first_end <= now or now < self._polled:
+                await self._enforce(self.denials, now)
+            self._polled = now
             if self._configured:
                 await self._denied.poll(self._table.policy.refusing, _now())
 

@@ -40,6 +40,7 @@ class _Saved(Struct, frozen=True):
     boot: float = 0.0
     """When the monotonic clock of these orders began, in seconds since 1970."""
     ended: tuple[tuple[Subject, Stamp], ...] = ()
+    lapsed: tuple[_Held, ...] = ()
 
 
 @final
@@ -61,11 +62,12 @@ class OverrideFile:
             saved = self._read(self._lasting) if self._lasting else None
         if saved is None:
             return Book()
-        shift = 0.0 if saved.kernel == this_kernel() else saved.boot - _boot()
-        orders = {
-            Subject(held.virtual, held.server): _revived(held.order, shift) for held in saved.held
-        }
-        return Book(orders, dict(saved.ended))
+        boot = None if saved.kernel == this_kernel() else saved.boot
+        orders, lapsed = (
+            {Subject(held.virtual, held.server): _revived(held.order, boot) for held in part}
+            for part in (saved.held, saved.lapsed)
+        )
+        return Book(orders, dict(saved.ended), lapsed)
 
     def save(self, book: Book) -> None:
         """Write each copy that can be written. Raises :class:`OperatorError` if one cannot."""
@@ -82,7 +84,7 @@ class OverrideFile:
             raise _with_consequence(lasting, "a reboot would undo")
 
     def _write(self, path: Path, book: Book) -> OperatorError | None:
-        orders = dict(book.entries), dict(book.ended)
+        orders = dict(book.entries), dict(book.ended), dict(book.lapsed)
         if self._written.pop(path, None) != orders:
             try:
                 save_state(path, _encode(book))
@@ -109,28 +111,25 @@ def _with_consequence(error: OperatorError, consequence: str) -> OperatorError:
     return NotStoredError(message, status=error.status, hint=error.hint)
 
 
-def _boot() -> float:
+def boot_time() -> float:
+    """Return the time of day at which the monotonic clock was 0."""
     return time.time() - time.monotonic()
 
 
 def _encode(book: Book) -> bytes:
-    held = tuple(_Held(*subject, order) for subject, order in book.entries.items())
-    return msgspec.json.encode(_Saved(this_kernel(), held, 2, _boot(), tuple(book.ended.items())))
+    held, lapsed = (
+        tuple(_Held(*subject, order) for subject, order in part.items())
+        for part in (book.entries, book.lapsed)
+    )
+    ended = tuple(book.ended.items())
+    return msgspec.json.encode(_Saved(this_kernel(), held, 2, boot_time(), ended, lapsed))
 
 
-def _revived(order: Order, shift: float) -> Order:
-    """Return *order* on the monotonic clock of this boot, which is *shift* seconds ahead."""
-    until, deadline, orphaned = (
-        None if moment is None else moment + shift
-        for moment in (order.until, order.deadline, order.orphaned)
-    )
-    since = min(order.since + shift, time.monotonic())  # the clock may not be set yet
-    return replace(
-        order,
-        since=since,
-        until=until,
-        deadline=deadline,
-        orphaned=orphaned,
-        reason=escape_controls(order.reason),
-        stamp=order.stamp if order.stamp.given else Stamp(_boot() + since, os.uname().nodename),
-    )
+def _revived(order: Order, boot: float | None) -> Order:
+    """Return *order* on the monotonic clock of this boot; *boot* is that of an earlier one."""
+    if order.boot is None:
+        order = replace(order, boot=boot)
+    order = order.on_clock(boot_time())
+    given = Stamp(boot_time() + order.since, os.uname().nodename)
+    stamp = order.stamp if order.stamp.given else given
+    return replace(order, reason=escape_controls(order.reason), stamp=stamp)

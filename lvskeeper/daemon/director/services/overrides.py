@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from lvskeeper.daemon.director.base.desired_ipvs import names_in_kernel, server_key
 from lvskeeper.daemon.director.base.peer_connections import count_tracked
 from lvskeeper.daemon.director.services.ipvs_table import EXPIRE_NODEST
-from lvskeeper.daemon.director.services.override_file import OverrideFile
+from lvskeeper.daemon.director.services.override_file import OverrideFile, boot_time
 from lvskeeper.daemon.director.services.override_selection import (
     check,
     is_named,
@@ -99,7 +99,7 @@ class Overrides:
         Nothing has changed then.
         """
         check(asked)
-        before = Book(self.book.entries, self.book.ended)
+        before = Book(self.book.entries, self.book.ended, self.book.lapsed)
         try:
             subjects, reported = self._do(asked, virtual_servers, now, by)
         except RequestError:
@@ -219,9 +219,12 @@ class Overrides:
         The changes are effective even if they cannot be saved; :meth:`save` does that. For ended
         drains call :meth:`finish_drains` next.
         """
-        if not self.book.entries:
+        if not (self.book.entries or self.book.lapsed):
             return set()
         changed = set()
+        for subject in self.book.follow_clock(boot_time(), now):
+            changed.add(subject.virtual)
+            self._emit(self._given(subject, self.book.entries[subject], now))
         for effect in self.book.on_time(now):
             assert isinstance(effect, Ended)
             changed.add(effect.subject.virtual)
@@ -260,7 +263,7 @@ class Overrides:
     async def save(self) -> None:
         """Write the orders if they have changed. Raises :class:`OperatorError`."""
         if self._unsaved:
-            self.book.forget_ended(time.time())
+            self.book.forget_surplus()
             try:
                 self._file.save(self.book)
             except OperatorError as error:
@@ -330,7 +333,7 @@ class Overrides:
             order.kind.value,
             ("draining" if waits else "drained") if order.drains else "set",
             order.weight,
-            now - order.since,
+            max(0.0, now - order.since),  # the time of day may not be set yet
             None if order.until is None else max(0.0, order.until - now),
             None if order.deadline is None or not waits else max(0.0, order.deadline - now),
             left.connections if seen else None,
@@ -466,7 +469,7 @@ class Overrides:
                 why,
                 effect.left.connections if effect.left else 0,
                 flows,
-                format_duration(now - effect.order.since),
+                format_duration(max(0.0, now - effect.order.since)),
             )
         )
 

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from lvskeeper.daemon.director.services.override_file import OverrideFile
+from lvskeeper.daemon.director.services.override_file import OverrideFile, boot_time
 from lvskeeper.daemon.director.services.overrides import Overrides
 from lvskeeper.daemon.runtime.saved_file import this_kernel
 from lvskeeper.errors import OperatorError
@@ -65,6 +65,21 @@ def test_the_time_of_an_order_runs_on_while_the_machine_is_off(folders):
     loaded = OverrideFile(*folders).load()
     assert loaded.entries[SUBJECT].until == pytest.approx(now + 2600, abs=10)
     assert loaded.ended == ended
+
+
+def test_an_order_that_a_wrong_clock_has_ended_outlives_the_next_reboot(folders, monkeypatch):
+    now, true_time = time.monotonic(), time.time
+    OverrideFile(*folders).save(Book({SUBJECT: Order(Kind.DRAIN, now, until=now + 3600)}))
+    reboot(*folders)
+    with monkeypatch.context() as patch:
+        patch.setattr(time, "time", lambda: true_time() + 7200)
+        book = OverrideFile(*folders).load()
+        assert book.on_time(now)
+        OverrideFile(*folders).save(book)
+    reboot(*folders)
+    book = OverrideFile(*folders).load()
+    assert book.follow_clock(boot_time(), now) == [SUBJECT]
+    assert book.entries[SUBJECT].until == pytest.approx(now + 3600, abs=10)
 
 
 def test_a_damaged_copy_in_the_state_directory_is_reported(folders):
