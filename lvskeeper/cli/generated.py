@@ -12,6 +12,7 @@ from lvskeeper.cli.arguments import Command, command_of
 from lvskeeper.cli.main import build_parser
 from lvskeeper.config.reference import keywords
 from lvskeeper.daemon.snmp import reference as snmp_reference
+from lvskeeper.doctor.linux_versions import with_table
 from lvskeeper.observe.logs import events_reference
 from lvskeeper.observe.metrics import reference as metrics_reference
 
@@ -25,6 +26,7 @@ def _root() -> Command:
 FILES: Final[dict[str, Callable[[], str]]] = {
     "docs/configuration.md": keywords.render,
     "docs/events.md": events_reference.render,
+    "docs/install.md": lambda: with_table((ROOT / "docs/install.md").read_text()),
     "docs/metrics.md": lambda: metrics_reference.render() + snmp_reference.render(),
     "docs/lvskeeper.schema.json": schema.render,
     "packaging/man/lvskeeper.8": lambda: manual.command_page(_root()),

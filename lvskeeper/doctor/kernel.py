@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from lvskeeper.daemon.director.base.sysctls import required_by_fast_path, required_by_udp
+from lvskeeper.doctor import linux_versions
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.dialect import Dialect, Traits
@@ -53,27 +54,6 @@ PATIENCE: Final = 10.0
 _STA_UNSYNC: Final = 0x40
 """``linux/timex.h``"""
 
-FULLNAT: Final = "FULLNAT on a stock kernel"
-COOKIES: Final = "SYN cookies on a stock kernel"
-OLDEST_KERNELS: Final = {
-    "VRRP, health checks, NAT, DR, TUN": "2.6.32",
-    "FULLNAT and SYN cookies on kernels patched for FULLNAT": "2.6.32",
-    "`lb_algo mh`": "4.18",
-    FULLNAT: "5.2",
-    "TUN by GUE": "5.2",
-    "TUN by GRE": "5.3",
-    COOKIES: "5.3",
-    "access lists and limits per client": "5.4",
-    "FULLNAT connections that outlive `nft flush ruleset`": "5.12",
-    "`on_server_down reset`; checks that refused clients start": "5.12",
-    "SYN cookies for SSH, SMTP and FTP without a delay of 1 s": "5.18",
-    "SYN cookies in XDP": "6.0",
-    "`toa`: real servers see the client's address behind FULLNAT": "6.1",
-    "`proxy_protocol`": "6.1",
-    "`fast_path`": "6.1",
-}
-"""The first version of Linux with each feature; docs/install.md has the same table."""
-
 _LATE: Final = "with SYN cookies, a client whose first SYN is lost may connect a second late"
 RESET_OPTION: Final = "reset tcp option"
 FEATURES: Final = {
@@ -86,8 +66,6 @@ FEATURES: Final = {
     RESET_OPTION: ("filter", "prerouting", "reset tcp option timestamp", _LATE),
 }  # fmt: skip
 """Kind and hook of a chain, a rule, and the consequence if the kernel refuses it."""
-_PROOFS: Final = {FULLNAT: "source NAT", COOKIES: "SYN cookies"}
-"""The rule of :data:`FEATURES` that shows whether a distribution added a feature to its kernel."""
 
 _RPM_NAMES: Final = {"conntrackd": "conntrack-tools", "systemd-timesyncd": "chrony"}
 """Packages that take the place of Debian's on RHEL and its relatives."""
@@ -95,25 +73,21 @@ _RPM_NAMES: Final = {"conntrackd": "conntrack-tools", "systemd-timesyncd": "chro
 
 def version(needs: Needs, release: str = platform.release()) -> Iterator[Finding]:
     """Yield the needed features that this kernel does not have."""
-    here = tuple(map(int, re.findall(r"\d+", release)[:2]))
-    asked = {
-        FULLNAT: bool(needs.fullnat) or not (needs.given or needs.native),
-        COOKIES: needs.cookies or not (needs.given or needs.native),
-    }
-    newer = {
-        feature: since
-        for feature, since in OLDEST_KERNELS.items()
-        if asked.get(feature, False) and here < tuple(map(int, since.split(".")))
-    }
-    refused = _refused() if newer and find_program("nft") and "NET_ADMIN" in effective() else None
+    newer = [
+        one for one in linux_versions.FEATURES if one.is_newer_than(release) and one.is_used(needs)
+    ]
+    provable = any(one.proof for one in newer)
+    refused = (
+        _refused() if provable and find_program("nft") and "NET_ADMIN" in effective() else None
+    )
     lacking = [
-        f"{feature} (Linux {since})"
-        for feature, since in newer.items()
-        if refused is None or refused[_PROOFS[feature]]
+        f"{one.name} (Linux {one.since})"
+        for one in newer
+        if refused is None or not one.proof or refused[one.proof]
     ]
     if lacking:
         untested = "; if the nft check below is ok, this kernel has the feature"
-        hint = f"(boot a newer kernel{untested if refused is None else ''})"
+        hint = f"(boot a newer kernel{untested if provable and refused is None else ''})"
         yield warning("kernel", f"{release} is too old for {', '.join(lacking)}", hint)
     else:
         yield ok("kernel", release)

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 import subprocess
 import sys
 import threading
@@ -13,9 +14,13 @@ from typing import Self
 import msgspec
 import pytest
 from support.fake_ipvs import FakeIpvs
+from support.memfiles import MemoryFiles
+from support.paths import ROOT
 from support.vrrp_net import DEVICE, THERE4, inside, two_hosts
 from support.waiting import wait_until
 
+from lvskeeper.config.load import load
+from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.specs.director import (
     DirectorSpec,
@@ -26,6 +31,7 @@ from lvskeeper.daemon.specs.director import (
 )
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.doctor import kernel as doctor_kernel
+from lvskeeper.doctor import linux_versions
 from lvskeeper.doctor import network as doctor_net
 from lvskeeper.doctor.findings import Finding, Needs, Place, Router, Verdict, render
 from lvskeeper.doctor.needs import examine, leftovers, needs_of
@@ -318,7 +324,7 @@ def test_a_kernel_too_old_for_the_configuration_is_reported() -> None:
     assert old.verdict is Verdict.WARNING
     assert "too old for FULLNAT on a stock kernel (Linux 5.2)" in old.text
     (plain,) = doctor_kernel.version(Needs(given=True), "3.10.0-1160.el7.x86_64")
-    (new,) = doctor_kernel.version(translating, "5.10.0-8-amd64")
+    (new,) = doctor_kernel.version(translating, "5.15.0-8-amd64")
     assert plain.verdict is new.verdict is Verdict.OK
 
 
@@ -330,17 +336,29 @@ def test_an_old_kernel_may_have_newer_features(
     def version() -> Iterator[Finding]:
         return doctor_kernel.version(needs, "4.18.0-553.el8_10.x86_64")
 
-    assert only(ask(here, version)).verdict is Verdict.OK
+    kept = "FULLNAT connections that outlive `nft flush ruleset` (Linux 5.12)"
+    assert only(ask(here, version)).text.endswith(f"is too old for {kept}")
     monkeypatch.setitem(doctor_kernel.FEATURES, "SYN cookies", ("filter", "input", "please", ""))
     found = only(ask(here, version))
     assert found.verdict is Verdict.WARNING
-    assert found.text.endswith("is too old for SYN cookies on a stock kernel (Linux 5.3)")
+    assert found.text.endswith(f"too old for SYN cookies on a stock kernel (Linux 5.3), {kept}")
 
 
-def test_the_manual_has_the_oldest_kernels_that_doctor_knows() -> None:
-    page = Path("docs/install.md").read_text(encoding="utf-8")
-    rows = [f"| {feature} | {since} |" for feature, since in doctor_kernel.OLDEST_KERNELS.items()]
-    assert "\n".join(rows) in page
+def test_each_feature_of_a_file_is_compared_with_the_kernel() -> None:
+    text = f"$FOLDER=/etc\n{(ROOT / 'tests/chaos/pair.conf').read_text()}"
+    text = re.sub(r"(?m)^@lb2.*|^@lb1|^ +deny.*", "", text).replace("lb_algo rr", "lb_algo mh")
+    for port, kind in enumerate(("gue port 6080", "gre"), 1):
+        server = "real_server 10.0.0.21 0 {\n}"
+        lines = f"protocol TCP\nlb_kind TUN type {kind}\n{server}"
+        text += f"virtual_server 192.0.2.9 {port} {{\n{lines}\n}}\n"
+    loaded = load("site.conf", MemoryFiles({"site.conf": text}))
+    assert loaded.config is not None, loaded.errors
+    needs = needs_of(compile_director(loaded.config), None)
+    unused = [one.name for one in linux_versions.FEATURES if not one.is_used(needs)]
+    assert unused == ["FULLNAT and SYN cookies on kernels patched for FULLNAT"]
+    (found,) = doctor_kernel.version(needs, "4.19.0-27-amd64")
+    assert "`on_server_down reset` (Linux 5.12)" in found.text
+    assert "`lb_algo mh`" not in found.text
 
 
 def test_nft_is_asked_for_what_the_rulesets_need(here: Namespace) -> None:

@@ -1,0 +1,101 @@
+"""The first version of Linux with each feature, for ``doctor`` and for the manual."""
+
+import re
+from collections.abc import Callable
+from typing import Final, NamedTuple, TypeAlias
+
+from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec, XdpMode
+from lvskeeper.doctor.findings import Needs
+from lvskeeper.ipvs.types import Forward, TunnelType
+
+Use: TypeAlias = Callable[[Needs], object]
+
+
+class Feature(NamedTuple):
+    """A row of the table."""
+
+    name: str
+    since: str
+    is_used: Use
+    proof: str = ""
+    """The rule that ``doctor`` tries, because a distribution may have added the feature."""
+
+    def is_newer_than(self, release: str) -> bool:
+        """Return whether it came after the version in *release*, the output of ``uname -r``."""
+        return _numbers(release)[: len(since := _numbers(self.since))] < since
+
+
+def _numbers(version: str) -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"\d+", version)))
+
+
+def _service(uses: Callable[[VirtualServerSpec], object]) -> Use:
+    """Return whether any virtual server *uses* something; patched kernels have it or refuse it."""
+    return lambda needs: (
+        needs.director and not needs.native and any(map(uses, needs.director.virtual_servers))
+    )
+
+
+def _server(uses: Callable[[RealServerSpec], object]) -> Use:
+    return _service(lambda virtual: any(map(uses, virtual.servers)))
+
+
+def _tunnel(kind: TunnelType) -> Use:
+    return _server(lambda server: server.forward is Forward.TUN and server.tunnel.kind is kind)
+
+
+def _has_no_file(needs: Needs) -> bool:
+    return not (needs.given or needs.native)
+
+
+def _has_xdp(needs: Needs) -> object:
+    return needs.cookies and needs.director and needs.director.syn_proxy_xdp is not XdpMode.NO
+
+
+FEATURES: Final = (
+    Feature("VRRP, health checks, NAT, DR, TUN", "2.6.32", lambda _: True),
+    Feature(
+        "FULLNAT and SYN cookies on kernels patched for FULLNAT", "2.6.32", lambda it: it.native
+    ),
+    Feature("`lb_algo mh`", "4.18", lambda it: "mh" in it.schedulers),
+    Feature(
+        "FULLNAT on a stock kernel", "5.2", lambda it: it.fullnat or _has_no_file(it), "source NAT"
+    ),
+    Feature("TUN by GUE", "5.2", _tunnel(TunnelType.GUE)),
+    Feature("`check_vip`", "5.2", _server(lambda it: any(check.way for check in it.checks))),
+    Feature("TUN by GRE", "5.3", _tunnel(TunnelType.GRE)),
+    Feature(
+        "SYN cookies on a stock kernel",
+        "5.3",
+        lambda it: it.cookies or _has_no_file(it),
+        "SYN cookies",
+    ),
+    Feature("access lists and limits per client", "5.4", _service(lambda it: it.access)),
+    Feature("FULLNAT connections that outlive `nft flush ruleset`", "5.12", lambda it: it.fullnat),
+    Feature("`on_server_down reset`", "5.12", _server(lambda it: it.reset_after is not None)),
+    Feature(
+        "checks that refused clients start",
+        "5.12",
+        _server(lambda it: it.checks and it.forward in {Forward.NAT, Forward.FULLNAT}),
+    ),
+    Feature(
+        "SYN cookies for SSH, SMTP and FTP without a delay of 1 s",
+        "5.18",
+        lambda it: it.cookies,
+        "reset tcp option",
+    ),
+    Feature("SYN cookies in XDP", "6.0", _has_xdp),
+    Feature(
+        "`toa`: real servers see the client's address behind FULLNAT", "6.1", lambda it: it.toa
+    ),
+    Feature("`proxy_protocol`", "6.1", _server(lambda it: it.proxy_protocol)),
+    Feature("`fast_path`", "6.1", _service(lambda it: it.fast_path)),
+)
+_HEAD: Final = "| feature | since Linux |\n| --- | --- |\n"
+
+
+def with_table(page: str) -> str:
+    """Return the text of *page* with the current rows in its table of kernels."""
+    before, _, rest = page.partition(_HEAD)
+    rows = "".join(f"| {feature.name} | {feature.since} |\n" for feature in FEATURES)
+    return before + _HEAD + rows + rest[rest.index("\n\n") + 1 :]
