@@ -302,6 +302,7 @@ class Code(Enum):
     SHARES = "LK0373", "The shares that an agent reports have no effect."
     OWN_NETWORK = "LK0374", "A `deny` list covers a network of the director."
     LIST_ENTRY = "LK0375", "An entry of a list may be read in another way than its author means."
+    PORT_IGNORED = "LK0376", "The kernel ignores the port of a real server."
 
     EXPOSED_KEY = "LK0401", "Other users can read or write the file of a key."
     HMAC = "LK0402", "The keys of an auth_hmac block are invalid."

@@ -96,6 +96,26 @@ def _persistence(site: Site) -> Iterator[Diagnostic]:
         yield error(Code.PORT_ZERO, site.name, message, hint, logged=True)
 
 
+def _ignored_port(site: Site) -> Iterator[Diagnostic]:
+    """Find ports that ``ip_vs_sched_persist`` does not use: its service must have one, too."""
+    server = site.server
+    if not server.persistent or all(member.port for member in site.members):
+        return
+    for real, at in zip(server.real_servers, site.real, strict=True):
+        if real.port and (real.settings.lvs_method or server.lb_kind).method in {"NAT", "FNAT"}:
+            what = "a fwmark" if any(member.fwmark for member in site.members) else "port 0"
+            message = (
+                f"with persistence and {what}, clients reach the real servers at the port that "
+                f"they ask for, not at {real.port}"
+            )
+            hint = (
+                "To change the port, give the virtual server an address and a port. Otherwise "
+                "write port 0 here, and connect_port in the checks."
+            )
+            yield warning(Code.PORT_IGNORED, at.span(2), message, hint)
+            return
+
+
 def sticks(site: Site) -> Iterator[Diagnostic]:
     """Find servers that stay in the table with weight 0, so that persistent clients keep them."""
     server = site.server
@@ -246,7 +266,8 @@ def _family(site: Site, address: Address, at: Span, what: str) -> Iterator[Diagn
 
 
 RULES: Final[tuple[_Rule, ...]] = (
-    _defaulted, _full_nat, _scheduling, _persistence, _quorum, _backups, _sorry, _on_devices,
+    _defaulted, _full_nat, _scheduling, _persistence, _ignored_port, _quorum, _backups, _sorry,
+    _on_devices,
 )  # fmt: skip
 
 
