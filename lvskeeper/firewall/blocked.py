@@ -30,6 +30,9 @@ _EFFECTS: Final = {
     Direction.FORWARDED: "drops the requests to the real servers",
     Direction.REPLY: "drops the replies",
 }
+_AFTER_SYN: Final = "drops the TCP requests after their SYN"
+"""Connection tracking sees no reply of DR and TUN, and cannot skip packets by their later mark."""
+_BY_ADDRESS: Final = "(give the virtual server an address and a port instead of the fwmark)"
 _OFFLOADS: Final = "sends replies with the real server's address"
 """A flowtable bypasses IPVS, which would translate the source address."""
 
@@ -127,7 +130,9 @@ class _Examiner:
             for table in tables:
                 for passage in pass_table(table, HOOKS[direction], packet):
                     if not passage.passes and passage.stop is not None:
-                        return _Obstacle(passage.stop, direction, _EFFECTS[direction])
+                        late = direction is Direction.REQUEST and "invalid" in packet["ct state"]
+                        effect = _AFTER_SYN if late else _EFFECTS[direction]
+                        return _Obstacle(passage.stop, direction, effect)
                     offloads = offloads or passage.offloaded
             # The kernel offloads no connection whose sequence numbers it translates.
             offloaded = offloads is not None and path.tracked and not path.proxied
@@ -153,6 +158,8 @@ def _describe(obstacle: _Obstacle, path: ServicePath) -> BlockingRule:
     if effect == _OFFLOADS:
         handle = rule.handle if rule else 0
         command = command_without_flowtable(program, (*place[:2], stop.chain.name), handle)
+    elif effect == _AFTER_SYN:
+        command = _BY_ADDRESS
     else:
         command = command_for(path.traffic(obstacle.direction), program, place, zone=_zone(stop))
     text = "policy drop" if rule is None else rule.text or rule_text(rule.statements)

@@ -16,6 +16,7 @@ HOOKS: Final = {
     Direction.REPLY: ("prerouting", "forward", "postrouting"),
 }
 """The hooks of netfilter that each packet passes, in order."""
+_TCP_ONLY: Final[Packet] = {"meta l4proto": frozenset({"tcp"})}
 
 
 @final
@@ -31,6 +32,12 @@ class ServicePath(Struct, frozen=True):
     """Whether connection tracking knows the connections of IPVS."""
     proxied: bool = False
     """Whether SYN cookies always answer its clients."""
+
+    @property
+    def is_half_tracked(self) -> bool:
+        """Whether connection tracking sees its clients' packets, and never a reply."""
+        marked = bool(self.service.fwmark)
+        return self.tracked and marked and self.forward in {Forward.DR, Forward.TUN}
 
     def traffic(self, direction: Direction) -> Traffic:
         """Return which packets of the service a command must let pass."""
@@ -64,6 +71,8 @@ def packets_of(
         yield Direction.REQUEST, {**request, **_state("new", "ack")}
     else:
         yield Direction.REQUEST, {**request, **_state(_request_state(path), "syn")}
+    if path.is_half_tracked:
+        yield Direction.REQUEST, {**request, **_state("invalid", "ack"), **_TCP_ONLY}
     servers = _one(path.device) if path.device else None
     if path.forward in {Forward.NAT, Forward.DR} and servers:
         state = _state(_request_state(path) if path.tracked else "untracked", "syn")

@@ -185,3 +185,12 @@ def test_other_families_and_own_tables_do_not_count():
 
 def test_clients_from_any_interface():
     assert stopping(allowing('iifname "wan" accept'), DIRECT, frozenset()) is None
+
+
+@pytest.mark.parametrize("firewall", ["allow-list", "firewalld", "ufw"])
+def test_direct_routing_by_mark_is_invalid_while_ipvs_keeps_its_entries(firewall):
+    marked = ServiceKey(Family.INET, Protocol.TCP, fwmark=7)
+    found = stopping(FIREWALLS[firewall], ServicePath(marked, Forward.DR, "back"))
+    assert "after their SYN" in str(found)
+    assert "instead of the fwmark" in found.advice
+    assert not stopping(FIREWALLS[firewall], ServicePath(marked, Forward.DR, "back", tracked=False))
