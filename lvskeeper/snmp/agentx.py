@@ -12,10 +12,13 @@ from lvskeeper.snmp.values import END_OF_VIEW, Oid, encode_octets, encode_oid, i
 
 OPEN, CLOSE, REGISTER, GET, GET_NEXT, GET_BULK, TEST_SET = 1, 2, 3, 5, 6, 7, 8
 CLEANUP_SET, NOTIFY, PING, RESPONSE = 11, 12, 13, 18
-GENERAL_ERROR, NOT_WRITABLE, UNSUPPORTED_CONTEXT, DUPLICATE_REGISTRATION = 5, 17, 262, 263
+TOO_BIG, GENERAL_ERROR, NOT_WRITABLE = 1, 5, 17
+UNSUPPORTED_CONTEXT, DUPLICATE_REGISTRATION = 262, 263
 HAS_CONTEXT, BIG_ENDIAN = 0x08, 0x10
-LONGEST: Final = 2**16
-"""Bytes of a message's body; an SNMP message has no more."""
+LONGEST: Final = 2**20
+"""Bytes of a message's body. SNMP's have 64 KiB, and AgentX needs up to 16 times as much."""
+LONGEST_RESPONSE: Final = 65_000
+"""Bytes. snmpd ignores a message above 64 KiB, and then ends the session for lack of an answer."""
 MOST_NUMBERS: Final = 128
 """Of an OID."""
 MOST_BINDINGS: Final = 1000
@@ -61,7 +64,15 @@ class Message(Struct, frozen=True, gc=False):
         """The error of a response; 0 for none."""
         if len(self.body) < 8:
             raise InvalidMessageError("a response is too short")
-        return int.from_bytes(self.body[4:6], "big" if self.flags & BIG_ENDIAN else "little")
+        return self._number(4, 6)
+
+    @property
+    def up_time(self) -> float:
+        """The master's ``sysUpTime`` in a response, in seconds."""
+        return self._number(0, 4) / 100
+
+    def _number(self, start: int, end: int) -> int:
+        return int.from_bytes(self.body[start:end], "big" if self.flags & BIG_ENDIAN else "little")
 
 
 def split(data: bytes) -> tuple[list[Message], bytes]:
@@ -111,7 +122,10 @@ def answer(request: Message, trees: Trees) -> bytes:
             found = _search(request, trees)
         except _UnreadableError:
             error = GENERAL_ERROR  # "no such object" would mean to a monitor that the row is gone
-    body = (struct.pack(">4xHH", error, 1) if error else _NO_ERROR) + _encode_bindings(found)
+    while len(bindings := _encode_bindings(found)) > LONGEST_RESPONSE:
+        # Only the repetitions of GetBulk may be left out; otherwise the manager asks for less.
+        error, found = (0, found[: len(found) // 2]) if request.kind == GET_BULK else (TOO_BIG, [])
+    body = (struct.pack(">4xHH", error, 1) if error else _NO_ERROR) + bindings
     return Message(RESPONSE, body, request.session, request.transaction, request.packet).encode()
 
 
@@ -176,10 +190,11 @@ def _oid(body: bytes, at: int, order: str) -> tuple[Oid, int]:
 
 
 def _encode_bindings(bindings: Iterable[Binding]) -> bytes:
-    data = b""
-    for oid, (kind, content) in bindings:
-        data += _numbers(">HxxBxxx", len(oid)).pack(kind, len(oid), *oid) + content
-    return data
+    parts = [
+        _numbers(">HxxBxxx", len(oid)).pack(kind, len(oid), *oid) + content
+        for oid, (kind, content) in bindings
+    ]
+    return b"".join(parts)
 
 
 @cache

@@ -32,6 +32,8 @@ class Session:
         """The subtrees that the master does not let us serve, with its errors."""
         self.due = 0.0
         """When :meth:`tick` has something to do."""
+        self.master_start = 0.0
+        """When the master's ``sysUpTime`` was 0."""
         self._id: int | None = None
         self._asked: Message | None = None
         self._packet = 0
@@ -52,7 +54,7 @@ class Session:
             if message.kind != agentx.RESPONSE:
                 out += agentx.answer(message, self._trees)
             elif self._asked is not None and message.packet == self._asked.packet:
-                self._on_response(self._asked, message)
+                self._on_response(self._asked, message, now)
                 self._asked, self.due = None, now + PAUSE
         return out
 
@@ -78,7 +80,7 @@ class Session:
         self._asked, self.due = Message(kind, body, self._id or 0, 0, self._packet), now + PATIENCE
         return self._asked.encode()
 
-    def _on_response(self, asked: Message, response: Message) -> None:
+    def _on_response(self, asked: Message, response: Message, now: float) -> None:
         if asked.kind == agentx.REGISTER:
             subtree = self._unregistered.pop(0)
             self.refused.pop(subtree, None)
@@ -90,4 +92,4 @@ class Session:
         elif response.error:
             raise ConnectionError(f"snmpd refuses the session: AgentX error {response.error}")
         elif asked.kind == agentx.OPEN:
-            self._id = response.session
+            self._id, self.master_start = response.session, now - response.up_time

@@ -46,7 +46,11 @@ def numbered(rows: Iterable[Row], parent: Oid = ()) -> dict[Oid, Row]:
 class Tree:
     """The cells of some tables, in the order of their OIDs."""
 
-    def __init__(self, tables: Iterable[Filled]) -> None:
+    def __init__(
+        self, tables: Iterable[Filled], on_error: Callable[[Oid, Exception], None] | None = None
+    ) -> None:
+        """Leave out a cell that cannot be computed, and pass its column to *on_error*."""
+        self._on_error = on_error
         columns = {}
         for table, rows in tables:
             indexes = sorted(rows)
@@ -62,9 +66,9 @@ class Tree:
         place = bisect_right(self._names, oid) - 1
         if place < 0 or oid[: len(name := self._names[place])] != name:
             return NO_OBJECT
-        cell, rows, _ = self._columns[place]
         index = oid[len(name) :]
-        return (cell(rows[index]) if index in rows else None) or NO_INSTANCE
+        known = index in self._columns[place][1]
+        return (self._value(place, index) if known else None) or NO_INSTANCE
 
     def after(self, start: Oid, include: bool, end: Oid) -> Binding:
         """Return the first cell after *start*, or with *include* at it, and before any *end*."""
@@ -73,14 +77,23 @@ class Tree:
             (place, row + 1) if start == last and not include else self._find(start, include)
         )
         while place < len(self._names):
-            cell, rows, indexes = self._columns[place]
+            indexes = self._columns[place][2]
             for row in range(first, len(indexes)):
-                if value := cell(rows[indexes[row]]):
+                if value := self._value(place, indexes[row]):
                     oid = self._names[place] + indexes[row]
                     self._last = oid, place, row
                     return (start, END_OF_VIEW) if end and oid >= end else (oid, value)
             place, first = place + 1, 0
         return start, END_OF_VIEW
+
+    def _value(self, place: int, index: Oid) -> Value | None:
+        cell, rows, _ = self._columns[place]
+        try:
+            return cell(rows[index])
+        except Exception as error:  # noqa: BLE001 - one bad value must not hide the others
+            if self._on_error is not None:
+                self._on_error(self._names[place], error)
+            return None
 
     def _find(self, start: Oid, include: bool) -> tuple[int, int]:
         """Return the column and the row at which the search begins."""

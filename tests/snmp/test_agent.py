@@ -10,8 +10,11 @@ from support.snmp_site import LVSKEEPER, K, needs_snmpd, snmp_site
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.daemon.snmp.master_socket import read_endpoint
+from lvskeeper.lab.netns import inside
+from lvskeeper.snmp.agentx import TOO_BIG
 
-STATE, MASTER, FAULT = "2.3.1.4.1", 2, 3
+STATE, BACKUP, MASTER, FAULT = "2.3.1.4.1", 1, 2, 3
+STATE_OID = bytes.fromhex("060e2b06010401ca7264050203010401")
 INSTANCE = """
 vrrp_instance web {
  version 3
@@ -75,6 +78,48 @@ def test_traps_wait_while_snmpd_is_away(site):
     site.until({STATE: FAULT})
     wait_until(lambda: len(site.traps()) >= 3, lambda: site.log("traps"))
     assert [trap.split("K.2.3.1.4 = INTEGER: ")[1][0] for trap in site.traps()] == ["1", "2", "3"]
+
+
+@pytest.mark.root
+@pytest.mark.cold
+@needs_snmpd
+def test_times_and_reason_after_a_preemption_and_a_request_with_many_oids(site):
+    def read(*oids):
+        return [int(word) for word in site.ask("snmpget", "-Oqv", *oids).split()]
+
+    def up(state):
+        site.until({STATE: state})
+        return read(".1.3.6.1.2.1.68.1.3.1.13.10.5", ".1.3.6.1.2.1.207.1.1.1.1.12.10.5.1")
+
+    instance = INSTANCE.replace("version 3", "priority 150").replace("0.1", "1")
+    site.start_snmpd()
+    site.start_keepalived(instance.replace("150", "100\nstate MASTER"), far=True)
+    wait_until(lambda: "MASTER STATE" in site.log("peer"))
+    mibs = f"enable_snmp_vrrp\nenable_snmp_rfc\nsnmp_socket {site.socket}"
+    site.start_lvskeeper(f"global_defs {{\n{mibs}\n}}{instance}")
+    (stamp, before), (later_stamp, after) = up(BACKUP), up(MASTER)
+    assert 0 < stamp == later_stamp
+    assert before < 300 < after, "it counts from the start, and a backup waits for 3.4 s"
+    assert read(".1.3.6.1.2.1.207.1.2.5.1.2.10.5.1") == [1]
+
+    with inside(site.director.name, lambda: socket.socket(type=socket.SOCK_DGRAM)) as manager:
+        manager.settimeout(LIMIT)
+        manager.connect(("127.0.0.1", 161))
+        manager.send(get_request(STATE_OID, 1200))
+        assert bytes((2, 1, 1, 2, 1, TOO_BIG)) in manager.recv(65_536)[:30]
+        manager.send(get_request(STATE_OID, 600))
+        assert manager.recv(65_536).count(STATE_OID + bytes((2, 1, MASTER))) == 600
+    assert "snmp_failed" not in site.log()
+
+
+def get_request(oid, times):
+    """Return an SNMPv2c message, because snmpget takes only 128 OIDs."""
+
+    def sequence(tag, content):
+        return bytes((tag, 0x82)) + len(content).to_bytes(2) + content
+
+    bindings = sequence(0x30, sequence(0x30, oid + b"\5\0") * times)
+    return sequence(0x30, b"\2\1\1\4\6public" + sequence(0xA0, b"\2\1\1\2\1\0\2\1\0" + bindings))
 
 
 @pytest.mark.root

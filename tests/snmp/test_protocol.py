@@ -104,6 +104,15 @@ def test_a_tree_that_cannot_be_read_is_an_error_and_no_missing_row():
         assert response_to(request(kind, ROOT), None).error == agentx.GENERAL_ERROR
 
 
+def test_a_value_that_cannot_be_computed_hides_no_other():
+    errors = []
+    table = Table("", ROOT, {1: ("A", lambda row: values.integer(1 // row))})
+    tree = Tree([table.filled({(0,): 0, (1,): 1})], lambda oid, _: errors.append(oid))
+    assert tree.get((*ROOT, 1, 0)) == values.NO_INSTANCE
+    assert tree.after(ROOT, False, ()) == ((*ROOT, 1, 1), values.integer(1))
+    assert errors == [(*ROOT, 1)] * 2
+
+
 def test_a_trap_stays_until_the_master_has_it_and_silence_ends_the_session():
     traps = deque([bytes(4), bytes(8)])
     session = Session([ROOT], lambda *_: [], traps)

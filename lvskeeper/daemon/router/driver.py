@@ -510,7 +510,7 @@ class VrrpDriver:
             return
         runtime = self.runtimes[effect.key]
         if isinstance(effect, fx.StateChanged):
-            runtime.transition(effect)
+            runtime.transition(effect, now)
             if self._core.tape is not None:
                 self._core.tape.changed(effect, now)
         event = event_of(effect, runtime, self.state(effect.key), now)

@@ -12,7 +12,7 @@ from lvskeeper.vrrp.announce import Planner
 from lvskeeper.vrrp.explain import explain
 from lvskeeper.vrrp.instance import Instance
 from lvskeeper.vrrp.instance_state import MAX_COMPLAINTS
-from lvskeeper.vrrp.states import State
+from lvskeeper.vrrp.states import Cause, State
 
 
 def address_text(address: Address) -> str:
@@ -31,10 +31,12 @@ def event_of(  # noqa: C901, PLR0911, PLR0912 - one case an effect
     name = runtime.name
     match effect:
         case fx.StateChanged():
+            preempts = effect.new is State.MASTER and effect.cause is Cause.SILENCE
+            preempted = runtime.living_master(now) if preempts else None
+            peer, priority = preempted or (effect.peer, effect.peer_priority)
             return events.VrrpStateChanged(
                 name, str(runtime.key), effect.old.value, effect.new.value, effect.cause.value,
-                effect.priority, address_text(effect.peer),
-                effect.peer_priority if effect.peer else None,
+                effect.priority, address_text(peer), priority if peer else None,
             )  # fmt: skip
         case fx.FaultsChanged(faults=faults):
             return events.VrrpFaultsChanged(name, ", ".join(sorted(map(str, faults))) or "none")

@@ -118,12 +118,15 @@ class InstanceRuntime:
         self.last_advert: Advert | None = None
         """The last accepted advert."""
         self.last_advert_at = -inf
+        self.last_sender = NO_ADDRESS
         self.awaited: frozenset[Address] = frozenset()
         """Configured addresses that another director still has, in another instance."""
         self.kept: tuple[HeldAddress, ...] = ()
         """Addresses that have moved to another instance, whose master does not have them yet."""
         self.change: StateChanged | None = None
         """The last transition."""
+        self.up_since: float | None = None
+        """When it left INIT or FAULT."""
         self.sequence = 0
         """The highest sequence number of an authentication header, received or sent; the next
         advert uses the number after it.
@@ -266,6 +269,7 @@ class InstanceRuntime:
         """Count an accepted advert."""
         self.counters.received += 1
         self.last_advert, self.last_advert_at = accepted.advert, now
+        self.last_sender = accepted.source
         priority = accepted.advert.priority
         if not priority:
             self.counters.zero_received += 1
@@ -279,13 +283,24 @@ class InstanceRuntime:
         self.usual = None
         seen.adverts += 1
 
-    def transition(self, change: StateChanged) -> None:
+    def transition(self, change: StateChanged, now: float) -> None:
         """Count a change of state, and allow known problems to be reported again."""
         self.change = change
+        if change.new in {State.INIT, State.FAULT}:
+            self.up_since = None
+        elif self.up_since is None:
+            self.up_since = now
         self.counters.became_master += change.new is State.MASTER
         self.counters.released_master += change.old is State.MASTER
         self.told.clear()
         self.insisted.clear()
+
+    def living_master(self, now: float) -> tuple[Address, int] | None:
+        """Return the address and priority of the router whose adverts still arrive."""
+        advert = self.last_advert
+        if advert is None or not advert.priority or now - self.last_advert_at > 2 * advert.interval:
+            return None
+        return self.last_sender, advert.priority
 
     def first(self, kind: RejectKind | NoteKind) -> bool:
         """Return whether *kind* is new since the last transition, and mark it as reported."""

@@ -155,6 +155,7 @@ def _view_instance(
         accepts=runtime.config.accept or spec.owner,
         impairments=tuple(sorted(map(str, instance.impairments))),
         moving=describe_moves(runtime),
+        up_seconds=None if runtime.up_since is None else max(0.0, now - runtime.up_since),
     )
 
 

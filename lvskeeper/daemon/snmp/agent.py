@@ -29,12 +29,13 @@ from lvskeeper.daemon.snmp.traps import Change, Trap
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.errors import ExitStatus
 from lvskeeper.kernel.system.namespace import outside_ipvs, separate_ipvs
-from lvskeeper.snmp.agentx import DUPLICATE_REGISTRATION, LONGEST, InvalidMessageError, notification
+from lvskeeper.snmp.agentx import DUPLICATE_REGISTRATION, InvalidMessageError, notification
 from lvskeeper.snmp.session import MOST_TRAPS, Session
 from lvskeeper.snmp.tables import Tree
 from lvskeeper.snmp.values import Oid
 
 NICE: Final = 10
+READ_SIZE: Final = 2**16
 FRESH: Final = 1.0
 """Seconds for which a view is used, unless an event comes."""
 SHARE: Final = 0.05
@@ -111,12 +112,13 @@ class Agent:
             if descriptor == self._channel.fileno():
                 self._read_channel()
             elif master and session:
-                if not (data := master.recv(LONGEST)):
+                if not (data := master.recv(READ_SIZE)):
                     raise ConnectionError("snmpd has closed the connection")
                 if response := session.receive(data, time.monotonic()):
                     master.sendall(response)
                 elif session.settled:
-                    self._report(_refusals(session))
+                    self._report(_refusals(session) or self._mibs.bug)
+                self._changes.master_start = session.master_start
         if self._reconnects:
             self._disconnect()
 
@@ -125,6 +127,7 @@ class Agent:
             master = master_socket.connect(self._mibs.spec.socket)
         self._master = master, Session(list(self._mibs.subtrees), self._trees, self._traps)
         self._poll.register(master, select.POLLIN)
+        self._sources[ROUTER].expires = -inf  # its time stamps count from the start of snmpd
 
     def _disconnect(self) -> None:
         self._reconnects = False

@@ -123,7 +123,7 @@ def _scheduler(row: Virtual) -> int:
 def _netmask(row: Virtual) -> bytes | None:
     if row.spec.keys[0].family is Family.INET6:
         return None
-    return ((1 << 32) - (1 << (32 - row.spec.prefix))).to_bytes(4)
+    return ((1 << 32) - (1 << (32 - min(row.spec.prefix, 32)))).to_bytes(4)
 
 
 def _tunnel(forward: Forward, kind: int, port: int, checksum: int) -> Sequence[Value | None]:

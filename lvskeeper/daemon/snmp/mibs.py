@@ -1,7 +1,7 @@
 """The state of one configuration, as subtrees of OIDs and as traps."""
 
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Final, final
 
@@ -24,7 +24,7 @@ from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.observe.status.router_views import RouterView
 from lvskeeper.observe.status.views import DirectorView
 from lvskeeper.snmp.session import MOST_TRAPS
-from lvskeeper.snmp.tables import Tree
+from lvskeeper.snmp.tables import Filled, Tree
 
 ROUTER, DIRECTOR = RoleName.ROUTER, RoleName.DIRECTOR
 
@@ -37,6 +37,8 @@ class Changes:
     waiting: dict[RoleName, list[Change]] = field(default_factory=dict)
     won: dict[str, str] = field(default_factory=dict)
     """Why each instance became master the last time."""
+    master_start: float = 0.0
+    """When snmpd's ``sysUpTime`` was 0, in monotonic seconds."""
 
     def add(self, role: RoleName, change: Change) -> None:
         """Keep *change*, and a limited number of earlier ones."""
@@ -74,7 +76,9 @@ class Mibs:
         """In their order, each with the role whose view it shows."""
         for role in changes.waiting.keys() - self.subtrees.values():
             del changes.waiting[role]
-        self.trees: Final = {GLOBAL.entry: Tree([GLOBAL.filled({(0,): snmp})])}
+        self.bug = ""
+        """The first value that could not be computed."""
+        self.trees: Final = {GLOBAL.entry: self._tree([GLOBAL.filled({(0,): snmp})])}
         """A role that does not answer has none."""
 
     def on_view(self, view: View) -> list[Trap]:
@@ -82,14 +86,14 @@ class Mibs:
         for oid, role in self.subtrees.items():
             if role is view.role:
                 self.trees.pop(oid, None)
-        with contextlib.suppress(OperatorError):
+        with self._surviving(f"the values of the {view.role}"), contextlib.suppress(OperatorError):
             (self._on_router if view.role is ROUTER else self._on_director)(view.body)
         return self.release(view.role)
 
     def on_change(self, role: RoleName, change: Change) -> list[Trap]:
         """Return the traps of *change*, unless they must wait for a view of *role*."""
         if change.instance and change.new == "MASTER":
-            self._changes.won[change.instance] = change.cause
+            self._changes.won[change.instance] = change.reason
         if change.event == "role_revived":
             self._servers = None
         elif self.spec.traps and role in self.subtrees.values():
@@ -105,21 +109,36 @@ class Mibs:
         traps: list[Trap] = []
         if role is ROUTER and self._instances is not None:
             for change in self._changes.waiting.pop(role, ()):
-                traps += vrrp_traps(self.spec, self._router, self._instances, change)
+                with self._surviving("a trap"):
+                    traps += vrrp_traps(self.spec, self._router, self._instances, change)
         elif role is DIRECTOR and self._servers is not None:
             for change in self._changes.waiting.pop(role, ()):
-                traps += self._servers.traps(change)
+                with self._surviving("a trap"):
+                    traps += self._servers.traps(change)
         return traps
+
+    @contextlib.contextmanager
+    def _surviving(self, what: str) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:  # noqa: BLE001 - all other values must stay available
+            self._note_bug(what, error)
+
+    def _note_bug(self, what: str, error: Exception) -> None:
+        self.bug = self.bug or f"a bug of lvskeeper hides {what}: {type(error).__name__}: {error}"
+
+    def _tree(self, tables: Iterable[Filled]) -> Tree:
+        return Tree(tables, lambda oid, error: self._note_bug(".".join(map(str, oid)), error))
 
     def _on_router(self, body: msgspec.Raw) -> None:
         if (view := msgspec.json.decode(body, type=RouterView | None)) is None:
             return
         rows = self._instances = instances_of(
-            self._router, view, self._read_links(), self._changes.won
+            self._router, view, self._read_links(), self._changes.won, self._changes.master_start
         )
-        self.trees[VRRP] = Tree(vrrp_tables(self.spec, self._router, view, rows))
-        self.trees[rfc.RFC_2787] = Tree(rfc.tables_2(rows, traps=self.spec.traps))
-        self.trees[rfc.RFC_6527] = Tree(rfc.tables_3(rows))
+        self.trees[VRRP] = self._tree(vrrp_tables(self.spec, self._router, view, rows))
+        self.trees[rfc.RFC_2787] = self._tree(rfc.tables_2(rows, traps=self.spec.traps))
+        self.trees[rfc.RFC_6527] = self._tree(rfc.tables_3(rows))
 
     def _on_director(self, body: msgspec.Raw) -> None:
         if (view := msgspec.json.decode(body, type=DirectorView | None)) is None:
@@ -128,4 +147,4 @@ class Mibs:
         traffic = self._read_traffic(keys)
         rows = virtuals_of(self.spec, self._director, view, traffic)
         self._servers = ServerTraps(self.spec, rows, self._changes.waiting.get(DIRECTOR, ()))
-        self.trees[CHECK] = Tree(lvs_tables(self.spec, rows, traffic))
+        self.trees[CHECK] = self._tree(lvs_tables(self.spec, rows, traffic))

@@ -25,8 +25,11 @@ from lvskeeper.vrrp.states import Cause
 RFC_2787: Final = (1, 3, 6, 1, 2, 1, 68)
 RFC_6527: Final = (1, 3, 6, 1, 2, 1, 207)
 _STATES: Final = {"BACKUP": 2, "MASTER": 3}
-_REASONS: Final = {Cause.PRIORITY_ZERO.value: 1, Cause.SILENCE.value: 3, Cause.NO_BFD.value: 3}
-"""priority and masterNoResponse; every other cause is 2, preempted."""
+PREEMPTION: Final = "preemption"
+_REASONS: Final = {
+    PREEMPTION: 1, Cause.PRIORITY_ZERO.value: 1, Cause.SILENCE.value: 3, Cause.NO_BFD.value: 3,
+}  # fmt: skip
+"""priority and masterNoResponse, as in keepalived; every other cause is 2."""
 
 _Kind: TypeAlias = Callable[[int], Value]
 _All: TypeAlias = Sequence[Instance]
@@ -48,12 +51,14 @@ def _mac(row: Instance) -> Value | None:
     return octets(row.links.macs.get(row.device))
 
 
-def _up_time(row: Instance) -> Value:
-    return ticks(row.view.for_seconds or 0 if row.view.state in _STATES else 0)
+def _up_since(row: Instance) -> Value:
+    """Return a TimeStamp; it is 0 for a time before the start of snmpd (RFC 2579)."""
+    up = row.view.up_seconds
+    return ticks(0 if up is None else max(0.0, row.taken - up))
 
 
 def _reason(row: Instance) -> Value | None:
-    cause = row.view.cause if row.view.state == "MASTER" else row.won
+    cause = row.won or (row.view.cause if row.view.state == "MASTER" else "")
     return integer(_REASONS.get(cause, 2) if cause else 0)
 
 
@@ -73,7 +78,7 @@ OPERATIONS_2: Final = Table[Instance]("vrrpOper", (*RFC_2787, 1, 3, 1), {
     9: ("AuthType", lambda row: integer(row.config.rules.auth.kind + 1)),
     11: ("AdvertisementInterval", lambda row: integer(int(row.config.spec.interval))),
     12: ("PreemptMode", lambda row: truth(row.view.preempt)),
-    13: ("VirtualRouterUpTime", _up_time),
+    13: ("VirtualRouterUpTime", _up_since),
     14: ("Protocol", lambda _: integer(1)),
     15: ("RowStatus", lambda _: YES),
 })
@@ -107,7 +112,7 @@ OPERATIONS_3: Final = Table[Instance]("vrrpv3Operations", (*RFC_6527, 1, 1, 1, 1
     9: ("AdvInterval", lambda row: integer(round(row.config.spec.interval * 100))),
     10: ("PreemptMode", lambda row: truth(row.view.preempt)),
     11: ("AcceptMode", lambda row: truth(row.config.accept)),
-    12: ("UpTime", _up_time),
+    12: ("UpTime", lambda row: ticks(row.view.up_seconds or 0)),
     13: ("RowStatus", lambda _: YES),
 })
 ADDRESSES_3: Final = Table[bool]("vrrpv3AssociatedIpAddr", (*RFC_6527, 1, 1, 2, 1), {

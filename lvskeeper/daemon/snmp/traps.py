@@ -31,6 +31,12 @@ class Change(msgspec.Struct, frozen=True):
     cause: str = ""
     virtual_server: str = ""
     real_server: str = ""
+    peer: str = ""
+
+    @property
+    def reason(self) -> str:
+        """Why an instance has become master."""
+        return rfc.PREEMPTION if self.peer else self.cause
 
     @classmethod
     def of(cls, entry: Entry) -> "Change":
@@ -48,7 +54,7 @@ def vrrp_traps(
         if config.spec.name == change.group:
             yield (*VRRP, 10, 0, 1), GROUPS.cells(Group(config, state), 2, 3) + sender
     rows = [
-        row._replace(view=replace(row.view, state=state, cause=change.cause))
+        row._replace(view=replace(row.view, state=state), won=change.reason)
         for row in instances
         if row.view.name == change.instance
     ]

@@ -28,6 +28,8 @@ class Instance(NamedTuple):
     links: Links
     won: str
     """Why it became master the last time, if that is known."""
+    taken: float
+    """When *view* was taken, in seconds since the start of snmpd."""
 
     @property
     def device(self) -> str:
@@ -54,12 +56,19 @@ class Instance(NamedTuple):
 
 
 def instances_of(
-    spec: RouterSpec, view: RouterView, links: Links, won: Mapping[str, str]
+    spec: RouterSpec, view: RouterView, links: Links, won: Mapping[str, str], master_start: float
 ) -> list[Instance]:
     """Return the instances in the order of the file, because monitors remember their numbers."""
     views = {one.name: one for one in view.instances}
     return [
-        Instance(views[config.spec.name], config, spec, links, won.get(config.spec.name, ""))
+        Instance(
+            views[config.spec.name],
+            config,
+            spec,
+            links,
+            won.get(config.spec.name, ""),
+            view.taken - master_start,
+        )
         for config in spec.instances
         if config.spec.name in views
     ]

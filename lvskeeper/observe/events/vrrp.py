@@ -20,7 +20,9 @@ class VrrpStateChanged(Event, frozen=True):
     new: Annotated[str, "INIT, BACKUP, MASTER or FAULT"]
     cause: Annotated[str, "why"]
     priority: Annotated[int, "this router's effective priority"]
-    peer: Annotated[str, "address of the router whose advert caused the change, if any"]
+    peer: Annotated[
+        str, "address of the router whose advert caused the change, or that was preempted"
+    ]
     peer_priority: Annotated[int | None, "priority of that router"]
 
 

@@ -142,6 +142,8 @@ class InstanceView(Struct, frozen=True):
     """The ``networks`` that are in no advert."""
     dummy_devices: tuple[str, ...] = ()
     """The interfaces in ``devices`` that are connected to no network."""
+    up_seconds: float | None = None
+    """Seconds since it left INIT or FAULT; ``None`` in these states."""
 
 
 @final
