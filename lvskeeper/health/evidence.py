@@ -2,23 +2,13 @@
 
 from collections.abc import Iterable
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
+from typing import TYPE_CHECKING, Any, NamedTuple, final
 
 from lvskeeper.health.spec import Phase
 
 if TYPE_CHECKING:
     from lvskeeper.health.checker import Checker
     from lvskeeper.health.pool import Pool
-
-CONNTRACK_FULL: Final = (
-    "the director's conntrack table is full: raise net.netfilter.nf_conntrack_max"
-)
-NEIGHBOURS_FULL: Final = {
-    size: f"the director's neighbour table is full: raise net.{name}.neigh.default.gc_thresh3"
-    for size, name in ((4, "ipv4"), (16, "ipv6"))
-}
-"""By the length of an address."""
-_FULL: Final = frozenset({CONNTRACK_FULL, *NEIGHBOURS_FULL.values()})
 
 
 @final
@@ -33,7 +23,7 @@ class Evidence(NamedTuple):
 
 
 def is_served(pool: "Pool[Any]") -> bool:
-    """Return whether *pool* has its quorum, and no full table keeps new clients from it."""
+    """Return whether *pool* has its quorum, and no shortage of the director stops its checks."""
     return pool.is_served and _blocked_at(pool) == -inf
 
 
@@ -50,7 +40,7 @@ def last_checked(pools: Iterable["Pool[Any]"], now: float) -> float | None:
 
 
 def _blocked_at(pool: "Pool[Any]") -> float:
-    """Return since when a full table has stopped checks of all servers that are up."""
+    """Return since when a shortage has stopped checks of all servers that are up."""
     found = []
     for server in pool.servers.values():
         if server.up:
@@ -62,9 +52,9 @@ def _blocked_at(pool: "Pool[Any]") -> float:
 
 def _stopped_at(checker: "Checker") -> float:
     last = checker.last
-    if last is None or last.phase is not Phase.INTERNAL or last.detail not in _FULL:
+    if last is None or not last.shortage:
         return -inf
-    # As long as a silent server would have stayed up, a short overflow moves no address
+    # As long as a silent server would have stayed up, a brief shortage moves no address
     return checker.last_at - last.elapsed if checker.broken > checker.spec.retry else -inf
 
 

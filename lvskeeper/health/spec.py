@@ -443,6 +443,10 @@ class ProbeResult(msgspec.Struct, frozen=True, gc=False):
     """What is wrong with an answer that passes."""
     agent: AgentState | None = None
     """What the agent has said so far."""
+    errno: int = 0
+    """The error of the system; ``ETIMEDOUT`` also if the first packet has got no answer."""
+    shortage: bool = False
+    """Whether the director could not probe because something has run out there."""
 
     @property
     def ok(self) -> bool:

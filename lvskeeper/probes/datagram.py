@@ -93,6 +93,11 @@ class DatagramFlow(Flow):
         """The failure to report if nothing else arrives; set when the server itself did not reply.
         """
 
+    @property
+    def is_unanswered(self) -> bool:
+        """Always, because the first answer ends it."""
+        return True
+
     def expire(self) -> None:
         """Handle the timeout of a reply."""
         if self._silence and self.spec.way is not None and not self._at_own_address:
@@ -147,7 +152,11 @@ class DatagramFlow(Flow):
             self._watch(sock, READ)
 
     def _ask(self, sock: socket.SocketType) -> None:
-        sock.send(self._question.ask())
+        try:
+            sock.send(self._question.ask())
+        except OSError as error:
+            self._engine.first_packets += error.errno in {errno.EPERM, errno.ENOBUFS, errno.EINVAL}
+            raise
         self.phase, self.doing = Phase.STATUS, "waiting for the answer"
 
     def ready(self, _: int) -> None:

@@ -13,6 +13,7 @@ import asyncio
 import select
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable
+from errno import ETIMEDOUT
 from math import inf
 from socket import SocketType
 from time import monotonic
@@ -96,7 +97,16 @@ class Flow(ABC):
 
     def expire(self) -> None:
         """Handle the timeout."""
-        self.end(Phase.TIMEOUT, timeout_detail(self.doing, self.limit))
+        self.end(
+            Phase.TIMEOUT,
+            timeout_detail(self.doing, self.limit),
+            ETIMEDOUT if self.is_unanswered else 0,
+        )
+
+    @property
+    def is_unanswered(self) -> bool:
+        """Whether nothing shows that its first packet has left this machine."""
+        return self.phase is Phase.CONNECT
 
     def ready_for(self) -> int:
         """Return what the socket is ready for right now."""
@@ -111,7 +121,7 @@ class Flow(ABC):
         self._release()
         self.result = self.result or ProbeResult(Phase.INTERNAL, "dropped")
 
-    def end(self, phase: Phase, detail: str = "") -> None:
+    def end(self, phase: Phase, detail: str = "", errno: int = 0) -> None:
         """End with a result, and have it reported."""
         if self.result is None:
             self._release()
@@ -119,7 +129,16 @@ class Flow(ABC):
             if phase is not Phase.DONE and self.about:
                 detail = f"{self.about}: {detail}"
             self.result = ProbeResult(
-                phase, detail, elapsed, self.offer, None, None, self.expires, self.remark
+                phase,
+                detail,
+                elapsed,
+                self.offer,
+                None,
+                None,
+                self.expires,
+                self.remark,
+                None,
+                errno,
             )
             self._engine.ended(self)
 
@@ -129,7 +148,9 @@ class Flow(ABC):
             case ProbeError():
                 self.end(error.phase, error.detail)
             case OSError():
-                self.end(os_error_phase(error, self.phase), describe_os_error(error))
+                self.end(
+                    os_error_phase(error, self.phase), describe_os_error(error), error.errno or 0
+                )
             case _:
                 self.end(Phase.INTERNAL, f"{type(error).__name__}: {error}")
 
@@ -200,6 +221,8 @@ class Engine:
         """When sockets were last handled."""
         self._pause: asyncio.TimerHandle | None = None
         self.closing: Final = ClosingSockets(self._loop)
+        self.first_packets = 0
+        """The share of the probes in :func:`lvskeeper.kernel.system.counters.first_packets`."""
         self.reads_offers = True
         """Whether probes read the TCP options of servers, which costs a system call each."""
         self._loop.add_reader(self._epoll.fileno(), self._on_ready)

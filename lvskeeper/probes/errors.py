@@ -20,16 +20,15 @@ WORDS: Final = {
 }
 """Texts for the usual errors; others use the C library's text."""
 
-OWN_SHORTAGE: Final = frozenset(
+EXHAUSTED: Final = frozenset(
     {
         errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL,
-        errno.EADDRINUSE, errno.EAGAIN, errno.EPERM,
+        errno.EADDRINUSE, errno.EAGAIN,
     }
 )  # fmt: skip
-"""Errors of the director, not of the server: they must not take a server down.
-
-``EAGAIN`` from a datagram socket means that it found no free port.
-"""
+"""The director lacks descriptors, memory or ports; a datagram socket says ``EAGAIN`` for ports."""
+_OWN: Final = EXHAUSTED | {errno.EPERM}
+"""Errors of the director, not of the server: they must not take a server down."""
 
 _ECHO: Final = 4
 """Bytes in a row that count as a repetition, because a server may quote only a part."""
@@ -56,7 +55,7 @@ def describe_os_error(error: OSError) -> str:
 
 def os_error_phase(error: OSError, phase: Phase) -> Phase:
     """Return *phase*, or ``INTERNAL`` if the director caused *error*."""
-    return Phase.INTERNAL if error.errno in OWN_SHORTAGE else phase
+    return Phase.INTERNAL if error.errno in _OWN else phase
 
 
 def timeout_detail(doing: str, limit: float) -> str:

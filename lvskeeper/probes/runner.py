@@ -91,6 +91,11 @@ class ProbeRunner(Generic[Id]):
         """Number of running probes that wait for their turn in the event loop."""
         return self._engine.backlog
 
+    @property
+    def first_packets(self) -> int:
+        """Number of TCP connections that the probes have begun, plus their unsent datagrams."""
+        return self._engine.first_packets
+
     def started(self) -> list[Id]:
         """Return the ids of all probes, running or waiting."""
         return [*self._running, *self._waiting]

@@ -75,6 +75,7 @@ class ConnectedFlow(Flow):
         code = sock.connect_ex((socket.inet_ntop(sock.family, to), port))
         if code not in _UNDER_WAY:
             raise OSError(code, "")
+        self._engine.first_packets += 1
         self._watch(sock, WRITE)
 
     @staticmethod
@@ -157,7 +158,8 @@ class StreamFlow(ConnectedFlow):
         elif self._step.first_line and self._sock is not None and self._talk.may_pass:
             self._disconnect()  # the server keeps the connection open
         elif monotonic() >= self._ends:
-            self.end(Phase.TIMEOUT, timeout_detail(self.doing, self._longest))
+            number = errno.ETIMEDOUT if self.is_unanswered else 0
+            self.end(Phase.TIMEOUT, timeout_detail(self.doing, self._longest), number)
         else:
             super().expire()
 

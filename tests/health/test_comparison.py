@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from lvskeeper.health.comparison import FIRST_CHECKS, SILENT_AFTER, Comparison, Decision
-from lvskeeper.health.evidence import CONNTRACK_FULL, Evidence, is_served, last_checked
+from lvskeeper.health.evidence import Evidence, is_served, last_checked
 from lvskeeper.health.pool import Pool, Server
 from lvskeeper.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, QuorumSpec
 from lvskeeper.units import parse_address
@@ -90,19 +90,19 @@ def test_evidence_is_as_old_as_the_checks_that_the_quorum_needs() -> None:
     assert probe("a", Phase.CONNECT, 6.0) == 5.0
 
 
-def test_a_director_whose_full_table_stops_all_checks_cannot_serve() -> None:
+def test_a_director_whose_shortage_stops_all_checks_cannot_serve() -> None:
     check = CheckSpec(CheckKind.TCP, parse_address("192.0.2.1"), 80, retry=1)
     pool = Pool([Server(key, 1, (check,)) for key in "ab"], QuorumSpec(1), 0.0)
     pool.start()
 
-    def probe(key: str, detail: str, now: float) -> bool:
+    def probe(key: str, now: float, *, shortage: bool = True) -> bool:
         (checker,) = pool.servers[key].checkers
         checker.on_start(now)
-        pool.on_result(key, checker, ProbeResult(Phase.INTERNAL, detail), now)
+        pool.on_result(key, checker, ProbeResult(Phase.INTERNAL, shortage=shortage), now)
         return is_served(pool)
 
-    found = [probe(key, CONNTRACK_FULL, now) for now, key in enumerate("abab", 1)]
+    found = [probe(key, now) for now, key in enumerate("abab", 1)]
     assert found == [True, True, True, False]
     assert pool.is_served
     assert last_checked([pool], 5.0) == 3.0
-    assert probe("a", "too many open files", 6.0), "the kernel forwards without descriptors"
+    assert probe("a", 6.0, shortage=False), "a wrong `bindto` stops no client"

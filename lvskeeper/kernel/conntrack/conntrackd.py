@@ -168,19 +168,3 @@ def shortest_timeout(root: Path = TIMEOUTS) -> float:
         with contextlib.suppress(OSError, ValueError):
             found.append(float((root / name).read_text(encoding="ascii")))
     return min(found, default=120.0)
-
-
-def entry_limit(root: Path = TIMEOUTS) -> int:
-    """Return ``nf_conntrack_max``, 0 if connection tracking is not loaded."""
-    return _number(root / "nf_conntrack_max")
-
-
-def entries(root: Path = TIMEOUTS) -> int:
-    """Return how many connections the kernel tracks in this network namespace."""
-    return _number(root / "nf_conntrack_count")
-
-
-def _number(path: Path) -> int:
-    with contextlib.suppress(OSError, ValueError):
-        return int(path.read_text(encoding="ascii"))
-    return 0

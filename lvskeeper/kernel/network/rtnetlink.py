@@ -43,7 +43,6 @@ from lvskeeper.kernel.network.rtnetlink_codec import (
     IFADDR,
     IFINFO,
     METRIC6_BEFORE,
-    NDTMSG,
     NUMBER,
     RTA_DST,
     RTA_TABLE,
@@ -54,9 +53,9 @@ from lvskeeper.kernel.network.rtnetlink_codec import (
     PresentRoute,
     decode_address,
     decode_link,
-    decode_neighbour_overflows,
     decode_route,
     decode_rule,
+    route_gateway,
     route_interface,
     route_interfaces,
 )
@@ -81,8 +80,6 @@ _RTM_GETLINK: Final = 18
 _RTM_GETADDR: Final = 22
 _RTM_GETROUTE: Final = 26
 _RTM_GETRULE: Final = 34
-_RTM_NEWNEIGHTBL: Final = 64
-_RTM_GETNEIGHTBL: Final = 66
 _RTM_F_FIB_MATCH: Final = 0x2000
 _NLM_F_DUMP_INTR: Final = 0x10
 _IFLA_EXT_MASK: Final = 29
@@ -231,10 +228,12 @@ class RouteClient:
             found += self._dump(_RTM_GETRULE, payload, RTM_NEWRULE, decode_rule)
         return tuple(dict.fromkeys(found))
 
-    def neighbour_overflows(self) -> tuple[tuple[int, int], ...]:
-        """Return for each neighbour table its address length, and how often it was full."""
-        return self._dump(
-            _RTM_GETNEIGHTBL, NDTMSG.pack(0), _RTM_NEWNEIGHTBL, decode_neighbour_overflows
+    def next_hop(self, address: Address) -> tuple[Address, int]:
+        """Return the neighbour that gets packets to *address*, and its interface or 0."""
+        parts = self._route_to(address, 0)
+        return next(
+            ((route_gateway(*part) or address, route_interface(*part)) for part in parts),
+            (address, 0),
         )
 
     def apply(self, changes: Sequence[Change]) -> tuple[Refusal, ...]:

@@ -34,12 +34,6 @@ IFLA_INFO_KIND: Final = 1
 IFLA_INFO_DATA: Final = 2
 IFLA_INFO_SLAVE_KIND: Final = 4
 
-NDTMSG: Final = Struct("=B3x")
-"""``struct ndtmsg`` of ``linux/neighbour.h``: family."""
-NDTA_STATS: Final = 7
-TABLE_FULLS: Final = Struct("=80xQ")
-"""That field of ``struct ndt_stats``; old kernels lack it."""
-
 IFADDR: Final = Struct("=BBBBI")
 """``struct ifaddrmsg``: family, prefix, flags, scope, index."""
 IFA_ADDRESS: Final = 1
@@ -234,15 +228,6 @@ def decode_link(data: bytes, start: int, end: int) -> Link | None:
     )
 
 
-def decode_neighbour_overflows(data: bytes, start: int, end: int) -> tuple[int, int] | None:
-    """Return the length of a neighbour table's addresses, and how often the table was full."""
-    (family,) = _header(NDTMSG, data, start, end)
-    stats = attributes(data, start + HEADER_SIZE + NDTMSG.size, end).get(NDTA_STATS, b"")
-    if family not in _SIZE or len(stats) < TABLE_FULLS.size:
-        return None
-    return _SIZE[family], TABLE_FULLS.unpack_from(stats)[0]
-
-
 def decode_address(data: bytes, start: int, end: int) -> PresentAddress | None:
     """Return the address in the message at *start*; None if it is neither IPv4 nor IPv6."""
     family, prefix, flags, scope, index = _header(IFADDR, data, start, end)
@@ -309,6 +294,11 @@ def route_interface(data: bytes, start: int, end: int) -> int:
     if _header(RTMSG, data, start, end)[7] in NO_WAY:
         return 0  # old kernels report the route instead of an error
     return _number(attributes(data, start + HEADER_SIZE + RTMSG.size, end), RTA_OIF)
+
+
+def route_gateway(data: bytes, start: int, end: int) -> Address:
+    """Return the gateway in the route message at *start*; it is empty on a link."""
+    return Address(attributes(data, start + HEADER_SIZE + RTMSG.size, end).get(RTA_GATEWAY, b""))
 
 
 def route_interfaces(data: bytes, start: int, end: int) -> set[int]:

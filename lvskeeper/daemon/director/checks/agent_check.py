@@ -27,7 +27,7 @@ _LINE_END: Final = re.compile(rb"[\r\n]")
 async def probe_agent(states: dict[str, AgentState], spec: CheckSpec) -> ProbeResult:
     """Ask once, and keep the answer in *states*."""
     assert spec.agent is not None
-    started, phase, detail = time.monotonic(), Phase.SILENT, ""
+    started, phase, detail, number = time.monotonic(), Phase.SILENT, "", 0
     try:
         async with asyncio.timeout(spec.connect_timeout):
             answer = await _ask(spec, spec.agent.send)
@@ -37,6 +37,7 @@ async def probe_agent(states: dict[str, AgentState], spec: CheckSpec) -> ProbeRe
         phase, detail = error.phase, error.detail
     except OSError as error:
         phase, detail = os_error_phase(error, phase), f"the agent: {describe_os_error(error)}"
+        number = error.errno or 0 if phase is Phase.INTERNAL else 0
     else:
         before = states.get(spec.agent_name, SILENCE)
         if (new := read_agent(answer.decode("latin-1"), before, time.time())) is None:
@@ -49,7 +50,9 @@ async def probe_agent(states: dict[str, AgentState], spec: CheckSpec) -> ProbeRe
         said = f"the agent said: {reason}; now {detail}" if detail else f"the agent says: {reason}"
         phase, detail = Phase.STATUS, said
     weight = state.weight(spec.agent.weight)
-    return ProbeResult(phase, detail, time.monotonic() - started, weight=weight, agent=state)
+    return ProbeResult(
+        phase, detail, time.monotonic() - started, weight=weight, agent=state, errno=number
+    )
 
 
 async def _ask(spec: CheckSpec, question: bytes) -> bytes:

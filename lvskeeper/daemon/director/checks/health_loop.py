@@ -21,9 +21,9 @@ import msgspec
 from lvskeeper.daemon.director.checks.agent_check import probe_agent
 from lvskeeper.daemon.director.checks.bfd_check import BfdProber
 from lvskeeper.daemon.director.checks.certificate_expiry import CertificateExpiry
-from lvskeeper.daemon.director.checks.full_tables import FullTables
 from lvskeeper.daemon.director.checks.incomplete_pages import IncompletePages
 from lvskeeper.daemon.director.checks.script_check import ScriptProber
+from lvskeeper.daemon.director.checks.shortages import Shortages
 from lvskeeper.daemon.ipc.bfd import SessionChanged
 from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.daemon.runtime.time_slice import TimeSlice, in_step
@@ -136,12 +136,12 @@ class HealthLoop:
         self._sessions = BfdProber()
         self._expiry = CertificateExpiry(emit)
         self._incomplete = IncompletePages(emit)
-        self._full_tables = FullTables()
+        self.shortages: Final = Shortages(lambda: self._runner.first_packets)
         self._runner: ProbeRunner[Probe] = ProbeRunner(
             self._on_result,
             limit=room_for_probes(),
             others={
-                CheckKind.MISC: self._scripts.probe,
+                CheckKind.MISC: partial(self.shortages.run_script, self._scripts.probe),
                 CheckKind.FILE: self._probe_file,
                 CheckKind.BFD: self._sessions.probe,
                 CheckKind.AGENT: partial(probe_agent, {} if agents is None else agents),
@@ -424,7 +424,7 @@ class HealthLoop:
         target = probe.target
         target.probe = None
         if result.phase not in GOOD:
-            result = self._full_tables.judge(target.spec, result, now)
+            result = self.shortages.judge(target.spec, result, now)
         self.tally.note(target.spec.kind, result)
         note = (now, target.spec, result)
         self._latest.append(note)

@@ -5,6 +5,8 @@ SIGTERM is reported after it was killed.
 """
 
 import asyncio
+import errno
+import signal
 from typing import Final, final
 
 from lvskeeper.daemon.scripts.child import KILL_DELAY
@@ -56,7 +58,10 @@ class ScriptProber:
             self._turns.release()
         phase, detail, weight = _judge(end, given, spec.connect_timeout)
         elapsed = asyncio.get_running_loop().time() - begin
-        return ProbeResult(phase, detail, elapsed, weight=weight)
+        killed = end.code == -signal.SIGKILL and not end.timed_out  # perhaps for lack of memory
+        return ProbeResult(
+            phase, detail, elapsed, weight=weight, errno=errno.ENOMEM if killed else 0
+        )
 
 
 def _judge(end: ScriptResult, script: ScriptRun, limit: float) -> tuple[Phase, str, int | None]:

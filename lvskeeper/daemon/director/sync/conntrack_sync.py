@@ -31,6 +31,7 @@ from lvskeeper.ipvs.dialect import Traits
 from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.conntrackd import Request
 from lvskeeper.kernel.conntrack.sentinel import Sentinel
+from lvskeeper.kernel.conntrack.table_size import entries
 from lvskeeper.observe.events import state_sync as events
 from lvskeeper.observe.status.views import DirectorView, StateSyncView
 from lvskeeper.typing_compat import override
@@ -162,7 +163,7 @@ class ConntrackSync(Component):
         # conntrackd's counters are not enough: some entries arrive as updates, and some expire.
         # But they are a limit, where the kernel's table has only this machine's own connections.
         own = 0 if self._active is False else self._figures.own
-        return max(min(kernel.entries() - own - self._sentinel.placed, self._received), 0)
+        return max(min(entries() - own - self._sentinel.placed, self._received), 0)
 
     def follow_role(self, *, active: bool, others: bool = False) -> None:
         """Process whether this director is master of the followed instance, and of *others*.
@@ -208,7 +209,7 @@ class ConntrackSync(Component):
                 reasons=self._in_words(doubts or ()),
                 serves=_tristate(self._active),
                 peer=_tristate(self._watch.there),
-                entries=kernel.entries(),
+                entries=entries(),
                 own=figures.own,
                 injected=figures.injected,
                 removed=figures.removed,
@@ -267,7 +268,7 @@ class ConntrackSync(Component):
             unsynced=self._ipvs.lacking,
             tracks=spec.tracks,
             direct=self._ipvs.reaches_peer if spec.direct else True,
-            entries=kernel.entries(),
+            entries=entries(),
         )
         if not self._outlook.on_look(facts, now):
             return

@@ -20,6 +20,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.fullnat.conntrackd import Figures, Link, Part, Paths, render
 from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd, Request
+from lvskeeper.kernel.conntrack.table_size import entry_limit
 from lvskeeper.kernel.system.safe_paths import remove, write_file
 from lvskeeper.observe.events import state_sync as events
 from lvskeeper.observe.logs.render import Emit
@@ -153,7 +154,7 @@ class ConntrackdProcess:
         write_whole(self._config, os.fsencode(self._text(spec, part)), mode=0o644)
 
     def _text(self, spec: StateSyncSpec, part: Part) -> str:
-        return render(link_of(spec), self._paths, kernel.entry_limit(), part, self.left_out)
+        return render(link_of(spec), self._paths, entry_limit(), part, self.left_out)
 
     async def _kill_stuck(self) -> None:
         """Kill a conntrackd that has not answered for too long; it would not end by itself."""

@@ -1,0 +1,111 @@
+"""The kernel's tables of ARP and neighbour discovery; all network namespaces share their limit.
+
+The numbers are from ``linux/neighbour.h``.
+"""
+
+import contextlib
+import socket
+from struct import Struct
+from typing import Final, NamedTuple, final
+
+from lvskeeper.errors import OperatorError
+from lvskeeper.kernel.network.netlink import (
+    NetlinkChannel,
+    NetlinkError,
+    NetlinkLostError,
+    Part,
+    open_route_socket,
+)
+from lvskeeper.netlink import (
+    HEADER_SIZE,
+    NLM_F_DUMP,
+    NLM_F_REQUEST,
+    attribute,
+    message,
+    messages,
+    walk,
+)
+from lvskeeper.units import Address
+
+_FAMILIES: Final = {4: socket.AF_INET, 16: socket.AF_INET6}
+_NEW, _GET, _NEW_TABLE, _GET_TABLE = 28, 30, 64, 66
+_TABLE: Final = Struct("=B3x")
+"""``struct ndtmsg``: the family."""
+_ENTRY: Final = Struct("=B3xiHBx")
+"""``struct ndmsg``: family, device, state, flags."""
+_STATISTICS, _DESTINATION = 7, 1
+_OVERFLOWS: Final = Struct("=80xQ")
+"""``table_fulls`` of ``struct ndt_stats``."""
+_UNRESOLVED: Final = 0x01 | 0x20
+"""``NUD_INCOMPLETE`` and ``NUD_FAILED``."""
+_SOLICITED_NODES: Final = bytes.fromhex("ff0200000000000000000001ff")
+
+
+class Neighbour(NamedTuple):
+    """A host or a multicast group on a link."""
+
+    address: Address
+    device: int
+
+    @property
+    def solicited(self) -> "Neighbour":
+        """The group at which IPv6 asks for its MAC address; that needs an entry, too."""
+        return Neighbour(Address(_SOLICITED_NODES + self.address[13:]), self.device)
+
+
+def overflows() -> dict[int, int]:
+    """Return how often each table was full, by the length of its addresses, as far as known."""
+    found = {}
+    for size, family in _FAMILIES.items():
+        # The table comes first; closing the socket spares a message for each device.
+        with (
+            contextlib.suppress(OperatorError, NetlinkError, NetlinkLostError),
+            contextlib.closing(NetlinkChannel(open_route_socket)) as channel,
+        ):
+            request = message(_GET_TABLE, NLM_F_REQUEST | NLM_F_DUMP, 1, _TABLE.pack(family))
+            data = next(channel.stream(request, 1))
+            kind, _, start, end = next(messages(data))
+            parts = walk(data, start + HEADER_SIZE + _TABLE.size, end) if kind == _NEW_TABLE else ()
+            for part, first, last in parts:
+                if part == _STATISTICS and last - first >= _OVERFLOWS.size:
+                    found[size] = _OVERFLOWS.unpack_from(data, first)[0]
+    return found
+
+
+@final
+class NeighbourTable:
+    """Single entries; that needs Linux 5.0. Raises :class:`OperatorError` without a socket."""
+
+    def __init__(self) -> None:
+        self._channel: Final = NetlinkChannel(open_route_socket)
+
+    def close(self) -> None:
+        """Close the socket."""
+        self._channel.close()
+
+    def has_room_for(self, neighbour: Neighbour) -> bool:
+        """Return whether a packet to *neighbour* needs no new entry."""
+        if (found := self._read(neighbour)) is None:
+            return False
+        asks_group = len(neighbour.address) == 16 and found[0] & _UNRESOLVED
+        return not asks_group or self._read(neighbour.solicited) is not None
+
+    def _read(self, neighbour: Neighbour) -> tuple[int, int] | None:
+        """Return the state and the flags of an entry."""
+        for data, start, _ in self._call(_GET, 0, neighbour, 0) or ():
+            _, _, state, flags = _ENTRY.unpack_from(data, start + HEADER_SIZE)
+            return state, flags
+        return None
+
+    def _call(self, kind: int, how: int, neighbour: Neighbour, flags: int) -> list[Part] | None:
+        """Return the answer; ``None`` if the kernel refuses."""
+        address, device = neighbour
+        body = _ENTRY.pack(_FAMILIES[len(address)], device, 0, flags)
+        sequence = self._channel.sequence()
+        request = message(
+            kind, NLM_F_REQUEST | how, sequence, body + attribute(_DESTINATION, address)
+        )
+        try:
+            return self._channel.call(request, sequence)
+        except (NetlinkError, NetlinkLostError):
+            return None
