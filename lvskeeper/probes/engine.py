@@ -146,7 +146,7 @@ class Flow(ABC):
         """End with the result that *error* means."""
         match error:
             case ProbeError():
-                self.end(error.phase, error.detail)
+                self.end(error.phase, error.detail, error.errno)
             case OSError():
                 self.end(
                     os_error_phase(error, self.phase), describe_os_error(error), error.errno or 0

@@ -40,8 +40,9 @@ _SHOWN: Final = 320
 class ProbeError(Exception):
     """The probe has failed in *phase*, for the reason *detail*."""
 
-    def __init__(self, phase: Phase, detail: str) -> None:
+    def __init__(self, phase: Phase, detail: str, errno: int = 0) -> None:
         super().__init__(detail)
+        self.errno = errno
         self.phase = phase
         self.detail = detail
 

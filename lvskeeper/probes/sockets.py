@@ -50,7 +50,7 @@ def open_socket(
         else:
             sock = socket.SocketType(family, kind_and_flags, protocol)
     except OSError as error:
-        raise ProbeError(Phase.INTERNAL, describe_os_error(error)) from error
+        raise ProbeError(Phase.INTERNAL, describe_os_error(error), error.errno or 0) from error
     sock = out_of_reserve(sock)
     if source is ANYWHERE:
         return sock  # the usual case

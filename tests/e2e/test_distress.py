@@ -5,12 +5,17 @@ import json
 import select
 import socket
 import time
-from pathlib import Path
 
 import pytest
 from support.asking import ask
 from support.commands import command
 from support.flat_network import LIPS, flat_network, real_servers, server_address
+from support.kernel_limits import (
+    CONNTRACK_LIMIT,
+    NEIGHBOUR_LIMITS,
+    without_conntrack,
+    without_neighbours,
+)
 from support.waiting import wait_until
 
 from lvskeeper.lab.daemon import Daemon
@@ -18,7 +23,7 @@ from lvskeeper.lab.kernels import inside_vm
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.servers import Server, start_servers
 from lvskeeper.lab.survivors import Idle
-from lvskeeper.lab.topology import BACK, VIPS4
+from lvskeeper.lab.topology import VIPS4
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.first_namespaces]
 
@@ -38,8 +43,6 @@ virtual_server {VIP} 80 {{
     }}
 }}
 """
-CONNTRACK_LIMIT = "net.netfilter.nf_conntrack_max"
-NEIGHBOUR_LIMIT = "net.ipv4.neigh.default.gc_thresh3"
 SILENT = "table ip silent { chain in { type filter hook input priority 0; tcp dport 80 drop; }; }"
 
 
@@ -59,35 +62,6 @@ def daemon(lab, tmp_path_factory):
         yield made
 
 
-@contextlib.contextmanager
-def lowered(sysctl, value):
-    path = Path("/proc/sys", sysctl.replace(".", "/"))
-    before = path.read_text()
-    path.write_text(value)
-    try:
-        yield
-    finally:
-        path.write_text(before)
-
-
-def without_conntrack(_lab):
-    return lowered(CONNTRACK_LIMIT, "1")
-
-
-@contextlib.contextmanager
-def without_neighbours(lab):
-    # The kernel gives up any old entry for a new one, also of another namespace: leave none
-    entry = f"10.0.0.200 dev {BACK} lladdr 02:00:00:00:00:01 nud reachable"
-    with lowered(NEIGHBOUR_LIMIT, "0"):
-        for host in (lab.client, *lab.directors):
-            host.ip("neighbour flush to 0.0.0.0/0")
-        using_up = f"neighbour add {entry}\nneighbour delete {entry}\n" * 50
-        lab.director.run(["ip", "-batch", "-"], input_text=using_up, check=False)
-        for host in lab.directors:
-            host.ip("neighbour flush to 0.0.0.0/0")
-        yield
-
-
 def wait_for_probes(daemon, result, number):
     """Wait for *number* more probes with *result*."""
 
@@ -103,7 +77,7 @@ def wait_for_probes(daemon, result, number):
 @pytest.mark.skipif(not inside_vm(), reason="it lowers limits of the whole machine: only in a VM")
 @pytest.mark.parametrize(
     ("trouble", "limit"),
-    [(without_conntrack, CONNTRACK_LIMIT), (without_neighbours, NEIGHBOUR_LIMIT)],
+    [(without_conntrack, CONNTRACK_LIMIT), (without_neighbours, NEIGHBOUR_LIMITS[0])],
 )
 def test_a_full_table_takes_no_server_out_and_hides_no_later_failure(lab, daemon, trouble, limit):
     (server,), since = real_servers(lab), time.monotonic()

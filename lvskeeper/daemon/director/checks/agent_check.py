@@ -34,7 +34,7 @@ async def probe_agent(states: dict[str, AgentState], spec: CheckSpec) -> ProbeRe
     except TimeoutError:
         detail = timeout_detail("asking the agent", spec.connect_timeout)
     except ProbeError as error:
-        phase, detail = error.phase, error.detail
+        phase, detail, number = error.phase, error.detail, error.errno
     except OSError as error:
         phase, detail = os_error_phase(error, phase), f"the agent: {describe_os_error(error)}"
         number = error.errno or 0 if phase is Phase.INTERNAL else 0

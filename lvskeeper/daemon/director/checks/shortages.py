@@ -39,6 +39,8 @@ NO_MEMORY: Final = "the kernel has killed the script, because memory has run out
 
 FRESH: Final = 0.05
 """Seconds for which one reading of the counters serves all failed probes."""
+MOMENT: Final = 0.002
+"""The same for probes that fail at once, and find no cause in the last reading."""
 MEMORY: Final = 15.0
 """Seconds after the last sign of a shortage at which it is over."""
 BFD_GAP: Final = 10.0
@@ -102,9 +104,8 @@ class Shortages:
             return ""
         neighbours = NEIGHBOURS_FULL.get(len(spec.address), "")
         began = now - result.elapsed - (FRESH if number == errno.ETIMEDOUT else 1.0)
-        # EINVAL comes at once, and would count against the server
-        unexplained = number == errno.EINVAL and self._grown_at.get(neighbours, -inf) < began
-        if now - self._read_at >= FRESH or unexplained:
+        unexplained = not waited and max(self._grown_at.values(), default=-inf) < began
+        if now - self._read_at >= (MOMENT if unexplained else FRESH) or number == errno.EINVAL:
             self._read_counters(now)
         if of_session:
             tables = (CONNTRACK_FULL, neighbours)
@@ -148,7 +149,7 @@ class Shortages:
 
     def _try_connection(self, now: float) -> OSError | None:
         """Return what has run out if no connection can begin; nothing listens at port 0."""
-        if now - self._tried_at >= FRESH:
+        if now - self._tried_at >= (FRESH if self._refusal else MOMENT):
             self._tried_at, self._refusal = now, None
             try:
                 with outside_ipvs(), socket.socket() as trial:
