@@ -54,7 +54,7 @@ struct opening {
 	__u8 sent;  /* the header has gone out, and no sign says that it is lost */
 	__u8 times; /* that it has gone out */
 	__u8 ready; /* the server has answered this SYN, and not one of an older connection */
-	__u8 unused;
+	__u8 closed; /* the server has another connection on these ports: only its SYN-ACKs matter */
 };
 
 /* The next programs take this map over. Give it another name if its content changes. */
@@ -239,7 +239,7 @@ static __always_inline int begin(struct __sk_buff *skb, struct packet *packet, s
 			bpf_map_delete_elem(&proxy_openings, &packet->flow);
 		return TC_ACT_UNSPEC;
 	}
-	if ((!old || old->first != opening.first) &&
+	if ((!old || old->closed || old->first != opening.first) &&
 	    bpf_map_update_elem(&proxy_openings, &packet->flow, &opening, BPF_ANY))
 		return TC_ACT_SHOT; /* the client tries again */
 	replace_number(skb, packet, offsetof(struct tcp_header, sequence), packet->header.sequence,
@@ -308,7 +308,7 @@ static __noinline int judge_unusual(struct __sk_buff *skb, struct packet *packet
 	bool begins = bpf_skb_load_bytes(skb, walk.at + offsetof(struct tcp_header, flags), &flags, 1) ||
 		      flags & SYN;
 	struct opening *opening = bpf_map_lookup_elem(&proxy_openings, flow);
-	if (!begins && !opening)
+	if (!begins && (!opening || opening->closed))
 		return TC_ACT_UNSPEC;
 	count(MISSING);
 	return TC_ACT_SHOT;
@@ -401,6 +401,8 @@ int from_server(struct __sk_buff *skb)
 		return flags & SYN && expects_header(&packet.flow.server) ?
 			       note_repetition(skb, &packet) :
 			       TC_ACT_UNSPEC;
+	if (opening->closed)
+		return flags & SYN ? note(skb, IS_REPEATED) : TC_ACT_UNSPEC;
 	if (!(flags & ACK)) {
 		/*
 		 * A server with SYN cookies does not know a connection whose header is lost. The client
@@ -414,8 +416,13 @@ int from_server(struct __sk_buff *skb)
 
 	__u32 missing = opening->first - bpf_ntohl(packet.header.acknowledged);
 	if (missing - 1 >= opening->length) {
-		if (!(flags & SYN))
+		/* A client that reuses its port causes answers to its earlier SYN, which are no bypass. */
+		if (flags & SYN)
+			return note(skb, IS_REPEATED);
+		if (opening->ready)
 			bpf_map_delete_elem(&proxy_openings, &packet.flow);
+		else
+			opening->closed = 1;
 		return TC_ACT_UNSPEC;
 	}
 	if (flags & SYN) {

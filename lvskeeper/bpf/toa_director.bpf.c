@@ -69,8 +69,9 @@ struct {
 } exceptions SEC(".maps");
 
 /* OPENING: the SYN went out with the option. ESTABLISHED: the server has answered the last packet of the
- * handshake. PLAIN: the SYN needed no option. */
-enum state { OPENING, ESTABLISHED, PLAIN };
+ * handshake. PLAIN: the SYN needed no option. OLDER: the server has answered the SYN for an older
+ * connection on the same ports. ANSWERED is added when its SYN-ACK has come. */
+enum state { OPENING, ESTABLISHED, PLAIN, OLDER, ANSWERED = 0x10 };
 
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
@@ -285,7 +286,7 @@ int to_server(struct __sk_buff *skb)
 	__u8 *state = bpf_map_lookup_elem(&connections, &packet.flow);
 	if (state && packet.header.flags & SYN)
 		bpf_map_delete_elem(&connections, &packet.flow);
-	else if (state && *state == ESTABLISHED)
+	else if (state && (*state == ESTABLISHED || *state == OLDER))
 		return TC_ACT_UNSPEC;
 	note(skb, TOA_SENT);
 	/* The client may have sent the option in the name of a director. */
@@ -328,7 +329,6 @@ SEC("tc")
 int from_server(struct __sk_buff *skb)
 {
 	struct packet packet = {};
-	__u8 established = ESTABLISHED;
 
 	if (notes_of(skb) & TOA_RECEIVED)
 		return note(skb, 0);
@@ -342,11 +342,16 @@ int from_server(struct __sk_buff *skb)
 	if (packet.header.flags & SYN) {
 		if (!state || *state == ESTABLISHED)
 			return note_repetition(skb, &packet);
-		if (*state == OPENING)
+		if (*state == OLDER)
+			return note(skb, IS_REPEATED);
+		if ((*state & ~ANSWERED) == OPENING)
 			reduce_mss(skb, &packet);
+		*state |= ANSWERED;
 		note(skb, TOA_RECEIVED | HAS_TOA);
-	} else if (!state || *state != ESTABLISHED) {
-		bpf_map_update_elem(&connections, &packet.flow, &established, BPF_ANY);
+	} else if (!state || (*state != ESTABLISHED && *state != OLDER)) {
+		__u8 next = !state || *state & ANSWERED ? ESTABLISHED : OLDER;
+
+		bpf_map_update_elem(&connections, &packet.flow, &next, BPF_ANY);
 	}
 	return TC_ACT_UNSPEC;
 }

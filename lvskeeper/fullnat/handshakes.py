@@ -2,7 +2,8 @@
 
 The programs stamp a server's SYN-ACK if they have also handled its SYN. nftables sees each SYN-ACK,
 whatever way it took, and counts those with and without a stamp. Only real servers send such
-packets, so neither a flood nor a dead server looks like a failure.
+packets, so neither a flood nor a dead server looks like a failure. Nor does a client that
+reuses its port: a SYN-ACK for its earlier SYN has a stamp of its own.
 """
 
 from collections.abc import Collection, Mapping

@@ -8,6 +8,7 @@ import contextlib
 import itertools
 import json
 import math
+import os
 import shutil
 import socket
 import time
@@ -19,6 +20,7 @@ from typing import Final, NamedTuple
 
 import pytest
 from support import proxy_servers as rs
+from support.bad_clients import BadClient
 from support.commands import output
 from support.proxy_servers import PATIENCE, proxy_servers, put, read_greeting
 from support.toa import NEEDS_PROGRAMS, without_ipvs
@@ -208,6 +210,21 @@ def test_servers_see_the_client_and_pass_their_checks(site: Site) -> None:
         assert client.recv(100).startswith(b"HTTP/1.1 200")
     troubles = ("real_server_down", "proxy_protocol_mismatch", "proxy_protocol_unavailable")
     assert site.daemon.events(*troubles) == []
+
+
+def test_no_packet_of_a_bad_client_looks_like_a_bypass(site: Site) -> None:
+    since = time.monotonic()
+    services = list(itertools.product(VIPS, (rs.NGINX, rs.HAPROXY, rs.GREETER, rs.PLAIN)))
+    acts = int(os.environ.get("LVSKEEPER_ACTS", "400"))
+    with BadClient(site.lab.client, services, seed=acts, pause=0.005) as bad:
+        wait_until(lambda: site.visit_all() or bad.acts >= acts, limit=acts, pause=0.2)
+    assert bad.handshakes > 0
+    for table, name in itertools.product(("headers", "toa"), ("failed4", "failed16")):
+        listing = site.lab.director.run(["nft", f"list set inet lvskeeper_{table} {name}"]).stdout
+        assert "counter" not in listing
+    assert not site.daemon.events(
+        "programs_bypassed", "real_server_down", "real_server_silent", since=since
+    )
 
 
 def test_the_header_of_a_check_comes_before_tls(site: Site) -> None:

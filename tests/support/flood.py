@@ -258,11 +258,11 @@ def _segment(
         acknowledged = (2_654_435_761 * number + 12_345) & 0xFFFFFFFF
     fields = (*ports, sequence, acknowledged, size << 2, kind.value, 64_240)
     pseudo = source.packed + destination.packed + PSEUDO.pack(size, 0, 0, socket.IPPROTO_TCP)
-    checksum = _checksum(pseudo + TCP.pack(*fields, 0, 0) + options)
-    return TCP.pack(*fields, checksum, 0) + options
+    total = checksum(pseudo + TCP.pack(*fields, 0, 0) + options)
+    return TCP.pack(*fields, total, 0) + options
 
 
-def _checksum(data: bytes) -> int:
+def checksum(data: bytes) -> int:
     """Return the checksum of RFC 1071 of an even number of bytes."""
     total = int.from_bytes(data) % 0xFFFF  # 2**16 is 1 modulo 0xFFFF: this is the sum of the words
     return 0xFFFF - total
