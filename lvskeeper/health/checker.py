@@ -26,6 +26,7 @@ These rules are lvskeeper's own:
 """
 
 from enum import Enum
+from errno import ECONNREFUSED
 from math import inf
 from typing import Final, TypeAlias, final
 
@@ -168,7 +169,7 @@ class Checker(msgspec.Struct, eq=False, gc=False):
     since: float = -inf
     """When the state was entered; minus infinity while it is unknown."""
     hurried: bool = False
-    """Whether failed probes are repeated without a pause until one decides."""
+    """Whether refused probes are repeated without a pause until one decides."""
     refused_at: float | None = None
     """When a refused client last made it due."""
     cause: str = ""
@@ -212,9 +213,16 @@ class Checker(msgspec.Struct, eq=False, gc=False):
         if not self.in_flight:
             self.due = due if self.due <= now else min(self.due, due)
 
-    def hurry(self, now: float) -> None:
-        """Decide as soon as possible, because clients of the server were refused."""
-        self.hurried, self.refused_at = True, now
+    def hurry(self, now: float) -> bool:
+        """Note that the server has refused clients; return whether to probe at once.
+
+        The pause after a failure of another kind stays, because a scan causes refusals, too.
+        """
+        if self.failed and self.last is not None and self.last.errno != ECONNREFUSED:
+            return False
+        if self.up:
+            self.hurried, self.refused_at = True, now
+        return True
 
     def on_silence(self, now: float) -> list[CheckSilent]:
         """Change to unknown, and return that once, after three intervals without any result."""
@@ -359,6 +367,8 @@ class Checker(msgspec.Struct, eq=False, gc=False):
         attempts = 1 if untested else 1 + self.spec.retry
         self.failed += 1
         if self.failed < attempts:
+            # Any client can cause a refusal, so only the check's own spares the pause
+            self.hurried &= result.errno == ECONNREFUSED
             self.due = now if self.hurried else now + self.spec.delay_before_retry
             return [CheckFailed(result, self.failed, attempts)]
         made = self.failed

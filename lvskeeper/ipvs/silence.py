@@ -87,8 +87,12 @@ class Suspicion(Struct):
 
     @property
     def needs_clients(self) -> bool:
-        """Whether a single client may cause this, because it ignores replies or sends nonsense."""
-        return self.replied or not self.streams
+        """Whether a single client may cause this, because it ignores replies or sends nonsense.
+
+        A scan does not repeat its first packets, as a real client does.
+        """
+        new = self.new
+        return self.replied or not self.streams or new.packets_in <= new.connections
 
 
 class Found(NamedTuple):

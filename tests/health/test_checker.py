@@ -1,5 +1,6 @@
 """keepalived's checker rules as tables, with time as plain numbers."""
 
+import errno
 from math import inf
 
 import pytest
@@ -389,3 +390,13 @@ def test_a_script_or_file_may_change_the_weight_so_it_is_not_confirmed() -> None
         checker.on_start(checker.due)
         assert not checker.confirm(OK, 30)
         assert checker.in_flight
+
+
+@pytest.mark.parametrize(("number", "pauses"), [(errno.ECONNREFUSED, False), (0, True)])
+def test_refused_clients_shorten_only_the_pause_after_a_refused_probe(number, pauses) -> None:
+    checker = Checker(replace(SPEC, retry=2, delay_before_retry=30), 0, prior=True)
+    assert checker.hurry(1)
+    checker.on_start(1)
+    checker.on_result(replace(BAD, errno=number), 1)
+    assert checker.due == (31 if pauses else 1)
+    assert checker.hurry(2) is not pauses

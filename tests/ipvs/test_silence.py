@@ -45,6 +45,12 @@ def judged(
 GOOD = (1, [SYN, ACK, REQUEST, ACK, ACK], [SYN, ACK, RESPONSE, ACK])
 
 
+def test_one_scanner_whose_packets_the_server_ignores_makes_it_not_silent() -> None:
+    scan = [(5, [SYN] * 5, [])] * 4
+    assert judged(scan, several=False) is None
+    assert judged(scan, several=True) is Trouble.SILENT
+
+
 def test_a_client_whose_packets_stay_without_reply_is_noticed_within_ten_seconds() -> None:
     # It repeats its SYN after 1, 3 and 7 s.
     assert judged([(1, [SYN, SYN], []), (0, [SYN], [])], wait=0) is Trouble.SILENT

@@ -513,10 +513,8 @@ class HealthLoop:
         self.tally.hurried += 1
         self._emit(ClientRefused(format_address(address)))
         for target in self._by_address.get(address, ()):
-            for member in target.members:
-                if member.checker.up:
-                    member.checker.hurry(now)
-            if target in self._wheel:
+            wanted = [member.checker.hurry(now) for member in target.members]
+            if all(wanted) and target in self._wheel:
                 self._wheel.add(target, now)
         self._arm()
 
