@@ -150,7 +150,7 @@ class ConntrackClient:
         """
         family = Family.of(server.address)
         try:
-            matching = map(_identity_of, self._leading_to(protocol, service, server))
+            matching = map(identity_of, self._leading_to(protocol, service, server))
             return sum(self._change(CT_DELETE, body, family) for body in list(matching))
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             _refuse("connections", error)
@@ -172,7 +172,7 @@ class ConntrackClient:
                 ):
                     status = int.from_bytes(found.get(ENTRY_STATUS, b""))
                     if not status & unset and _needs_translation(found, family, services):
-                        stale.append(_identity_of(found))
+                        stale.append(identity_of(found))
                 deleted += sum(self._change(CT_DELETE, body, family) for body in stale)
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             _refuse("connections", error)
@@ -194,7 +194,7 @@ class ConntrackClient:
                 asked = request(CT_GET, NLM_F_DUMP, sequence, family, only)
                 for found in self._entries(asked, sequence):
                     if _has_ended_unseen(found):
-                        ended.append(_identity_of(found))
+                        ended.append(identity_of(found))
                     yield
                 for identity in ended:
                     self._change(CT_NEW, identity + change, family)
@@ -317,7 +317,7 @@ def ends_of(data: bytes, family: Family) -> tuple[DestKey, DestKey, int]:
     return source, end(IP_DESTINATION[family], DESTINATION_PORT), number
 
 
-def _identity_of(found: Mapping[int, bytes]) -> bytes:
+def identity_of(found: Mapping[int, bytes]) -> bytes:
     """Return the attributes that identify an entry: its tuple, and its id and zone.
 
     Id and zone differ for a later entry with the same tuple.

@@ -5,33 +5,23 @@ from typing import Final, final
 
 from lvskeeper.ipvs.types import Family, Protocol
 from lvskeeper.kernel.conntrack import client as ct
+from lvskeeper.kernel.conntrack.own_entries import LASTING, tuple_of
 from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError
-from lvskeeper.kernel.nft.nfnetlink import NESTED, open_netfilter_socket, request
-from lvskeeper.netlink import NLM_F_ACK, attribute
+from lvskeeper.kernel.nft.nfnetlink import open_netfilter_socket, request
+from lvskeeper.kernel.nft.own_flows import Flow
+from lvskeeper.netlink import NLM_F_ACK, NLM_F_CREATE, attribute
+from lvskeeper.units import parse_address
 
 LIFE: Final = 3600
 """Seconds that it outlives the last check."""
 
-_CT_NEW: Final = 0x100
-_CREATE: Final = 0x400
-"""``NLM_F_CREATE``"""
-
-
-def _tuple(kind: int, source: int, destination: int) -> bytes:
-    """Return a tuple of UDP between two ports of 127.0.0.1."""
-    loopback = bytes((127, 0, 0, 1))
-    ends = (ct.IP_SOURCE[Family.INET], ct.IP_DESTINATION[Family.INET])
-    hosts = b"".join(attribute(end, loopback) for end in ends)
-    ports = attribute(ct.PROTOCOL_NUMBER, bytes([Protocol.UDP]))
-    ports += attribute(ct.SOURCE_PORT, source.to_bytes(2))
-    ports += attribute(ct.DESTINATION_PORT, destination.to_bytes(2))
-    parts = attribute(ct.TUPLE_IP | NESTED, hosts) + attribute(ct.TUPLE_PROTOCOL | NESTED, ports)
-    return attribute(kind | NESTED, parts)
-
-
-_ORIGINAL: Final = _tuple(ct.TUPLE_ORIGINAL, 0, 3780)
+_LOOPBACK: Final = parse_address("127.0.0.1")
+_FLOW: Final = Flow(_LOOPBACK, _LOOPBACK, Protocol.UDP, (0, 3780))
+_ORIGINAL: Final = tuple_of(ct.TUPLE_ORIGINAL, _FLOW)
 _ENTRY: Final = (
-    _ORIGINAL + _tuple(ct.TUPLE_REPLY, 3780, 0) + attribute(ct.ENTRY_TIMEOUT, LIFE.to_bytes(4))
+    _ORIGINAL
+    + tuple_of(ct.TUPLE_REPLY, _FLOW.reply)
+    + attribute(ct.ENTRY_TIMEOUT, LIFE.to_bytes(4))
 )
 
 
@@ -45,9 +35,9 @@ class Sentinel:
 
     def was_flushed(self) -> bool:
         """Place or renew the entry; return whether it has vanished since the last call."""
-        if self.placed and self._send(_CT_NEW, 0, _ENTRY) != errno.ENOENT:
+        if self.placed and self._send(ct.CT_NEW, 0, _ENTRY) != errno.ENOENT:
             return False
-        before, self.placed = self.placed, not self._send(_CT_NEW, _CREATE, _ENTRY)
+        before, self.placed = self.placed, not self._send(ct.CT_NEW, NLM_F_CREATE, _ENTRY + LASTING)
         return before
 
     def remove(self) -> None:

@@ -13,7 +13,7 @@ import struct
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from struct import Struct
-from typing import Final, TypeAlias
+from typing import Final, TypeAlias, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.units import Address
@@ -22,6 +22,8 @@ Reader: TypeAlias = Callable[[bytes], Iterator[tuple[Address, bytes]]]
 """Yields each address in a message with the MAC address that has it."""
 
 MAC_SIZE: Final = 6
+MOST_READ: Final = 1000
+"""Messages among which :class:`AddressProbe` looks for its answer."""
 SIOCGIFHWADDR: Final = 0x8927
 """``linux/sockios.h``"""
 _ETH_P_ARP: Final = 0x0806
@@ -69,6 +71,38 @@ def find_holders(
     return {address: frozenset(holders) for address, holders in found.items()}
 
 
+@final
+class AddressProbe:
+    """One question for an address that this machine does not have. Raises ``OSError``."""
+
+    def __init__(self, device: str, address: Address) -> None:
+        self._address = address
+        with contextlib.ExitStack() as undo:
+            self._socket = undo.enter_context(_arp_socket(device))
+            mac = self._socket.getsockname()[4]
+            if len(address) == 4:
+                self._socket.send(_arp_probe(address, mac), socket.MSG_DONTWAIT)
+            else:
+                self._socket.close()
+                self._socket = undo.enter_context(_icmp_socket(device))
+                group = _solicited_node(address), 0
+                self._socket.sendto(_solicitation(address, mac), socket.MSG_DONTWAIT, group)
+            undo.pop_all()
+
+    def is_answered(self) -> bool:
+        """Return whether a machine has answered by now, without blocking."""
+        read = _read_arp if len(self._address) == 4 else _read_advertisement
+        with contextlib.suppress(OSError):
+            for _ in range(MOST_READ):
+                if self._address in dict(read(self._socket.recv(2048, socket.MSG_DONTWAIT))):
+                    return True
+        return False
+
+    def close(self) -> None:
+        """Close the socket."""
+        self._socket.close()
+
+
 def _own_macs(sock: socket.socket) -> frozenset[bytes]:
     """Return the MAC addresses of this machine's interfaces."""
     found = set()
@@ -94,7 +128,11 @@ def _answers(
 
 def _arp_socket(device: str) -> socket.socket:
     made = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETH_P_ARP))
-    made.bind((device, _ETH_P_ARP))
+    try:
+        made.bind((device, _ETH_P_ARP))
+    except OSError:
+        made.close()
+        raise
     return made
 
 

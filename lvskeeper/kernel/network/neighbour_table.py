@@ -18,6 +18,8 @@ from lvskeeper.kernel.network.netlink import (
 )
 from lvskeeper.netlink import (
     HEADER_SIZE,
+    NLM_F_ACK,
+    NLM_F_CREATE,
     NLM_F_DUMP,
     NLM_F_REQUEST,
     attribute,
@@ -38,6 +40,9 @@ _OVERFLOWS: Final = Struct("=80xQ")
 """``table_fulls`` of ``struct ndt_stats``."""
 _UNRESOLVED: Final = 0x01 | 0x20
 """``NUD_INCOMPLETE`` and ``NUD_FAILED``."""
+_PERMANENT: Final = 0x80
+_USE, _EXTERNAL = 0x01, 0x10
+"""``NTF_USE`` and ``NTF_EXT_LEARNED``."""
 _SOLICITED_NODES: Final = bytes.fromhex("ff0200000000000000000001ff")
 
 
@@ -89,6 +94,21 @@ class NeighbourTable:
             return False
         asks_group = len(neighbour.address) == 16 and found[0] & _UNRESOLVED
         return not asks_group or self._read(neighbour.solicited) is not None
+
+    def reserve(self, neighbour: Neighbour) -> bool:
+        """Give *neighbour* an entry outside the limit; return False if it has one, or gets none.
+
+        The kernel never evicts an external entry, but resolves it like any other.
+        """
+        state, flags = self._read(neighbour) or (0, 0)
+        if state & _PERMANENT or flags & _EXTERNAL:
+            return False
+        return self._call(_NEW, NLM_F_ACK | NLM_F_CREATE, neighbour, _USE | _EXTERNAL) is not None
+
+    def release(self, neighbour: Neighbour) -> None:
+        """Undo :meth:`reserve`; the entry stays as an ordinary one."""
+        if (found := self._read(neighbour)) and not found[0] & _PERMANENT:
+            self._call(_NEW, NLM_F_ACK, neighbour, _USE)
 
     def _read(self, neighbour: Neighbour) -> tuple[int, int] | None:
         """Return the state and the flags of an entry."""

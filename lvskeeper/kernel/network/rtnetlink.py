@@ -6,6 +6,7 @@ microseconds. The kernel searches a list for each, so with 4,000 addresses it co
 Nothing here caches the kernel's state.
 """
 
+import contextlib
 import errno
 import os
 import socket
@@ -42,6 +43,7 @@ from lvskeeper.kernel.network.rtnetlink_codec import (
     AF_INET6,
     IFADDR,
     IFINFO,
+    IFLA_IFNAME,
     METRIC6_BEFORE,
     NUMBER,
     RTA_DST,
@@ -82,6 +84,7 @@ _RTM_GETROUTE: Final = 26
 _RTM_GETRULE: Final = 34
 _RTM_F_FIB_MATCH: Final = 0x2000
 _NLM_F_DUMP_INTR: Final = 0x10
+_NAME_SIZE: Final = 16
 _IFLA_EXT_MASK: Final = 29
 _SKIP_STATISTICS: Final = NUMBER.pack(8)
 
@@ -148,6 +151,19 @@ class RouteClient:
         """Return all interfaces."""
         payload = IFINFO.pack(0, 0, 0, 0, 0) + attribute(_IFLA_EXT_MASK, _SKIP_STATISTICS)
         return self._dump(_RTM_GETLINK, payload, RTM_NEWLINK, decode_link)
+
+    def index_of(self, name: str) -> int:
+        """Return :func:`index_of`, also while this process can open no further socket."""
+        if (index := index_of(name)) or len(encoded := os.fsencode(name)) >= _NAME_SIZE:
+            return index
+        sequence = self._channel.sequence()
+        payload = IFINFO.pack(0, 0, 0, 0, 0) + attribute(IFLA_IFNAME, encoded + b"\0")
+        with contextlib.suppress(NetlinkError, NetlinkLostError):
+            for part in self._channel.call(
+                message(_RTM_GETLINK, NLM_F_REQUEST, sequence, payload), sequence
+            ):
+                index = link.index if (link := decode_link(*part)) else 0
+        return index
 
     def addresses(self) -> tuple[PresentAddress, ...]:
         """Return all addresses of both families."""
@@ -356,7 +372,7 @@ class RouteClient:
         for place, change in enumerate(changes):
             device = device_of(change)
             if device not in indices:
-                indices[device] = index_of(device)
+                indices[device] = self.index_of(device)
             if device and not indices[device]:
                 refused[place] = errno.ENODEV
             else:

@@ -123,6 +123,11 @@ def choose_ipvs_namespace(name: str | None) -> bool:
     return _ipvs is not None
 
 
+def ipvs_namespace() -> str | None:
+    """Return the namespace that was chosen for IPVS; ``None`` if it is the present one."""
+    return _ipvs
+
+
 def separate_ipvs() -> None:
     """Enter the namespace of IPVS for good, if the parent process has chosen one.
 

@@ -1,0 +1,104 @@
+"""Gives the daemon's own flows entries that a full table of connection tracking does not evict.
+
+The kernel evicts only entries that are not *assured*, and the entry of a one-way flow never is.
+An assured entry without a reply still has the state ``new``, so firewalls see no difference.
+"""
+
+import errno
+from itertools import islice
+from typing import Final, final
+
+from lvskeeper.ipvs.types import Family, Protocol
+from lvskeeper.kernel.conntrack import client as ct
+from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError
+from lvskeeper.kernel.nft.nfnetlink import FIRST, NESTED, attributes, open_netfilter_socket, request
+from lvskeeper.kernel.nft.own_flows import Flow
+from lvskeeper.netlink import NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, attribute, messages
+
+FIRST_TIMEOUT: Final = 10
+"""Seconds that a new entry waits for its first packet."""
+
+_ASSURED, _CONFIRMED = 1 << 2, 1 << 3
+"""``IPS_ASSURED`` and ``IPS_CONFIRMED``."""
+LASTING: Final = attribute(ct.ENTRY_STATUS, (_ASSURED | _CONFIRMED).to_bytes(4))
+"""The status of a new entry that a full table does not evict."""
+
+
+def tuple_of(kind: int, flow: Flow) -> bytes:
+    """Return *flow* as the attribute *kind*."""
+    family = Family.of(flow.source)
+    hosts = attribute(ct.IP_SOURCE[family], flow.source)
+    hosts += attribute(ct.IP_DESTINATION[family], flow.destination)
+    ports = attribute(ct.PROTOCOL_NUMBER, bytes([flow.protocol]))
+    for side, port in zip((ct.SOURCE_PORT, ct.DESTINATION_PORT), flow.ports, strict=False):
+        ports += attribute(side, port.to_bytes(2))
+    parts = attribute(ct.TUPLE_IP | NESTED, hosts) + attribute(ct.TUPLE_PROTOCOL | NESTED, ports)
+    return attribute(kind | NESTED, parts)
+
+
+@final
+class OwnEntries:
+    """Its methods raise :class:`OperatorError` and ``NetlinkLostError``."""
+
+    def __init__(self) -> None:
+        self._channel: Final = NetlinkChannel(open_netfilter_socket)
+
+    def secure(self, flow: Flow) -> bool:
+        """Make the entry of *flow* assured, or create it; return False if there is no room."""
+        original, family = tuple_of(ct.TUPLE_ORIGINAL, flow), Family.of(flow.source)
+        sequence = self._channel.sequence()
+        try:
+            asked = request(ct.CT_GET, 0, sequence, family, original)
+            ((data, start, end),) = self._channel.call(asked, sequence)
+        except NetlinkError:
+            return self._create(flow, b"")
+        status = int.from_bytes(attributes(data, start + FIRST, end)[ct.ENTRY_STATUS])
+        if not status & _ASSURED:
+            # If it has changed meanwhile, the kernel refuses, and the next call tries again.
+            body = original + attribute(ct.ENTRY_STATUS, (status | _ASSURED).to_bytes(4))
+            sequence = self._channel.sequence()
+            self._channel.batch(request(ct.CT_NEW, NLM_F_ACK, sequence, family, body), sequence)
+        return True
+
+    def replace_other(self, flow: Flow, spared: frozenset[Flow]) -> bool:
+        """Delete an entry, and create that of *flow* in the same call; return whether it exists.
+
+        Among the first entries of the table, it takes that which would end first.
+        """
+        sequence = self._channel.sequence()
+        dump = self._channel.stream(request(ct.CT_GET, NLM_F_DUMP, sequence), sequence)
+        found = [
+            (Family(data[start + FIRST - 4]), attributes(data, start + FIRST, end))
+            for data in islice(dump, 1)
+            for kind, _, start, end in messages(data)
+            if kind == ct.CT_NEW
+        ]
+        self._channel.close()  # discard the rest of the dump
+        others = [
+            (family, entry) for family, entry in found if _flow_of(family, entry) not in spared
+        ]
+        if not others:
+            return False
+        family, victim = min(others, key=lambda other: other[1].get(ct.ENTRY_TIMEOUT, b""))
+        identity = ct.identity_of(victim)
+        return self._create(
+            flow, request(ct.CT_DELETE, 0, self._channel.sequence(), family, identity)
+        )
+
+    def _create(self, flow: Flow, before: bytes) -> bool:
+        body = tuple_of(ct.TUPLE_ORIGINAL, flow) + tuple_of(ct.TUPLE_REPLY, flow.reply)
+        body += LASTING + attribute(ct.ENTRY_TIMEOUT, FIRST_TIMEOUT.to_bytes(4))
+        sequence, family = self._channel.sequence(), Family.of(flow.source)
+        asked = request(ct.CT_NEW, NLM_F_ACK | NLM_F_CREATE, sequence, family, body)
+        # EEXIST and EBUSY: a packet of the flow was faster
+        return self._channel.batch(before + asked, sequence).get(sequence, 0) in {
+            0,
+            errno.EEXIST,
+            errno.EBUSY,
+        }
+
+
+def _flow_of(family: Family, entry: dict[int, bytes]) -> Flow:
+    source, target, protocol = ct.ends_of(entry.get(ct.TUPLE_ORIGINAL, b""), family)
+    ports = (source.port, target.port) if protocol in {Protocol.TCP, Protocol.UDP} else ()
+    return Flow(source.address, target.address, protocol, ports)
