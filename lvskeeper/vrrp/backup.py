@@ -98,6 +98,12 @@ def on_addresses_elsewhere(r: Record, event: ev.AddressesElsewhere, now: float) 
         r.deadline = max(now, event.until) + r.skew
 
 
+def on_postponed(r: Record, event: ev.Postponed, _now: float) -> None:
+    """Wait longer, and read the sockets again after that."""
+    if not (r.installing or r.waits_for_group):
+        r.deadline, r.reread_sockets = max(r.deadline, event.until), False
+
+
 def _is_held_by(r: Record, advert: Advert, source: Address, now: float) -> bool:
     """Return whether *advert* comes from a master that this backup accepts.
 

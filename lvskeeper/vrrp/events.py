@@ -89,6 +89,13 @@ class AddressesElsewhere(Struct, frozen=True):
 
 
 @final
+class Postponed(Struct, frozen=True):
+    """The take-over that is due must wait *until* then; see :mod:`lvskeeper.vrrp.restraint`."""
+
+    until: float
+
+
+@final
 class AnnouncementDue(Struct, frozen=True):
     """The neighbours may have lost their entries for the addresses, so announce them again."""
 
@@ -147,6 +154,7 @@ Event: TypeAlias = (
     | SourceChanged
     | AddressesLost
     | AddressesElsewhere
+    | Postponed
     | AnnouncementDue
     | Resumed
     | LoopStalled

@@ -36,7 +36,7 @@ from lvskeeper.vrrp.contention import Claim, Contention
 from lvskeeper.vrrp.instance_state import LATE_FLOOR, Record
 from lvskeeper.vrrp.recording import Checkpoint
 from lvskeeper.vrrp.spec import InstanceSpec
-from lvskeeper.vrrp.states import Fault, FaultKind, IllegalTransitionError, State
+from lvskeeper.vrrp.states import Cause, Fault, FaultKind, IllegalTransitionError, State
 from lvskeeper.vrrp.tracking import PrioritySum, Verdict, judge
 from lvskeeper.vrrp.types import Advert, InstanceKey
 
@@ -83,6 +83,7 @@ TRANSITIONS: Final[dict[tuple[State, type[ev.Event]], Transition]] = {
     (_B, ev.SourceChanged): _to(lifecycle.on_source, _B, _F),
     (_B, ev.AddressesLost): _to(lifecycle.ignore, _B),
     (_B, ev.AddressesElsewhere): _to(backup.on_addresses_elsewhere, _B),
+    (_B, ev.Postponed): _to(backup.on_postponed, _B),
     (_B, ev.AnnouncementDue): _to(lifecycle.ignore, _B),
     (_B, ev.Resumed): _to(lifecycle.on_resumed, _B),
     (_B, ev.LoopStalled): _to(backup.on_stalled, _B),
@@ -321,6 +322,11 @@ class Instance:
     def preempt_at(self) -> float:
         """When the preempt delay ends; minus infinity if none is running."""
         return self._record.preempt_at
+
+    @property
+    def due_cause(self) -> Cause:
+        """Why a backup takes over when its timer expires."""
+        return self._record.cause
 
     @property
     def master_interval(self) -> float:

@@ -241,7 +241,7 @@ def _input(raw: Raw) -> Input:
 
 def _time(event: ev.Event | None) -> float:
     match event:
-        case ev.MasterLost(_, at) | ev.AddressesElsewhere(at):
+        case ev.MasterLost(_, at) | ev.AddressesElsewhere(at) | ev.Postponed(at):
             return at
         case _:
             return 0.0
@@ -274,6 +274,8 @@ def event_of(it: Input) -> ev.Event:  # noqa: PLR0911 - one case an event
             return ev.MasterLost(it.source, it.at)
         case "AddressesElsewhere":
             return ev.AddressesElsewhere(it.at)
+        case "Postponed":
+            return ev.Postponed(it.at)
         case "AnnouncementDue" if it.occasion is not None:
             return ev.AnnouncementDue(it.occasion)
         case "LoopStalled":

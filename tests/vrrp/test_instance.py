@@ -88,6 +88,7 @@ CASES: list[tuple[State, ev.Event, State, list[Any]]] = [
     (B, advert_from(50, HIGH), B, [fx.LowerDiscarded(KEY, HIGH, 50)]),
     (B, ev.MasterLost(HIGH, 100.0), B, []),
     (B, ev.AddressesElsewhere(200.0), B, []),
+    (B, ev.Postponed(200.0), B, []),
     (B, advert_from(0, HIGH), B, [fx.PeerResigned(KEY, HIGH, obeyed=True)]),
     (
         B,
@@ -213,6 +214,7 @@ def test_what_is_illegal() -> None:
         ("FAULT", "Started"), ("FAULT", "TimerFired"), ("FAULT", "TakeOver"),
         ("FAULT", "StandBack"), ("FAULT", "Offered"),
         *((state, "AddressesElsewhere") for state in ("INIT", "MASTER", "FAULT")),
+        *((state, "Postponed") for state in ("INIT", "MASTER", "FAULT")),
     }  # fmt: skip
 
 
@@ -225,7 +227,10 @@ def test_an_illegal_event_raises_and_changes_nothing(state: State, kind: Any) ->
     vi = in_state(state)
     before = snapshot(vi)
     with pytest.raises(IllegalTransitionError, match=f"{kind.__name__} in state {state.value}"):
-        vi.on(kind(0.0) if kind in {ev.Offered, ev.AddressesElsewhere} else kind(), 1000.0)
+        vi.on(
+            kind(0.0) if kind in {ev.Offered, ev.AddressesElsewhere, ev.Postponed} else kind(),
+            1000.0,
+        )
     assert snapshot(vi) == before
 
 

@@ -1,0 +1,101 @@
+"""Decides whether a backup leaves the addresses to a master that serves, against the protocol.
+
+A director that knows of its own trouble never takes them from such a master. A director that lacks
+the master's connections or orders waits for them, for a limited time. Neither waits if no master is
+there, or if the master has lowered its priority, because something has failed there.
+"""
+
+from enum import Enum, auto
+from math import inf
+from typing import Final, NamedTuple, final
+
+LONGEST_WAIT: Final = 60.0
+"""Seconds. The port of a switch with spanning tree may need 50 to forward."""
+PAUSE: Final = 0.25
+"""Seconds between two decisions while it waits."""
+PROBES: Final = 3
+PROBE_TIME: Final = 0.1
+"""Seconds for the answer to one probe."""
+ANSWERED_PAUSE: Final = 1.0
+"""Seconds from an answer to the next probe."""
+GAP: Final = 1.0
+"""Seconds. A decision that comes so much later than planned belongs to another take-over."""
+
+
+@final
+class Master(Enum):
+    """What the backup knows of the master that it would replace."""
+
+    WELL = auto()
+    """Its adverts arrive, and its priority has not fallen."""
+    LEAVING = auto()
+    """It has resigned, is impaired, or has lowered its priority."""
+    UNKNOWN = auto()
+    """The backup has not listened for an advert interval yet."""
+    SILENT = auto()
+    """No advert arrives."""
+    ANSWERING = auto()
+    """No advert arrives, but a machine has answered the last probe for the address."""
+
+
+class Obstacles(NamedTuple):
+    """What speaks against this director, in words."""
+
+    trouble: str = ""
+    lacking: str = ""
+    """What it does not have of the master yet."""
+    may_miss_adverts: bool = False
+
+
+class Wait(NamedTuple):
+    """The take-over waits."""
+
+    until: float
+    reason: str = ""
+    """Empty while it only finds out whether a master is there."""
+    probes: bool = False
+    """Whether to ask now which machine has the address."""
+
+
+@final
+class Restraint:
+    """The waiting of one instance."""
+
+    def __init__(self) -> None:
+        self._wait = Wait(-inf)
+        self._lacking_since = inf
+        self._probes = 0
+
+    def reason(self, now: float) -> str:
+        """Return why it waits; empty if it does not."""
+        return self._wait.reason if now < self._wait.until + GAP else ""
+
+    def decide(self, master: Master, obstacles: Obstacles, now: float) -> Wait | None:
+        """Return the wait of a take-over that is due; ``None`` lets it happen."""
+        if now >= self._wait.until + GAP:
+            self._wait, self._lacking_since, self._probes = Wait(-inf), inf, 0
+        wait = self._choose(master, obstacles, now)
+        self._wait = wait or Wait(-inf)
+        return wait
+
+    def _choose(self, master: Master, obstacles: Obstacles, now: float) -> Wait | None:
+        trouble, lacking, may_miss_adverts = obstacles
+        match master:
+            case Master.WELL if trouble:
+                return Wait(now + PAUSE, trouble)
+            case Master.WELL if lacking:
+                self._lacking_since = min(self._lacking_since, now)
+                reason = f"it does not have the master's {lacking} yet"
+                return (
+                    Wait(now + PAUSE, reason) if now - self._lacking_since < LONGEST_WAIT else None
+                )
+            case Master.UNKNOWN if trouble or lacking:
+                return Wait(now + PROBE_TIME)
+            case Master.ANSWERING if may_miss_adverts:
+                self._probes = 0
+                return Wait(now + ANSWERED_PAUSE, f"{trouble}, and another machine has the address")
+            case Master.SILENT if may_miss_adverts and self._probes < PROBES:
+                self._probes += 1
+                return Wait(now + PROBE_TIME, self._wait.reason, probes=True)
+            case _:
+                return None
