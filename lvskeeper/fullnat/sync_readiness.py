@@ -46,6 +46,12 @@ class Doubt(StrEnum):
     UNREACHED = "IPVS's messages do not pass between the directors, so DR and TUN lose connections"
 
 
+_EMPTY: Final = frozenset(
+    {Doubt.ABSENT, Doubt.SILENT, Doubt.FLUSHED, Doubt.UNSYNCED, Doubt.UNREACHED}
+)
+"""The doubts with which a backup may have none of the connections."""
+
+
 @final
 class Facts(Struct, frozen=True):
     """The results of one poll."""
@@ -81,12 +87,17 @@ class Outlook:
         """Time of the last increase of each failure."""
         self._refresh = 0, 0.0
         self._refill: _Mark | None = None
-        self._flushed = False
+        self._flushed = self._is_settled = False
         self._span: tuple[float, Figures] | None = None
         self._stalls = 0
         self._known: tuple[Doubt, ...] | None = None
         self.doubts: tuple[Doubt, ...] | None = None
         """Empty if connections would survive, ``None`` while unknown."""
+
+    @property
+    def is_filled(self) -> bool:
+        """Whether the peer's connections have arrived; a lost update does not count."""
+        return self._is_settled and _EMPTY.isdisjoint(self.doubts or ())
 
     def on_refresh(self, entries: int, now: float) -> None:
         """Note that *entries* are sent again; the peer has them, so they are no backlog."""
@@ -95,6 +106,7 @@ class Outlook:
     def on_refill(self, now: float, *, flushed: bool = False) -> None:
         """Note that the master is about to send all its connections, which this kernel lacks."""
         self._refill, self._flushed = _Mark(now, None), self._flushed or flushed
+        self._is_settled = False
 
     def on_look(self, facts: Facts, now: float) -> bool:
         """Process *facts* as of *now* (seconds, monotonic); return whether the doubts changed."""
@@ -107,6 +119,7 @@ class Outlook:
             facts.tracks and (facts.peer is None or self._refill is not None)
         )
         doubts = tuple(doubt for doubt in Doubt if doubt in found)
+        self._is_settled = not unknown
         self.doubts = None if unknown and not doubts else doubts
         changed = self.doubts is not None and self.doubts != self._known
         self._known = self._known if self.doubts is None else self.doubts

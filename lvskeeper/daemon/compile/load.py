@@ -105,6 +105,7 @@ def _with_specs(
     last: "LastCompilation | None",
 ) -> Loaded:
     """Return *findings* with all that the processes need of *config*."""
+    from lvskeeper.daemon.compile import own_packets
     from lvskeeper.daemon.compile.bfd import compile_bfd, without_bfd
     from lvskeeper.daemon.compile.cluster import compile_cluster
     from lvskeeper.daemon.compile.director import compile_message
@@ -122,11 +123,14 @@ def _with_specs(
     config = without_bfd(config) if options.no_bfd else config
     of_ipvs = DirectorMessage() if only is RoleName.ROUTER else compile_message(config, last)
     announces = any(virtual.announce for virtual in of_ipvs.spec.virtual_servers)
-    of_vrrp = None
+    of_vrrp, packets = None, [*own_packets.of_cluster(cluster)] if cluster else []
     if only is not RoleName.DIRECTOR and config.vrrp is not None and not config.vrrp.idle:
         from lvskeeper.daemon.compile.router import compile_router
 
-        of_vrrp = compile_router(config)
+        of_vrrp = compile_router(config, director_runs=only is not RoleName.ROUTER)
+        packets += own_packets.of_vrrp(of_vrrp) if of_vrrp else ()
+    of_bfd = compile_bfd(config, vrrp_runs=only is not RoleName.DIRECTOR)
+    packets += own_packets.of_sessions(of_bfd) if of_bfd else ()
     of_snmp = None
     if options.snmp or defs.enables_snmp:
         from lvskeeper.daemon.compile.snmp import compile_snmp
@@ -136,7 +140,9 @@ def _with_specs(
         findings,
         spec=_encoded(of_ipvs),
         router=_encoded(of_vrrp),
-        bfd=_encoded(compile_bfd(config, vrrp_runs=only is not RoleName.DIRECTOR) or None),
+        bfd=_encoded(of_bfd),
+        own_packets=tuple(dict.fromkeys(packets)),
+        sync_packets=tuple(own_packets.of_sync(of_ipvs.spec)),
         snmp=_encoded(of_snmp),
         control=control,
         stop_delay=defs.announce_stop_delay if announces and not of_ipvs.spec.keep_on_stop else 0.0,

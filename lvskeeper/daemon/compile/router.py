@@ -46,7 +46,7 @@ _MAC: Final = {4: bytes.fromhex("00005e000100"), 6: bytes.fromhex("00005e000200"
 """RFC 5798 7.3; the VRID replaces the last byte."""
 
 
-def compile_router(config: Config) -> r.RouterSpec | None:
+def compile_router(config: Config, *, director_runs: bool = True) -> r.RouterSpec | None:
     """Return the router's spec for *config*; ``None`` if the router has nothing to do."""
     vrrp = config.vrrp
     if vrrp is None or vrrp.idle:
@@ -56,6 +56,8 @@ def compile_router(config: Config) -> r.RouterSpec | None:
     compiler = _Compiler(vrrp, defaults)
     priorities = compiler.priorities
     device = settings.default_interface
+    serves = director_runs and bool(config.served)
+    cluster = config.cluster
     return r.RouterSpec(
         router_id=config.global_defs.router_id,
         table_name=config.global_defs.nftables,
@@ -91,6 +93,8 @@ def compile_router(config: Config) -> r.RouterSpec | None:
         ),
         sync_instance=vrrp.synced_instance or _followed(config, vrrp),
         hold=config.state_sync.hold if config.state_sync else 0.0,
+        needs_connections=serves and config.state_sync is not None,
+        needs_orders=serves and bool(cluster and cluster.token_file and cluster.share_orders),
     )
 
 

@@ -24,6 +24,7 @@ from lvskeeper.daemon.ipc.requests import (
     MergeDenials,
     MergeOverrides,
     NodesChanged,
+    OrdersCompared,
     Question,
     RequestError,
     Response,
@@ -47,13 +48,13 @@ FRESH: Final = 1.0
 PERIOD: Final = 10.0
 """Seconds between two questions to all nodes, and until the next attempt to listen."""
 EARLY: Final = 0.5
-"""The same in the first period, until all have answered: this node may soon be master, and must
-have the orders that it has missed by then."""
+"""The same in the first period, until all have answered: this node may soon be master, and needs
+the orders that it has missed by then."""
 
 Asker: TypeAlias = Callable[[Question, float, str], Awaitable[Response]]
 Complain: TypeAlias = Callable[[str, str], Awaitable[None]]
 """Reports a problem and a hint."""
-Send: TypeAlias = Callable[[NodesChanged], Awaitable[None]]
+Send: TypeAlias = Callable[[NodesChanged | OrdersCompared], Awaitable[None]]
 
 
 @final
@@ -174,11 +175,11 @@ class Cluster:
         if reply.problem is not None:
             raise RequestError(reply.problem.code, reply.problem.message, reply.problem.hint)
 
-    async def _catch_up(self, view: ClusterView) -> None:
-        """Adopt the orders that this node has missed."""
+    async def _catch_up(self, view: ClusterView) -> bool:
+        """Adopt the orders that this node has missed; return whether it has another node's."""
         directors = view.directors
         if (own := directors.get(view.own)) is None:
-            return
+            return False
         sharing = [director for director in directors.values() if director.shares]
         offered = [order for director in sharing for order in director.orders or ()]
         denials = {order for director in directors.values() for order in director.denials}
@@ -189,6 +190,8 @@ class Cluster:
             if missed := denials - set(own.denials):
                 await self._adopt(MergeDenials(tuple(missed)))
             self._complete |= len(directors) == len(view.nodes)
+            return len(directors) > 1
+        return False
 
     def summary(self) -> ClusterSummary | None:
         """Return what the last comparison found; ``None`` before the first one."""
@@ -200,11 +203,12 @@ class Cluster:
 
     async def _compare(self) -> None:
         """Ask all nodes, and report differences that have lasted or ended."""
+        began = asyncio.get_running_loop().time()
         view = await self.view()
         now = asyncio.get_running_loop().time()
         for change in self._agreement.update(now, reports_of(view)):
             await self._send(message_of(change, now))
-        await self._catch_up(view)
+        await self._send(OrdersCompared(began if await self._catch_up(view) else None))
 
     async def _answer(self, node: NodeSpec) -> NodeAnswer:
         if node.name != self._spec.own:

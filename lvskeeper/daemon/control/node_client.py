@@ -1,5 +1,6 @@
 """Asks the other nodes of a cluster for their state."""
 
+import asyncio
 import os
 import ssl
 from typing import Final, final
@@ -17,6 +18,9 @@ from lvskeeper.probes.tls import describe_tls_error
 
 LIMIT: Final = 3.0
 """Seconds. Time limit for the answer of a node."""
+LINGER: Final = 10.0
+"""Seconds for which a late request goes on, so that the next one finds its connection. With full
+conntrack tables, each of the two nodes drops one SYN."""
 MAX_ANSWER: Final = 16 * 1024 * 1024
 """Bytes. An answer about 100,000 real servers has a quarter."""
 
@@ -29,11 +33,15 @@ class NodeClient:
         self._spec = spec
         self._credentials = credentials
         self._session = aiohttp.ClientSession(
-            timeout=aiohttp.ClientTimeout(total=LIMIT), cookie_jar=aiohttp.DummyCookieJar()
+            timeout=aiohttp.ClientTimeout(total=LINGER), cookie_jar=aiohttp.DummyCookieJar()
         )
+        self._requests: set[asyncio.Task[tuple[bytes, str]]] = set()
 
     async def close(self) -> None:
         """Close all connections."""
+        for request in self._requests:
+            request.cancel()
+        await asyncio.gather(*self._requests, return_exceptions=True)
         await self._session.close()
 
     async def ask(self, node: NodeSpec) -> NodeAnswer:
@@ -53,10 +61,19 @@ class NodeClient:
 
     async def _send(self, node: NodeSpec, method: str, path: str) -> tuple[bytes, str]:
         """Return the body of the answer, or the reason why there is none."""
+        request = asyncio.create_task(self._attempt(node, method, path))
+        self._requests.add(request)
+        request.add_done_callback(self._requests.discard)
+        await asyncio.wait({request}, timeout=LIMIT)
+        if request.done() and not request.cancelled():
+            return request.result()
+        return b"", f"no answer within {LIMIT:g} s"
+
+    async def _attempt(self, node: NodeSpec, method: str, path: str) -> tuple[bytes, str]:
         try:
             return await self._exchange(node, method, path), ""
         except TimeoutError:
-            problem = f"no answer within {LIMIT:g} s"
+            problem = "no answer"
         except aiohttp.ClientError as error:
             problem = _describe(error)
         except OperatorError as error:

@@ -27,6 +27,7 @@ from lvskeeper.daemon.ipc.requests import (
     Deny,
     GetSnapshot,
     NodesChanged,
+    OrdersCompared,
     Override,
     Question,
     RequestError,
@@ -154,7 +155,7 @@ class ControlServer:
     async def _send_problem(self, problem: str, hint: str) -> None:
         await self._send(ControlProblem(problem, hint))
 
-    async def _send(self, message: ControlProblem | NodesChanged) -> None:
+    async def _send(self, message: ControlProblem | NodesChanged | OrdersCompared) -> None:
         with contextlib.suppress(ConnectionError):
             await self._channel.send(message)
 

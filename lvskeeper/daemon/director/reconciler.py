@@ -143,7 +143,7 @@ class Reconciler:
         self._cookies = ServiceCookies(self, self.nft_ruleset)
         self._client_resets = ClientResets(self, self.virtual_servers, self.open_table)
         self._ipvs_sync = IpvsSync(self)
-        self._state_sync = ConntrackSync(
+        self.state_sync = ConntrackSync(
             self, self._ipvs_sync, held=self.nft_ruleset.held, spare_dir=state_dir
         )
         self.components: Final[tuple[Component, ...]] = (
@@ -159,7 +159,7 @@ class Reconciler:
             LipUsageMonitor(self),
             self.handover,
             self._ipvs_sync,
-            self._state_sync,
+            self.state_sync,
             Firewalls(self, self.nft_ruleset, self._track_connections),
         )
 
@@ -440,7 +440,7 @@ class Reconciler:
     async def follow_role(self, role: SyncRole) -> None:
         """Send connections to the peer as a master, and receive them otherwise."""
         self._ipvs_sync.role = role
-        self._state_sync.follow_role(active=role.master, others=role.others)
+        self.state_sync.follow_role(active=role.master, others=role.others)
         if self._adopted:
             await self.steps.run(self._ipvs_sync.after_table, self.spec)
 
@@ -457,7 +457,7 @@ class Reconciler:
     async def remove_all(self) -> tuple[str, ...]:
         """Remove everything owned from the kernel; return what could not be removed."""
         # First, or the peer would learn of the end of connections that it now serves.
-        await self._state_sync.remove()
+        await self.state_sync.remove()
         if not self._needs_table(DirectorSpec()):
             return ()
 

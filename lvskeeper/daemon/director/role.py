@@ -337,7 +337,9 @@ class DirectorRole:
         while True:
             table = self._reconciler.table
             good, total = self._reconciler.virtual_servers.count_up(table)
-            await self._send(Heartbeat(self._upkeep.rounds, good, total))
+            shortage = self._reconciler.health.shortages.current(asyncio.get_running_loop().time())
+            synced = self._reconciler.state_sync.has_connections
+            await self._send(Heartbeat(self._upkeep.rounds, good, total, shortage, synced))
             await asyncio.sleep(BEAT_INTERVAL)
 
     async def _send_services(self) -> None:

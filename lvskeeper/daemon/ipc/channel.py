@@ -9,6 +9,7 @@ import msgspec
 
 from lvskeeper.daemon.ipc.requests import AccessRules, Request, Response
 from lvskeeper.daemon.specs.common import LifetimeScripts, Namespaces
+from lvskeeper.daemon.specs.own_packets import OwnPackets
 from lvskeeper.errors import ExitStatus
 from lvskeeper.health.evidence import Evidence
 from lvskeeper.observe.events.event_ring import ForwardedEvent
@@ -56,6 +57,12 @@ class Stop(msgspec.Struct, frozen=True, tag=True):
 @final
 class DirectorHeartbeat(msgspec.Struct, frozen=True, tag=True):
     """Supervisor to router: the director's event loop runs."""
+
+    shortage: str = ""
+    has_connections: bool = False
+    """Both as in its :class:`Heartbeat`."""
+    orders_at: float | None = None
+    """As in the last ``OrdersCompared``."""
 
 
 @final
@@ -106,6 +113,10 @@ class Heartbeat(msgspec.Struct, frozen=True, tag=True):
     """Real servers that are up; instances that are MASTER."""
     total: int = 0
     """All real servers; all instances."""
+    shortage: str = ""
+    """What has lately stopped the director's checks."""
+    has_connections: bool = False
+    """Whether state sync has brought the director the connections of its peer."""
 
 
 @final
@@ -201,6 +212,9 @@ class Loaded(msgspec.Struct, frozen=True, tag=True):
     dump_mode: int = DUMP_MODE
     files: msgspec.Raw = msgspec.Raw(b"{}")
     """The encoded ``FilesView``."""
+    own_packets: tuple[OwnPackets, ...] = ()
+    sync_packets: tuple[OwnPackets, ...] = ()
+    """What must pass while a table of the kernel is full; the second in the namespace of IPVS."""
 
 
 ToDirector: TypeAlias = Apply | Stop | SyncRole | CheckServices | Report | Request

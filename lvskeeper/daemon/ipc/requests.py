@@ -218,8 +218,16 @@ class NodesChanged(msgspec.Struct, frozen=True, tag=True):
     difference: DifferenceView
 
 
+@final
+class OrdersCompared(msgspec.Struct, frozen=True, tag=True):
+    """Control process to supervisor: the director has the orders that other nodes had *at*."""
+
+    at: float | None
+    """Monotonic seconds; ``None`` if no other node has answered."""
+
+
 ToControl: TypeAlias = AccessRules | Response
-FromControl: TypeAlias = Request | ControlProblem | NodesChanged
+FromControl: TypeAlias = Request | ControlProblem | NodesChanged | OrdersCompared
 
 
 class RequestError(Exception):

@@ -16,6 +16,7 @@ from lvskeeper.daemon.router.advert_sockets import AdvertSockets
 from lvskeeper.daemon.router.events import address_text, event_of, report
 from lvskeeper.daemon.router.garp_sender import GarpSender
 from lvskeeper.daemon.router.instance import InstanceRuntime, OtherCluster, SocketKey
+from lvskeeper.daemon.router.takeover_restraint import TakeoverRestraint
 from lvskeeper.daemon.runtime.event_queue import EventQueue
 from lvskeeper.daemon.specs.router import InstanceConfig
 from lvskeeper.errors import OperatorError
@@ -105,6 +106,7 @@ class VrrpDriver:
         self._running = False
         self.planner: Final = Planner()
         self.advert_sockets: Final = AdvertSockets(self._on_readable, self._on_socket_failure)
+        self.restraint: Final = TakeoverRestraint(self.emit)
         self.garp_sender: Final = GarpSender(self._on_unannounced)
         self._seen = self._loop.time()
         self._tick = TICK_MAX
@@ -211,6 +213,8 @@ class VrrpDriver:
             runtime.own_addresses = self._own_addresses
             self._own_addresses.update(held.address for held in runtime.config.addresses)
         self.advert_sockets.replace(self.runtimes.values())
+        places = (place for runtime in self.runtimes.values() for place in runtime.places)
+        self.garp_sender.prepare(place.interface for place in places)
         shortest = min(
             (runtime.config.spec.interval for runtime in self.runtimes.values()), default=inf
         )
@@ -441,7 +445,7 @@ class VrrpDriver:
     def apply(self, effects: Effects, now: float) -> None:
         """Apply *effects* in their order; then return the results to the state machines."""
         held: dict[InstanceKey, Fault | None] = {}
-        looks_again = False
+        due: list[InstanceKey] = []
         for effect in effects:
             if type(effect) is fx.SendAdvert:  # a class pattern takes a microsecond
                 self._send(self.runtimes[effect.key], effect.priority)
@@ -456,14 +460,15 @@ class VrrpDriver:
                     runtime = self.runtimes[key]
                     spec = runtime.config.spec.announce
                     self.planner.announce(key, spec, runtime.places, occasion, now)
-                case fx.LookAgain():
-                    looks_again = True
+                case fx.LookAgain(key):
+                    due.append(key)
                 case _:
                     self._report_effect(effect, now)
         if held:
+            self._restrain(due, now)
             self._answer(held, now)
-        if looks_again:
-            self._look_again()
+        if due:
+            self._look_again(due)
 
     def _answer(self, held: dict[InstanceKey, Fault | None], now: float) -> None:
         """Report to the state machines whether the kernel installed everything they requested."""
@@ -490,11 +495,22 @@ class VrrpDriver:
         self._read_sockets(self.begin_turn())
         self.end_turn(self._seen)
 
-    def _look_again(self) -> None:
-        """Read all waiting packets, then check the timers of the state machines again."""
+    def _look_again(self, due: list[InstanceKey]) -> None:
+        """Read all waiting packets, then check the timers of the *due* instances again."""
         self._read_sockets(max(self._seen, self._loop.time()))
         now = self._seen
+        self._restrain(due, now)
         self.apply(self._core.on_timer(now), now)
+
+    def _restrain(self, due: list[InstanceKey], now: float) -> None:
+        """Postpone the take-overs that must wait; the next call of the timers begins the others."""
+        for key in due:
+            instance = self._core.instances[key]
+            is_due = instance.deadline() <= now and not instance.installing
+            if is_due and instance.state is State.BACKUP:
+                until = self.restraint.postpone(self.runtimes[key], instance, now)
+                if until is not None:
+                    self.event(key, ev.Postponed(until), now)
 
     def _read_sockets(self, now: float) -> None:
         self._seen = now

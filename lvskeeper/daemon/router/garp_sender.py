@@ -1,6 +1,8 @@
-"""Send announcements with one socket per interface, which is opened at its first use."""
+"""Send announcements with one socket per interface, which stays open."""
 
+import contextlib
 from collections.abc import Callable, Iterable
+from itertools import islice
 from typing import Final, final
 
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
@@ -9,6 +11,9 @@ from lvskeeper.kernel.network.interfaces import find_interface
 from lvskeeper.kernel.network.neighbours import NeighbourAnnouncer, NoNeighboursError
 from lvskeeper.vrrp.announce import Announcement
 from lvskeeper.vrrp.types import InstanceKey
+
+MOST_PREPARED: Final = 16
+"""To close a packet socket takes the kernel some 20 ms, and a stop must stay quick."""
 
 
 @final
@@ -24,6 +29,12 @@ class GarpSender:
         self._announcers: dict[str, NeighbourAnnouncer | None] = {}
         """``None`` for an interface without neighbours, such as the loopback."""
         self._problems = ReportedProblems[str]()
+
+    def prepare(self, devices: Iterable[str]) -> None:
+        """Open the sockets of some *devices* now: at a take-over, no descriptor may be left."""
+        for device in islice(dict.fromkeys(devices), MOST_PREPARED):
+            with contextlib.suppress(OperatorError):  # an announcement reports it
+                self._announcer(device)
 
     def announce(self, announcements: Iterable[Announcement]) -> None:
         """Send *announcements* without waiting."""

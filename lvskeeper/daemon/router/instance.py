@@ -22,6 +22,7 @@ from lvskeeper.vrrp.packet import (
     encode_signed,
     encode_with_hmac,
 )
+from lvskeeper.vrrp.restraint import Restraint
 from lvskeeper.vrrp.states import State
 from lvskeeper.vrrp.types import Advert, InstanceKey
 from lvskeeper.vrrp.validate import (
@@ -79,6 +80,34 @@ class Counters(Struct):
 
 
 @final
+class History(Struct):
+    """What happened before the present state, in monotonic seconds."""
+
+    up_since: float | None = None
+    """When the instance left INIT or FAULT."""
+    recovered_at: float = -inf
+    """When it last left FAULT."""
+    last_sender: Address = NO_ADDRESS
+    highest_priority: int = 0
+    """Of the last sender, since the last transition."""
+
+    def on_advert(self, source: Address, priority: int) -> None:
+        """Note an accepted advert."""
+        if source != self.last_sender or priority > self.highest_priority:
+            self.last_sender, self.highest_priority = source, priority
+
+    def on_change(self, change: StateChanged, now: float) -> None:
+        """Note a transition."""
+        self.highest_priority = 0
+        if change.old is State.FAULT:
+            self.recovered_at = now
+        if change.new in {State.INIT, State.FAULT}:
+            self.up_since = None
+        elif self.up_since is None:
+            self.up_since = now
+
+
+@final
 class SocketKey(NamedTuple):
     """An interface (empty for unicast on any interface) and an address family."""
 
@@ -118,15 +147,14 @@ class InstanceRuntime:
         self.last_advert: Advert | None = None
         """The last accepted advert."""
         self.last_advert_at = -inf
-        self.last_sender = NO_ADDRESS
         self.awaited: frozenset[Address] = frozenset()
         """Configured addresses that another director still has, in another instance."""
         self.kept: tuple[HeldAddress, ...] = ()
         """Addresses that have moved to another instance, whose master does not have them yet."""
         self.change: StateChanged | None = None
         """The last transition."""
-        self.up_since: float | None = None
-        """When it left INIT or FAULT."""
+        self.history: Final = History()
+        self.restraint: Final = Restraint()
         self.sequence = 0
         """The highest sequence number of an authentication header, received or sent; the next
         advert uses the number after it.
@@ -269,7 +297,7 @@ class InstanceRuntime:
         """Count an accepted advert."""
         self.counters.received += 1
         self.last_advert, self.last_advert_at = accepted.advert, now
-        self.last_sender = accepted.source
+        self.history.on_advert(accepted.source, accepted.advert.priority)
         priority = accepted.advert.priority
         if not priority:
             self.counters.zero_received += 1
@@ -286,10 +314,7 @@ class InstanceRuntime:
     def transition(self, change: StateChanged, now: float) -> None:
         """Count a change of state, and allow known problems to be reported again."""
         self.change = change
-        if change.new in {State.INIT, State.FAULT}:
-            self.up_since = None
-        elif self.up_since is None:
-            self.up_since = now
+        self.history.on_change(change, now)
         self.counters.became_master += change.new is State.MASTER
         self.counters.released_master += change.old is State.MASTER
         self.told.clear()
@@ -300,7 +325,7 @@ class InstanceRuntime:
         advert = self.last_advert
         if advert is None or not advert.priority or now - self.last_advert_at > 2 * advert.interval:
             return None
-        return self.last_sender, advert.priority
+        return self.history.last_sender, advert.priority
 
     def first(self, kind: RejectKind | NoteKind) -> bool:
         """Return whether *kind* is new since the last transition, and mark it as reported."""

@@ -173,6 +173,7 @@ class RouterRole:
         """Handle a message that needs no waiting."""
         match message:
             case DirectorHeartbeat():
+                self._driver.restraint.director = message
                 self._hear_director()
             case ServiceStates(states):
                 self._service_tracking.on_states(states)
@@ -233,7 +234,7 @@ class RouterRole:
         if self._silent and not spec.director_timeout:
             self._silent = False  # without services there may be no director
             self._driver.event_for_all(ev.Healed(_DIRECTOR))
-        self._driver.unknown_vrids = spec.unknown_vrids
+        self._driver.unknown_vrids, self._driver.restraint.spec = spec.unknown_vrids, spec
         if before is None or self._starting is not None:
             self._begin(spec)
         else:

@@ -155,7 +155,8 @@ def _view_instance(
         accepts=runtime.config.accept or spec.owner,
         impairments=tuple(sorted(map(str, instance.impairments))),
         moving=describe_moves(runtime),
-        up_seconds=None if runtime.up_since is None else max(0.0, now - runtime.up_since),
+        restrained=runtime.restraint.reason(now) if state is State.BACKUP else "",
+        up_seconds=None if (up := runtime.history.up_since) is None else max(0.0, now - up),
     )
 
 

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from lvskeeper.daemon.router.link_table import LinkTable
 from lvskeeper.daemon.runtime.saved_file import this_kernel, write_whole
 from lvskeeper.errors import OperatorError
-from lvskeeper.kernel.network.rtnetlink import Refusal, RouteClient, index_of
+from lvskeeper.kernel.network.rtnetlink import Refusal, RouteClient
 from lvskeeper.kernel.network.rtnetlink_changes import (
     AddAddress,
     AddRoute,
@@ -238,7 +238,9 @@ class VipInstaller:
 
     def _additions(self, wanted: Holdings) -> list[Change]:
         lifetime = self.fence or None
-        indices = {name: index_of(name) for name in {each.device for each in wanted.addresses}}
+        indices = {
+            name: self._client.index_of(name) for name in {each.device for each in wanted.addresses}
+        }
         for each in wanted.addresses:
             if index := indices[each.device]:
                 self._indices[each.name] = index

@@ -209,3 +209,6 @@ class RouterSpec(Struct, frozen=True):
     """Name of the instance whose state the IPVS sync daemon follows."""
     hold: float = 0.0
     """``state_sync``: seconds after a take-over during which packets without connection wait."""
+    needs_connections: bool = False
+    needs_orders: bool = False
+    """What a backup must have from its master before it preempts."""

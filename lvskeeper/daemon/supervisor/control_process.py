@@ -24,6 +24,7 @@ from lvskeeper.daemon.ipc.requests import (
     ControlProblem,
     FromControl,
     NodesChanged,
+    OrdersCompared,
     Request,
     Response,
 )
@@ -77,6 +78,8 @@ class ControlProcess:
         """The first process must start."""
         self._channel: Channel | None = None
         self._missed_beats = 0.0
+        self.orders_at: float | None = None
+        """As in the last :class:`OrdersCompared`."""
         self._running: asyncio.Task[None] | None = None
 
     async def apply_access_rules(self, serve: AccessRules, tasks: asyncio.TaskGroup) -> None:
@@ -162,6 +165,8 @@ class ControlProcess:
                             tasks.create_task(self._reply(channel, message))
                         case ControlProblem(message=reason, hint=hint):
                             self._emit(events.UpkeepFailed(reason, hint))
+                        case OrdersCompared(at=at):
+                            self.orders_at = at
                         case NodesChanged():
                             from lvskeeper.daemon.control.node_changes import event_of
 

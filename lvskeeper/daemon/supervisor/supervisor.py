@@ -52,6 +52,7 @@ from lvskeeper.daemon.supervisor.apply import ConfigApplier
 from lvskeeper.daemon.supervisor.config_loader import ConfigLoader
 from lvskeeper.daemon.supervisor.control_process import ControlProcess
 from lvskeeper.daemon.supervisor.event_history import EventHistory
+from lvskeeper.daemon.supervisor.overload_watch import OverloadWatch
 from lvskeeper.daemon.supervisor.reload_report import ReloadReporter, State
 from lvskeeper.daemon.supervisor.reloads import (
     STOPPING,
@@ -133,6 +134,7 @@ class Supervisor:
         self._report = report
         self._mails: MailQueue | None = None
         self._snmp: SnmpProcess | None = None
+        self._overload_watch = OverloadWatch(emit)
         self._claim: socket.socket | None = None
         """Holds the daemon's number."""
         self._stop_reason = ""
@@ -187,6 +189,7 @@ class Supervisor:
                     self._request_handler.flight_recorder.close()
                     await self._control_process.close()
                     status = await self._stop(remove=True, keep_services=keeps)
+                    await self._watch_overload(None)
                     await self._apply_snmp(None)
                     await self._run_last_script()
                     return status
@@ -284,6 +287,7 @@ class Supervisor:
                 self._reloads.on_applied(loaded)
                 await self._apply_access_rules()  # `status` must work once the start has returned
                 await self._apply_snmp(loaded)
+                await self._watch_overload(loaded)
                 self._systemd_status.on_ready(answer)
                 if self._settings.on_ready is not None:
                     self._settings.on_ready()
@@ -420,6 +424,7 @@ class Supervisor:
         self._reloads.on_applied(loaded, order)
         await self._apply_access_rules()
         await self._apply_snmp(loaded, after=self._event_history.ring.last)
+        await self._watch_overload(loaded)
         took = time.monotonic() - started
         for event in applied_events(order, answer, took):
             self._emit(event)
@@ -464,6 +469,10 @@ class Supervisor:
         )
         self._snmp.apply(loaded, self._tasks)
 
+    async def _watch_overload(self, loaded: Loaded | None) -> None:
+        if not self._settings.dry_run:
+            await self._overload_watch.apply(loaded, self._tasks)
+
     def _warn(self, loaded: Loaded) -> None:
         if loaded.warnings:
             self._emit(
@@ -485,7 +494,9 @@ class Supervisor:
                 ]
                 self._systemd_status.on_beat(slot.name, news, wanted)
                 if slot is self._role_manager.director and not slot.keeps_dying(time.monotonic()):
-                    self._role_manager.send(self._role_manager.router, DirectorHeartbeat())
+                    orders_at = self._control_process.orders_at
+                    beat = DirectorHeartbeat(news.shortage, news.has_connections, orders_at)
+                    self._role_manager.send(self._role_manager.router, beat)
             case SyncRole():
                 self._config_applier.forward_sync(news)
             case ServiceStates():

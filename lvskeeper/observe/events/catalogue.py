@@ -139,6 +139,31 @@ class UpkeepFailed(Event, frozen=True):
 
 
 @final
+class KernelTableFull(Event, frozen=True):
+    """A table of the kernel is full, or nearly so: new clients may be dropped.
+
+    lvskeeper now reserves entries for adverts, BFD, state sync and the link between the directors.
+    """
+
+    NAME: ClassVar = "kernel_table_full"
+    LEVEL: ClassVar = Level.WARNING
+    CURE: ClassVar = (
+        "Raise `net.netfilter.nf_conntrack_max`, or `net.ipv4.neigh.default.gc_thresh3` and the "
+        "same for IPv6."
+    )
+    tables: Annotated[str, "`conntrack`, `neighbours` or both"]
+
+
+@final
+class KernelTablesHaveRoom(Event, frozen=True):
+    """No table of the kernel has been full for 30 seconds."""
+
+    NAME: ClassVar = "kernel_tables_have_room"
+    LEVEL: ClassVar = Level.NOTICE
+    lasted: Annotated[str, "how long lvskeeper has reserved entries"]
+
+
+@final
 class FlightRecorded(Event, frozen=True):
     """The flight recorder wrote the events, adverts and probes of the last minutes to a file."""
 

@@ -265,6 +265,28 @@ class VrrpPreemptDelay(Event, frozen=True):
 
 
 @final
+class VrrpTakeoverWaits(Event, frozen=True):
+    """A backup leaves the addresses to a master that serves, although it is its turn."""
+
+    NAME: ClassVar = "vrrp_takeover_waits"
+    LEVEL: ClassVar = Level.NOTICE
+    instance: Annotated[str, "name of the instance"]
+    reason: Annotated[str, "what it lacks of the master, or its own trouble"]
+
+
+@final
+class VrrpWaitExpired(Event, frozen=True):
+    """A backup preempts its master without that master's connections or orders."""
+
+    NAME: ClassVar = "vrrp_wait_expired"
+    LEVEL: ClassVar = Level.WARNING
+    CURE: ClassVar = "Run `lvskeeper status sync` and `lvskeeper status --cluster`: both say why."
+    instance: Annotated[str, "name of the instance"]
+    lacking: Annotated[str, "`connections`, `orders` or both"]
+    waited: Annotated[str, "how long it has waited for them"]
+
+
+@final
 class VrrpAdvertRejected(Event, frozen=True):
     """An advert was rejected; logged once for each reason until the next transition."""
 

@@ -165,6 +165,8 @@ def _backup(instance: InstanceView, router: RouterView, delay: float) -> Iterabl
     yield from _entered(instance)
     yield from _impaired(instance)
     priority = f"its priority is {priority_text(instance)}"
+    if instance.restrained:
+        yield Reason(f"it does not take over, because {instance.restrained}")
     if not instance.master:
         weaker = [one for one in instance.peers if one.priority and one.age <= instance.master_down]
         for one in weaker:
@@ -202,7 +204,7 @@ def _compare(instance: InstanceView, delay: float) -> str:
     if instance.preempt_left is not None:
         left = format_age(max(0.0, instance.preempt_left - delay))
         return f"higher than the master's, but `preempt_delay` keeps the master for {left}"
-    return "higher than the master's, so it takes over soon"
+    return f"higher than the master's{'' if instance.restrained else ', so it takes over soon'}"
 
 
 def _held_back(instance: InstanceView, router: RouterView) -> Iterable[Reason]:

@@ -144,6 +144,8 @@ class InstanceView(Struct, frozen=True):
     """The interfaces in ``devices`` that are connected to no network."""
     up_seconds: float | None = None
     """Seconds since it left INIT or FAULT; ``None`` in these states."""
+    restrained: str = ""
+    """Why a backup leaves the addresses to a master that serves, although it is its turn."""
 
 
 @final

@@ -80,7 +80,7 @@ def _is_decided(it: InstanceView) -> bool:
         return False
     if it.state == "BACKUP":
         takes_over = it.preempt and it.preempt_left is None and it.priority > it.master_priority
-        return bool(it.master) and not takes_over
+        return bool(it.restrained) or (bool(it.master) and not takes_over)
     return it.state in {"MASTER", "FAULT"}
 
 

@@ -177,8 +177,8 @@ def why_instance(instance: InstanceView) -> str:
         return "; ".join([*instance.faults, *impaired, *waits])
     if instance.contention:
         return f"contention: {instance.contention}"
-    if instance.moving:
-        return instance.moving
+    if instance.moving or instance.restrained:
+        return instance.moving or f"does not take over: {instance.restrained}"
     if instance.fast is False:
         return "BFD does not watch the master: fail-over relies on adverts"
     if instance.waits:

@@ -95,6 +95,11 @@ class ConntrackSync(Component):
     def _running(self) -> bool:
         return self._process.state is State.RUNNING
 
+    @property
+    def has_connections(self) -> bool:
+        """Whether the connections of the peer have arrived here."""
+        return self._spec is not None and self._outlook.is_filled
+
     @override
     def works_with(self, kernel: Traits | None) -> bool:
         return True
@@ -258,6 +263,8 @@ class ConntrackSync(Component):
                         self._ended.due.set()
             except (OperatorError, OSError) as error:
                 self._process.lose(for_operator(error), now)
+                if self._process.part is not self._part(self._spec):
+                    self._process.kill()
             self._judge(self._spec, now)
 
     def _judge(self, spec: StateSyncSpec, now: float) -> None:
@@ -359,6 +366,7 @@ class ConntrackSync(Component):
         arrived = figures.injected + figures.updated - before.injected - before.updated
         self._received += max(arrived, 0)
         self._receiving = arrived > BACKLOG
+        was_silent = self._watch.there is False
         news = self._watch.on_figures(figures, now)
         if news is True:
             self._emit(events.StateSyncPeerFound(figures.own))
@@ -366,6 +374,8 @@ class ConntrackSync(Component):
             await self._register_own()
             if self._process.part is Part.BACKUP:
                 self._outlook.on_refill(now)
+                if was_silent:  # the request at the start was lost
+                    await self._process.control.ask(Request.ASK_PEER)
         elif news is False:
             self._emit(events.StateSyncPeerLost(format_duration(PEER_PATIENCE), figures.own))
         self._report_errors(figures, now)

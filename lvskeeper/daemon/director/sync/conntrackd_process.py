@@ -120,6 +120,14 @@ class ConntrackdProcess:
             reason = f"{error.message}. {error.hint}" if error.hint else error.message
             self._emit(events.StateSyncLost(reason, f"in {format_duration(pause)}"))
 
+    def kill(self) -> None:
+        """End it without its help, because it has the wrong part and cannot be restarted.
+
+        A master's conntrackd that only receives would let the peer believe that it gets all.
+        """
+        if self._child:
+            os.kill(self._child, signal.SIGKILL)
+
     def shorten_log(self) -> None:
         """Truncate the log if it exceeds its limit; conntrackd appends to it."""
         with contextlib.suppress(OSError):

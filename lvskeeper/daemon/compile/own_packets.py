@@ -1,0 +1,55 @@
+"""Lists the packets that the daemon exchanges with its peers."""
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from lvskeeper.bfd.packet import MULTIHOP_PORT, SINGLE_HOP_PORT
+from lvskeeper.daemon.specs.bfd import BfdSpec
+from lvskeeper.daemon.specs.cluster import ClusterSpec
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.daemon.specs.own_packets import OwnPackets
+from lvskeeper.ipvs import sync_messages
+from lvskeeper.ipvs.types import Protocol
+from lvskeeper.units import NO_ADDRESS, parse_address
+
+if TYPE_CHECKING:
+    from lvskeeper.daemon.specs.router import RouterSpec
+
+
+def of_vrrp(router: "RouterSpec") -> Iterator[OwnPackets]:
+    """Yield adverts and reports, and the BFD of ``fast_failover``."""
+    from lvskeeper.vrrp.auth import AuthKind
+    from lvskeeper.vrrp.packet import AH, GROUP4, GROUP6, VRRP
+
+    for config in router.instances:
+        group = config.group or (GROUP6 if config.spec.key.family == 6 else GROUP4)
+        for address in [peer.address for peer in config.rules.peers] or [group]:
+            yield OwnPackets(VRRP, address=address)
+            if config.rules.auth.kind is AuthKind.AH:
+                yield OwnPackets(AH, address=address)
+        if config.spec.fast_failover:
+            yield OwnPackets(Protocol.UDP, SINGLE_HOP_PORT, on_link=True)
+
+
+def of_sessions(bfd: BfdSpec) -> Iterator[OwnPackets]:
+    """Yield the packets of each ``bfd_instance``."""
+    for session in bfd.sessions:
+        port = MULTIHOP_PORT if session.multihop else SINGLE_HOP_PORT
+        yield OwnPackets(Protocol.UDP, port, session.neighbour)
+
+
+def of_cluster(cluster: ClusterSpec) -> Iterator[OwnPackets]:
+    """Yield the connections between the directors."""
+    for node in cluster.nodes:
+        if node.name != cluster.own:
+            yield OwnPackets(Protocol.TCP, cluster.port, parse_address(node.address))
+
+
+def of_sync(director: DirectorSpec) -> Iterator[OwnPackets]:
+    """Yield the messages of conntrackd and of IPVS's sync daemon."""
+    if (state := director.state_sync) is not None:
+        yield OwnPackets(Protocol.UDP, state.port, state.peer or state.group or NO_ADDRESS)
+    if director.sync is not None:
+        daemon = director.sync.daemon
+        port, group = daemon.port or sync_messages.PORT, daemon.group or sync_messages.GROUP
+        yield OwnPackets(Protocol.UDP, port, group)

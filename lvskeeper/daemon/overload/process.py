@@ -1,0 +1,128 @@
+"""Secures entries of connection tracking and of neighbours for the packets to and from peers.
+
+It runs only while a table is full, so in normal times the kernel has no trace of it. An nftables
+table notes the flows, also those whose packets are then dropped, and their next packets pass.
+"""
+
+import contextlib
+import select
+import socket
+import time
+from collections import deque
+from collections.abc import Collection
+from math import inf
+from typing import Final, final
+
+from lvskeeper.daemon.overload.full_tables import CONNTRACK, NEIGHBOURS, FullTables
+from lvskeeper.daemon.specs.own_packets import OwnPackets
+from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.ipvs.types import Protocol
+from lvskeeper.kernel.conntrack.own_entries import OwnEntries
+from lvskeeper.kernel.conntrack.table_size import entries, entry_limit
+from lvskeeper.kernel.network.neighbour_table import Neighbour, NeighbourTable
+from lvskeeper.kernel.network.netlink import NetlinkError, NetlinkLostError
+from lvskeeper.kernel.nft import own_flows
+from lvskeeper.kernel.nft.dumps import TableReader
+from lvskeeper.kernel.nft.own_flows import Flow
+from lvskeeper.kernel.nft.small_table import SmallTable
+from lvskeeper.kernel.system.namespace import separate_ipvs
+from lvskeeper.kernel_names import numbered
+
+PAUSE: Final = 0.1
+"""Seconds between two checks of all flows: conntrackd or an administrator may delete an entry."""
+RECHECK: Final = 1.0
+"""Seconds between two checks of the table, and between two attempts for an untracked flow."""
+TRIES: Final = 3
+"""Entries that one flow may replace at a time, because a client may be faster to take the room."""
+MOST_REPLACED: Final = 60
+"""In a minute, so that forged packets cannot make it cut many connections."""
+
+
+@final
+class Reservations:
+    """Its methods raise :class:`OperatorError`, ``NetlinkError`` and ``NetlinkLostError``."""
+
+    def __init__(self, packets: Collection[OwnPackets]) -> None:
+        self._packets = packets
+        self._servers = {one.port for one in packets if one.protocol == Protocol.TCP}
+        self._table = SmallTable(own_flows.TABLE, "note the packets of peers")
+        self._reader = TableReader(numbered(own_flows.TABLE))
+        self._entries, self._neighbours = OwnEntries(), NeighbourTable()
+        self._checked: dict[Flow, float] = {}
+        self._untracked: frozenset[Flow] = frozenset()
+        self._text = ""
+        self._written_at = self._restored_at = -inf
+        self._replaced: deque[float] = deque([-inf] * MOST_REPLACED, MOST_REPLACED)
+        self._reserved: set[Neighbour] = set()
+
+    def turn(self, tables: Collection[str], now: float) -> None:
+        """Secure what the flows of the last seconds need of the full *tables*."""
+        untracked = self._secure_flows(now) if CONNTRACK in tables else frozenset()
+        is_old = bool(untracked) and now - self._written_at > own_flows.UNTRACKED_TIME / 3
+        if untracked != self._untracked or is_old or not self._text:
+            self._text = own_flows.table_text(self._packets, untracked)
+            self._table.write(
+                self._text, own_flows.untracking(untracked) if self._written_at > -inf else None
+            )
+            self._untracked, self._written_at = untracked, now
+        elif now - self._restored_at >= RECHECK:
+            self._restored_at = now
+            self._table.restore()
+        for hop in own_flows.read_next_hops(self._reader) if NEIGHBOURS in tables else ():
+            is_host = len(hop.address) == 16 and hop.address[0] != 0xFF
+            wanted = (hop.solicited, hop) if is_host else (hop,)
+            self._reserved.update(filter(self._neighbours.reserve, wanted))
+
+    def close(self) -> None:
+        """Remove the table. Entries of connection tracking end by their timeouts."""
+        for neighbour in self._reserved:
+            self._neighbours.release(neighbour)
+        self._table.write("")
+
+    def _secure_flows(self, now: float) -> frozenset[Flow]:
+        """Return the flows that get no entry."""
+        flows = frozenset(map(self._original, own_flows.read_flows(self._reader)))
+        self._checked = {flow: self._checked.get(flow, -inf) for flow in flows}
+        untracked = set(self._untracked & flows)
+        for flow, checked in self._checked.items():
+            if flow not in untracked or now - checked >= RECHECK:
+                self._checked[flow] = now
+                if self._entries.secure(flow) or self._make_room(flow, flows, now):
+                    untracked.discard(flow)
+                else:
+                    untracked.add(flow)
+        return frozenset(untracked)
+
+    def _original(self, flow: Flow) -> Flow:
+        is_reply = flow.protocol == Protocol.TCP and flow.ports[1] not in self._servers
+        return flow.reply if is_reply else flow
+
+    def _make_room(self, flow: Flow, own: frozenset[Flow], now: float) -> bool:
+        for _ in range(TRIES):
+            # Above a lowered limit, one entry less makes no room
+            if now - self._replaced[0] < 60 or entries() > entry_limit() + 1:
+                return False
+            self._replaced.append(now)
+            if self._entries.replace_other(flow, own | {one.reply for one in own}):
+                return True
+        return False
+
+
+def overload_main(
+    sock: socket.socket, packets: Collection[OwnPackets], tables: FullTables, *, of_ipvs: bool
+) -> int:
+    """Work until the *tables* have room or *sock* is closed; write a failure to *sock*."""
+    if of_ipvs:
+        separate_ipvs()
+    try:
+        with contextlib.closing(Reservations(packets)) as reservations:
+            while full := tables.poll(now := time.monotonic()):
+                reservations.turn(full, now)
+                pause = max(PAUSE, 4 * (time.monotonic() - now))
+                if select.select([sock], [], [], pause)[0]:
+                    break
+    except (OperatorError, OSError, NetlinkError, NetlinkLostError) as error:
+        with contextlib.suppress(OSError):
+            sock.sendall(str(getattr(error, "message", error)).encode())
+        return ExitStatus.KERNEL
+    return ExitStatus.OK

@@ -1,0 +1,93 @@
+"""Postpones take-overs as :mod:`lvskeeper.vrrp.restraint` decides, and collects its facts."""
+
+import contextlib
+from typing import Final, final
+
+from lvskeeper.daemon.ipc.channel import DirectorHeartbeat
+from lvskeeper.daemon.router.instance import InstanceRuntime
+from lvskeeper.daemon.specs.router import RouterSpec
+from lvskeeper.kernel.conntrack.table_size import is_nearly_full
+from lvskeeper.kernel.network.address_probe import AddressProbe
+from lvskeeper.observe.events import vrrp as events
+from lvskeeper.observe.logs.render import Emit
+from lvskeeper.units import format_duration
+from lvskeeper.vrrp.instance import Instance
+from lvskeeper.vrrp.restraint import LONGEST_WAIT, Master, Obstacles
+from lvskeeper.vrrp.states import Cause
+from lvskeeper.vrrp.timers import LOWEST
+
+FULL: Final = "its conntrack table is full"
+FRESH: Final = 0.05
+"""Seconds for which one reading of its size counts: hundreds of instances may be due at once."""
+FIRST_ADVERT: Final = 1.25
+"""Advert intervals within which a starting backup receives an advert of a master."""
+
+
+@final
+class TakeoverRestraint:
+    """Knows the state of this director."""
+
+    def __init__(self, emit: Emit) -> None:
+        self._emit = emit
+        self.spec = RouterSpec()
+        self.director = DirectorHeartbeat()
+        """The last one."""
+        self._probes: dict[str, AddressProbe] = {}
+        self._full = -1.0, False
+        """The time and the result of the last reading."""
+
+    def postpone(self, runtime: InstanceRuntime, instance: Instance, now: float) -> float | None:
+        """Return until when the take-over of *instance*, which is due, must wait."""
+        master = self._master(runtime, instance, now)
+        obstacles = Obstacles() if master is Master.LEAVING else self._obstacles(runtime, now)
+        before = runtime.restraint.reason(now)
+        wait = runtime.restraint.decide(master, obstacles, now)
+        if wait is None:
+            if master is Master.WELL and obstacles.lacking:
+                waited = format_duration(LONGEST_WAIT)
+                self._emit(events.VrrpWaitExpired(runtime.name, obstacles.lacking, waited))
+            return None
+        if wait.reason and wait.reason != before:
+            self._emit(events.VrrpTakeoverWaits(runtime.name, wait.reason))
+        if wait.probes and runtime.addresses:
+            held, vmac = runtime.addresses[0], runtime.config.vmac
+            device = runtime.key.interface if vmac and held.device == vmac.name else held.device
+            with contextlib.suppress(OSError):  # then nothing answers
+                self._probes[runtime.name] = AddressProbe(device, held.address)
+        return wait.until
+
+    def _master(self, runtime: InstanceRuntime, instance: Instance, now: float) -> Master:
+        answered = False
+        if (probe := self._probes.pop(runtime.name, None)) is not None:
+            with contextlib.closing(probe):
+                answered = probe.is_answered()
+        advert, up_since = runtime.last_advert, runtime.history.up_since or 0.0
+        if instance.due_cause in {Cause.PRIORITY_ZERO, Cause.START}:
+            return Master.LEAVING
+        if advert is not None and advert.priority and instance.due_cause is Cause.SILENCE:
+            interval = min(advert.interval, instance.master_interval)
+            if now - runtime.last_advert_at < instance.spec.down_timer_adverts * interval:
+                is_well = LOWEST < advert.priority >= runtime.history.highest_priority
+                return Master.WELL if is_well else Master.LEAVING
+        if now - up_since < FIRST_ADVERT * instance.spec.interval:
+            return Master.UNKNOWN
+        return Master.ANSWERING if answered else Master.SILENT
+
+    def _obstacles(self, runtime: InstanceRuntime, now: float) -> Obstacles:
+        if now - self._full[0] > FRESH:
+            self._full = now, is_nearly_full()
+        full, director = self._full[1], self.director
+        # Orders may have been given while the link of the instance was down
+        has_orders = (
+            director.orders_at is not None and director.orders_at >= runtime.history.recovered_at
+        )
+        lacking = (
+            *(
+                ["connections"]
+                if self.spec.needs_connections and not director.has_connections
+                else []
+            ),
+            *(["orders"] if self.spec.needs_orders and not has_orders else []),
+        )
+        shortage = director.shortage and f"its checks cannot run: {director.shortage}"
+        return Obstacles(FULL if full else shortage, " and ".join(lacking), full)

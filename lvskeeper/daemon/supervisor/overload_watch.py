@@ -1,0 +1,95 @@
+"""Starts the overload process while a table of the kernel is full."""
+
+import asyncio
+import contextlib
+import socket
+import time
+from typing import Final, final
+
+from lvskeeper.daemon.ipc.channel import Loaded
+from lvskeeper.daemon.overload.full_tables import FullTables
+from lvskeeper.daemon.runtime.backoff import Backoff
+from lvskeeper.daemon.runtime.fork import describe_status, end_child, fork_child
+from lvskeeper.daemon.runtime.time_slice import in_step
+from lvskeeper.daemon.specs.own_packets import OwnPackets
+from lvskeeper.errors import OperatorError
+from lvskeeper.kernel.system.namespace import inside_ipvs_namespace, ipvs_namespace
+from lvskeeper.observe.events import catalogue as events
+from lvskeeper.observe.logs.render import Emit
+from lvskeeper.units import format_duration
+
+INTERVAL: Final = 1.0
+END_LIMIT: Final = 5.0
+"""Seconds that the process may take to remove its table."""
+
+
+@final
+class OverloadWatch:
+    """Watches each network namespace in which the daemon talks to peers."""
+
+    def __init__(self, emit: Emit) -> None:
+        self._emit = emit
+        self._wanted: dict[str | None, tuple[OwnPackets, ...]] = {}
+        self._tasks: list[asyncio.Task[None]] = []
+
+    async def apply(self, loaded: Loaded | None, tasks: asyncio.TaskGroup) -> None:
+        """Watch for the packets of *loaded* from now on; ``None`` ends it."""
+        wanted: dict[str | None, tuple[OwnPackets, ...]] = {}
+        if loaded is not None:
+            wanted[None] = loaded.own_packets
+            of_ipvs = ipvs_namespace()
+            wanted[of_ipvs] = wanted.get(of_ipvs, ()) + loaded.sync_packets
+        if wanted == self._wanted:
+            return
+        for task in self._tasks:
+            task.cancel()
+            await asyncio.wait({task})
+        self._wanted = wanted
+        self._tasks = [
+            tasks.create_task(self._watch(*place)) for place in wanted.items() if place[1]
+        ]
+
+    async def _watch(self, namespace: str | None, packets: tuple[OwnPackets, ...]) -> None:
+        tables, backoff, reported = FullTables(), Backoff(1.0, 60.0, stable_after=60.0), ""
+        while True:
+            began, full = time.monotonic(), []
+            with contextlib.suppress(OperatorError, OSError), inside_ipvs_namespace(namespace):
+                full = tables.poll(began)
+            if not full:
+                reported = ""
+                await asyncio.sleep(in_step(INTERVAL, began))
+                continue
+            if not reported:
+                self._emit(events.KernelTableFull(", ".join(full)))
+            failure = await self._run(packets, tables, of_ipvs=namespace is not None)
+            if not failure:
+                self._emit(events.KernelTablesHaveRoom(format_duration(time.monotonic() - began)))
+                tables = FullTables()  # this one has missed the overflows of that time
+            elif failure != reported:
+                message = f"a full table may drop the packets of peers: {failure}"
+                self._emit(events.UpkeepFailed(message, "Raise the limit of that table."))
+            reported = failure
+            await asyncio.sleep(backoff.next(time.monotonic() - began))
+
+    async def _run(
+        self, packets: tuple[OwnPackets, ...], tables: FullTables, *, of_ipvs: bool
+    ) -> str:
+        """Run the process to its end; return why it has failed, if it has."""
+
+        def main(sock: socket.socket) -> int:
+            from lvskeeper.daemon.overload.process import overload_main
+
+            return overload_main(sock, packets, tables, of_ipvs=of_ipvs)
+
+        try:
+            child = fork_child("overload", main)
+        except OSError as error:
+            return error.strerror or str(error)
+        try:
+            child.sock.setblocking(False)
+            said = await asyncio.get_running_loop().sock_recv(child.sock, 1000)
+        finally:
+            child.release()
+            child.sock.close()
+            status = await end_child(child, END_LIMIT)
+        return said.decode(errors="replace") or (describe_status(status) if status else "")
