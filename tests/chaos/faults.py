@@ -5,18 +5,22 @@ import os
 import re
 import resource
 import signal
+import socket
 import threading
 import time
 from collections.abc import Callable
 from functools import partial
 from math import inf
-from pathlib import Path
 from typing import NamedTuple
 
 from chaos.kernel_state import kernel_state
 from chaos.site import POLL, SERVERS, TEXT
+from chaos.traffic import SERVICES
+from support.bad_clients import BadClient
 from support.commands import command
 from support.flood import Flood
+from support.full_table import PROTOCOL, full_table
+from support.kernel_limits import CONNTRACK_LIMIT, lowered, without_neighbours
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
@@ -31,6 +35,7 @@ TAKE_OVER = 3.7
 CHECKS = 2 + 2 + 1 + 2
 RESET = 2 + 1
 PROOF = 3.0
+FILLED = 3 * TAKE_OVER
 STUCK = 15.0
 RESTART = 10.0
 """Of a role, in a VM that is ten times slower than a director."""
@@ -131,9 +136,8 @@ def reload(_site, director):
     load(TEXT)
 
 
-@fault("daemon guard servers checks", lasts=CHECKS, delays=inf, unsyncs=True)
-def no_descriptors(_site, director):
-    pid = director.process("director")
+@contextlib.contextmanager
+def _without_descriptors(pid):
     before = resource.prlimit(pid, resource.RLIMIT_NOFILE)
     resource.prlimit(pid, resource.RLIMIT_NOFILE, (3, before[1]))
     yield
@@ -141,7 +145,19 @@ def no_descriptors(_site, director):
         resource.prlimit(pid, resource.RLIMIT_NOFILE, before)
 
 
-@fault("way servers", lasts=CHECKS)
+@fault("daemon way guard servers checks", outage=CHECKS + TAKE_OVER, lasts=CHECKS, unsyncs=True)
+def no_descriptors(_site, director):
+    with _without_descriptors(director.process("director")):
+        yield
+
+
+@fault("daemon", lasts=CHECKS, unsyncs=True)
+def no_descriptors_router(_site, director):
+    with _without_descriptors(director.process("router")):
+        yield
+
+
+@fault("way servers", outage=CHECKS + TAKE_OVER, lasts=CHECKS)
 def no_ports(_site, director):
     set_sysctls(director.host.name, {"ipv4/ip_local_reserved_ports": "1024-65535"})
     yield
@@ -150,13 +166,48 @@ def no_ports(_site, director):
 
 @fault("way servers guard", at=(MASTER,), outage=inf, lasts=CHECKS + RESET, shows="conntrack")
 def conntrack_full(_site, _director):
-    limit = Path("/proc/sys/net/netfilter/nf_conntrack_max")  # of the whole VM
-    before = limit.read_text()
-    limit.write_text("1")
-    try:
+    with lowered(CONNTRACK_LIMIT, "1"):  # of the whole VM
         yield
-    finally:
-        limit.write_text(before)
+
+
+@fault("way servers guard", "master", at=(MASTER,), outage=inf, lasts=FILLED, cuts=True)
+@fault("way servers guard", "backup", at=(BACKUP,), lasts=FILLED)
+def conntrack_filled(_where, site, director):
+    """Fill the conntrack table of one director, and evict the entries of its adverts."""
+    used = max(
+        len(host.run(["conntrack", "-L"]).stdout.splitlines()) for host in site.hosts.values()
+    )
+    with lowered(CONNTRACK_LIMIT, str(used + 1000)):
+        with full_table(director.host, pause=0.05):
+            for family in ("ipv4", "ipv6"):
+                director.host.run(["conntrack", "-D", "-f", family, "-p", "112"], check=False)
+            yield
+        director.host.run(["conntrack", "-D", "-p", str(PROTOCOL)])
+
+
+@fault("way servers guard sync flood", at=(MASTER,), outage=inf, lasts=CHECKS, cuts=True)
+def neighbours_full(site, _director):
+    with without_neighbours(site):  # of the whole VM
+        yield
+
+
+@fault("daemon way rules sync", at=(MASTER,), outage=RESIGNATION)
+def preferred_boots(site, _director):
+    """The backup boots with a higher priority, and the port of its sync link forwards late."""
+    director, since = site.director(master=False), time.monotonic()
+    assert director.daemon.stop() == 0
+    site.switch.ip(f"link set sync{director.number} nomaster")
+    director.host.run(["conntrack", "-F"])
+    director.configure(TEXT.replace("nopreempt", "priority 150"))
+    director.daemon.start()
+    director.daemon.wait_for("vrrp_takeover_waits", since=since)
+    director.daemon.wait_for("state_sync_peer_lost", since=since)
+    site.switch.ip(f"link set sync{director.number} master sync")
+    director.daemon.wait_for("vrrp_group_changed", since=since, new="MASTER")
+    yield
+    assert not director.daemon.events("vrrp_wait_expired", since=since)
+    director.configure()
+    assert Client(director.run_dir).post("/reload", {}, ReloadView).applied
 
 
 @fault("disk", "run", "state")
@@ -287,6 +338,13 @@ def flood(site, director):
             yield
         finally:
             sending.stop()
+
+
+@fault("flood", at=(MASTER,), lasts=2 * CHECKS)
+def bad_client(site, _director):
+    services = [(each.address, each.port) for each in SERVICES if each.kind == socket.SOCK_STREAM]
+    with BadClient(site.client, services, seed=next(site.seeds), pause=0.1):
+        yield
 
 
 @fault("clock", at=(MASTER,))

@@ -1,6 +1,7 @@
 """Two directors with all features, three real servers and their clients, in namespaces."""
 
 import contextlib
+import itertools
 import sys
 from pathlib import Path
 
@@ -78,6 +79,7 @@ class Site:
         self.hosts = {name: Namespace(f"{prefix}-{name}") for name in names}
         self.switch, self.client = self.hosts["switch"], self.hosts[CLIENT]
         self.directors = [Director(number, self.hosts[number], folder) for number in DIRECTORS]
+        self.seeds = itertools.count(1)
 
     def plug(self, number, *devices):
         """Create the *devices* of a host; their ends in the switch are `front1` and so on."""

@@ -25,6 +25,7 @@ LOOK = 2.0
 """Seconds between two looks at `status`."""
 SETTLING = 2 * MEMORY
 """Seconds until all must be as before; `status sync` remembers a failure for half of them."""
+VERDICTS = ("programs_bypassed", "real_server_silent", "virtual_server_silent")
 FIRST = ("disk", "flood")
 """Faults that need a healthy director to begin."""
 
@@ -91,7 +92,7 @@ class Trials:
 
         cuts = any(fault.cuts or (moves and fault.unsyncs) for fault in felt)
         self._judge_clients(deadline, cuts=cuts)
-        self._judge_logs(faults)
+        self._judge_logs(faults, moves=moves)
         return self._summary(site.clients.failures(self.began)) or "no client failed"
 
     def _judge_clients(self, deadline, *, cuts):
@@ -106,10 +107,15 @@ class Trials:
             f"{deadline - self.began:.1f} s allowed: {self._summary(wrong)}: {wrong[-1].detail}"
         )
 
-    def _judge_logs(self, faults):
+    def _judge_logs(self, faults, *, moves):
         failed = {number for fault in faults for number in fault.downs}
         for director in self._site.directors:
             assert not (noise := director.daemon.take_noise()), noise
+            masters = director.daemon.events("vrrp_state_changed", since=self.began, new="MASTER")
+            assert moves or not masters, f"the addresses have moved: {masters[0]}"
+            verdicts = director.daemon.events(*VERDICTS, since=self.began)
+            harmless = all(fault.uses <= {"flood", "disk", "clock"} for fault in faults)
+            assert not (harmless and verdicts), f"clients have caused {verdicts[0]}"
             for event in director.daemon.events("real_server_down", since=self.began):
                 server = event.fields["real_server"].rpartition(":")[0].strip("]")
                 assert int(server[-2:]) in failed, f"a healthy server was taken out: {event}"
