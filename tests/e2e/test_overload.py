@@ -83,6 +83,18 @@ def wait_for_adverts(director, number=10):
     )
 
 
+def wait_for_bfd(director):
+    """Unlike ``fast``, this ignores a false alarm in the second before the flows are secured."""
+
+    def packets():
+        sessions = director.snapshot().bfd.sessions
+        return sum(session.received for session in sessions if session.state == "UP")
+
+    wait_until(packets, "no BFD session", pause=0.2)
+    before = packets()
+    wait_until(lambda: packets() > before + 5, "no BFD packets", pause=0.2)
+
+
 def start(one, two):
     one.start(master=True)
     wait_for_states(one, "MASTER")
@@ -122,7 +134,7 @@ def test_all_packets_of_peers_pass_a_full_conntrack_table(pair, firewall):
         evict_own_entries(two)
         two.daemon.wait_for("kernel_table_full", tables="conntrack")
         wait_for_adverts(two)
-        wait_until(lambda: instances(two)[0].fast, "no BFD session", pause=0.2)
+        wait_for_bfd(two)
         assert "no peer" not in instances(two)[0].tracks[0].decision
         received = two.snapshot().director.state_sync.received
         wait_until(lambda: two.snapshot().director.state_sync.received > received + 1, pause=0.5)
@@ -212,7 +224,7 @@ def test_all_packets_of_peers_pass_while_the_whole_kernel_has_no_room(pair, shor
         one.daemon.stop()
         one.start(master=False)
         wait_for_adverts(one)
-        wait_until(lambda: instances(one)[0].fast, "no BFD session", pause=0.2)
+        wait_for_bfd(one)
         wait_until(lambda: one.snapshot().director.state_sync.peer, pause=0.5)
         wait_until(lambda: two.command("weight", FIRST, "6").returncode == 0, pause=0.2)
         for director in pair:

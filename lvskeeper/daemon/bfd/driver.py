@@ -214,7 +214,7 @@ class BfdDriver:
             if now - max(session.last_received, session.created) > FORGET_AFTER
             and self.vrrp.forget(name)
         ]
-        self._unsent -= self._senders.keys()  # a socket that fails is closed at once
+        self._unsent -= {key for key, sender in self._senders.items() if not sender.dropped}
         if forgotten or self._failed:
             self._replace()
         if now >= self._late_reported + LATE_EVERY:
@@ -302,11 +302,16 @@ class BfdDriver:
         return sender
 
     def _on_unsent(self, key: int, error: OperatorError) -> None:
-        """Log the first failure of a session, and open another socket for the next packet."""
+        """Log the first failure of a session, and replace a socket that may be out of date.
+
+        After a mere drop, the source port must stay (RFC 5881, 4): a full conntrack table gets
+        an entry for that port.
+        """
         if key not in self._unsent:
             name = self.node.by_key[key].spec.name
             self.events.emit(events.BfdSendFailed(name, error.message, error.hint))
-        self._close(key)
+        if key in self._senders and not self._senders[key].dropped:
+            self._close(key)
         self._unsent.add(key)
 
     def _close(self, key: int) -> None:

@@ -51,7 +51,7 @@ _HINTS: Final = {
     errno.EADDRINUSE: "Another program speaks BFD here: stop FRR's bfdd or keepalived.",
     errno.EADDRNOTAVAIL: "The source is no address of this machine.",
     errno.EAFNOSUPPORT: "This kernel has no IPv6.",
-    errno.EPERM: "A firewall rule drops them: allow UDP to the ports 3784 and 4784.",
+    errno.EPERM: "A firewall or a full conntrack table drops them: allow UDP to 3784 and 4784.",
     errno.ENETUNREACH: "There is no route to it.",
     errno.EHOSTUNREACH: "It does not answer on the link.",
     errno.ENETDOWN: "The interface is down.",
@@ -169,6 +169,8 @@ class Sender:
     """Sends the packets of one session. Raises :class:`OperatorError`."""
 
     def __init__(self, spec: SessionSpec) -> None:
+        self.dropped = False
+        """Whether a filter or a full table dropped the last packet; the socket is still good."""
         self._neighbour: Final = format_address(spec.neighbour)
         family = 6 if len(spec.neighbour) == 16 else 4
         try:
@@ -211,6 +213,7 @@ class Sender:
 
     def send(self, data: bytes) -> None:
         """Send a packet without blocking; it is lost if the kernel refuses it."""
+        self.dropped = False
         try:
             self._socket.send(data)
         except ConnectionRefusedError:
@@ -218,6 +221,7 @@ class Sender:
             with contextlib.suppress(ConnectionRefusedError):
                 self._socket.send(data)
         except OSError as error:
+            self.dropped = error.errno in {errno.EPERM, errno.ENOBUFS, errno.EAGAIN}
             raise _refused(error, f"send BFD packets to {self._neighbour}") from error
 
     def close(self) -> None:

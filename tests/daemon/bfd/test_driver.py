@@ -1,10 +1,13 @@
 """What the driver reports to the other roles."""
 
 import asyncio
+import json
+import subprocess
 
 import pytest
 from msgspec.structs import replace
 from support.fullnat_net import empty_namespace
+from support.waiting import until
 
 from lvskeeper.bfd.spec import SessionSpec
 from lvskeeper.daemon.bfd import driver as driver_module
@@ -57,6 +60,30 @@ def test_a_failure_to_send_is_logged_once():
         asyncio.run(main())
     assert [event.NAME for event in events] == ["bfd_send_failed"]
     assert events[0].hint == "There is no route to it."
+
+
+def test_a_session_keeps_its_source_port_while_its_packets_are_dropped():
+    events = []
+    rules = """table ip test { set ports { type inet_service; flags dynamic; counter; }
+        chain out { type filter hook output priority 0;
+            udp dport 3784 add @ports { udp sport } drop; }; }"""
+
+    def packets_by_port():
+        listed = json.loads(subprocess.check_output(["nft", "-j", "list set ip test ports"]))
+        elements = listed["nftables"][1]["set"].get("elem", [])
+        return [element["elem"]["counter"]["packets"] for element in elements]
+
+    async def main():
+        driver = BfdDriver(events.append, lambda _: None)
+        driver.configure([SessionSpec("gateway", ONE)])
+        await until(lambda: driver.upkeep() or sum(packets_by_port()) > 1)
+        driver.close()
+
+    with empty_namespace():
+        subprocess.run(["nft", rules], check=True)
+        asyncio.run(main())
+        assert len(packets_by_port()) == 1
+    assert [event.NAME for event in events] == ["bfd_send_failed"]
 
 
 def test_a_port_in_use_is_reported_with_its_likely_owner():
