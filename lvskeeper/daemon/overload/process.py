@@ -77,6 +77,8 @@ class Reservations:
         """Remove the table. Entries of connection tracking end by their timeouts."""
         for neighbour in self._reserved:
             self._neighbours.release(neighbour)
+        self._entries.close()
+        self._neighbours.close()
         self._table.write("")
 
     def _secure_flows(self, now: float) -> frozenset[Flow]:

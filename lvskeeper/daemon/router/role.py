@@ -234,7 +234,8 @@ class RouterRole:
         if self._silent and not spec.director_timeout:
             self._silent = False  # without services there may be no director
             self._driver.event_for_all(ev.Healed(_DIRECTOR))
-        self._driver.unknown_vrids, self._driver.restraint.spec = spec.unknown_vrids, spec
+        self._driver.unknown_vrids = spec.unknown_vrids
+        self._driver.restraint.configure(spec)
         if before is None or self._starting is not None:
             self._begin(spec)
         else:

@@ -29,12 +29,16 @@ class TakeoverRestraint:
 
     def __init__(self, emit: Emit) -> None:
         self._emit = emit
-        self.spec = RouterSpec()
+        self._spec = RouterSpec()
         self.director = DirectorHeartbeat()
         """The last one."""
         self._probes: dict[str, AddressProbe] = {}
         self._full = -1.0, False
         """The time and the result of the last reading."""
+
+    def configure(self, spec: RouterSpec) -> None:
+        """Apply *spec*, and forget the director's state: it may have no director."""
+        self._spec, self.director = spec, DirectorHeartbeat()
 
     def postpone(self, runtime: InstanceRuntime, instance: Instance, now: float) -> float | None:
         """Return until when the take-over of *instance*, which is due, must wait."""
@@ -84,10 +88,10 @@ class TakeoverRestraint:
         lacking = (
             *(
                 ["connections"]
-                if self.spec.needs_connections and not director.has_connections
+                if self._spec.needs_connections and not director.has_connections
                 else []
             ),
-            *(["orders"] if self.spec.needs_orders and not has_orders else []),
+            *(["orders"] if self._spec.needs_orders and not has_orders else []),
         )
         shortage = director.shortage and f"its checks cannot run: {director.shortage}"
         return Obstacles(FULL if full else shortage, " and ".join(lacking), full)

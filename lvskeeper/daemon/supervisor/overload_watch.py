@@ -65,7 +65,9 @@ class OverloadWatch:
             if not failure:
                 self._emit(events.KernelTablesHaveRoom(format_duration(time.monotonic() - began)))
                 tables = FullTables()  # this one has missed the overflows of that time
-            elif failure != reported:
+                reported = ""
+                continue
+            if failure != reported:
                 message = f"a full table may drop the packets of peers: {failure}"
                 self._emit(events.UpkeepFailed(message, "Raise the limit of that table."))
             reported = failure

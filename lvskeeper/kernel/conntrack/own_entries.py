@@ -43,6 +43,10 @@ class OwnEntries:
     def __init__(self) -> None:
         self._channel: Final = NetlinkChannel(open_netfilter_socket)
 
+    def close(self) -> None:
+        """Close the socket."""
+        self._channel.close()
+
     def secure(self, flow: Flow) -> bool:
         """Make the entry of *flow* assured, or create it; return False if there is no room."""
         original, family = tuple_of(ct.TUPLE_ORIGINAL, flow), Family.of(flow.source)

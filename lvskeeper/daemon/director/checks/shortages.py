@@ -107,16 +107,18 @@ class Shortages:
         unexplained = not waited and max(self._grown_at.values(), default=-inf) < began
         if now - self._read_at >= (MOMENT if unexplained else FRESH) or number == errno.EINVAL:
             self._read_counters(now)
+        full = [
+            table
+            for table in (CONNTRACK_FULL, neighbours)
+            if self._grown_at.get(table, -inf) >= began
+        ]
         if of_session:
-            tables = (CONNTRACK_FULL, neighbours)
-            return next(
-                (one for one in tables if now - self._began_at.get(one, -inf) < BFD_GAP), ""
-            )
-        if number in _BY_CONNTRACK and self._grown_at.get(CONNTRACK_FULL, -inf) >= began:
+            return next((table for table in full if now - self._began_at[table] < BFD_GAP), "")
+        if number in _BY_CONNTRACK and CONNTRACK_FULL in full:
             return CONNTRACK_FULL
         # An open connection keeps its conntrack entry, but may lose its neighbour
         sends = number in _BY_NEIGHBOURS or (waited and spec.kind is not CheckKind.MISC)
-        if sends and self._grown_at.get(neighbours, -inf) >= began:
+        if sends and neighbours in full:
             return "" if self._had_neighbour(spec.address) else neighbours
         return ""
 
@@ -181,7 +183,7 @@ class Shortages:
         self._was_nearly_full = nearly_full
         for table, number in found.items():
             if number > self._overflows.get(table, 0):
-                if now - self._grown_at.get(table, -inf) > MEMORY:
+                if now > self._grown_at.get(table, -inf) + MEMORY:
                     self._began_at[table] = now
                     self._resolved.clear()
                 self._grown_at[table] = now
