@@ -27,7 +27,7 @@ GUIDES = (
 TEXTS = {name: (DOCS / name).read_text() for name in GUIDES}
 NO_KEYWORDS = {
     "arp_announce", "arp_ignore", "rp_filter", "be_liberal", "ignore_invalid_rst",
-    "timeout_max_retrans", "timeout_unacknowledged",
+    "extern_learn", "timeout_max_retrans", "timeout_unacknowledged",
     "proxy_protocol_networks", "real_ip_header", "set_real_ip_from",
     "postscreen_upstream_proxy_protocol", "smtpd_upstream_proxy_protocol",
 }  # fmt: skip

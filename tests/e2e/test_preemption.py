@@ -1,5 +1,7 @@
 """A preferred director takes the addresses back only when it has what the master has."""
 
+import sys
+
 import pytest
 from support.joined_pair import SERVERS, STATE_SYNC, TEXT, joined_pair
 from support.paths import ROOT
@@ -44,6 +46,10 @@ def test_it_waits_for_connections_and_orders_and_says_so(site):
     master = one.daemon.wait_for("vrrp_state_changed", new="MASTER")
     assert one.daemon.wait_for("override_given").seen < master.seen
     assert one.daemon.wait_for("state_sync_took_over").fields["known"] >= 1
+    replayed = one.host.run(
+        [sys.executable, "-m", "lvskeeper", "replay", one.command("dump").stdout.strip()]
+    )
+    assert "MASTER" in replayed.stdout
     assert "203.0.113.7" in one.host.run(["conntrack", "-L"]).stdout
     assert not one.daemon.events("vrrp_wait_expired")
 
@@ -68,11 +74,9 @@ def test_a_director_without_ports_for_its_checks_does_not_preempt(site):
     _, one, _ = site
     checked = f"real_server {FIRST} 80 {{\nTCP_CHECK {{\nwarmup 0\n}}\n"
     text = one.daemon.file.read_text().replace(f"real_server {FIRST} 80 {{\n", checked)
-    one.daemon.file.write_text(text.replace(STATE_SYNC, "").partition("\n")[2])
+    alone = text.replace(STATE_SYNC, "").partition("\n")[2]  # it needs nothing of the master
+    one.daemon.file.write_text(f"global_defs {{\nvrrp_startup_delay 1\n}}\n{alone}")
     set_sysctls(one.host.name, {"ipv4/ip_local_reserved_ports": "1024-65535"})
-    one.daemon.file.write_text(
-        f"global_defs {{\nvrrp_startup_delay 1\n}}\n{one.daemon.file.read_text()}"
-    )
     one.daemon.start()
     reason = one.daemon.wait_for("vrrp_takeover_waits").fields["reason"]
     assert reason == "its checks cannot run: no local address or port to connect from"

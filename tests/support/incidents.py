@@ -160,7 +160,7 @@ class Incident:
                     self.report(event)
             match effect:
                 case fx.StateChanged(key):
-                    self.driver.runtimes[key].transition(effect)
+                    self.driver.runtimes[key].transition(effect, self.now)
                 case fx.Announce(key, occasion):
                     runtime = self.driver.runtimes[key]
                     announce = runtime.config.spec.announce

@@ -30,7 +30,7 @@ from support.sync_pair import (
 )
 from support.waiting import LIMIT, until
 
-from lvskeeper.daemon.director.sync import conntrackd_process
+from lvskeeper.daemon.director.sync import conntrack_sync, conntrackd_process
 from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
@@ -392,7 +392,7 @@ def test_who_gives_up_forgets_and_takes_nothing_from_either_kernel(pair: Pair) -
 def test_a_backup_counts_as_the_peers_what_conntrackd_takes_for_its_own(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(kernel, "entries", lambda: pair.entries("b"))
+    monkeypatch.setattr(conntrack_sync, "entries", lambda: pair.entries("b"))
 
     async def work() -> None:
         async with serving(pair) as servers, both(pair) as sides:
