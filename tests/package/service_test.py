@@ -6,6 +6,7 @@ the network for Debian's packages. ``LVSKEEPER_RELEASE=trixie`` chooses another 
 """
 
 import contextlib
+import json
 import platform
 import re
 import threading
@@ -115,6 +116,28 @@ def test_keywords_work_after_a_start_a_kill_and_a_reboot(director: InstalledDire
     all_are_on(director)
     director.is_well()
     stop_leaves_nothing(director)
+
+
+def test_the_service_sends_adverts_while_its_tables_are_full(director: InstalledDirector) -> None:
+    def sent() -> int:
+        status = json.loads(director.vm.run("lvskeeper status -o json"))
+        return status["router"]["instances"][0]["counters"]["sent"]
+
+    director.vm.write({FILE: configuration()})
+    director.vm.run(START)
+    director.serves()
+    limits = "/proc/sys/net/netfilter/nf_conntrack_max /proc/sys/net/ipv4/neigh/default/gc_thresh3"
+    director.vm.run(f"echo 1 | tee {limits}; ip neighbour flush nud all")
+    director.wait(
+        lambda: "extern_learn" in director.vm.run("ip neighbour show nud all"), "no entry"
+    )
+    before = sent()
+    director.wait(lambda: sent() > before + 3, "no advert leaves")
+    director.vm.run(f"echo 65536 | tee {limits}")
+    director.wait(lambda: "kernel_tables_have_room" in director.journal(), "the process stays")
+    assert "lvskeeper_own" not in director.vm.run("nft list tables")
+    assert "may drop the packets of peers" not in director.journal()
+    director.serves()
 
 
 def test_reload_switches_keywords_on_and_off(director: InstalledDirector) -> None:
