@@ -73,8 +73,8 @@ class Denials(Struct, frozen=True):
 
     def holding(self, now: float) -> list[Denial]:
         """Return the orders in force, the oldest first."""
-        found = [one for one in self.orders.values() if one.holds(now)]
-        return sorted(found, key=lambda one: (one.given, one.network))
+        found = [denial for denial in self.orders.values() if denial.holds(now)]
+        return sorted(found, key=lambda denial: (denial.given, denial.network))
 
     def outlasts(self, order: Denial, now: float) -> bool:
         """Return whether *order* would end an order for another reason early.
@@ -96,28 +96,33 @@ class Denials(Struct, frozen=True):
     def merged(self, orders: Iterable[Denial], now: float) -> "Denials":
         """Return these orders and the later ones of *orders*; invalid ones are left out."""
         found = dict(self.orders)
-        for one in orders:
-            known = found.get(one.network)
-            if _is_later(one, known) if known else _is_network(one.network):
-                found[one.network] = replace(
-                    one, by=stored(one.by), node=stored(one.node), reason=stored(one.reason)
+        for denial in orders:
+            known = found.get(denial.network)
+            if _is_later(denial, known) if known else _is_network(denial.network):
+                found[denial.network] = replace(
+                    denial,
+                    by=stored(denial.by),
+                    node=stored(denial.node),
+                    reason=stored(denial.reason),
                 )
-        holding = [one for one in found.values() if one.holds(now)]
+        holding = [denial for denial in found.values() if denial.holds(now)]
         # The clock alone must not decide: it may be far ahead after a boot.
-        oldest = min(now, max((one.given for one in found.values()), default=now)) - KEPT
-        ended = [one for one in found.values() if not one.holds(now) and one.end > oldest]
-        kept = holding + nlargest(MOST, ended, key=lambda one: (one.end, one.network))
-        return Denials({one.network: one for one in kept})
+        oldest = min(now, max((denial.given for denial in found.values()), default=now)) - KEPT
+        ended = [
+            denial for denial in found.values() if not denial.holds(now) and denial.end > oldest
+        ]
+        kept = holding + nlargest(MOST, ended, key=lambda denial: (denial.end, denial.network))
+        return Denials({denial.network: denial for denial in kept})
 
 
 def networks_of(orders: Iterable[Denial]) -> Networks:
     """Return the networks of *orders* as a list."""
-    found = (ip_network(one.network) for one in orders)
-    return Networks.of((one.network_address.packed, one.prefixlen) for one in found)
+    found = (ip_network(denial.network) for denial in orders)
+    return Networks.of((network.network_address.packed, network.prefixlen) for network in found)
 
 
-def _is_later(one: Denial, other: Denial) -> bool:
-    return (one.given, one.node) > (other.given, other.node)
+def _is_later(denial: Denial, other: Denial) -> bool:
+    return (denial.given, denial.node) > (other.given, other.node)
 
 
 def _is_network(text: str) -> bool:

@@ -62,8 +62,8 @@ class Gate(Struct, frozen=True):
     @property
     def causes(self) -> list[Cause]:
         """The causes for which it can refuse a client."""
-        it = self.access
-        given = (it.allow, it.deny, it.connections, it.rate, True)
+        access = self.access
+        given = (access.allow, access.deny, access.connections, access.rate, True)
         return [cause for cause, value in zip(Cause, given, strict=True) if value]
 
     def named(self, purpose: str, family: Family | None = None) -> str:

@@ -51,7 +51,9 @@ class Table:
 
     def __init__(self, policy: Policy) -> None:
         self._policy = policy
-        self._named = {name: one.with_fewer_lengths() for name, one in policy.lists.items()}
+        self._named = {
+            name: networks.with_fewer_lengths() for name, networks in policy.lists.items()
+        }
         self._sets: dict[str, str] = {}
         self._lists: dict[str, Prefixes] = {}
         self._names: dict[Prefixes, str] = {}
@@ -135,7 +137,7 @@ class Table:
     def _matches(self, lists: Iterable[Networks], families: Iterable[Family]) -> Iterator[str]:
         """Yield a match for each set of *lists*, and add the sets."""
         sizes = {family.size for family in families}
-        for part in (part for one in lists for part in one.parts if part.size in sizes):
+        for part in (part for networks in lists for part in networks.parts if part.size in sizes):
             family, bits = FAMILIES[part.size], 8 * part.size
             if part not in self._names:
                 digest = sha256(part.packed).hexdigest()[:32]
@@ -180,15 +182,16 @@ class Table:
         """Yield the rules that accept the packets of open connections."""
         if gate.tracked:
             yield "ct status confirmed accept"
-        for family in gate.families if _remembers(gate) else ():
-            known, key = self._open(gate, family)
-            renewing = f"{key} {known} update {known}"
-            if _has(gate, tcp=False):
-                yield f"meta l4proto != tcp {renewing} {{ {key} {_FLOW} }} accept"
-            if _has(gate, tcp=True) and gate.polled:
-                yield f"tcp flags & (fin | rst) != 0 {key} {known} delete {known} {{ {key} }}"
-                yield f"tcp flags & syn == 0 {renewing} {{ {key} {_IDLE} }} accept"
-                yield f"meta l4proto tcp {key} {known} accept"
+        if _remembers(gate):
+            for family in gate.families:
+                known, key = self._open(gate, family)
+                renewing = f"{key} {known} update {known}"
+                if _has(gate, tcp=False):
+                    yield f"meta l4proto != tcp {renewing} {{ {key} {_FLOW} }} accept"
+                if _has(gate, tcp=True) and gate.polled:
+                    yield f"tcp flags & (fin | rst) != 0 {key} {known} delete {known} {{ {key} }}"
+                    yield f"tcp flags & syn == 0 {renewing} {{ {key} {_IDLE} }} accept"
+                    yield f"meta l4proto tcp {key} {known} accept"
         if not gate.cookies:
             yield "tcp flags & syn == 0 accept"
 
@@ -250,7 +253,7 @@ class Table:
             name, element = _element(key)
             elements.setdefault(name, []).append(f"{element} : {verdict}")
         rules = ["iif lo accept"]
-        rules += [f"{one} accept" for one in self._matches([policy.trusted], FAMILIES.values())]
+        rules += [f"{match} accept" for match in self._matches([policy.trusted], FAMILIES.values())]
         for name, (kind, match) in _MAPS.items():
             if name in elements:
                 self._maps[prefix + name] = kind, elements[name]
