@@ -65,18 +65,18 @@ class Command:
     @property
     def options(self) -> tuple[Argument, ...]:
         """The arguments that have flags."""
-        return tuple(one for one in self.arguments if one.flags)
+        return tuple(argument for argument in self.arguments if argument.flags)
 
     @property
     def positionals(self) -> tuple[Argument, ...]:
         """The arguments without flags."""
-        return tuple(one for one in self.arguments if not one.flags)
+        return tuple(argument for argument in self.arguments if not argument.flags)
 
     def walk(self) -> Iterator["Command"]:
         """Yield this command and all its subcommands."""
         yield self
-        for one in self.commands:
-            yield from one.walk()
+        for command in self.commands:
+            yield from command.walk()
 
 
 def command_of(
@@ -88,10 +88,10 @@ def command_of(
     for action in parser._actions:  # noqa: SLF001 - argparse has no other way to ask
         if isinstance(action, argparse._SubParsersAction):  # noqa: SLF001 - as above
             named = action._choices_actions  # noqa: SLF001 - as above
-            helps = {one.dest: one.help or "" for one in named}
+            helps = {action.dest: action.help or "" for action in named}
             commands += [
-                command_of(one, (*path, name), helps.get(name, ""))
-                for name, one in action.choices.items()
+                command_of(subparser, (*path, name), helps.get(name, ""))
+                for name, subparser in action.choices.items()
             ]
         elif action.help != argparse.SUPPRESS:
             arguments.append(_argument(action, parser))

@@ -160,7 +160,7 @@ def _print_json(loaded: "Loaded", unit: str | None) -> None:
         "relaxable": loaded.relaxable,
         "counts": _counts(loaded.config) if loaded.config else None,
         "notes": _notes(loaded, loaded.config) if loaded.config else [],
-        "diagnostics": [as_json(one) for one in loaded.diagnostics],
+        "diagnostics": [as_json(diagnostic) for diagnostic in loaded.diagnostics],
     }
     print(json.dumps(document, indent=2, ensure_ascii=False))
 
@@ -170,7 +170,7 @@ def _print_text(path: str, loaded: "Loaded", *, github: bool) -> None:
     from lvskeeper.config.diagnostics.diagnostic import render_github, render_text
 
     render = render_github if github else render_text
-    out = [render(one) for one in loaded.diagnostics]
+    out = [render(diagnostic) for diagnostic in loaded.diagnostics]
     warnings = format_count(len(loaded.warnings), "warning")
     if loaded.switched_off:
         warnings += f", {loaded.switched_off} switched off"
@@ -195,11 +195,11 @@ def _print_text(path: str, loaded: "Loaded", *, github: bool) -> None:
 
 
 def _counts(config: "Config") -> dict[str, int]:
-    servers = [one.settings for server in config.served for one in server.real_servers]
+    servers = [real.settings for server in config.served for real in server.real_servers]
     return {
         "virtual_servers": len(config.served),
         "real_servers": len(servers),
-        "checks": sum([len(one.checks) for one in servers]),
+        "checks": sum([len(settings.checks) for settings in servers]),
         "vrrp_instances": len(config.vrrp.instances) if config.vrrp else 0,
     }
 

@@ -40,7 +40,7 @@ def _first_sentence(text: str) -> str:
 
 def bash(root: Command) -> str:
     """Return the completion for bash; it needs no other file."""
-    paths = [" ".join(one.path) for one in root.walk() if one.path]
+    paths = [" ".join(command.path) for command in root.walk() if command.path]
     lines = [
         _MADE + _BASH_HELPERS,
         "_lvskeeper() {",
@@ -63,22 +63,22 @@ def bash(root: Command) -> str:
         "    done",
         '    case "$path:$prev" in',
     ]
-    for one in root.walk():
-        for option in one.options:
+    for subcommand in root.walk():
+        for option in subcommand.options:
             if option.takes is not Takes.NOTHING:
-                names = " | ".join(f"'{' '.join(one.path)}:{flag}'" for flag in option.flags)
+                names = " | ".join(f"'{' '.join(subcommand.path)}:{flag}'" for flag in option.flags)
                 lines.append(f"        {names}) {_bash_value(option)}; return ;;")
     lines += [f"        explain:{kind}) _lvskeeper_names {kind}; return ;;" for kind in _KINDS]
     lines += ["    esac", '    case "$path" in']
-    for one in root.walk():
-        flags = " ".join(flag for option in one.options for flag in option.flags)
-        offers = [_bash_value(argument) for argument in one.positionals]
-        if one.commands:
-            names = " ".join(command.path[-1] for command in one.commands)
+    for subcommand in root.walk():
+        flags = " ".join(flag for option in subcommand.options for flag in option.flags)
+        offers = [_bash_value(argument) for argument in subcommand.positionals]
+        if subcommand.commands:
+            names = " ".join(command.path[-1] for command in subcommand.commands)
             offers = [f"COMPREPLY=($(compgen -W '{names}' -- \"$cur\"))"]
         plain = next((offer for offer in offers if offer != ":"), ":")
         lines += [
-            f"        '{' '.join(one.path)}')",
+            f"        '{' '.join(subcommand.path)}')",
             "            if [[ $cur == -* ]]; then",
             f"                COMPREPLY=($(compgen -W '{flags}' -- \"$cur\"))",
             "            else",
@@ -90,17 +90,17 @@ def bash(root: Command) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _bash_value(one: Argument) -> str:
-    if one.takes in RUNNING:
-        return f"_lvskeeper_names {RUNNING[one.takes]}"
+def _bash_value(argument: Argument) -> str:
+    if argument.takes in RUNNING:
+        return f"_lvskeeper_names {RUNNING[argument.takes]}"
     return {
         Takes.FILE: "_lvskeeper_files -f",
         Takes.FOLDER: "_lvskeeper_files -d",
-        Takes.WORD: f"COMPREPLY=($(compgen -W '{' '.join(one.words)}' -- \"$cur\"))",
+        Takes.WORD: f"COMPREPLY=($(compgen -W '{' '.join(argument.words)}' -- \"$cur\"))",
         Takes.CODE: 'COMPREPLY=($(compgen -W "$codes" -- "$cur"))',
         # Hundreds of codes would hide the kinds, so they come after their first letter.
         Takes.TOPIC: f'COMPREPLY=($(compgen -W "{_TOPICS} ${{cur:+$codes}}" -- "$cur"))',
-    }.get(one.takes, ":")
+    }.get(argument.takes, ":")
 
 
 def zsh(root: Command) -> str:
@@ -108,20 +108,20 @@ def zsh(root: Command) -> str:
     lines = ["#compdef lvskeeper", _MADE, ""]
     lines += ["_lvskeeper_codes() {", f"    compadd {_codes()}", "}", ""]
     lines += ["_lvskeeper_names() {", f"    compadd -- {_ZSH_NAMES}", "}", ""]
-    for one in root.walk():
-        lines += [*_zsh_function(one), ""]
+    for command in root.walk():
+        lines += [*_zsh_function(command), ""]
     lines.append('_lvskeeper "$@"')
     return "\n".join(lines) + "\n"
 
 
-def _zsh_function(one: Command) -> Iterator[str]:
-    yield f"_lvskeeper{''.join(f'_{part}' for part in one.path)}() {{"
+def _zsh_function(subcommand: Command) -> Iterator[str]:
+    yield f"_lvskeeper{''.join(f'_{part}' for part in subcommand.path)}() {{"
     yield "    local curcontext=$curcontext state line"
     yield "    _arguments -C -s \\"
-    for option in one.options:
+    for option in subcommand.options:
         yield f"        {_zsh_option(option)} \\"
-    if not one.commands:
-        for argument in one.positionals:
+    if not subcommand.commands:
+        for argument in subcommand.positionals:
             star = "*" if argument.many else ""
             shown = _zsh_text(argument.metavar or "value")
             yield f"        {shlex.quote(f'{star}:{shown}:{_zsh_value(argument)}')} \\"
@@ -132,7 +132,7 @@ def _zsh_function(one: Command) -> Iterator[str]:
     yield "    case $state in"
     yield "        command)"
     yield "            local -a commands=("
-    for command in one.commands:
+    for command in subcommand.commands:
         text = f"{command.path[-1]}:{_zsh_text(command.summary)}"
         yield f"                {shlex.quote(text)}"
     yield "            )"
@@ -140,7 +140,7 @@ def _zsh_function(one: Command) -> Iterator[str]:
     yield "            ;;"
     yield "        argument)"
     yield "            case $words[1] in"
-    for command in one.commands:
+    for command in subcommand.commands:
         name = "".join(f"_{part}" for part in command.path)
         yield f"                {command.path[-1]}) _lvskeeper{name} ;;"
     yield "            esac"
@@ -149,30 +149,30 @@ def _zsh_function(one: Command) -> Iterator[str]:
     yield "}"
 
 
-def _zsh_option(one: Argument) -> str:
-    text = f"[{_zsh_text(_first_sentence(one.help))}]"
-    many = "*" if one.many else ""
+def _zsh_option(argument: Argument) -> str:
+    text = f"[{_zsh_text(_first_sentence(argument.help))}]"
+    many = "*" if argument.many else ""
     value = ""
-    if one.takes is not Takes.NOTHING:
-        value = f":{_zsh_text(one.metavar or 'value')}:{_zsh_value(one)}"
+    if argument.takes is not Takes.NOTHING:
+        value = f":{_zsh_text(argument.metavar or 'value')}:{_zsh_value(argument)}"
     parts: list[str] = []
-    for flag in one.flags:
+    for flag in argument.flags:
         equals = "=" if value and flag.startswith("--") else "+" if value else ""
-        others = "" if many else f"({' '.join(one.flags)})"
+        others = "" if many else f"({' '.join(argument.flags)})"
         parts.append(shlex.quote(f"{others}{many}{flag}{equals}{text}{value}"))
     return " ".join(parts)
 
 
-def _zsh_value(one: Argument) -> str:
-    if one.takes in RUNNING:
-        return f"{{_lvskeeper_names {RUNNING[one.takes]}}}"
+def _zsh_value(argument: Argument) -> str:
+    if argument.takes in RUNNING:
+        return f"{{_lvskeeper_names {RUNNING[argument.takes]}}}"
     return {
         Takes.FILE: "_files",
         Takes.FOLDER: "_files -/",
-        Takes.WORD: f"({' '.join(one.words)})",
+        Takes.WORD: f"({' '.join(argument.words)})",
         Takes.CODE: "_lvskeeper_codes",
         Takes.TOPIC: f"{{compadd {_TOPICS}; [[ -z $PREFIX ]] || _lvskeeper_codes}}",
-    }.get(one.takes, " ")
+    }.get(argument.takes, " ")
 
 
 def _zsh_text(text: str) -> str:
@@ -184,12 +184,12 @@ def _zsh_text(text: str) -> str:
 def fish(root: Command) -> str:
     """Return the completion for fish."""
     lines = [_MADE, "complete -c lvskeeper -f", f"set -g __lvskeeper_codes {_codes()}"]
-    for one in root.walk():
-        when = _fish_condition(one)
-        for command in one.commands:
+    for subcommand in root.walk():
+        when = _fish_condition(subcommand)
+        for command in subcommand.commands:
             text = shlex.quote(command.summary)
             lines.append(f"complete -c lvskeeper -n {when} -a {command.path[-1]} -d {text}")
-        for option in one.options:
+        for option in subcommand.options:
             names = " ".join(
                 f"-l {flag[2:]}" if flag.startswith("--") else f"-s {flag[1:]}"
                 for flag in option.flags
@@ -197,30 +197,31 @@ def fish(root: Command) -> str:
             text = shlex.quote(_first_sentence(option.help))
             value = _fish_value(option)
             lines.append(f"complete -c lvskeeper -n {when} {names}{value} -d {text}")
-        for argument in one.positionals if not one.commands else ():
-            # Without an option's name -x and -r say nothing.
-            value = _fish_value(argument).removeprefix(" -r").removeprefix(" -x")
-            if value:
-                lines.append(f"complete -c lvskeeper -n {when}{value}")
+        if not subcommand.commands:
+            for argument in subcommand.positionals:
+                # Without an option's name -x and -r say nothing.
+                value = _fish_value(argument).removeprefix(" -r").removeprefix(" -x")
+                if value:
+                    lines.append(f"complete -c lvskeeper -n {when}{value}")
     return "\n".join(lines) + "\n"
 
 
-def _fish_condition(one: Command) -> str:
-    seen = [f"__fish_seen_subcommand_from {part}" for part in one.path]
-    if one.commands:
-        below = " ".join(command.path[-1] for command in one.commands)
+def _fish_condition(subcommand: Command) -> str:
+    seen = [f"__fish_seen_subcommand_from {part}" for part in subcommand.path]
+    if subcommand.commands:
+        below = " ".join(command.path[-1] for command in subcommand.commands)
         seen.append(f"not __fish_seen_subcommand_from {below}")
     return shlex.quote("; and ".join(seen))
 
 
-def _fish_value(one: Argument) -> str:
-    if one.takes in RUNNING:
-        return f" -x -a '(lvskeeper status --names {RUNNING[one.takes]} 2>/dev/null)'"
+def _fish_value(argument: Argument) -> str:
+    if argument.takes in RUNNING:
+        return f" -x -a '(lvskeeper status --names {RUNNING[argument.takes]} 2>/dev/null)'"
     return {
         Takes.NOTHING: "",
         Takes.FILE: " -r -F",
         Takes.FOLDER: " -x -a '(__fish_complete_directories)'",
-        Takes.WORD: f" -x -a {shlex.quote(' '.join(one.words))}",
+        Takes.WORD: f" -x -a {shlex.quote(' '.join(argument.words))}",
         Takes.CODE: " -x -a '$__lvskeeper_codes'",
         Takes.TOPIC: f" -x -k -a '{_TOPICS} $__lvskeeper_codes'",
-    }.get(one.takes, " -x")
+    }.get(argument.takes, " -x")

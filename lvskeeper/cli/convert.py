@@ -57,8 +57,8 @@ def run(args: argparse.Namespace) -> int:
         args.file, tree, files, allow_empty=True, off=args.off, compat=bool(args.compat),
         compile_regex=compiled,
     )  # fmt: skip
-    for one in loaded.diagnostics:
-        print(render_text(one), file=sys.stderr)
+    for diagnostic in loaded.diagnostics:
+        print(render_text(diagnostic), file=sys.stderr)
     if loaded.config is None:
         return ExitStatus.CONFIG
     try:

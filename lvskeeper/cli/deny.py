@@ -64,14 +64,14 @@ def send(args: argparse.Namespace, **fields: object) -> int:
     else:
         reached = [name for name, problem in result.nodes.items() if not problem]
         where = f"here and on {', '.join(reached)}" if reached else "on this director"
-        for one in result.denials:
-            if one.reason != stored(args.reason):
-                other = f"the order for '{one.reason}'" if one.reason else "an earlier order"
-                print(f"{one.network}: {other} stays, and ends {ends_text(one)}")
+        for denial in result.denials:
+            if denial.reason != stored(args.reason):
+                other = f"the order for '{denial.reason}'" if denial.reason else "an earlier order"
+                print(f"{denial.network}: {other} stays, and ends {ends_text(denial)}")
             elif "lift" in fields:
-                print(f"{one.network}: no longer denied {where}")
+                print(f"{denial.network}: no longer denied {where}")
             else:
-                print(f"{one.network}: denied {where}, ends {ends_text(one)}")
+                print(f"{denial.network}: denied {where}, ends {ends_text(denial)}")
     notes = [
         f"{name} does not have the order yet, and fetches it when it can: {problem}"
         for name, problem in result.nodes.items()

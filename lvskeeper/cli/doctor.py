@@ -71,14 +71,14 @@ def run(args: argparse.Namespace) -> int:
         findings.insert(0, ok("service", f"{args.file}: {installation.speaks_for}"))
     if args.output == "json":
         lines = [
-            {"topic": one.topic, "verdict": one.verdict.value, "text": one.text,
-             "command": one.command}
-            for one in findings
+            {"topic": finding.topic, "verdict": finding.verdict.value, "text": finding.text,
+             "command": finding.command}
+            for finding in findings
         ]  # fmt: skip
         print_json(lines)
     else:
         print(render(findings, colors=use_colors()))
-    verdicts = {one.verdict for one in findings}
+    verdicts = {finding.verdict for finding in findings}
     if Verdict.PROBLEM in verdicts:
         return ExitStatus.UNSUPPORTED
     return ExitStatus.ATTENTION if Verdict.WARNING in verdicts else ExitStatus.OK
@@ -155,9 +155,9 @@ def _needs(
     needs = Needs() if empty and namespaces.ipvs is None else needs_of(here, router, bfd)
     apart = [] if namespaces.ipvs is None else [(needs_of(director, None), namespaces.ipvs)]
     # These have a finding of their own.
-    tracked = (one for part, _ in ((needs, None), *apart) for one in part.scripts)
+    tracked = (script for part, _ in ((needs, None), *apart) for script in part.scripts)
     service = host.service
-    of_service = {service.command_problem(one.argv) for one in tracked} if service else set()
+    of_service = {service.command_problem(script.argv) for script in tracked} if service else set()
     warnings = _with_code(diagnostics[len(errors) :], Code.SCRIPT)
 
     needs = replace(
@@ -170,14 +170,18 @@ def _needs(
         + _with_code(diagnostics, Code.CERTIFICATE),
         unstartable=_with_code(errors, Code.SCRIPT),
         other_scripts=tuple(
-            one for one in warnings if not any(why in one for why in of_service - {""})
+            warning for warning in warnings if not any(why in warning for why in of_service - {""})
         ),
     )
     return [(needs, None), *apart]
 
 
 def _with_code(diagnostics: tuple[str, ...], *codes: "Code") -> tuple[str, ...]:
-    return tuple(one for one in diagnostics if any(f"[{code.number}]" in one for code in codes))
+    return tuple(
+        diagnostic
+        for diagnostic in diagnostics
+        if any(f"[{code.number}]" in diagnostic for code in codes)
+    )
 
 
 def _exists(file: Path) -> bool:

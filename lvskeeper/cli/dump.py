@@ -46,11 +46,11 @@ def _list(args: argparse.Namespace) -> int:
     from lvskeeper.observe.status.recording import read_flight
     from lvskeeper.observe.status.text_table import render_table
 
-    paths = {one.name: one for one in recordings(args.run_dir)}
+    paths = {path.name: path for path in recordings(args.run_dir)}
     if folder := state_dir_of(args):
         # The group of the control socket may read the runtime directory only.
         with contextlib.suppress(PermissionError):
-            paths |= {one.name: one for one in recordings(folder)}
+            paths |= {path.name: path for path in recordings(folder)}
     rows = []
     for _, path in sorted(paths.items()):
         try:

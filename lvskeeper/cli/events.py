@@ -102,14 +102,14 @@ def _read_period(client: Client, args: argparse.Namespace) -> "tuple[EventsView,
     from lvskeeper.observe.events.event_ring import EventsView
 
     since, until = _period(args)
-    kept = {(one.time, one.number): one for one in _stored(args)}
+    kept = {(entry.time, entry.number): entry for entry in _stored(args)}
     try:
         view, recent = _read_all(client)
     except OperatorError:
         if not kept:
             raise
         view, recent = EventsView(0, 0, 0, ()), []
-    kept |= {(one.time, one.number): one for one in recent}
+    kept |= {(entry.time, entry.number): entry for entry in recent}
     if kept and args.since is not None and since < (oldest := min(kept)[0]):
         _note(f"the oldest event that is kept is of {_stamp(oldest)}")
     found = _wanted((kept[key] for key in sorted(kept) if since <= key[0] <= until), args)
@@ -194,7 +194,7 @@ def _is_about(entry: "Entry", name: str) -> bool:
     more = r"[\w-]|[.:]\w" if ":" in name else r"[\w-]|\.\w"
     pattern = rf"(?<![\w.:-]){re.escape(name)}(?!{more})"
     values = json.loads(bytes(entry.fields)).values()
-    return any(isinstance(one, str) and re.search(pattern, one) for one in values)
+    return any(isinstance(value, str) and re.search(pattern, value) for value in values)
 
 
 def _print(entries: "list[Entry]", args: argparse.Namespace) -> None:

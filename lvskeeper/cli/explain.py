@@ -54,7 +54,7 @@ def run(args: argparse.Namespace) -> int:
         return _explain_state(Client(args.run_dir), args.codes[0], name, args.output)
     from lvskeeper.config.diagnostics.codes import find_code
 
-    if not any(find_code(one) or one.upper().startswith("LK") for one in args.codes):
+    if not any(find_code(code) or code.upper().startswith("LK") for code in args.codes):
         name = " ".join(args.codes)
         try:
             return _explain_state(Client(args.run_dir), "", name, args.output)
@@ -68,7 +68,11 @@ def _explain_state(client: Client, kind: str, name: str, output: str) -> int:
     """Explain the things of *kind* and *name*; without a kind, all of this name."""
     snapshot, now = client.snapshot(), time.monotonic()
     kinds = [kind] if kind else KINDS
-    found = [one for each in kinds for one in explanations(snapshot, each, name, now)]
+    found = [
+        explanation
+        for candidate in kinds
+        for explanation in explanations(snapshot, candidate, name, now)
+    ]
     if found and output == "json":
         print_json({"host": snapshot.daemon.host, "explanations": found})
         return ExitStatus.OK
@@ -118,16 +122,19 @@ def explanations(snapshot: "Snapshot", kind: str, name: str, now: float) -> "Ite
 
 
 def _wellness(virtual: "VirtualView") -> tuple[bool, bool]:
-    return virtual.state == "up" and not virtual.silent, all(one.up for one in virtual.servers)
+    return virtual.state == "up" and not virtual.silent, all(
+        server.up for server in virtual.servers
+    )
 
 
 def _explain_sessions(snapshot: "Snapshot", name: str, now: float) -> "Iterable[Explanation]":
     from lvskeeper.observe.status.text_bfd import explain_session
 
     bfd = snapshot.bfd
-    for session in bfd.sessions if bfd else ():
-        if bfd and name in {session.name, session.neighbour}:
-            yield explain_session(session, now - bfd.taken)
+    if bfd:
+        for session in bfd.sessions:
+            if name in {session.name, session.neighbour}:
+                yield explain_session(session, now - bfd.taken)
 
 
 def _explain_codes(codes: list[str], output: str) -> int:
@@ -148,12 +155,12 @@ def _explain_codes(codes: list[str], output: str) -> int:
         print(f"lvskeeper explain: {text}", file=sys.stderr)
     if output == "json":
         print_json([
-            {"code": one.number, "meaning": one.meaning, "cure": one.hint}
-            | {"example": examples[one.number]}
-            for one in found
+            {"code": code.number, "meaning": code.meaning, "cure": code.hint}
+            | {"example": examples[code.number]}
+            for code in found
         ])  # fmt: skip
     else:
-        print("\n".join(explain(one, examples[one.number]) for one in found), end="")
+        print("\n".join(explain(code, examples[code.number]) for code in found), end="")
     return status
 
 

@@ -89,7 +89,9 @@ class Changes:
                 "the running lvskeeper makes the FULLNAT rules of this machine:"
                 " change its configuration"
             )
-        refused = self._kernel.change([each for each in requests if each.command not in _LOCAL])
+        refused = self._kernel.change(
+            [request for request in requests if request.command not in _LOCAL]
+        )
         stock = self.stock_fullnat(needed=bool(added))
         if stock is not None and (added or stock.used):
             failed = {id(request) for request, _ in refused}

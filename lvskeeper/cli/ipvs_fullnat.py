@@ -107,7 +107,7 @@ def _edit(
             local[key] = (*present, address)
         elif address not in present:
             return errno.ENOENT
-        elif rest := tuple(each for each in present if each != address):
+        elif rest := tuple(candidate for candidate in present if candidate != address):
             local[key] = rest
         else:
             del local[key]

@@ -15,8 +15,8 @@ _OCTETS: Final = tuple(map(str, range(256)))
 def numeric(address: bytes, port: int, _protocol: int = 0) -> str:
     """Return ``192.0.2.1:80`` or ``[2001:db8::1]:80``."""
     if len(address) == 4:
-        one, two, three, four = address
-        return f"{_OCTETS[one]}.{_OCTETS[two]}.{_OCTETS[three]}.{_OCTETS[four]}:{port}"
+        first, two, three, four = address
+        return f"{_OCTETS[first]}.{_OCTETS[two]}.{_OCTETS[three]}.{_OCTETS[four]}:{port}"
     return f"[{socket.inet_ntop(socket.AF_INET6, address)}]:{port}"
 
 

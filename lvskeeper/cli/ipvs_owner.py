@@ -22,10 +22,13 @@ def owned_services(run_dir: str) -> set[Key] | None:
             return None
         return {
             (
-                each["family"], each["protocol"], base64.b64decode(each["address"]), each["port"],
-                each["fwmark"],
+                service["family"],
+                service["protocol"],
+                base64.b64decode(service["address"]),
+                service["port"],
+                service["fwmark"],
             )
-            for each in saved["state"]["services"]
-        }  # fmt: skip
+            for service in saved["state"]["services"]
+        }
     except (OSError, ValueError, KeyError):
         return None

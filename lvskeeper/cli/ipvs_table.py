@@ -42,10 +42,10 @@ class ShownTable:
         if self._stock is None:
             return found
         return [
-            each._replace(flags=each.flags | SYNPROXY)
-            if self._stock.has_cookies(each.key)
-            else each
-            for each in found
+            service._replace(flags=service.flags | SYNPROXY)
+            if self._stock.has_cookies(service.key)
+            else service
+            for service in found
         ]
 
     def servers(self, service: Service, reader: ServerReader) -> list[Row]:

@@ -200,7 +200,8 @@ class Tool:
         version, size = self._kernel.info()
         reader = ServerReader(WANTED, counters=True)
         texts = (
-            service_text(each, shown.servers(each, reader), plain_address) for each in services
+            service_text(service, shown.servers(service, reader), plain_address)
+            for service in services
         )
         self._json("services", texts, f'"version": "{version}", "size": {size}, ')
 

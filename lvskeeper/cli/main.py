@@ -86,7 +86,8 @@ def build_parser(only: str | None = None) -> argparse.ArgumentParser:
     commands = parser.add_subparsers(
         dest="command", required=True, metavar="COMMAND", prog="lvskeeper"
     )
-    for name, summary in {only: COMMANDS[only]}.items() if only else COMMANDS.items():
+    wanted = {only: COMMANDS[only]} if only else COMMANDS
+    for name, summary in wanted.items():
         text = f"{summary[:1].upper()}{summary[1:]}."
         command = commands.add_parser(name, help=summary, description=text)
         if only != "":
@@ -180,7 +181,7 @@ def _refuse_command(name: str) -> NoReturn:
 
     find = difflib.get_close_matches
     found = find(name, COMMANDS, n=2, cutoff=0.8) or find(name, COMMANDS, n=2)
-    close = " or ".join(f"'{one}'" for one in found)
+    close = " or ".join(f"'{match}'" for match in found)
     hint = f"Did you mean {close}?" if close else "`lvskeeper help` lists all commands."
     print(f"lvskeeper: unknown command '{name}'\nhint: {hint}", file=sys.stderr)
     raise SystemExit(ExitStatus.CONFIG)

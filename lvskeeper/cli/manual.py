@@ -29,9 +29,11 @@ def command_page(root: Command) -> str:
     """Return lvskeeper(8)."""
     lines = [*_head("LVSKEEPER", 8, "lvskeeper", root.description)]
     lines += [".SH SYNOPSIS"]
-    for index, one in enumerate(one for one in root.walk() if one.path and not one.commands):
+    for index, command in enumerate(
+        command for command in root.walk() if command.path and not command.commands
+    ):
         lines += [".br"] if index else []
-        lines.append(_synopsis(one))
+        lines.append(_synopsis(command))
     lines += [
         ".SH DESCRIPTION",
         *_text(
@@ -45,9 +47,9 @@ def command_page(root: Command) -> str:
     for option in root.options:
         lines += _option(option)
     lines.append(".SH COMMANDS")
-    for one in root.walk():
-        if one.path:
-            lines += _command(one)
+    for command in root.walk():
+        if command.path:
+            lines += _command(command)
     lines += [".SH EXIT STATUS", *_statuses(root.epilog)]
     lines += [
         ".SH FILES",
@@ -75,17 +77,17 @@ def file_page() -> str:
     from lvskeeper.config.keywords.table import BLOCKS, SAME
     from lvskeeper.config.reference.keywords import CONTENTS, render
 
-    def keyword(one: Keyword) -> Iterator[str]:
+    def keyword(keyword: Keyword) -> Iterator[str]:
         yield ".TP"
-        brace = " { }" if one.block else ""
-        args = f" {one.args}" if one.args else ""
-        yield f"\\fB{_plain(one.name)}\\fR{_plain(args + brace)}"
-        told = [one.doc]
-        if one.default:
-            told.append(f"Default: {one.default}.")
-        if one.status is not Status.SERVED:
-            what = "Not supported" if one.status is Status.REFUSED else "Ignored with a warning"
-            told.append(f"{what}: {one.reason}." if one.reason else f"{what}.")
+        brace = " { }" if keyword.block else ""
+        args = f" {keyword.args}" if keyword.args else ""
+        yield f"\\fB{_plain(keyword.name)}\\fR{_plain(args + brace)}"
+        told = [keyword.doc]
+        if keyword.default:
+            told.append(f"Default: {keyword.default}.")
+        if keyword.status is not Status.SERVED:
+            what = "Not supported" if keyword.status is Status.REFUSED else "Ignored with a warning"
+            told.append(f"{what}: {keyword.reason}." if keyword.reason else f"{what}.")
         yield from _text(" ".join(filter(None, told)))
 
     page = render().replace(CONTENTS, "", 1)
@@ -102,8 +104,8 @@ def file_page() -> str:
         if block in SAME:
             continue
         lines.append(f".SS {_plain(block or 'Top level')}")
-        for one in table.values():
-            lines += keyword(one)
+        for candidate in table.values():
+            lines += keyword(candidate)
     lines += [
         ".SH FILES",
         ".TP", ".I /etc/lvskeeper/lvskeeper.conf", "Read by the daemon, where it is told no other.",
@@ -121,46 +123,46 @@ def _head(title: str, section: int, name: str, summary: str) -> Iterator[str]:
 
 def _foot(own: str) -> Iterator[str]:
     yield ".SH SEE ALSO"
-    others = [one for one in _SEE_ALSO if one != own]
-    for index, one in enumerate(others):
-        name, _, section = one.rstrip(")").partition("(")
+    others = [page for page in _SEE_ALSO if page != own]
+    for index, other in enumerate(others):
+        name, _, section = other.rstrip(")").partition("(")
         yield f".BR {_plain(name)} ({section}){',' if index < len(others) - 1 else ''}"
 
 
-def _synopsis(one: Command, program: str = "lvskeeper") -> str:
-    parts = [f"\\fB{' '.join((program, *one.path))}\\fR"]
-    if one.options:
+def _synopsis(command: Command, program: str = "lvskeeper") -> str:
+    parts = [f"\\fB{' '.join((program, *command.path))}\\fR"]
+    if command.options:
         parts.append("[\\fIOPTIONS\\fR]")
-    for argument in one.positionals:
+    for argument in command.positionals:
         shown = f"\\fI{_plain(_value(argument))}\\fR{' ...' if argument.many else ''}"
         parts.append(shown if argument.needed else f"[{shown}]")
     return " ".join(parts)
 
 
-def _command(one: Command) -> Iterator[str]:
-    yield f".SS {' '.join(one.path)}"
-    yield from _text(one.description)
-    for argument in one.arguments:
+def _command(command: Command) -> Iterator[str]:
+    yield f".SS {' '.join(command.path)}"
+    yield from _text(command.description)
+    for argument in command.arguments:
         if argument.flags != ("-h", "--help"):
             yield from _option(argument)
-    if one.epilog:
+    if command.epilog:
         yield ".PP"
-        yield from _text(one.epilog)
+        yield from _text(command.epilog)
 
 
-def _option(one: Argument) -> Iterator[str]:
+def _option(argument: Argument) -> Iterator[str]:
     yield ".TP"
-    value = _plain(_value(one))
-    if not one.flags:
-        yield f"\\fI{value}\\fR{' ...' if one.many else ''}"
+    value = _plain(_value(argument))
+    if not argument.flags:
+        yield f"\\fI{value}\\fR{' ...' if argument.many else ''}"
     else:
-        names = ", ".join(f"\\fB{_plain(flag)}\\fR" for flag in one.flags)
-        yield names if one.takes is Takes.NOTHING else f"{names} \\fI{value}\\fR"
-    yield from _text(one.help or "See above.")
+        names = ", ".join(f"\\fB{_plain(flag)}\\fR" for flag in argument.flags)
+        yield names if argument.takes is Takes.NOTHING else f"{names} \\fI{value}\\fR"
+    yield from _text(argument.help or "See above.")
 
 
-def _value(one: Argument) -> str:
-    return one.metavar or "|".join(one.words)
+def _value(argument: Argument) -> str:
+    return argument.metavar or "|".join(argument.words)
 
 
 def _statuses(epilog: str) -> Iterator[str]:
@@ -194,14 +196,14 @@ def _markdown(page: str) -> Iterator[str]:
     """Yield the lines for headings, paragraphs and lists."""
     first = True
     for part in re.split(r"\n\s*\n|\n(?=- )", page.strip()):
-        one, after_heading = part.strip(), first
-        first = one.startswith("#")
-        if one.startswith("#"):
-            level, _, title = one.partition(" ")
+        paragraph, after_heading = part.strip(), first
+        first = paragraph.startswith("#")
+        if paragraph.startswith("#"):
+            level, _, title = paragraph.partition(" ")
             yield f".{'SH' if len(level) == 2 else 'SS'} {_plain(title.upper())}"
-        elif one.startswith("- "):
+        elif paragraph.startswith("- "):
             yield ".IP \\(bu 2"
-            yield from _text(" ".join(one[2:].split()))
-        elif one:
+            yield from _text(" ".join(paragraph[2:].split()))
+        elif paragraph:
             yield from () if after_heading else (".PP",)
-            yield from _text(" ".join(one.split()))
+            yield from _text(" ".join(paragraph.split()))

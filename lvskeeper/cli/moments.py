@@ -22,8 +22,12 @@ def moment(text: str, now: float, after: float | None = None) -> float:
     if ":" in day and "-" not in day and not clock:
         at = _clock(day)
         if after is None:
-            return next(one for back in (0, -1) if (one := _on_day(now, back, at)) <= now)
-        return next(one for ahead in (0, 1) if (one := _on_day(after, ahead, at)) >= after)
+            return next(
+                candidate for back in (0, -1) if (candidate := _on_day(now, back, at)) <= now
+            )
+        return next(
+            candidate for ahead in (0, 1) if (candidate := _on_day(after, ahead, at)) >= after
+        )
     with contextlib.suppress(argparse.ArgumentTypeError):
         if day[-1:].isalpha() and clock in {"", "ago"}:
             return now - duration(day.removeprefix("-"))

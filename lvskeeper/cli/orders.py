@@ -128,13 +128,14 @@ def carry_out(
             request = {"action": action, "server": server, **wanted}
             last = client.post("/overrides", request, OverridesView)
             given += last.orders
-            for one in last.orders if text else ():
-                print(describe(one), flush=True)
+            if text:
+                for order in last.orders:
+                    print(describe(order), flush=True)
     finally:
         if lifts:
             lifted = _lifted(client, before)
-            for each in lifted if text else ():
-                print(each)
+        if text and lifted:
+            print(*lifted, sep="\n")
         if not text and not getattr(args, "wait", False):
             print_json({"orders": given, "lifted": lifted, **_nodes(last)})
     status = _say_where(client, last, quiet=not text)
@@ -144,9 +145,9 @@ def carry_out(
     if last.shared and status == ExitStatus.OK:
         status = wait_for_nodes(client, given, quiet=not text)
     if not text:
-        subjects = {(one.virtual_server, one.real_server) for one in given}
+        subjects = {(order.virtual_server, order.real_server) for order in given}
         now = client.get("/overrides", OverridesView).orders
-        left = [one for one in now if (one.virtual_server, one.real_server) in subjects]
+        left = [order for order in now if (order.virtual_server, order.real_server) in subjects]
         print_json({"orders": left, "lifted": [], **_nodes(last)})
     return status
 
@@ -204,20 +205,20 @@ class Lifted:
 def _lifted(client: Client, before: Sequence[OrderView]) -> list[Lifted]:
     """Return the overrides of *before* that do not hold any more."""
     held = {
-        (one.virtual_server, one.real_server)
-        for one in client.get("/overrides", OverridesView).orders
+        (order.virtual_server, order.real_server)
+        for order in client.get("/overrides", OverridesView).orders
     }
-    gone = [one for one in before if (one.virtual_server, one.real_server) not in held]
+    gone = [order for order in before if (order.virtual_server, order.real_server) not in held]
     if not gone:
         return []
     director = client.snapshot().director
-    virtuals = {one.name: one for one in director.virtual_servers} if director else {}
+    virtuals = {virtual.name: virtual for virtual in director.virtual_servers} if director else {}
     return [
         Lifted(
-            one.virtual_server, one.real_server, one.override.kind,
-            _state(virtuals.get(one.virtual_server), one.real_server),
+            order.virtual_server, order.real_server, order.override.kind,
+            _state(virtuals.get(order.virtual_server), order.real_server),
         )
-        for one in gone
+        for order in gone
     ]  # fmt: skip
 
 
@@ -226,21 +227,23 @@ def _state(virtual: VirtualView | None, server: str) -> str:
     if virtual is None:
         return "not configured now"
     if not server:
-        serving = sum(one.serving for one in virtual.servers)
+        serving = sum(real.serving for real in virtual.servers)
         return f"{virtual.state}, {serving} of {format_count(len(virtual.servers), 'server')} serve"
-    found = next((one for one in virtual.servers if one.name == server), None)
+    found = next((real for real in virtual.servers if real.name == server), None)
     if found is None:
         return "not configured now"
     if found.serving:
         return f"serves with weight {found.weight}"
-    down = ", ".join(one.detail or one.name for one in found.failing)
+    down = ", ".join(check.detail or check.name for check in found.failing)
     return f"down: {down}" if down else "gets no new connections"
 
 
-def describe(one: OrderView) -> str:
+def describe(order: OrderView) -> str:
     """Return an override with its subject, as one line."""
-    subject = _subject(one.virtual_server, one.real_server)
-    return f"{subject}: {in_words(one.override)}{' (not configured now)' if one.orphaned else ''}"
+    subject = _subject(order.virtual_server, order.real_server)
+    return (
+        f"{subject}: {in_words(order.override)}{' (not configured now)' if order.orphaned else ''}"
+    )
 
 
 def _subject(virtual_server: str, real_server: str) -> str:
@@ -252,25 +255,25 @@ def wait(client: Client, given: Sequence[OrderView], *, quiet: bool = False) -> 
 
     Prints each change of the number of connections, unless it must be *quiet*.
     """
-    subjects = {(one.virtual_server, one.real_server) for one in given}
+    subjects = {(order.virtual_server, order.real_server) for order in given}
     shown: dict[tuple[str, str], str] = {}
     lifted = False
     while subjects:
         now = _ask_patiently(client, "/overrides", OverridesView)
-        held = {(one.virtual_server, one.real_server): one for one in now.orders}
+        held = {(order.virtual_server, order.real_server): order for order in now.orders}
         for subject in sorted(subjects):
-            one = held.get(subject)
-            left = f"{one.override.connections} left" if one else ""
-            if one is None or one.override.kind == "weight":
+            order = held.get(subject)
+            left = f"{order.override.connections} left" if order else ""
+            if order is None or order.override.kind == "weight":
                 lifted = True
-            elif one.override.state == "draining":
-                if shown.get(subject) != left and one.override.connections is not None:
+            elif order.override.state == "draining":
+                if shown.get(subject) != left and order.override.connections is not None:
                     if not quiet:
-                        print(describe(one), flush=True)
+                        print(describe(order), flush=True)
                     shown[subject] = left
                 continue
             elif not quiet:
-                print(describe(one), flush=True)
+                print(describe(order), flush=True)
             subjects.discard(subject)
         if subjects:
             time.sleep(LOOK)
@@ -332,8 +335,10 @@ def _drains(director: DirectorHealth, subjects: set[tuple[str, str]]) -> list[Sh
 
 def _copies(orders: Sequence[SharedOrder], director: DirectorHealth) -> list[OverrideView] | None:
     """Return the state of *orders* on *director*; ``None`` if it lacks one of them."""
-    held = {(one.subject, one.stamp): one.override for one in director.orders or ()}
-    found = [held.get((one.subject, one.stamp)) for one in orders if director.has(one.subject)]
+    held = {(order.subject, order.stamp): order.override for order in director.orders or ()}
+    found = [
+        held.get((order.subject, order.stamp)) for order in orders if director.has(order.subject)
+    ]
     return None if None in found else list(filter(None, found))
 
 

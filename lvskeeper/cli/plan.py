@@ -135,7 +135,9 @@ def _load(
         sys.stderr.write(loaded.report)
         return None
     if host is not None:
-        refusals += (one for one in loaded.warnings if f"[{Code.KERNEL_REFUSES.number}]" in one)
+        refusals += (
+            warning for warning in loaded.warnings if f"[{Code.KERNEL_REFUSES.number}]" in warning
+        )
     router = None
     if loaded.router != NOTHING:
         router = msgspec.json.decode(loaded.router, type=RouterSpec)
@@ -153,7 +155,7 @@ def _failures(args: argparse.Namespace) -> list[str]:
 
     paths = [args.file, *args.peer]
     files = read_nodes(paths, (), compat=bool(args.compat), first=args.config_id)
-    if errors := [str(error) for one in files for error in one.loaded.errors]:
+    if errors := [str(error) for file in files for error in file.loaded.errors]:
         return [f"no failures were played: {errors[0]}"]
     nodes = nodes_of(files)
     if len(nodes) == 1:
@@ -162,10 +164,10 @@ def _failures(args: argparse.Namespace) -> list[str]:
     if args.against is not None:
         # A peer with the same file gets the change too.
         paths = [args.against if path == args.file else path for path in paths]
-        old = nodes_of(read_nodes(paths, [one.name for one in nodes], compat=bool(args.compat)))
+        old = nodes_of(read_nodes(paths, [node.name for node in nodes], compat=bool(args.compat)))
         if len(old) == len(nodes):
             return [*worse(Rehearsal(old, args.off), new)]
-    return [str(one.diagnostic) for one in new.findings]
+    return [str(finding.diagnostic) for finding in new.findings]
 
 
 def _count_running(run_dir: Path) -> int:
@@ -217,8 +219,8 @@ def _of_kernel(
             client = IpvsClient()
             client.open()
             changes = plan(spec, client, run_dir, working=working, state_dir=state_dir)
-            held = [one.addresses for one in router.instances] if router else []
-            moving = {one.address for addresses in held for one in addresses}
+            held = [config.addresses for config in router.instances] if router else []
+            moving = {address.address for addresses in held for address in addresses}
             remarks = notes(spec, native=client.traits.native_fullnat, moving=moving)
     return changes + plan_router(router, run_dir, instances), remarks
 

@@ -102,9 +102,9 @@ def _rehearse(files: "list[NodeFile]", args: argparse.Namespace) -> int:
     from lvskeeper.daemon.rehearsal.rehearsal import Rehearsal
     from lvskeeper.daemon.rehearsal.unknown_peer import peer_notes
 
-    errors = {str(error): error for one in files for error in one.loaded.errors}
+    errors = {str(error): error for file in files for error in file.loaded.errors}
     if errors:
-        notes = [HINT] if any(one.loaded.relaxable for one in files) else []
+        notes = [HINT] if any(file.loaded.relaxable for file in files) else []
         end = f"refused: {format_count(len(errors), 'error')}"
         return _unplayed(args, ExitStatus.CONFIG, end, notes, [*errors.values()])
     nodes = nodes_of(files)
@@ -128,7 +128,10 @@ def _unplayed(
     from lvskeeper.config.diagnostics.diagnostic import as_json, render_github, render_text
 
     if args.format == "json":
-        found = {"notes": [*notes, reason], "diagnostics": [as_json(one) for one in errors]}
+        found = {
+            "notes": [*notes, reason],
+            "diagnostics": [as_json(diagnostic) for diagnostic in errors],
+        }
         print_json({"ok": not status, "errors": len(errors), "warnings": 0, "outcomes": []} | found)
     else:
         render = render_github if args.format == "github" else render_text
@@ -145,9 +148,9 @@ def _print(rehearsal: "Rehearsal", args: argparse.Namespace) -> None:
         print_json({"ok": True, "errors": 0} | report.document(rehearsal))
         return
     if args.format == "github":
-        lines = [render_github(one.diagnostic) for one in rehearsal.findings]
+        lines = [render_github(finding.diagnostic) for finding in rehearsal.findings]
     else:
-        lines = [report.render_finding(one) for one in rehearsal.findings]
+        lines = [report.render_finding(finding) for finding in rehearsal.findings]
     lines += [*(f"note: {note}" for note in rehearsal.notes), report.summary(rehearsal)]
     if args.table:
         lines = [*report.table(rehearsal), "```", *lines, "```"]

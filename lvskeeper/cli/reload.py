@@ -107,8 +107,9 @@ def _print_blocking(client: Client) -> None:
     """Print the firewall rules that stop clients, whatever the reload has changed."""
     with contextlib.suppress(OperatorError):
         director = client.snapshot().director
-        for rule in director.blocking if director else ():
-            print(f"lvskeeper reload: {rule}\n  {rule.advice}", file=sys.stderr)
+        if director:
+            for rule in director.blocking:
+                print(f"lvskeeper reload: {rule}\n  {rule.advice}", file=sys.stderr)
 
 
 def summary(view: ReloadView) -> str:

@@ -44,12 +44,12 @@ def run(args: argparse.Namespace) -> int:
         raise OperatorError(
             f"{args.file}: {getattr(error, 'strerror', None) or error}", status=ExitStatus.CONFIG
         ) from error
-    segments = [_Replayed(one) for one in (flight.router.segments if flight.router else ())]
+    segments = [_Replayed(segment) for segment in (flight.router.segments if flight.router else ())]
     if args.output == "json":
         _print_json(flight, segments, args)
     else:
         _print_text(flight, segments, args)
-    alike = not any(one.differences for one in segments)
+    alike = not any(segment.differences for segment in segments)
     return ExitStatus.OK if alike else ExitStatus.ATTENTION
 
 
@@ -63,7 +63,9 @@ class _Replayed:
         self.recorded: Final = len(segment.changes)
         self.steps: Final = replay(segment)
         self.differences: Final = differences(segment, self.steps)
-        self._names: Final = {one.spec.key: one.spec.name for one in segment.start.instances}
+        self._names: Final = {
+            checkpoint.spec.key: checkpoint.spec.name for checkpoint in segment.start.instances
+        }
 
     def transitions(self, step: "Step") -> "Iterator[dict[str, str]]":
         """Yield the transitions of *step*."""
@@ -86,34 +88,41 @@ def _print_json(
         "problems": flight.problems,
         "segments": [
             {
-                "time": flight.moment(one.start),
+                "time": flight.moment(segment.start),
                 "inputs": [
-                    {"time": flight.moment(step.at), "input": _input(step)} for step in one.steps
+                    {"time": flight.moment(step.at), "input": _input(step)}
+                    for step in segment.steps
                 ]
                 if args.inputs
-                else len(one.steps),
+                else len(segment.steps),
                 "transitions": [
                     {"time": flight.moment(step.at)} | transition
-                    for step in one.steps
-                    for transition in one.transitions(step)
+                    for step in segment.steps
+                    for transition in segment.transitions(step)
                 ],
-                "differences": one.differences,
+                "differences": segment.differences,
             }
-            for one in segments
+            for segment in segments
         ],
     }
     if args.events:
         document["events"] = [
-            {"time": one.time, "level": one.level, "role": one.role, "event": one.event}
-            | json.loads(bytes(one.fields))
-            for one in flight.events
+            {"time": entry.time, "level": entry.level, "role": entry.role, "event": entry.event}
+            | json.loads(bytes(entry.fields))
+            for entry in flight.events
         ]
     if args.probes:
         document["probes"] = [
-            {"time": flight.moment(one.at), "check": one.check, "ok": one.ok, "phase": one.phase,
-             "detail": one.detail, "took": one.took}
-            for one in _probes(flight)
-        ]  # fmt: skip
+            {
+                "time": flight.moment(probe.at),
+                "check": probe.check,
+                "ok": probe.ok,
+                "phase": probe.phase,
+                "detail": probe.detail,
+                "took": probe.took,
+            }
+            for probe in _probes(flight)
+        ]
     print_json(document)
 
 
@@ -134,8 +143,9 @@ def _print_text(
             moment = _stamp(flight.moment(step.at))
             if args.inputs:
                 print(f"  {moment} {_input(step)}")
-            for one in segment.transitions(step):
-                print(f"  {moment} {one['instance']} {one['old']} to {one['new']}: {one['cause']}")
+            for transition in segment.transitions(step):
+                change = f"{transition['old']} to {transition['new']}"
+                print(f"  {moment} {transition['instance']} {change}: {transition['cause']}")
         for text in segment.differences:
             print(f"  DIFFERENT: {text}")
         if not segment.differences:
@@ -145,16 +155,16 @@ def _print_text(
 def _input(step: "Step") -> str:
     from lvskeeper.units import format_address
 
-    it = step.input
-    if it.advert is not None:
+    recorded = step.input
+    if recorded.advert is not None:
         return (
-            f"{it.key}: advert of {format_address(it.source)}, priority {it.advert.priority}, "
-            f"every {it.advert.interval:g} s"
+            f"{recorded.key}: advert of {format_address(recorded.source)}, "
+            f"priority {recorded.advert.priority}, every {recorded.advert.interval:g} s"
         )
-    if it.track is not None and it.status is not None:
-        return f"{it.track} is {'well' if it.status.well else 'not well'}"
-    what = it.event or it.kind.value
-    return f"{it.key or 'all'}: {what}{f' ({it.fault})' if it.fault else ''}"
+    if recorded.track is not None and recorded.status is not None:
+        return f"{recorded.track} is {'well' if recorded.status.well else 'not well'}"
+    what = recorded.event or recorded.kind.value
+    return f"{recorded.key or 'all'}: {what}{f' ({recorded.fault})' if recorded.fault else ''}"
 
 
 def _print_events(flight: "Flight") -> None:
@@ -170,7 +180,7 @@ def _probes(flight: "Flight") -> "list[ProbeRecord]":
     if director is None:
         return []
     latest = {(probe.at, probe.check): probe for probe in (*director.bad, *director.latest)}
-    return sorted(latest.values(), key=lambda one: one.at)
+    return sorted(latest.values(), key=lambda probe: probe.at)
 
 
 def _print_probes(flight: "Flight") -> None:

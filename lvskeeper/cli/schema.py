@@ -32,5 +32,5 @@ def _dump(value: object, pad: str) -> str:
     if not isinstance(value, dict) or ("description" in value and pad) or len(value) < 2:
         return json.dumps(value, ensure_ascii=False)
     inner = pad + "  "
-    lines = [f"{inner}{json.dumps(key)}: {_dump(one, inner)}" for key, one in value.items()]
+    lines = [f"{inner}{json.dumps(key)}: {_dump(member, inner)}" for key, member in value.items()]
     return "{\n" + ",\n".join(lines) + f"\n{pad}}}"

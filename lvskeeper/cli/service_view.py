@@ -30,8 +30,9 @@ def host_for(args: argparse.Namespace) -> "LocalHost":
     args.installation, args.as_keepalived = found, found.as_keepalived
     if file is None:
         file, args.file, given = found.file, str(found.file), parse_options(found.options)
-        for name in _READING if given else ():
-            setattr(args, name, getattr(args, name) or getattr(given, name))
+        if given:
+            for name in _READING:
+                setattr(args, name, getattr(args, name) or getattr(given, name))
     host = LocalHost()
     # Under the name keepalived, the daemon runs as root and sees all files.
     host.service = service = None if found.as_keepalived else found.service

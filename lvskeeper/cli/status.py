@@ -102,13 +102,13 @@ def _answer(snapshot: "Snapshot", instance: str | None, virtual: str | None) -> 
 def _names(snapshot: "Snapshot", kind: str) -> "Iterable[str]":
     """Return the names of *kind*, each once; virtual servers without their protocol."""
     if kind == "instance":
-        return [one.name for one in snapshot.router.instances] if snapshot.router else []
+        return [instance.name for instance in snapshot.router.instances] if snapshot.router else []
     if kind == "bfd":
-        return [one.name for one in snapshot.bfd.sessions] if snapshot.bfd else []
+        return [session.name for session in snapshot.bfd.sessions] if snapshot.bfd else []
     virtuals = snapshot.director.virtual_servers if snapshot.director else ()
     if kind == "vs":
-        return dict.fromkeys(one.name.partition(" ")[2] or one.name for one in virtuals)
-    return dict.fromkeys(server.name for one in virtuals for server in one.servers)
+        return dict.fromkeys(virtual.name.partition(" ")[2] or virtual.name for virtual in virtuals)
+    return dict.fromkeys(server.name for virtual in virtuals for server in virtual.servers)
 
 
 def _show(client: Client, args: argparse.Namespace) -> int:

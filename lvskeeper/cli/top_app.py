@@ -179,7 +179,7 @@ class TopApp(App[None]):
     def _head(self, snapshot: Snapshot) -> str:
         if self.size.height >= SHORT:
             return f"{summary(snapshot)}\n{render_daemon(snapshot, time.monotonic()).rstrip()}"
-        problems = [f"\n{one.message}" for one in snapshot.problems]
+        problems = [f"\n{problem.message}" for problem in snapshot.problems]
         return f"{snapshot.daemon.host}: {summary(snapshot)}{''.join(problems)}"
 
     def forget(self, why: str) -> None:
@@ -230,7 +230,7 @@ class TopApp(App[None]):
         cursor = table.cursor_row
         before = self._rows[part][cursor][:2] if table.row_count else ()
         head = [section.head[column] for column in order]
-        if head != [one.label.plain for one in table.columns.values()]:
+        if head != [column.label.plain for column in table.columns.values()]:
             table.clear(columns=True).add_columns(*head)
         table.clear()
         rows = self._rows[part] = sorted(section.rows, key=_is_well)[:MAX_ROWS]
@@ -259,7 +259,7 @@ def _first_table(snapshot: Snapshot) -> str:
 
 def _short_line(entry: Entry) -> str:
     """Return the event without the names of its fields, so that it fits a narrow screen."""
-    values = (str(one) for one in json.loads(bytes(entry.fields)).values())
+    values = (str(value) for value in json.loads(bytes(entry.fields)).values())
     return (
         f"{time.strftime('%H:%M:%S', time.localtime(entry.time))} {entry.event} {', '.join(values)}"
     )
@@ -274,7 +274,7 @@ def _column_order(head: Sequence[str]) -> list[int]:
 def _wrap_reasons(head: Sequence[str], lines: list[list[str]], width: int) -> None:
     """Break the reasons in *lines*, so that they end within *width* columns of the screen."""
     why, padding = head.index("WHY"), 2
-    before = sum(max(len(line[one]) for line in (head, *lines)) + padding for one in range(why))
+    before = sum(max(len(line[index]) for line in (head, *lines)) + padding for index in range(why))
     room = max(LEAST_WHY, width - before - padding)
     for line in lines:
         line[why] = textwrap.fill(line[why], room)

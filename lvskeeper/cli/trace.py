@@ -87,16 +87,18 @@ def run(args: argparse.Namespace) -> int:
         else:
             _note(f"waiting for {name} for {args.time:g} s at most: let it connect now")
         connections = Connections(client, services)
-        for one in follow(tracer, connections, args.time, args.connections, report):
-            found.append(one)
+        for explanation in follow(tracer, connections, args.time, args.connections, report):
+            found.append(explanation)
             if args.output == "text":
-                print(_text(one), flush=True)
+                print(_text(explanation), flush=True)
     if args.output == "json":
         fields = list(map(_fields, found))
         print_json({"client": name, "connections": fields, "blind": tracer.blind})
     if not found:
         raise _no_packet(name, args.time, services)
-    return ExitStatus.OK if all(one.served for one in found) else ExitStatus.ATTENTION
+    return (
+        ExitStatus.OK if all(explanation.served for explanation in found) else ExitStatus.ATTENTION
+    )
 
 
 def _no_packet(client: str, seconds: float, services: "frozenset[Endpoint]") -> OperatorError:
@@ -105,7 +107,7 @@ def _no_packet(client: str, seconds: float, services: "frozenset[Endpoint]") -> 
         "It does not reach this machine: look at its address (NAT?), at the name that it resolves, "
         "and at `lvskeeper status vrrp`: another director may have the address."
     )
-    for address in sorted({one.address for one in services}):
+    for address in sorted({service.address for service in services}):
         family = socket.AF_INET if len(address) == 4 else socket.AF_INET6
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
             try:
@@ -138,7 +140,7 @@ def _synthetic(
     """Connect as *client* while the block runs."""
     from lvskeeper.kernel.trace.synthetic import SyntheticClient
 
-    service = next((one for one in sorted(services) if one.port), None)
+    service = next((service for service in sorted(services) if service.port), None)
     if service is None or len(service.address) != len(client):
         raise OperatorError(
             "--demo needs a virtual server with a port, of the client's address family",
@@ -174,11 +176,12 @@ def _services(name: str, snapshot: "Snapshot | None") -> "frozenset[Endpoint]":
     if end := _endpoint(name):
         return frozenset({Endpoint(*end)})
     director = snapshot.director if snapshot else None
-    for virtual in director.virtual_servers if director else ():
-        if name in names_of(virtual.name, virtual.services, virtual.addresses):
-            # A firewall mark has no address of its own
-            ends = [_endpoint(one) for one in (*virtual.services, *virtual.addresses)]
-            return frozenset(Endpoint(*end) for end in ends if end)
+    if director:
+        for virtual in director.virtual_servers:
+            if name in names_of(virtual.name, virtual.services, virtual.addresses):
+                # A firewall mark has no address of its own
+                ends = [_endpoint(address) for address in (*virtual.services, *virtual.addresses)]
+                return frozenset(Endpoint(*end) for end in ends if end)
     raise OperatorError(
         f"there is no virtual server '{name}'",
         status=ExitStatus.NOT_FOUND,
@@ -201,22 +204,32 @@ def _enter_namespace(snapshot: "Snapshot | None") -> None:
     """Change to the network namespace of the director, which may have one of its own."""
     from lvskeeper.kernel.system.namespace import join_process
 
-    for role in snapshot.daemon.roles if snapshot else ():
-        if role.name == "director" and role.pid is not None:
-            with contextlib.suppress(OSError):  # without the privilege, the sources report it
-                join_process(role.pid)
+    if snapshot:
+        for role in snapshot.daemon.roles:
+            if role.name == "director" and role.pid is not None:
+                with contextlib.suppress(OSError):  # without the privilege, the sources report it
+                    join_process(role.pid)
 
 
-def _text(one: "Explanation") -> str:
-    return f"{one.text}\n  -> {one.command}" if one.command else one.text
+def _text(explanation: "Explanation") -> str:
+    return (
+        f"{explanation.text}\n  -> {explanation.command}"
+        if explanation.command
+        else explanation.text
+    )
 
 
-def _fields(one: "Explanation") -> dict[str, object]:
+def _fields(explanation: "Explanation") -> dict[str, object]:
     return {
-        "protocol": one.protocol, "client": str(one.client), "service": str(one.service),
-        "server": str(one.server) if one.server else None, "works": one.served,
-        "cause": one.cause.value, "text": one.text, "command": one.command,
-    }  # fmt: skip
+        "protocol": explanation.protocol,
+        "client": str(explanation.client),
+        "service": str(explanation.service),
+        "server": str(explanation.server) if explanation.server else None,
+        "works": explanation.served,
+        "cause": explanation.cause.value,
+        "text": explanation.text,
+        "command": explanation.command,
+    }
 
 
 def _note(text: str) -> None:

@@ -74,7 +74,9 @@ def what_runs(file: Path | None = None, run_dir: Path | None = None) -> Installa
     other = under_keepalived_s_name(run_dir)
     found = (other, own) if runs or _rank(other) > _rank(own) else (own, other)
     folder = file and file.absolute().parent
-    return next((one for one in found if one.file.parent == folder), found[0])
+    return next(
+        (installation for installation in found if installation.file.parent == folder), found[0]
+    )
 
 
 def under_keepalived_s_name(run_dir: Path | None = None) -> Installation:
@@ -83,7 +85,7 @@ def under_keepalived_s_name(run_dir: Path | None = None) -> Installation:
 
     run_dir, service = run_dir or usual_run_dir(), units.read_keepalived()
     if service is not None and run_dir == DEFAULT_RUN_DIR:  # its file may name another pid file
-        of_unit = (it for it in further_daemons() if daemon_pid(it) == service.state.main_pid)
+        of_unit = (path for path in further_daemons() if daemon_pid(path) == service.state.main_pid)
         run_dir = next(of_unit, run_dir)
     words, pid, folder = keepalived_words(run_dir), daemon_pid(run_dir), Path("/")
     if words is None or (service is not None and service.state.main_pid == pid):

@@ -50,7 +50,7 @@ def _parser() -> argparse.ArgumentParser:
     add("-I", "--use-sni", action="store_true", help="also send HOST in the TLS handshake")
     add("-m", "--fwmark", type=int, default=0, help="mark of the packets")
     add("-t", "--timeout", type=float, default=5.0, metavar="SECONDS", help="time limit")
-    versions = [one.value for one in HttpVersion]
+    versions = [version.value for version in HttpVersion]
     add("-P", "--protocol", type=str.upper, choices=versions, default="1.0", help="of HTTP")
     add("-v", "--verbose", action="store_true", help="accepted without effect")
     return parser

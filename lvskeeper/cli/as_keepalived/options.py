@@ -65,7 +65,7 @@ OPTIONS: Final = {
     "all-config": Option("e", "", NO_EFFECT),
     "ignore-sigint": Option("", "", NO_EFFECT),
 }
-_BY_LETTER: Final = {f"-{one.letter}": name for name, one in OPTIONS.items() if one.letter}
+_BY_LETTER: Final = {f"-{option.letter}": name for name, option in OPTIONS.items() if option.letter}
 
 
 def parse(words: Iterable[str]) -> Given:

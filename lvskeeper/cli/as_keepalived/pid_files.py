@@ -84,8 +84,12 @@ def _read_keywords(file: Path, config_id: str | None) -> dict[str, str]:
 
             surroundings = local_surroundings(config_id, as_keepalived=True)
             tree = parse_file(str(file), LocalFiles(), surroundings)
-            lines = [one.words for one in tree.directives if one.words[0] in _KEYWORDS]
-            os.write(writer, json.dumps({one[0]: "".join(one[1:2]) for one in lines}).encode())
+            lines = [
+                directive.words for directive in tree.directives if directive.words[0] in _KEYWORDS
+            ]
+            os.write(
+                writer, json.dumps({fields[0]: "".join(fields[1:2]) for fields in lines}).encode()
+            )
         finally:
             os._exit(0)
     os.close(writer)
