@@ -46,15 +46,15 @@ class Snapshot:
 
     def _keep(self, directives: list[Directive]) -> None:
         self._lists.append((directives, [*directives]))
-        for one in directives:
-            if one.children:
-                self._keep(one.children)
+        for directive in directives:
+            if directive.children:
+                self._keep(directive.children)
 
     def restore(self) -> set[int]:
         """Restore the removed directives; return their identities."""
         gone: set[int] = set()
         for now, before in self._lists:
-            gone |= {id(one) for one in before} - {id(one) for one in now}
+            gone |= {id(directive) for directive in before} - {id(directive) for directive in now}
             now[:] = before
         return gone
 
@@ -126,12 +126,12 @@ def _sources(directives: Iterable[Directive]) -> list[Source]:
     found: dict[int, Source] = {}
     waiting = list(directives)
     while waiting:
-        one = waiting.pop()
-        found.setdefault(one.source.order, one.source)
-        if one.source.included_from is not None:
-            outer = one.source.included_from.source
+        directive = waiting.pop()
+        found.setdefault(directive.source.order, directive.source)
+        if directive.source.included_from is not None:
+            outer = directive.source.included_from.source
             found.setdefault(outer.order, outer)
-        waiting += one.children or ()
+        waiting += directive.children or ()
     return [found[order] for order in sorted(found)]
 
 
@@ -141,37 +141,44 @@ def _header(path: str, sources: Sequence[Source]) -> list[str]:
     lines = [f"{MADE} from {first}."]
     if others:
         lines.append(f"{MADE}: includes are resolved: {', '.join(others)}.")
-    if any(_RESOLVED.match(line) for one in sources if not one.is_yaml for line in one.lines):
+    if any(
+        _RESOLVED.match(line) for source in sources if not source.is_yaml for line in source.lines
+    ):
         lines.append(f"{MADE}: definitions, conditions and sequences are carried out.")
-    if any(_OF_NODE.search(line) for one in sources for line in one.lines):
+    if any(_OF_NODE.search(line) for source in sources for line in source.lines):
         lines.append(f"{MADE}: the values are for one node only.")
     return [re.sub(r"[^ -~\u00a0-\ud7ff]", "?", line) for line in lines]
 
 
 def _move_key_files(directives: Iterable[Directive], folder: str) -> None:
     """Change relative paths of key files in included files, so that they start at *folder*."""
-    for one in directives:
-        if one.children is not None:
-            _move_key_files(one.children, folder)
+    for directive in directives:
+        if directive.children is not None:
+            _move_key_files(directive.children, folder)
             continue
-        match one.words:
+        match directive.words:
             case ["key", _, value] if value.startswith("file:"):
-                place = posixpath.dirname(one.source.path)
+                place = posixpath.dirname(directive.source.path)
                 name = value.removeprefix("file:")
                 if place != folder and not posixpath.isabs(name):
                     whole = posixpath.join(place, name)
                     short = whole.removeprefix(f"{folder}/") if folder else whole
-                    one.words = [*one.words[:2], f"file:{short}"]
+                    directive.words = [*directive.words[:2], f"file:{short}"]
 
 
 def _rename_lists(directives: Sequence[Directive], *, dpvs: bool) -> None:
     """Give the lines that name one address group the keyword of DPVS, or that of lvskeeper."""
-    groups = {tuple(one.words[:2]) for one in directives if one.words[0] in GROUPS.values()}
-    for block in (one for one in directives if one.words[0] == "virtual_server"):
+    groups = {
+        tuple(directive.words[:2])
+        for directive in directives
+        if directive.words[0] in GROUPS.values()
+    }
+    for block in (directive for directive in directives if directive.words[0] == "virtual_server"):
         for line in block.children or ():
             if line.words[0] in DPVS_NAMES and line.words[1:2] != ["file"]:
                 line.words = [DPVS_NAMES[line.words[0]], *line.words[1:2]]
-        for own, other in _OF_DPVS.items() if dpvs else ():
-            lines = [line for line in block.children or () if line.words[0] == own]
-            if len(lines) == 1 and (GROUPS[own], *lines[0].words[1:]) in groups:
-                lines[0].words = [other, lines[0].words[1]]
+        if dpvs:
+            for own, other in _OF_DPVS.items():
+                lines = [line for line in block.children or () if line.words[0] == own]
+                if len(lines) == 1 and (GROUPS[own], *lines[0].words[1:]) in groups:
+                    lines[0].words = [other, lines[0].words[1]]

@@ -48,7 +48,9 @@ def load_for_every_node(
     found = [*_errors_elsewhere(own, every), *_shared_addresses(every)]
     given = own.config.global_defs.warnings_off if own.config is not None else ()
     warnings, switched_off = without([*_different_servers(every)], frozenset(chain(off, *given)))
-    diagnostics = sorted([*own.diagnostics, *found, *warnings], key=lambda one: one.span.sort_key)
+    diagnostics = sorted(
+        [*own.diagnostics, *found, *warnings], key=lambda diagnostic: diagnostic.span.sort_key
+    )
     together = replace(
         own, diagnostics=tuple(diagnostics), switched_off=own.switched_off + switched_off
     )
@@ -57,13 +59,13 @@ def load_for_every_node(
 
 def _errors_elsewhere(own: Loaded, every: Mapping[str, Loaded]) -> Iterator[Diagnostic]:
     """Yield the errors that only other nodes get, each with the name of the first such node."""
-    known = {(str(one.span), one.code) for one in own.diagnostics}
+    known = {(str(diagnostic.span), diagnostic.code) for diagnostic in own.diagnostics}
     for name, loaded in every.items():
-        for one in loaded.errors:
-            key = str(one.span), one.code
+        for diagnostic in loaded.errors:
+            key = str(diagnostic.span), diagnostic.code
             if key not in known:
                 known.add(key)
-                yield replace(one, message=f"on {name}: {one.message}")
+                yield replace(diagnostic, message=f"on {name}: {diagnostic.message}")
 
 
 def _shared_addresses(every: Mapping[str, Loaded]) -> Iterator[Diagnostic]:
@@ -71,7 +73,9 @@ def _shared_addresses(every: Mapping[str, Loaded]) -> Iterator[Diagnostic]:
 
     An address that VRRP moves between them is on one of them at a time.
     """
-    moving = {name: each.config.moving_addresses for name, each in every.items() if each.config}
+    moving = {
+        name: loaded.config.moving_addresses for name, loaded in every.items() if loaded.config
+    }
     owners: dict[Address, tuple[str, Span]] = {}
     reported: set[tuple[str, str]] = set()
     for name, loaded in every.items():
@@ -108,10 +112,10 @@ def _different_servers(every: Mapping[str, Loaded]) -> Iterator[Diagnostic]:
             if server.lb_algo not in HASHING:
                 continue
             key = server.protocol, server.address, server.port, server.fwmark, server.group
-            given = ((one, one.settings.weight) for one in server.real_servers)
+            given = ((real, real.settings.weight) for real in server.real_servers)
             weights = [
-                (one.address, one.port, server.weight if weight is None else weight)
-                for one, weight in given
+                (real.address, real.port, server.weight if weight is None else weight)
+                for real, weight in given
             ]
             other, expected = first.setdefault(key, (name, weights))
             if weights != expected and key not in reported:

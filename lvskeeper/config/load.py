@@ -79,12 +79,16 @@ class Loaded(Struct, frozen=True):
     @property
     def errors(self) -> tuple[Diagnostic, ...]:
         """The diagnostics that reject the file."""
-        return tuple(one for one in self.diagnostics if one.severity is Severity.ERROR)
+        return tuple(
+            diagnostic for diagnostic in self.diagnostics if diagnostic.severity is Severity.ERROR
+        )
 
     @property
     def warnings(self) -> tuple[Diagnostic, ...]:
         """The diagnostics that do not reject the file."""
-        return tuple(one for one in self.diagnostics if one.severity is Severity.WARNING)
+        return tuple(
+            diagnostic for diagnostic in self.diagnostics if diagnostic.severity is Severity.WARNING
+        )
 
     @property
     def fingerprint(self) -> str:
@@ -174,7 +178,7 @@ def judge(
             break
         rest -= 1
         # Remove the wrong lines, as keepalived does, and check the rest again.
-        earlier += (one for one in found if one.severity is Severity.ERROR)
+        earlier += (diagnostic for diagnostic in found if diagnostic.severity is Severity.ERROR)
         left_out += leave_out(tree.directives, wrong)
     config = built.config
     diagnostics = [*earlier, *found, *lint_files(built, tree.sources, files)]
@@ -186,8 +190,8 @@ def judge(
         config = mend(config)
     if compat:
         diagnostics = relax(diagnostics)
-        for one, words in built.cut.items():
-            one.words = words  # for writing the tree
+        for directive, words in built.cut.items():
+            directive.words = words  # for writing the tree
     diagnostics = for_switch(diagnostics) if switching else diagnostics
     if not _fails(diagnostics):
         diagnostics += _whole(config, built, host, "" if allow_empty else path)
@@ -206,12 +210,12 @@ def judge(
     )  # fmt: skip
 
 
-def _order(one: Diagnostic) -> tuple[object, ...]:
-    return one.span.sort_key, one.code.number
+def _order(diagnostic: Diagnostic) -> tuple[object, ...]:
+    return diagnostic.span.sort_key, diagnostic.code.number
 
 
 def _fails(diagnostics: Sequence[Diagnostic]) -> bool:
-    return any(one.severity is Severity.ERROR for one in diagnostics)
+    return any(diagnostic.severity is Severity.ERROR for diagnostic in diagnostics)
 
 
 def _whole(config: Config, built: Built, host: Host | None, path: str) -> list[Diagnostic]:
@@ -241,22 +245,28 @@ def _apply_rules(path: str, built: Built, tree: Tree, host: Host | None) -> list
 
 def _is_guess(of_tree: list[Diagnostic], built: list[Diagnostic]) -> bool:
     """Return whether the structure of the file is uncertain, or its end was not read."""
-    shape = {one.code for one in of_tree if one.severity is Severity.ERROR}
-    return not _SHAPE.isdisjoint(shape) or any(one.code is Code.LIMIT for one in built)
+    shape = {diagnostic.code for diagnostic in of_tree if diagnostic.severity is Severity.ERROR}
+    return not _SHAPE.isdisjoint(shape) or any(
+        diagnostic.code is Code.LIMIT for diagnostic in built
+    )
 
 
 def _once(diagnostics: list[Diagnostic]) -> list[Diagnostic]:
     """Remove duplicates from the lines of a sequence, and consequences of other errors."""
-    wrong = {one.span.sort_key for one in diagnostics if one.severity is Severity.ERROR}
+    wrong = {
+        diagnostic.span.sort_key
+        for diagnostic in diagnostics
+        if diagnostic.severity is Severity.ERROR
+    }
     found: dict[object, Diagnostic] = {}
-    for one in diagnostics:
-        if one.code is not Code.NUL and _holds_nul(one.span):
+    for diagnostic in diagnostics:
+        if diagnostic.code is not Code.NUL and _holds_nul(diagnostic.span):
             continue
-        if one.code is Code.NOT_REPLACED and one.span.sort_key in wrong:
+        if diagnostic.code is Code.NOT_REPLACED and diagnostic.span.sort_key in wrong:
             continue
-        expansion = one.span.source.expansion
-        text = expansion.names if expansion else one.message
-        found.setdefault((one.span.sort_key, one.code, text), one)
+        expansion = diagnostic.span.source.expansion
+        text = expansion.names if expansion else diagnostic.message
+        found.setdefault((diagnostic.span.sort_key, diagnostic.code, text), diagnostic)
     return list(found.values())
 
 
@@ -270,7 +280,10 @@ def unless_all_go(path: str, loaded: Loaded, running: int) -> Loaded:
     if not running or loaded.config is None or loaded.config.served:
         return loaded
     count = "the running virtual server" if running == 1 else f"all {running} virtual servers"
-    missing = next((one for one in loaded.warnings if one.code is Code.INCLUDE_MISSING), None)
+    missing = next(
+        (diagnostic for diagnostic in loaded.warnings if diagnostic.code is Code.INCLUDE_MISSING),
+        None,
+    )
     why = f": {missing.message}" if missing else ""
     message = f"a reload would remove {count}, because the file has none{why}"
     hint = "Look for a missing or truncated file. `lvskeeper reload --allow-empty` accepts it."

@@ -56,7 +56,9 @@ def read_lists(
         groups.setdefault((block.words[0], block.words[1]), []).append(block)
     lists: dict[str, Networks] = {}
     used: dict[tuple[str, str], list[Network]] = {}
-    for line in (line for one in reader.origin.virtual_servers for line in one.children or ()):
+    for line in (
+        line for directive in reader.origin.virtual_servers for line in directive.children or ()
+    ):
         keyword = DPVS_NAMES.get(line.words[0], line.words[0])
         if keyword not in GROUPS or line in reader.wrong or list_name(line.words) in lists:
             continue

@@ -251,7 +251,7 @@ class Builder(BlockReader):
             self.good[directive] = words
             self.origin.virtual_servers.append(directive)
             self.origin.real_servers.append(
-                [one for one in directive.children or () if one.words[0] in _SERVERS]
+                [child for child in directive.children or () if child.words[0] in _SERVERS]
             )
             return known_server
         before, findings, broken = self.errors, self.findings(), len(self.broken)

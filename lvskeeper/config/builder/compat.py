@@ -76,33 +76,33 @@ def asked_for(tree: Tree) -> bool:
     )
 
 
-def is_logged(one: Diagnostic) -> bool:
+def is_logged(diagnostic: Diagnostic) -> bool:
     """Return whether keepalived only logs this error."""
-    if one.logged is not None:
-        return one.logged
-    if one.code not in LOGGED:
+    if diagnostic.logged is not None:
+        return diagnostic.logged
+    if diagnostic.code not in LOGGED:
         return False
-    if one.code is Code.UNREADABLE:
+    if diagnostic.code is Code.UNREADABLE:
         # Only plain ``include``: the other forms are strict, and the file itself is required.
-        lines = one.span.source.lines
-        line = lines[one.span.line - 1] if one.span.line <= len(lines) else ""
-        return line[: one.span.column - 1].split()[-1:] == ["include"]
+        lines = diagnostic.span.source.lines
+        line = lines[diagnostic.span.line - 1] if diagnostic.span.line <= len(lines) else ""
+        return line[: diagnostic.span.column - 1].split()[-1:] == ["include"]
     return True
 
 
 def all_logged(found: Iterable[Diagnostic]) -> bool:
     """Return whether there are errors, and keepalived only logs all of them."""
-    errors = [one for one in found if one.severity is Severity.ERROR]
+    errors = [diagnostic for diagnostic in found if diagnostic.severity is Severity.ERROR]
     return bool(errors) and all(map(is_logged, errors))
 
 
 def relax(found: Sequence[Diagnostic]) -> list[Diagnostic]:
     """Return the diagnostics, with errors that keepalived only logs as warnings."""
     return [
-        replace(one, severity=Severity.WARNING)
-        if one.severity is Severity.ERROR and is_logged(one)
-        else one
-        for one in found
+        replace(diagnostic, severity=Severity.WARNING)
+        if diagnostic.severity is Severity.ERROR and is_logged(diagnostic)
+        else diagnostic
+        for diagnostic in found
     ]
 
 
@@ -110,20 +110,21 @@ def for_switch(found: Sequence[Diagnostic]) -> list[Diagnostic]:
     """Return the diagnostics, with errors for what a switch from keepalived must not lose."""
     return [
         replace(
-            one,
+            diagnostic,
             severity=Severity.ERROR,
             logged=False,
-            message=one.message + "; lvskeeper would ignore this line" * (one.code in LOGGED),
+            message=diagnostic.message
+            + "; lvskeeper would ignore this line" * (diagnostic.code in LOGGED),
         )
-        if one.blocks_switch and one.severity is Severity.WARNING
-        else one
-        for one in found
+        if diagnostic.blocks_switch and diagnostic.severity is Severity.WARNING
+        else diagnostic
+        for diagnostic in found
     ]
 
 
 def ignored_lines(found: Iterable[Diagnostic], directives: Iterable[Directive]) -> list[Directive]:
     """Return the lines, entries and blocks that keepalived ignores because of their errors."""
-    places = {one.span.sort_key for one in found if one.ignored}
+    places = {diagnostic.span.sort_key for diagnostic in found if diagnostic.ignored}
     return list(_at(places, {place[:2] for place in places}, directives)) if places else []
 
 
@@ -131,12 +132,14 @@ def _at(
     places: set[tuple[int, int, int]], lines: set[tuple[int, int]], directives: Iterable[Directive]
 ) -> Iterator[Directive]:
     """Yield the directives with a word at one of *places*, which are on *lines*."""
-    for one in directives:
-        near = one.marks or (one.source.order, one.line) in lines
-        if near and any(one.span(at).sort_key in places for at in range(len(one.words))):
-            yield one
+    for directive in directives:
+        near = directive.marks or (directive.source.order, directive.line) in lines
+        if near and any(
+            directive.span(at).sort_key in places for at in range(len(directive.words))
+        ):
+            yield directive
         else:
-            yield from _at(places, lines, one.children or ())
+            yield from _at(places, lines, directive.children or ())
 
 
 @final
@@ -154,17 +157,17 @@ def leave_out(
     directives: list[Directive], wrong: Collection[Directive], parent: Directive | None = None
 ) -> Iterator[LeftOut]:
     """Remove the *wrong* directives from a tree, and yield them."""
-    for one in directives:
-        first, last = (parent.line, parent.closed) if parent else (one.line, one.line)
-        if one in wrong:
-            yield LeftOut(one.words[0], one.span(), last, first)
-        entries = [entry for entry in one.children or () if entry in wrong]
-        if entries and one.words[0] not in BLOCKS:
-            yield LeftOut(one.words[0], entries[0].span(), last, first)
-    directives[:] = [one for one in directives if one not in wrong]
-    for one in directives:
-        if one.children:
-            yield from leave_out(one.children, wrong, one)
+    for directive in directives:
+        first, last = (parent.line, parent.closed) if parent else (directive.line, directive.line)
+        if directive in wrong:
+            yield LeftOut(directive.words[0], directive.span(), last, first)
+        entries = [entry for entry in directive.children or () if entry in wrong]
+        if entries and directive.words[0] not in BLOCKS:
+            yield LeftOut(directive.words[0], entries[0].span(), last, first)
+    directives[:] = [directive for directive in directives if directive not in wrong]
+    for directive in directives:
+        if directive.children:
+            yield from leave_out(directive.children, wrong, directive)
 
 
 def without_repeats(found: Sequence[Diagnostic], left: Collection[LeftOut]) -> list[Diagnostic]:
@@ -172,12 +175,13 @@ def without_repeats(found: Sequence[Diagnostic], left: Collection[LeftOut]) -> l
     if not left:
         return [*found]
     made: list[Diagnostic] = []
-    for one in found:
-        asked = _ASKS.match(one.hint)
-        order, line, _ = one.span.sort_key
-        for name, place, last, first in left if asked else ():
-            here = place.source.order == order and first <= line <= last
-            if here and asked and name == asked[1] and place.line != line:
-                one = replace(one, hint=f"Correct '{name}' in line {place.line}.")  # noqa: PLW2901 - the rest counts
-        made.append(one)
+    for diagnostic in found:
+        asked = _ASKS.match(diagnostic.hint)
+        order, line, _ = diagnostic.span.sort_key
+        if asked:
+            for name, place, last, first in left:
+                here = place.source.order == order and first <= line <= last
+                if here and name == asked[1] and place.line != line:
+                    diagnostic = replace(diagnostic, hint=f"Correct '{name}' in line {place.line}.")  # noqa: PLW2901 - the rest counts
+        made.append(diagnostic)
     return made

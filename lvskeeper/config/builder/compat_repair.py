@@ -14,28 +14,28 @@ _Connected = TypeVar("_Connected", bound=Connected)
 
 def mend(config: Config) -> Config:
     """Remove what keepalived ignores, and set what it sets."""
-    groups = {one.name: one.members for one in config.virtual_server_groups}
+    groups = {group.name: group.members for group in config.virtual_server_groups}
     vrrp = config.vrrp
     if vrrp is not None:
         from lvskeeper.config.builder.compat_repair_vrrp import mend_vrrp
 
         vrrp = mend_vrrp(vrrp)
-    servers = tuple(_served(one, groups) for one in config.virtual_servers)
+    servers = tuple(_served(server, groups) for server in config.virtual_servers)
     return replace(config, virtual_servers=servers, vrrp=vrrp)
 
 
 def _served(server: VirtualServer, groups: Mapping[str, tuple[GroupMember, ...]]) -> VirtualServer:
     update: dict[str, Any] = {}
     if not server.persistent and any(
-        one.port == 0 and not one.fwmark for one in groups.get(server.group, (server,))
+        member.port == 0 and not member.fwmark for member in groups.get(server.group, (server,))
     ):
         update["persistence_timeout"] = 360
     if server.given_protocol is None and not server.fwmark:
         update["given_protocol"] = "UDP"
     seen: dict[tuple[bytes, int], RealServer] = {}
-    for one in server.real_servers:
-        one = _checked(one)  # noqa: PLW2901 - see above
-        seen.setdefault((one.address, one.port or server.port), one)
+    for real in server.real_servers:
+        real = _checked(real)  # noqa: PLW2901 - see above
+        seen.setdefault((real.address, real.port or server.port), real)
     update["real_servers"] = tuple(seen.values())
     return replace(server, **update)
 

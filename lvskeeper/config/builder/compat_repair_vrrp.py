@@ -15,25 +15,25 @@ _Tracker = TypeVar("_Tracker", VrrpInstance, SyncGroup)
 
 def mend_vrrp(vrrp: VrrpConfig) -> VrrpConfig:
     """Remove undefined and duplicate names, and round intervals."""
-    sessions = {one.neighbor_ip: one for one in reversed(vrrp.bfd_instances)}
+    sessions = {session.neighbor_ip: session for session in reversed(vrrp.bfd_instances)}
     known = {
-        "track_script": {one.name for one in vrrp.scripts},
-        "track_file": {one.name for one in vrrp.files},
-        "track_process": {one.name for one in vrrp.processes},
-        "track_bfd": {one.name for one in sessions.values() if one.for_vrrp},
+        "track_script": {script.name for script in vrrp.scripts},
+        "track_file": {file.name for file in vrrp.files},
+        "track_process": {process.name for process in vrrp.processes},
+        "track_bfd": {session.name for session in sessions.values() if session.for_vrrp},
     }
-    names = {one.name for one in vrrp.instances}
+    names = {instance.name for instance in vrrp.instances}
     syncing = vrrp.globals.lvs_sync_daemon is not None
     instances: list[VrrpInstance] = []
-    for one in vrrp.instances:
-        made = _tracking(_instance(one, vrrp.globals), known)
-        if one.lvs_sync_daemon_interface:
+    for instance in vrrp.instances:
+        made = _tracking(_instance(instance, vrrp.globals), known)
+        if instance.lvs_sync_daemon_interface:
             if syncing:  # there is only one sync daemon, and the first line counts
                 made = made.model_copy(update={"lvs_sync_daemon_interface": ""})
             syncing = True
         instances.append(made)
     instances = _own_devices(instances)
-    tracks = {one.name for one in vrrp.track_groups}
+    tracks = {group.name for group in vrrp.track_groups}
     groups: list[SyncGroup] = []
     for group in vrrp.groups:
         members = tuple(name for name in dict.fromkeys(group.group) if name in names)
@@ -41,24 +41,26 @@ def mend_vrrp(vrrp: VrrpConfig) -> VrrpConfig:
         if members:
             groups.append(_tracking(group, known).model_copy(update={"group": members}))
     daemon = vrrp.globals.lvs_sync_daemon
-    defined = {one.name for one in vrrp.instances}
+    defined = {instance.name for instance in vrrp.instances}
     lost = daemon is not None and daemon.inst and daemon.inst not in defined
     update: dict[str, Any] = {
         "instances": tuple(instances),
         "groups": tuple(groups),
-        "bfd_instances": tuple(one for one in vrrp.bfd_instances if one in sessions.values()),
+        "bfd_instances": tuple(
+            session for session in vrrp.bfd_instances if session in sessions.values()
+        ),
         "track_groups": tuple(
-            one.model_copy(update={"group": tuple(n for n in one.group if n in defined)})
-            for one in vrrp.track_groups
+            group.model_copy(update={"group": tuple(n for n in group.group if n in defined)})
+            for group in vrrp.track_groups
         ),
         "globals": replace(vrrp.globals, lvs_sync_daemon=None) if lost else vrrp.globals,
     }
     for key in ("static_ipaddress", "static_routes", "static_rules"):
         update[key] = tuple(
-            one
-            if not one.track_group or one.track_group in tracks
-            else one.model_copy(update={"track_group": ""})
-            for one in getattr(vrrp, key)
+            entry
+            if not entry.track_group or entry.track_group in tracks
+            else entry.model_copy(update={"track_group": ""})
+            for entry in getattr(vrrp, key)
         )
     return replace(vrrp, **update)
 
@@ -66,10 +68,10 @@ def mend_vrrp(vrrp: VrrpConfig) -> VrrpConfig:
 def _own_devices(instances: list[VrrpInstance]) -> list[VrrpInstance]:
     """Return *instances*; a virtual device with an impossible name or address gets another one."""
     made: list[VrrpInstance] = []
-    names = {one.interface for one in instances}
-    for one in instances:
+    names = {instance.interface for instance in instances}
+    for instance in instances:
         update: dict[str, object] = {}
-        for field, device in (("use_vmac", one.use_vmac), ("use_ipvlan", one.use_ipvlan)):
+        for field, device in (("use_vmac", instance.use_vmac), ("use_ipvlan", instance.use_ipvlan)):
             if device is None:
                 continue
             if device.name in names:
@@ -78,29 +80,29 @@ def _own_devices(instances: list[VrrpInstance]) -> list[VrrpInstance]:
                 device = device.model_copy(update={"mac": b""})  # noqa: PLW2901 - see above
             names |= {device.name} - {""}
             update[field] = device
-        made.append(one.model_copy(update=update))
+        made.append(instance.model_copy(update=update))
     return made
 
 
-def _instance(one: VrrpInstance, settings: VrrpGlobals) -> VrrpInstance:
+def _instance(instance: VrrpInstance, settings: VrrpGlobals) -> VrrpInstance:
     """Return *one* without duplicate addresses and with an interval that its version supports."""
-    interval = max(1.0, math.floor(one.advert_int + 0.5))
-    if version_of(one, settings) == 3:
-        interval = min(math.floor(one.advert_int * 100 + 0.5), MAX_CENTISECONDS) / 100
-    others = tuple(peer for peer in one.unicast_peer or () if peer.address != one.source)
-    return one.model_copy(
+    interval = max(1.0, math.floor(instance.advert_int + 0.5))
+    if version_of(instance, settings) == 3:
+        interval = min(math.floor(instance.advert_int * 100 + 0.5), MAX_CENTISECONDS) / 100
+    others = tuple(peer for peer in instance.unicast_peer or () if peer.address != instance.source)
+    return instance.model_copy(
         update={
             "advert_int": interval,
-            "unicast_peer": others or one.unicast_peer,  # without any it would be multicast
-            "virtual_ipaddress": tuple(dict.fromkeys(one.virtual_ipaddress)),
-            "virtual_ipaddress_excluded": tuple(dict.fromkeys(one.virtual_ipaddress_excluded)),
+            "unicast_peer": others or instance.unicast_peer,  # without any it would be multicast
+            "virtual_ipaddress": tuple(dict.fromkeys(instance.virtual_ipaddress)),
+            "virtual_ipaddress_excluded": tuple(dict.fromkeys(instance.virtual_ipaddress_excluded)),
         }
     )
 
 
-def _tracking(one: _Tracker, known: dict[str, set[str]]) -> _Tracker:
+def _tracking(tracker: _Tracker, known: dict[str, set[str]]) -> _Tracker:
     update: dict[str, tuple[Tracked, ...]] = {
-        block: tuple(entry for entry in getattr(one, block) if entry.name in names)
+        block: tuple(entry for entry in getattr(tracker, block) if entry.name in names)
         for block, names in known.items()
     }
-    return one.model_copy(update=update)
+    return tracker.model_copy(update=update)

@@ -94,17 +94,17 @@ def _beginnings(word: str) -> Iterator[str]:
         yield network[1]
 
 
-def is_needed(one: Directive) -> bool:
+def is_needed(directive: Directive) -> bool:
     """Return whether an instance cannot do without the value of a line."""
-    return one.words[0] in _NEEDED
+    return directive.words[0] in _NEEDED
 
 
-def keeps_part(one: Directive, block: str) -> bool:
+def keeps_part(directive: Directive, block: str) -> bool:
     """Return whether keepalived uses something in a wrong block within *block*.
 
     It ignores only the line and the braces, and reads the content as a part of *block*.
     """
     return any(
         (child.words[0] in _SERVING and child.words[0] in BLOCKS[block]) or keeps_part(child, block)
-        for child in one.children or ()
+        for child in directive.children or ()
     )

@@ -89,13 +89,15 @@ def without_secrets(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
     """Return *diagnostics* without secrets."""
     lines: dict[int, list[str]] = {}
     hidden: _Hidden = {}
-    return [_without_secrets(one, lines, hidden) for one in diagnostics]
+    return [_without_secrets(diagnostic, lines, hidden) for diagnostic in diagnostics]
 
 
-def _without_secrets(one: Diagnostic, known: dict[int, list[str]], hidden: _Hidden) -> Diagnostic:
-    source, index = one.span.source, one.span.line - 1
+def _without_secrets(
+    diagnostic: Diagnostic, known: dict[int, list[str]], hidden: _Hidden
+) -> Diagnostic:
+    source, index = diagnostic.span.source, diagnostic.span.line - 1
     if not 0 <= index < len(source.lines):
-        return one
+        return diagnostic
     line = source.lines[index]
 
     def hide(text: str) -> tuple[str, set[str]]:
@@ -119,17 +121,20 @@ def _without_secrets(one: Diagnostic, known: dict[int, list[str]], hidden: _Hidd
         visible, words = f"{shown} {text}", words | more
         expansion = Expansion(text, expansion.names)
     if not words:
-        return one
+        return diagnostic
     lines = known.setdefault(source.order, [*source.lines])
     lines[index] = shown
     seen = Source(source.path, "", source.order, source.included_from, expansion, lines)
     return replace(
-        one,
-        span=replace(one.span, source=seen),
+        diagnostic,
+        span=replace(diagnostic.span, source=seen),
         message=_without(
-            one.message, visible, words, "what is wrong here cannot be shown without a secret"
+            diagnostic.message,
+            visible,
+            words,
+            "what is wrong here cannot be shown without a secret",
         ),
-        hint=_without(one.hint, visible, words, ""),
+        hint=_without(diagnostic.hint, visible, words, ""),
     )
 
 
@@ -155,7 +160,8 @@ def _without(text: str, shown: str, words: Iterable[str], instead: str) -> str:
 
     def quoted(match: re.Match[str]) -> str:
         return _PIECE.sub(
-            lambda one: one[0] if one[0] in known or not _LETTER.search(one[0]) else "***", match[0]
+            lambda piece: piece[0] if piece[0] in known or not _LETTER.search(piece[0]) else "***",
+            match[0],
         )
 
     text = _QUOTED.sub(quoted, text)
@@ -175,7 +181,7 @@ def _hide(line: str, source: Source, index: int) -> tuple[str, set[str]]:
     shown, words, last = line[:start], set[str](), 0
     for match in (*plain.finditer(secret), None):
         hidden = secret[last : match.start() if match else None]
-        words.update(word for one in hidden.split() for word in (one, one.strip("\"',[]{}")))
+        words.update(word for part in hidden.split() for word in (part, part.strip("\"',[]{}")))
         shown += re.sub(r"\S", "*", hidden)
         if match:
             shown += match[0]

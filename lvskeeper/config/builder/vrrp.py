@@ -108,7 +108,7 @@ class VrrpBuilder:
                 message = f"'{entry.words[0]}' is tracked twice; the last entry is used"
                 self.builder.warn(Code.TWICE, entry, 0, message)
             seen[entry.words[0]] = entry
-        last = {one["name"]: one for one in tracked if isinstance(one, dict)}
+        last = {entry["name"]: entry for entry in tracked if isinstance(entry, dict)}
         tracked[:] = last.values()
 
     def secrets(self, directive: Directive, values: dict[str, object]) -> None:

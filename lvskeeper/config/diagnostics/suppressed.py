@@ -27,6 +27,8 @@ def without(
 ) -> tuple[tuple[Diagnostic, ...], int]:
     """Return the diagnostics without the warnings of *codes*, and the number of removed ones."""
     kept = tuple(
-        one for one in diagnostics if one.severity is Severity.ERROR or one.code.number not in codes
+        diagnostic
+        for diagnostic in diagnostics
+        if diagnostic.severity is Severity.ERROR or diagnostic.code.number not in codes
     )
     return kept, len(diagnostics) - len(kept)

@@ -130,10 +130,10 @@ def _kernels(sysctl: Sysctl) -> str:
 SYSCTL_BLOCK: Final = (
     *(
         Keyword(
-            one.name, f"{one.low}..{one.high}", f"{one.meaning} {_kernels(one)}", "L",
-            v.signed(one.low, one.high), least=2, default=one.default,
+            sysctl.name, f"{sysctl.low}..{sysctl.high}", f"{sysctl.meaning} {_kernels(sysctl)}",
+            "L", v.signed(sysctl.low, sysctl.high), least=2, default=sysctl.default,
         )
-        for one in SYSCTLS.values()
+        for sysctl in SYSCTLS.values()
     ),
     *(
         k.refused(

@@ -337,7 +337,7 @@ _REAL: Final = (
 
 def _table(block: str, served: tuple[Keyword, ...]) -> dict[str, Keyword]:
     known = (*served, *unserved.TABLES.get(block, ()))
-    return {one.name: dated(block, one) for one in known}
+    return {keyword.name: dated(block, keyword) for keyword in known}
 
 
 _SERVED: Final = (

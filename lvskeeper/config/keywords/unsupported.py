@@ -78,8 +78,8 @@ _PRIORITIES: Final = (
                   v.integer(1, 10_000_000, "us"), default="1000000"),
           "lvskeeper does not raise its priority automatically; use vrrp_rt_priority"),
     *(
-        noted(one, _UNIT)
-        for one in (
+        noted(keyword, _UNIT)
+        for keyword in (
             k.value("checker_priority", "N", "Nice value of the process of checks.", _NICE,
                     default="0"),
             k.bare("checker_no_swap", "Lock the memory of the process of checks."),
@@ -114,8 +114,8 @@ _FIREWALL: Final = (
 )  # fmt: skip
 
 _SNMP: Final = tuple(
-    noted(one, _COUNTERS)
-    for one in (
+    noted(keyword, _COUNTERS)
+    for keyword in (
         k.value("snmp_vs_stats_update_interval", "SECONDS", "Age of counters of virtual servers.",
                 w.seconds(0.001, 30), default="5"),
         k.value("snmp_rs_stats_update_interval", "SECONDS", "Age of counters of real servers.",
@@ -124,10 +124,10 @@ _SNMP: Final = tuple(
 )  # fmt: skip
 
 _BUFFER_SIZES: Final = tuple(
-    noted(one, _BUFFERS)
+    noted(keyword, _BUFFERS)
     for what in ("vrrp_netlink_cmd", "vrrp_netlink_monitor", "lvs_netlink_cmd",
                  "lvs_netlink_monitor", "process_monitor")
-    for one in (
+    for keyword in (
         k.value(f"{what}_rcv_bufs", "BYTES", "Size of a receive buffer.", _BYTES, default="0"),
         k.flag(f"{what}_rcv_bufs_force", "Allow more than the system's limit."),
     )
@@ -171,8 +171,8 @@ _GLOBAL: Final = (
           "a reload does not change states; later readers can use the control socket"),
     *_SNMP,
     *(
-        noted(one, _NO_DBUS)
-        for one in (
+        noted(keyword, _NO_DBUS)
+        for keyword in (
             k.bare("enable_dbus", "Serve D-Bus."),
             k.value("dbus_service_name", "NAME", "Name on the bus.", v.text,
                     default="org.keepalived.Vrrp1"),

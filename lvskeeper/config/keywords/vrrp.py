@@ -198,7 +198,7 @@ _GLOBAL_TELL: Final = (
 GLOBALS: Final = (
     *_GLOBAL_VRRP, *_GLOBAL_ANNOUNCE, *_GLOBAL_TELL, *_GLOBAL_PROCESS, *bfd.PROCESS,
 )  # fmt: skip
-GLOBAL_KEYS: Final = frozenset(one.key for one in GLOBALS)
+GLOBAL_KEYS: Final = frozenset(keyword.key for keyword in GLOBALS)
 
 _TRACKS: Final = (
     _entries("track_interface",
@@ -474,7 +474,7 @@ TABLES: Final = (
 )
 """The keywords of each VRRP block."""
 
-NAMED: Final = frozenset(one.name for one in ROOT_BLOCKS if one.read is not None)
+NAMED: Final = frozenset(keyword.name for keyword in ROOT_BLOCKS if keyword.read is not None)
 """Blocks with a name on their first line."""
 
-ROOT_NAMES: Final = frozenset(one.name for one in ROOT_BLOCKS)
+ROOT_NAMES: Final = frozenset(keyword.name for keyword in ROOT_BLOCKS)

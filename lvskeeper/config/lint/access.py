@@ -24,16 +24,21 @@ def lint_access(
     for site in sites:
         server = site.server
         allowed = {part.size for name in server.allow for part in lists[name].parts}
-        for size in sorted(site.families - allowed) if allowed else ():
-            family = "IPv4" if size == 4 else "IPv6"
-            message = f"all {family} clients are refused, because allow has no {family} network"
-            at = site.span("allow", "waddr_group_name")
-            yield warning(Code.ACCESS, at, message, f"Add the {family} networks to serve.")
+        if allowed:
+            for size in sorted(site.families - allowed):
+                family = "IPv4" if size == 4 else "IPv6"
+                message = f"all {family} clients are refused, because allow has no {family} network"
+                at = site.span("allow", "waddr_group_name")
+                yield warning(Code.ACCESS, at, message, f"Add the {family} networks to serve.")
         for name in server.deny:
-            spared = [lists[one] for one in server.no_track]
+            spared = [lists[name] for name in server.no_track]
             if name not in reported and (found := _covered(site, lists[name], spared, host)):
                 reported.add(name)
-                line = next(one for one in site.at.children or () if _names(one.words, name))
+                line = next(
+                    directive
+                    for directive in site.at.children or ()
+                    if _names(directive.words, name)
+                )
                 hint = "Remove it from the list, or name your own networks in `no_track`."
                 yield warning(Code.OWN_NETWORK, line.span(1), found, hint)
 
@@ -43,7 +48,10 @@ def _too_many(sites: Sequence[Site]) -> Iterator[Diagnostic]:
         [
             site
             for site in sites
-            if (it := site.server).allow or it.deny or it.client_rate or it.client_connections
+            if (server := site.server).allow
+            or server.deny
+            or server.client_rate
+            or server.client_connections
         ]
         if len(sites) > MOST_RULED
         else []
@@ -65,7 +73,7 @@ def _covered(site: Site, denied: Networks, spared: list[Networks], host: Host | 
     """Return which own network *denied* covers; a single address is no network."""
     for address, longest, what in _own(site, host):
         network = denied.around(address, longest)
-        if network and not any(one.around(address, longest) for one in spared):
+        if network and not any(networks.around(address, longest) for networks in spared):
             text = f"{format_address(Address(network[0]))}/{network[1]}"
             return f"the list refuses the clients in {text}, which contains {what}"
     return ""
@@ -74,7 +82,7 @@ def _covered(site: Site, denied: Networks, spared: list[Networks], host: Host | 
 def _own(site: Site, host: Host | None) -> Iterator[tuple[Address, int, str]]:
     """Yield an address of each own network, the longest prefix that it may have, and its name."""
     given = [(member.address, "the virtual address") for member in site.members if member.address]
-    given += [(one.address, "the real server") for one in site.server.real_servers]
+    given += [(real.address, "the real server") for real in site.server.real_servers]
     for address, what in given:
         if len(address) in site.families:
             yield address, 8 * len(address) - 1, f"{what} {format_address(address)}"

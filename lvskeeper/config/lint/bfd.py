@@ -30,23 +30,25 @@ def lint_bfd(
 
 def _same_neighbour(vrrp: VrrpConfig, origin: VrrpOrigin) -> Iterator[Diagnostic]:
     seen: dict[Address, str] = {}
-    for one, at in zip(vrrp.bfd_instances, origin.of("bfd_instances"), strict=True):
-        other = seen.setdefault(one.neighbor_ip, one.name)
-        if other != one.name:
-            message = f"'{other}' has the same neighbour {format_address(one.neighbor_ip)}"
+    for session, at in zip(vrrp.bfd_instances, origin.of("bfd_instances"), strict=True):
+        other = seen.setdefault(session.neighbor_ip, session.name)
+        if other != session.name:
+            message = f"'{other}' has the same neighbour {format_address(session.neighbor_ip)}"
             hint = "Remove one of them: several instances and checks may use the same session."
             where = place(at, "neighbor_ip", "neighbour_ip")
             yield error(Code.BFD, where, message, hint, logged=True)
 
 
 def _fast_failover(site: VrrpSite) -> Iterator[Diagnostic]:
-    one = site.instance
-    fast = one.fast_failover
+    instance = site.instance
+    fast = instance.fast_failover
     if fast is None:
         return
     at = site.span("fast_failover", word=0)
-    adverts = first(one.down_timer_adverts, site.settings.vrrp_down_timer_adverts, default=ADVERTS)
-    silence, detection = adverts * one.advert_int, fast.interval * fast.multiplier
+    adverts = first(
+        instance.down_timer_adverts, site.settings.vrrp_down_timer_adverts, default=ADVERTS
+    )
+    silence, detection = adverts * instance.advert_int, fast.interval * fast.multiplier
     if detection >= silence:
         message = (
             f"fast_failover has no effect: BFD needs {detection:g} s to find a dead master, and "
@@ -58,14 +60,23 @@ def _fast_failover(site: VrrpSite) -> Iterator[Diagnostic]:
 def _load(vrrp: VrrpConfig, origin: VrrpOrigin, sites: Sequence[VrrpSite]) -> Iterator[Diagnostic]:
     """Find intervals that the BFD process cannot keep."""
     fast = {
-        (site.instance.interface, site.resolved.family): (one.interval, one.multiplier, site)
+        (site.instance.interface, site.resolved.family): (
+            fast_failover.interval,
+            fast_failover.multiplier,
+            site,
+        )
         for site in sites
-        if (one := site.instance.fast_failover) is not None
+        if (fast_failover := site.instance.fast_failover) is not None
     }
     real_time = bool(vrrp.globals.bfd_rt_priority or fast)
     sessions = [
-        (one.min_tx, one.min_rx, one.multiplier, place(at, "min_tx", "min_rx", "multiplier"))
-        for one, at in zip(vrrp.bfd_instances, origin.of("bfd_instances"), strict=True)
+        (
+            session.min_tx,
+            session.min_rx,
+            session.multiplier,
+            place(at, "min_tx", "min_rx", "multiplier"),
+        )
+        for session, at in zip(vrrp.bfd_instances, origin.of("bfd_instances"), strict=True)
     ]
     sessions += [
         (interval, interval, multiplier, site.span("fast_failover", word=0))

@@ -40,20 +40,20 @@ def check_rules(site: Site, servers: Iterable[Placed]) -> Iterator[Diagnostic]:
     server = site.server
     zero = all(member.port == 0 for member in site.members)
     shared = (0.0, 0.0)
-    for one, at in servers:
-        for check in one.settings.checks:
+    for real, at in servers:
+        for check in real.settings.checks:
             if isinstance(check, Connected):
                 asked = check.asked if isinstance(check, SmtpCheck) else (check,)
                 ports = (host.connect_port for host in asked)
                 portless = isinstance(check, PingCheck)
-                if zero and not one.port and not portless and not all(ports):
+                if zero and not real.port and not portless and not all(ports):
                     yield _no_port(at, check.kind)
                 for host in asked:
-                    yield from _families(one, check, host, at)
-            yield from _mysql(site, one, check, at)
-            yield from _shares(server, one, check, at)
-            slow = _slow(server, one.settings, check)
-            if slow is not None and _own_times(one.settings, check):
+                    yield from _families(real, check, host, at)
+            yield from _mysql(site, real, check, at)
+            yield from _shares(server, real, check, at)
+            slow = _slow(server, real.settings, check)
+            if slow is not None and _own_times(real.settings, check):
                 name = "misc_timeout" if isinstance(check, MiscCheck) else "connect_timeout"
                 yield _slow_check(*slow, name, _check_place(at, check.kind, name))
             elif slow is not None:
@@ -64,12 +64,12 @@ def check_rules(site: Site, servers: Iterable[Placed]) -> Iterator[Diagnostic]:
         yield _slow_check(*shared, "connect_timeout", site.span("delay_loop", "connect_timeout"))
 
 
-def _mysql(site: Site, one: RealServer, check: AnyCheck, at: Directive) -> Iterator[Diagnostic]:
+def _mysql(site: Site, real: RealServer, check: AnyCheck, at: Directive) -> Iterator[Diagnostic]:
     """Find a check that reads the greeting of MySQL, and does not log in."""
     if not isinstance(check, TcpCheck) or check.send or not (check.expect or check.regex):
         return
     wanted = f"{bytes.fromhex(check.expect).decode('latin-1')} {check.regex}".lower()
-    port = check.connect_port or one.port or site.members[0].port
+    port = check.connect_port or real.port or site.members[0].port
     if port == MYSQL or any(word in wanted for word in _GREETING):
         message = "MySQL blocks the director after 100 checks without a login; then the check fails"
         hint = "Log in with `send`, as the example databases.conf does."
@@ -78,11 +78,11 @@ def _mysql(site: Site, one: RealServer, check: AnyCheck, at: Directive) -> Itera
 
 
 def _shares(
-    server: VirtualServer, one: RealServer, check: AnyCheck, at: Directive
+    server: VirtualServer, real: RealServer, check: AnyCheck, at: Directive
 ) -> Iterator[Diagnostic]:
     if not isinstance(check, AgentCheck):
         return
-    weight = server.weight if one.settings.weight is None else one.settings.weight
+    weight = server.weight if real.settings.weight is None else real.settings.weight
     if server.lb_algo in IGNORE_WEIGHTS:
         why, hint = f"lb_algo {server.lb_algo}", "Use wrr or wlc."
     elif weight == 1:
@@ -100,11 +100,11 @@ def _no_port(at: Directive, kind: str) -> Diagnostic:
 
 
 def _families(
-    one: RealServer, check: AnyCheck, host: Connected, at: Directive
+    real: RealServer, check: AnyCheck, host: Connected, at: Directive
 ) -> Iterator[Diagnostic]:
     """Check the address family of *host*: a host that *check* connects to, or the check itself."""
     assert isinstance(check, Connected)
-    to = host.connect_ip or one.address
+    to = host.connect_ip or real.address
     source = host.bindto
     if source is not None and len(source) != len(to):
         message = (
@@ -114,17 +114,17 @@ def _families(
 
 
 def _slow(
-    server: VirtualServer, one: ServerSettings, check: AnyCheck
+    server: VirtualServer, settings: ServerSettings, check: AnyCheck
 ) -> tuple[float, float] | None:
     """Return the longest duration of a probe and the check interval, if the duration is longer."""
     # The innermost value applies; none of these settings can be 0.
-    loop = check.delay_loop or one.delay_loop or server.delay_loop or DELAY_LOOP
+    loop = check.delay_loop or settings.delay_loop or server.delay_loop or DELAY_LOOP
     if isinstance(check, FileCheck | BfdCheck):
         return None
     if isinstance(check, MiscCheck):
         longest = check.misc_timeout or loop
     else:
-        timeout = check.connect_timeout or one.connect_timeout or server.connect_timeout
+        timeout = check.connect_timeout or settings.connect_timeout or server.connect_timeout
         longest = (timeout or CONNECT_TIMEOUT) * _requests(check)
     return (longest, loop) if longest > loop else None
 
@@ -140,11 +140,11 @@ def _requests(check: AnyCheck) -> int:
             return 1
 
 
-def _own_times(one: ServerSettings, check: AnyCheck) -> bool:
+def _own_times(settings: ServerSettings, check: AnyCheck) -> bool:
     """Return whether the check or its real server sets times of its own."""
     if isinstance(check, MiscCheck | FileCheck | BfdCheck):
         return True
-    given = (one.connect_timeout, one.delay_loop, check.connect_timeout, check.delay_loop)
+    given = (settings.connect_timeout, settings.delay_loop, check.connect_timeout, check.delay_loop)
     return any(value is not None for value in given)
 
 
@@ -172,13 +172,15 @@ def tracking_checks(
     names = origin.names if origin is not None else {}
     files, sessions = names.get("files", set()), names.get("bfd_instances", set())
     if config.vrrp is not None:
-        sessions = sessions - {one.name for one in config.vrrp.bfd_instances if not one.for_checks}
+        sessions = sessions - {
+            session.name for session in config.vrrp.bfd_instances if not session.for_checks
+        }
     for site in sites:
-        checks = (check for one in site.server.settings for check in one.checks)
+        checks = (check for settings in site.server.settings for check in settings.checks)
         if not any(isinstance(check, FileCheck | BfdCheck) for check in checks):
             continue
-        for one, at in zip(site.server.real_servers, site.real, strict=True):
-            for check in one.settings.checks:
+        for real, at in zip(site.server.real_servers, site.real, strict=True):
+            for check in real.settings.checks:
                 match check:
                     case FileCheck(track_file=name) if name not in files:
                         kind, field, known = "track_file", "track_file", files
@@ -197,8 +199,8 @@ def checked_files(servers: Iterable[VirtualServer]) -> frozenset[str]:
     return frozenset(
         check.track_file
         for server in servers
-        for one in server.settings
-        for check in one.checks
+        for settings in server.settings
+        for check in settings.checks
         if isinstance(check, FileCheck)
     )
 
@@ -208,8 +210,8 @@ def checked_sessions(servers: Iterable[VirtualServer]) -> frozenset[str]:
     return frozenset(
         check.name
         for server in servers
-        for one in server.settings
-        for check in one.checks
+        for settings in server.settings
+        for check in settings.checks
         if isinstance(check, BfdCheck)
     )
 
@@ -220,10 +222,10 @@ def mail_rules(sites: Iterable[Site]) -> Iterator[Diagnostic]:
     for site in sites:
         if site.server.smtp_alert:
             yield warning(Code.NO_EFFECT, site.span("smtp_alert", word=0), message)
-        if not any(one.smtp_alert for one in site.server.settings):
+        if not any(settings.smtp_alert for settings in site.server.settings):
             continue
-        for one, at in zip(site.server.real_servers, site.real, strict=True):
-            if one.settings.smtp_alert:
+        for real, at in zip(site.server.real_servers, site.real, strict=True):
+            if real.settings.smtp_alert:
                 yield warning(Code.NO_EFFECT, place(at, "smtp_alert", word=0), message)
 
 
@@ -231,10 +233,10 @@ def interval_advice(servers: Iterable[VirtualServer]) -> str:
     """Return a note if checks run at the default interval; otherwise nothing."""
     slow = sum(
         any(
-            not (one.settings.delay_loop or isinstance(check, FileCheck | BfdCheck))
+            not (real.settings.delay_loop or isinstance(check, FileCheck | BfdCheck))
             and not check.delay_loop
-            for one in server.real_servers
-            for check in one.settings.checks
+            for real in server.real_servers
+            for check in real.settings.checks
         )
         for server in servers
         if not server.delay_loop

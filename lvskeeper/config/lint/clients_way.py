@@ -30,12 +30,16 @@ def _obstacle(site: Site) -> str:
     if not any(member.address for member in site.members):
         return "a fwmark has no address"
     settings = [
-        one for one in site.server.settings
-        if (one.lvs_method or site.server.lb_kind).method in KEEP_ADDRESS
+        settings for settings in site.server.settings
+        if (settings.lvs_method or site.server.lb_kind).method in KEEP_ADDRESS
     ]  # fmt: skip
     if not settings:
         return "no real server uses DR or TUN"
     ports = {member.port for member in site.members}
-    if not any(takes_clients_way(check, ports) for one in settings for check in one.checks):
+    if not any(
+        takes_clients_way(check, ports)
+        for server_settings in settings
+        for check in server_settings.checks
+    ):
         return "no check goes to the service of a real server"
     return ""

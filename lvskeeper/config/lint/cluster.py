@@ -24,13 +24,16 @@ def lint_cluster(built: Built, host: Host | None) -> Iterator[Diagnostic]:
         return
     yield from _same_nodes(built, cluster)
     yield from _incomplete(built, cluster)
-    for name in ("token_file", "certificate", "key", "ca") if host is not None else ():
-        if path := getattr(cluster, name):
-            assert host is not None
-            secret = name in {"token_file", "key"} or (name == "certificate" and not cluster.key)
-            if problem := host.file_problem(path, secret=secret):
-                code, why, hint = problem
-                yield error(Code[code], place_of(built.origin.clusters, name), why, hint)
+    if host is not None:
+        for name in ("token_file", "certificate", "key", "ca"):
+            if path := getattr(cluster, name):
+                assert host is not None
+                secret = name in {"token_file", "key"} or (
+                    name == "certificate" and not cluster.key
+                )
+                if problem := host.file_problem(path, secret=secret):
+                    code, why, hint = problem
+                    yield error(Code[code], place_of(built.origin.clusters, name), why, hint)
 
 
 def _nodes(built: Built) -> list[Directive]:

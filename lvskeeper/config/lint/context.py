@@ -91,17 +91,17 @@ def site_of(
 def _different(servers: Iterable[Placed]) -> Iterator[Placed]:
     seen: set[object] = set()
     last = None
-    for one, at in servers:
-        address = one.address
+    for real, at in servers:
+        address = real.address
         # A rule finds loopback addresses: those that begin with 127, and ::1.
-        kind = one.settings, one.port, len(address), address[0] or address
+        kind = real.settings, real.port, len(address), address[0] or address
         if kind == last:
             continue  # the usual case
         last = kind
-        key = id(one.settings), *kind[1:]
+        key = id(real.settings), *kind[1:]
         if key not in seen:
             seen.add(key)
-            yield one, at
+            yield real, at
 
 
 def is_loopback(address: Address) -> bool:

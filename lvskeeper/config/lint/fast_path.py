@@ -17,7 +17,7 @@ def fast_path_rules(site: Site) -> Iterator[Diagnostic]:
     if not server.fast_path:
         return
     at = site.span("fast_path", word=0)
-    methods = {(one.lvs_method or server.lb_kind).method for one in server.settings}
+    methods = {(settings.lvs_method or server.lb_kind).method for settings in server.settings}
     if server.ops:
         hint = "Remove it: it would send all packets of a client to one real server."
         yield error(Code.FAST_PATH, at, "fast_path does not work with ops", hint)

@@ -44,8 +44,8 @@ def lint_fullnat(
             _ftp(site),
             lint.defences(site),
         )
-        for one in chain(*findings):
-            found.setdefault((one.code, one.span), one)
+        for diagnostic in chain(*findings):
+            found.setdefault((diagnostic.code, diagnostic.span), diagnostic)
     return [*found.values(), *lint.sysctls(), *lint.local_addresses()]
 
 
@@ -96,14 +96,14 @@ def _local_ports(site: Site, pools: Mapping[str, LocalAddressGroup]) -> Iterator
     if group is None or not group.addresses:
         return
     first, last = server.laddr_ports
-    for one, where in zip(server.real_servers, site.real, strict=True):
-        if (one.settings.lvs_method or server.lb_kind).method != "FNAT":
+    for real, where in zip(server.real_servers, site.real, strict=True):
+        if (real.settings.lvs_method or server.lb_kind).method != "FNAT":
             continue
         addresses = sum(
-            entry.count for entry in group.addresses if len(entry.address) == len(one.address)
+            entry.count for entry in group.addresses if len(entry.address) == len(real.address)
         )
         carried = (last - first + 1) * addresses
-        if carried < (limit := one.settings.uthreshold):
+        if carried < (limit := real.settings.uthreshold):
             message = (
                 f"these ports on {addresses} local address{'es' * (addresses != 1)} allow "
                 f"{carried} connections, fewer than uthreshold {limit} of '{where}'"
@@ -295,8 +295,8 @@ class _Lint:
         """Return the addresses of servers and virtual servers, with their role and place."""
         found: dict[Address, tuple[Code, str, Span]] = {}
         for site in self.sites:
-            for one, at in zip(site.server.real_servers, site.real, strict=True):
-                found.setdefault(one.address, (Code.LIP_TAKEN, "real server", at.span(1)))
+            for real, at in zip(site.server.real_servers, site.real, strict=True):
+                found.setdefault(real.address, (Code.LIP_TAKEN, "real server", at.span(1)))
             if (sorry := site.server.sorry_server) is not None:
                 place = site.span("sorry_server")
                 found.setdefault(sorry.address, (Code.LIP_TAKEN, "sorry server", place))

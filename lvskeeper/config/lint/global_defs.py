@@ -58,8 +58,8 @@ def _mail(vrrp: VrrpConfig, origin: VrrpOrigin) -> Iterator[Diagnostic]:
             yield warning(Code.NO_EFFECT, _global(origin, name, word=0), message)
             break
     for items, key in ((vrrp.instances, "instances"), (vrrp.groups, "groups")):
-        for one, at in zip(items, origin.of(key), strict=True):
-            if one.smtp_alert:
+        for tracking, at in zip(items, origin.of(key), strict=True):
+            if tracking.smtp_alert:
                 yield warning(Code.NO_EFFECT, place(at, "smtp_alert", word=0), message)
 
 
@@ -71,12 +71,12 @@ def _sync_daemon(vrrp: VrrpConfig, origin: VrrpOrigin) -> Iterator[Diagnostic]:
         message = f"the vrrp_instance '{daemon.inst}' is not defined"
         yield error(Code.MEMBER_UNKNOWN, where, message, known_names("instances", names))
     first = ""
-    for one, at in zip(vrrp.instances, origin.of("instances"), strict=True):
-        if not one.lvs_sync_daemon_interface:
+    for instance, at in zip(vrrp.instances, origin.of("instances"), strict=True):
+        if not instance.lvs_sync_daemon_interface:
             continue
         where = place(at, "lvs_sync_daemon_interface", word=0)
         if daemon is not None or first:
             message = "lvs_sync_daemon is set twice, but there is only one sync daemon"
             hint = "Keep only lvs_sync_daemon in global_defs."
             yield error(Code.SYNC_DAEMON, where, message, hint, logged=True)  # the first one counts
-        first = first or one.name
+        first = first or instance.name

@@ -34,8 +34,8 @@ def _uses(built: Built, keyword: str) -> Iterator[Span]:
     ):
         if getattr(server, keyword):
             yield place(at, keyword, word=0)
-        for one, line in zip(server.real_servers, real, strict=True):
-            if getattr(one.settings, keyword, None):
+        for real_server, line in zip(server.real_servers, real, strict=True):
+            if getattr(real_server.settings, keyword, None):
                 yield place(line, keyword, word=0)
 
 
@@ -56,14 +56,17 @@ def lint_certificates(
         paths.update(filter(None, (ca if check.verify else "", certificate, certificate and key)))
     # The daemon runs in the root directory
     problems = {path: host.file_problem(f"/{path.lstrip('/')}", secret=False) for path in paths}
-    for line in _tls_lines(directives) if any(problems.values()) else ():
-        if problem := problems.pop(line.words[1], None):
-            _, why, hint = problem
-            yield warning(Code.CERTIFICATE, line.span(1), f"SSL_GET cannot run: {why}", hint)
+    if any(problems.values()):
+        for line in _tls_lines(directives):
+            if problem := problems.pop(line.words[1], None):
+                _, why, hint = problem
+                yield warning(Code.CERTIFICATE, line.span(1), f"SSL_GET cannot run: {why}", hint)
 
 
 def _tls_lines(directives: Sequence[Directive], *, inside: bool = False) -> Iterator[Directive]:
-    for one in directives:
-        if inside and one.words[0] in _TLS_FILES and len(one.words) > 1:
-            yield one
-        yield from _tls_lines(one.children or (), inside=one.words[0] in {"SSL", "SSL_GET"})
+    for directive in directives:
+        if inside and directive.words[0] in _TLS_FILES and len(directive.words) > 1:
+            yield directive
+        yield from _tls_lines(
+            directive.children or (), inside=directive.words[0] in {"SSL", "SSL_GET"}
+        )

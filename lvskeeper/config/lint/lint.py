@@ -132,8 +132,8 @@ def _lint_groups(built: Built) -> Iterator[Diagnostic]:
         if len({len(member.address) for member in group.members if member.address}) > 1:
             message = f"the virtual_server_group '{group.name}' mixes IPv4 and IPv6"
             hint = "Define one group for each address family."
-            users = [one for one in config.virtual_servers if one.group == group.name]
-            crosses = all(one.methods == {"TUN"} for one in users)
+            users = [server for server in config.virtual_servers if server.group == group.name]
+            crosses = all(server.methods == {"TUN"} for server in users)
             yield error(
                 Code.MIXED_GROUP, at.span(1), message, hint, logged=True, ignored=not crosses
             )

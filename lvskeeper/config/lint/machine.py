@@ -72,7 +72,7 @@ def lint_namespace(
         keyword = "net_namespace_ipvs"
         host.add_ipvs_namespace(built.config.net_namespace_ipvs)
     except OperatorError as failure:
-        named = [one.span(1) for one in directives if one.words[0] == keyword]
+        named = [directive.span(1) for directive in directives if directive.words[0] == keyword]
         span = named[0] if named else Span(Source(path, ""), 1, 1)
         return error(Code.NAMESPACE, span, failure.message, failure.hint)
     return None
@@ -80,7 +80,9 @@ def lint_namespace(
 
 def lint_host(built: Built, directives: Sequence[Directive], host: Host) -> Iterator[Diagnostic]:
     """Check interfaces, addresses and link speeds of the file against the machine."""
-    minor = [*_interfaces([one for one in directives if one.words[0] == "global_defs"])]
+    minor = [
+        *_interfaces([directive for directive in directives if directive.words[0] == "global_defs"])
+    ]
     named = [*_interfaces(directives), *_devices(directives)]
     known = frozenset(host.interfaces() if named else ())
     vrrp = built.config.vrrp
@@ -133,10 +135,14 @@ def _advert_sources(built: Built, host: Host) -> Iterator[Diagnostic]:
     assert vrrp is not None
     assert origin is not None
     dynamic = vrrp.globals.dynamic_interfaces
-    virtual = {entry.address for one in vrrp.instances for entry in one.held}
-    for one, at in zip(vrrp.instances, origin.of("instances"), strict=True):
-        if one.source and one.source not in virtual and not host.has_address(one.source):
-            message = f"this machine does not have the address {format_address(one.source)}"
+    virtual = {entry.address for instance in vrrp.instances for entry in instance.held}
+    for instance, at in zip(vrrp.instances, origin.of("instances"), strict=True):
+        if (
+            instance.source
+            and instance.source not in virtual
+            and not host.has_address(instance.source)
+        ):
+            message = f"this machine does not have the address {format_address(instance.source)}"
             span = place(at, "unicast_src_ip", "mcast_src_ip")
             hint = "Use an address of this machine, or the instance enters FAULT."
             if dynamic:
@@ -153,11 +159,14 @@ def lint_kernel(config: Config, built: Built, host: Host) -> Iterator[Diagnostic
     vrrp, origin = built.config.vrrp, built.origin.vrrp
     if vrrp is None or origin is None:
         return
-    places = {one.name: at for one, at in zip(vrrp.instances, origin.of("instances"), strict=True)}
-    for one in host.refused(config):
-        at = places[one.instance]
-        blocks = [one.block]
-        if one.block == "virtual_ipaddress":
+    places = {
+        instance.name: at
+        for instance, at in zip(vrrp.instances, origin.of("instances"), strict=True)
+    }
+    for refusal in host.refused(config):
+        at = places[refusal.instance]
+        blocks = [refusal.block]
+        if refusal.block == "virtual_ipaddress":
             blocks.append("virtual_ipaddress_excluded")
         entries = [
             entry
@@ -166,9 +175,9 @@ def lint_kernel(config: Config, built: Built, host: Host) -> Iterator[Diagnostic
             if line.words[0] == block
             for entry in line.children or ()
         ]
-        span = entries[one.entry].span(0) if one.entry < len(entries) else at.span(1)
-        message = f"the kernel of this machine refuses this entry: {one.reason}"
-        yield warning(Code.KERNEL_REFUSES, span, message, one.hint)
+        span = entries[refusal.entry].span(0) if refusal.entry < len(entries) else at.span(1)
+        message = f"the kernel of this machine refuses this entry: {refusal.reason}"
+        yield warning(Code.KERNEL_REFUSES, span, message, refusal.hint)
 
 
 def _sources(built: Built, host: Host) -> Iterator[Diagnostic]:
@@ -177,12 +186,14 @@ def _sources(built: Built, host: Host) -> Iterator[Diagnostic]:
     VIPs may be missing, because only the master has them.
     """
     vrrp = built.config.vrrp
-    known = {entry.address for one in (vrrp.instances if vrrp else ()) for entry in one.held}
+    known = {
+        entry.address for instance in (vrrp.instances if vrrp else ()) for entry in instance.held
+    }
     for server, real in zip(built.config.virtual_servers, built.origin.real_servers, strict=True):
-        if not any(any(map(_bound, one.checks)) for one in server.settings):
+        if not any(any(map(_bound, settings.checks)) for settings in server.settings):
             continue
-        for one, at in zip(server.real_servers, real, strict=True):
-            for check in one.settings.checks:
+        for real_server, at in zip(server.real_servers, real, strict=True):
+            for check in real_server.settings.checks:
                 for source in _bound(check):
                     if source not in known and not host.has_address(source):
                         block = next(c for c in at.children or () if c.words[0] == check.kind)
@@ -197,7 +208,7 @@ def _bound(check: AnyCheck) -> Sequence[Address]:
     if not isinstance(check, Connected):
         return ()
     asked = check.asked if isinstance(check, SmtpCheck) else (check,)
-    return [one.bindto for one in asked if one.bindto is not None]
+    return [connected.bindto for connected in asked if connected.bindto is not None]
 
 
 def _made(built: Built) -> frozenset[str]:
@@ -205,9 +216,15 @@ def _made(built: Built) -> frozenset[str]:
     vrrp = built.config.vrrp
     if vrrp is None:
         return frozenset()
-    made = (device for one in vrrp.instances for device in (one.use_vmac, one.use_ipvlan))
+    made = (
+        device for instance in vrrp.instances for device in (instance.use_vmac, instance.use_ipvlan)
+    )
     prefix = vrrp.globals.vmac_prefix or "vrrp"
-    own = {f"{prefix}{six}.{one.virtual_router_id}" for one in vrrp.instances for six in ("", 6)}
+    own = {
+        f"{prefix}{six}.{instance.virtual_router_id}"
+        for instance in vrrp.instances
+        for six in ("", 6)
+    }
     return frozenset(device.name for device in made if device and device.name) | own
 
 
@@ -223,7 +240,9 @@ def _interfaces(directives: Sequence[Directive]) -> Iterator[tuple[str, Span]]:
         if not named and not listed:
             continue
         known = {*named, listed}  # most lines are real servers
-        for line in [one for one in block.children or () if one.words[0] in known]:
+        for line in [
+            directive for directive in block.children or () if directive.words[0] in known
+        ]:
             if line.words[0] in named and len(line.words) > 1:
                 yield line.words[1], line.span(1)
             elif line.words[0] == listed:
@@ -237,10 +256,11 @@ def _devices(directives: Sequence[Directive]) -> Iterator[tuple[str, Span]]:
     instances = (block for block in directives if block.words[0] == "vrrp_instance")
     blocks = chain(directives, *(block.children or () for block in instances))
     for block in blocks:
-        for entry in (block.children or ()) if block.words[0] in _HELD else ():
-            for at, word in enumerate(entry.words[:-1], 1):
-                if word == "dev":
-                    yield entry.words[at], entry.span(at)
+        if block.words[0] in _HELD:
+            for entry in block.children or ():
+                for at, word in enumerate(entry.words[:-1], 1):
+                    if word == "dev":
+                        yield entry.words[at], entry.span(at)
 
 
 def _links(built: Built, host: Host) -> Iterator[Diagnostic]:
@@ -249,11 +269,13 @@ def _links(built: Built, host: Host) -> Iterator[Diagnostic]:
     assert vrrp is not None
     assert origin is not None
     rates: dict[str, float] = {}
-    for one, at in zip(vrrp.instances, origin.of("instances"), strict=True):
-        rate = rates[one.interface] = rates.get(one.interface, 0.0) + 1 / one.advert_int
-        megabits = host.megabits(one.interface) if one.interface else 0
+    for instance, at in zip(vrrp.instances, origin.of("instances"), strict=True):
+        rate = rates[instance.interface] = (
+            rates.get(instance.interface, 0.0) + 1 / instance.advert_int
+        )
+        megabits = host.megabits(instance.interface) if instance.interface else 0
         if megabits and rate * ADVERT_BITS > CARRIED * megabits * 1e6:
             message = f"{rate:.0f} adverts per second use more than {CARRIED:.0%} of the link"
-            hint = f"Set a longer advert_int; {one.interface} has {megabits} Mbit/s."
+            hint = f"Set a longer advert_int; {instance.interface} has {megabits} Mbit/s."
             yield warning(Code.MANY_ADVERTS, at.span(1), message, hint)
-            rates[one.interface] = float("-inf")
+            rates[instance.interface] = float("-inf")

@@ -13,7 +13,7 @@ from lvskeeper.units import Address, format_endpoint
 
 def lint_proxy_protocol(sites: Sequence[Site], host: Host | None) -> Iterator[Diagnostic]:
     """Find servers that cannot get the header, or would get it only from some virtual servers."""
-    sending = [one for one in sites if any(map(one.server.sends_header, one.server.settings))]
+    sending = [site for site in sites if any(map(site.server.sends_header, site.server.settings))]
     for site in sending:
         yield from _impossible(site)
     if sending:
@@ -36,9 +36,9 @@ def _on_director(
 def _impossible(site: Site) -> Iterator[Diagnostic]:
     server, at = site.server, site.span("proxy_protocol", word=0)
     methods = {
-        (one.lvs_method or server.lb_kind).method
-        for one in server.settings
-        if server.sends_header(one)
+        (settings.lvs_method or server.lb_kind).method
+        for settings in server.settings
+        if server.sends_header(settings)
     }
     if server.protocol != "TCP":
         message = f"proxy_protocol does not work with {server.protocol}"
@@ -53,12 +53,13 @@ def _mixed(sites: Sequence[Site]) -> Iterator[Diagnostic]:
     seen: dict[tuple[Address, int], tuple[bool, Site]] = {}
     for site in sites:
         server = site.server
-        ports = {member.port for member in site.members}
-        for real, at in (
-            zip(server.real_servers, site.real, strict=True) if server.protocol == "TCP" else ()
-        ):
+        if server.protocol != "TCP":
+            continue
+        service_ports = sorted({member.port for member in site.members})
+        for real, at in zip(server.real_servers, site.real, strict=True):
             sends = server.sends_header(real.settings)
-            for port in [real.port] if real.port else sorted(ports):
+            ports = [real.port] if real.port else service_ports
+            for port in ports:
                 first, other = seen.setdefault((real.address, port), (sends, site))
                 if first is not sends:
                     name = format_endpoint(real.address, port)

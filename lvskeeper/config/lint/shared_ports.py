@@ -18,7 +18,7 @@ def shared_port(config: Config) -> str:
     seen: dict[tuple[str, Address, int], tuple[Address, int]] = {}
     for server in config.served:
         own = (GroupMember(address=server.address, port=server.port, fwmark=server.fwmark),)
-        members = [one for one in groups.get(server.group, own) if not one.fwmark]
+        members = [member for member in groups.get(server.group, own) if not member.fwmark]
         for real in server.real_servers:
             if (real.settings.lvs_method or server.lb_kind).method not in _TRANSLATING:
                 continue

@@ -77,22 +77,23 @@ def _unused(given: StateSync, at: Directive) -> Iterator[Diagnostic]:
         at_socket = place(at, "socket", word=0)
         message = "socket has no effect without external"
         yield warning(Code.STATE_SYNC, at_socket, message, "Add external, or remove socket.")
-    for name in _LINK if given.external else ():
-        if getattr(given, name):
-            message = f"{name} has no effect with external"
-            hint = "Remove it, and configure the link in the external conntrackd."
-            yield warning(Code.STATE_SYNC, place(at, name, word=0), message, hint)
+    if given.external:
+        for name in _LINK:
+            if getattr(given, name):
+                message = f"{name} has no effect with external"
+                hint = "Remove it, and configure the link in the external conntrackd."
+                yield warning(Code.STATE_SYNC, place(at, name, word=0), message, hint)
 
 
 def _instances(built: Built, given: StateSync, at: Directive) -> Iterator[Diagnostic]:
     instances = built.config.vrrp.instances if built.config.vrrp else ()
-    names = [one.name for one in instances]
+    names = [instance.name for instance in instances]
     if given.follows and given.follows not in names:
         message = f"the vrrp_instance '{given.follows}' is not defined"
         hint = known_names("instances", names)
         yield error(Code.MEMBER_UNKNOWN, place(at, "follows"), message, hint)
-    carrying = {one.interface for one in instances} | {
-        entry.dev for one in instances for entry in one.held
+    carrying = {instance.interface for instance in instances} | {
+        entry.dev for instance in instances for entry in instance.held
     }
     if given.interface and given.interface in carrying:
         message = f"{given.interface} also carries VIPs or adverts"
@@ -108,7 +109,7 @@ def _pools(built: Built) -> Iterator[Diagnostic]:
     config, origin = built.config, built.origin
     moving = config.moving_addresses
     # With announce, several nodes are active, and each keeps its own.
-    used = {one.laddr_group_name for one in config.virtual_servers if not one.announce}
+    used = {server.laddr_group_name for server in config.virtual_servers if not server.announce}
     for pool, at in zip(config.local_address_groups, origin.local_address_groups, strict=True):
         staying = _staying(pool, moving) if pool.name in used and at not in origin.invalid else None
         if staying is None:
@@ -125,5 +126,5 @@ def _pools(built: Built) -> Iterator[Diagnostic]:
 
 
 def _staying(pool: LocalAddressGroup, moving: set[Address]) -> Address | None:
-    every = (one for entry in pool.addresses for one in expand(entry.address, entry.count))
+    every = (address for entry in pool.addresses for address in expand(entry.address, entry.count))
     return next((address for address in every if address not in moving), None)

@@ -17,7 +17,7 @@ def entries_for(rate: int) -> int:
 def syn_rate_advice(config: Config, table_size: int) -> str:
     """Return a note on ``syn_proxy`` for a table of *table_size* connections; empty for none."""
     given = [server.syn_proxy for server in config.served if server.syn_proxy]
-    rates = [one.above for one in given if isinstance(one, SynRate)]
+    rates = [rate.above for rate in given if isinstance(rate, SynRate)]
     if not given:
         return ""
     fitting = max(1, table_size // entries_for(len(given)))

@@ -19,7 +19,7 @@ def lint_tracked_services(built: Built, origin: VrrpOrigin) -> Iterator[Diagnost
     entries = dict(_entries(origin))
     if not entries:
         return
-    servers = {one.tracked_as: one for one in built.config.served}
+    servers = {server.tracked_as: server for server in built.config.served}
     for number, (name, entry) in enumerate(entries.items()):
         if name not in servers:
             message = f"the virtual_server '{name}' is not defined, or has no real server"

@@ -25,12 +25,12 @@ def wide_vips(built: Built, host: Host) -> Iterator[Diagnostic]:
     vrrp, origin = built.config.vrrp, built.origin.vrrp
     assert vrrp is not None
     assert origin is not None
-    for one, at in zip(vrrp.instances, origin.of("instances"), strict=True):
+    for instance, at in zip(vrrp.instances, origin.of("instances"), strict=True):
         for block in ("virtual_ipaddress", "virtual_ipaddress_excluded"):
-            for entry in dict.fromkeys(getattr(one, block)):
+            for entry in dict.fromkeys(getattr(instance, block)):
                 if len(entry.address) == 16 or not SHORTEST[4] <= entry.prefix < 31:
                     continue
-                vip, device = IPv4Address(entry.address), entry.dev or one.interface
+                vip, device = IPv4Address(entry.address), entry.dev or instance.interface
                 known = [net for net in host.networks(device) if vip in net and net.prefixlen < 31]
                 longest = max((net.prefixlen for net in known), default=0)
                 if entry.prefix >= longest:
@@ -46,7 +46,10 @@ def _place(at: Directive, block: str, vip: str) -> Span:
     """Return the place of a VIP in the blocks of an instance."""
     blocks = (child for child in at.children or () if child.words[0] == block)
     entries = (entry for child in blocks for entry in child.children or ())
-    return next((one.span(0) for one in entries if one.words[0].startswith(f"{vip}/")), at.span(1))
+    return next(
+        (directive.span(0) for directive in entries if directive.words[0].startswith(f"{vip}/")),
+        at.span(1),
+    )
 
 
 def absent_vips(built: Built, host: Host) -> Iterator[Diagnostic]:
@@ -58,7 +61,9 @@ def absent_vips(built: Built, host: Host) -> Iterator[Diagnostic]:
     if config.net_namespace_ipvs is not None:
         return
     vrrp = config.vrrp
-    known = {entry.address for one in (vrrp.instances if vrrp else ()) for entry in one.held}
+    known = {
+        entry.address for instance in (vrrp.instances if vrrp else ()) for entry in instance.held
+    }
     known |= {entry.address for entry in (vrrp.static_ipaddress if vrrp else ())}
     away: dict[Address, Span] = {}
     for address, at in _addresses(built):
@@ -71,8 +76,10 @@ def absent_vips(built: Built, host: Host) -> Iterator[Diagnostic]:
     ]
     if not missing:
         return
-    commands = " ".join(str(one.command["argv"]) for one in built.scripts)
-    missing = [one for one in missing if format_address(one[0]) not in commands]
+    commands = " ".join(str(script.command["argv"]) for script in built.scripts)
+    missing = [
+        missing_vip for missing_vip in missing if format_address(missing_vip[0]) not in commands
+    ]
     for address, at in missing[:1]:
         text = format_address(address)
         more = f" ({len(missing) - 1} more like this)" if len(missing) > 1 else ""

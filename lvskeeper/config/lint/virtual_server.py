@@ -124,9 +124,9 @@ def sticks(site: Site) -> Iterator[Diagnostic]:
     add = "`expire_quiescent_template 1` to ipvs_sysctls."
     servers = list(zip(server.real_servers, site.real, strict=True))
     failed = [site.at] if server.inhibit_on_failure else []
-    failed += [at for one, at in servers if one.settings.inhibit_on_failure]
-    backups = [at for one, at in servers if one.backup]
-    agents = [at for one, at in servers if any(map(_is_agent, one.settings.checks))]
+    failed += [at for real, at in servers if real.settings.inhibit_on_failure]
+    backups = [at for real, at in servers if real.backup]
+    agents = [at for real, at in servers if any(map(_is_agent, real.settings.checks))]
     if failed:
         what, hint = "a failed server", f"Remove inhibit_on_failure, or add {add}"
         where = place(failed[0], "inhibit_on_failure", word=0)
@@ -150,7 +150,9 @@ def sticks_by_udp(site: Site) -> Iterator[Diagnostic]:
     server = site.server
     if server.protocol != "UDP" or server.ops:
         return
-    if any(one.checks and server.reset_after(one) is None for one in server.settings):
+    if any(
+        settings.checks and server.reset_after(settings) is None for settings in server.settings
+    ):
         message = "UDP clients that never pause stay with a failed server"
         hint = (
             "Add `on_server_down reset`. Before Linux 5.12, add `expire_nodest_conn 1` to "
@@ -162,7 +164,7 @@ def sticks_by_udp(site: Site) -> Iterator[Diagnostic]:
 def _quorum(site: Site) -> Iterator[Diagnostic]:
     server = site.server
     default = server.weight
-    given = [one.settings.weight for one in server.real_servers if not one.backup]
+    given = [real.settings.weight for real in server.real_servers if not real.backup]
     weights = [default if weight is None else weight for weight in given]
     if not weights:
         left_out = "" if server.sorry_server or server.real_servers else ", so it is ignored"
@@ -197,7 +199,7 @@ def _quorum(site: Site) -> Iterator[Diagnostic]:
 
 
 def _backups(site: Site) -> Iterator[Diagnostic]:
-    if any(one.backup for one in site.server.real_servers):
+    if any(real.backup for real in site.server.real_servers):
         return
     for name in sorted(site.given & {"failover_threshold", "failover_up", "failover_down"}):
         message = f"{name} needs a backup_real_server"
@@ -215,14 +217,14 @@ def _sorry(site: Site) -> Iterator[Diagnostic]:
     # A server without a port uses the port of the service: two spellings of one destination.
     ports = {member.port for member in site.members}
     if any(
-        one.address == sorry.address and (one.port or port) == (sorry.port or port)
-        for one in site.server.real_servers
+        real.address == sorry.address and (real.port or port) == (sorry.port or port)
+        for real in site.server.real_servers
         for port in ports
     ):
         message = "the sorry server is one of the real servers"
         hint = "Use another server; this one serves without the quorum, even if its check fails."
         yield warning(Code.SORRY, at, message, hint)
-    elif site.server.real_servers and not any(one.checks for one in site.server.settings):
+    elif site.server.real_servers and not any(settings.checks for settings in site.server.settings):
         message = "the sorry server is never used, because no real server has a check"
         yield warning(
             Code.SORRY, at, message, "Add a check: without checks, the quorum is never lost."
@@ -302,8 +304,8 @@ def pool_rules(site: Site, pools: dict[str, LocalAddressGroup]) -> Iterator[Diag
 def _place_of_fnat(site: Site) -> Span:
     """Return the place of the keyword that chooses FNAT."""
     if site.server.lb_kind.method != "FNAT":
-        for one, at in zip(site.server.real_servers, site.real, strict=True):
-            if one.settings.lvs_method and one.settings.lvs_method.method == "FNAT":
+        for real, at in zip(site.server.real_servers, site.real, strict=True):
+            if real.settings.lvs_method and real.settings.lvs_method.method == "FNAT":
                 return place(at, "lvs_method")
         return site.span("sorry_server_lvs_method")
     return site.span("lb_kind", "lvs_method")
@@ -322,20 +324,20 @@ def real_server_rules(site: Site) -> Iterator[Diagnostic]:
 def _each_server(site: Site, servers: Sequence[Placed]) -> Iterator[Diagnostic]:
     """Apply the rules that need no other real server."""
     ports = {member.port for member in site.members if not member.fwmark}
-    checked = any(one.settings.checks for one, _ in servers)
-    for one, at in servers:
-        kind = one.settings.lvs_method or site.server.lb_kind
-        if kind.method != "TUN" and len(one.address) not in site.families:
-            yield from _family(site, one.address, at.span(1), "real server")
-        if kind.method in {"NAT", "FNAT"} and is_loopback(one.address):
+    checked = any(real.settings.checks for real, _ in servers)
+    for real, at in servers:
+        kind = real.settings.lvs_method or site.server.lb_kind
+        if kind.method != "TUN" and len(real.address) not in site.families:
+            yield from _family(site, real.address, at.span(1), "real server")
+        if kind.method in {"NAT", "FNAT"} and is_loopback(real.address):
             message = (
                 "clients cannot reach a loopback address, although checks from this machine succeed"
             )
             hint = "Use another address of this machine."
             yield warning(Code.LOOPBACK, at.span(1), message, hint)
-        if kind.method in {"DR", "TUN"} and one.port and ports and one.port not in ports:
-            yield _port_kept(kind, one, at)
-        if checked and not one.settings.checks and not _has_check(at):
+        if kind.method in {"DR", "TUN"} and real.port and ports and real.port not in ports:
+            yield _port_kept(kind, real, at)
+        if checked and not real.settings.checks and not _has_check(at):
             message = f"'{at}' has no check, unlike others here, so it always counts as up"
             yield warning(Code.NO_CHECK, at.span(0), message)
 
@@ -343,12 +345,12 @@ def _each_server(site: Site, servers: Sequence[Placed]) -> Iterator[Diagnostic]:
 def _same_real(site: Site) -> Iterator[Diagnostic]:
     services = {member.port for member in site.members}
     servers = site.server.real_servers
-    if len({one.address for one in servers}) == len(servers):
+    if len({real.address for real in servers}) == len(servers):
         return  # the usual case
     seen: dict[tuple[Address, int, int], Directive] = {}
-    for one, at in zip(site.server.real_servers, site.real, strict=True):
+    for real, at in zip(site.server.real_servers, site.real, strict=True):
         # A server without a port uses the port of each service, like a server that names this port.
-        keys = [(one.address, one.port or port, port) for port in services]
+        keys = [(real.address, real.port or port, port) for port in services]
         twice = next((key for key in keys if key in seen), None)
         if twice is not None:
             message = f"the real server {format_endpoint(*twice[:2])} is listed twice"
@@ -368,7 +370,7 @@ def _has_check(at: Directive) -> bool:
     return any(child.words[0] in NESTED["real_server"] for child in at.children or ())
 
 
-def _port_kept(kind: Forwarding, one: RealServer, at: Directive) -> Diagnostic:
-    message = f"{kind.method} does not translate ports, so port {one.port} has no effect"
+def _port_kept(kind: Forwarding, real: RealServer, at: Directive) -> Diagnostic:
+    message = f"{kind.method} does not translate ports, so port {real.port} has no effect"
     hint = "Use the port of the virtual server, or a method with NAT."
     return warning(Code.PORT_KEPT, at.span(2), message, hint)

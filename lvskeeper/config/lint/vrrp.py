@@ -46,8 +46,8 @@ def lint_vrrp(built: Built, vrrp: VrrpConfig) -> list[Diagnostic]:
     origin, invalid = built.origin.vrrp, built.origin.invalid
     assert origin is not None
     sites = [
-        VrrpSite(one, resolve(one, vrrp.globals), vrrp.globals, at)
-        for one, at in zip(vrrp.instances, origin.of("instances"), strict=True)
+        VrrpSite(instance, resolve(instance, vrrp.globals), vrrp.globals, at)
+        for instance, at in zip(vrrp.instances, origin.of("instances"), strict=True)
         if at not in invalid
     ]
     found: list[Diagnostic] = []
@@ -76,15 +76,15 @@ def lint_vrrp(built: Built, vrrp: VrrpConfig) -> list[Diagnostic]:
 def _same_vrid(sites: Sequence[VrrpSite]) -> Iterator[Diagnostic]:
     seen: dict[tuple[object, ...], VrrpSite] = {}
     for site in sites:
-        one = site.instance
-        if one.virtual_router_id is None:
+        instance = site.instance
+        if instance.virtual_router_id is None:
             continue
         # Without an interface, the source address distinguishes virtual routers.
-        where = one.interface or one.vrf or site.resolved.source
-        other = seen.setdefault((where, site.resolved.family, one.virtual_router_id), site)
+        where = instance.interface or instance.vrf or site.resolved.source
+        other = seen.setdefault((where, site.resolved.family, instance.virtual_router_id), site)
         if other is not site:
             message = (
-                f"'{one.name}' has the same VRID {one.virtual_router_id} as "
+                f"'{instance.name}' has the same VRID {instance.virtual_router_id} as "
                 f"'{other.instance.name}' on the same interface"
             )
             hint = f"Set another virtual_router_id; the other instance is at {other.span()}."
@@ -94,13 +94,13 @@ def _same_vrid(sites: Sequence[VrrpSite]) -> Iterator[Diagnostic]:
 def _same_vip(sites: Sequence[VrrpSite]) -> Iterator[Diagnostic]:
     seen: dict[tuple[Address, str], tuple[VrrpSite, str]] = {}
     for site in sites:
-        one = site.instance
+        instance = site.instance
         for block, entries in (
-            ("virtual_ipaddress", one.virtual_ipaddress),
-            ("virtual_ipaddress_excluded", one.virtual_ipaddress_excluded),
+            ("virtual_ipaddress", instance.virtual_ipaddress),
+            ("virtual_ipaddress_excluded", instance.virtual_ipaddress_excluded),
         ):
             for entry in entries:
-                device = entry.dev or one.interface
+                device = entry.dev or instance.interface
                 # A router has the same link-local address in each of its networks.
                 local = len(entry.address) == 16 and entry.address.startswith(b"\xfe\x80")
                 link = device if local else ""
@@ -195,8 +195,8 @@ def _acts(group: SyncGroup) -> bool:
 def _member_weights(group: SyncGroup, origin: VrrpOrigin, vrrp: VrrpConfig) -> Iterator[Diagnostic]:
     """Find weights that would change the priority of only one member of a group."""
     found: list[tuple[Span, str]] = []
-    for one, at in zip(vrrp.instances, origin.of("instances"), strict=True):
-        if one.name not in group.group:
+    for instance, at in zip(vrrp.instances, origin.of("instances"), strict=True):
+        if instance.name not in group.group:
             continue
         for block, key in _WEIGHTED.items():
             known = {item.name: item.weight for item in getattr(vrrp, key)}
@@ -204,7 +204,7 @@ def _member_weights(group: SyncGroup, origin: VrrpOrigin, vrrp: VrrpConfig) -> I
                 tracked.name: weight_of(
                     tracked, known.get(tracked.name), FILE_WEIGHT if block == "track_file" else 0
                 ).weight
-                for tracked in getattr(one, block)
+                for tracked in getattr(instance, block)
             }
             found += (
                 (entry.span(0), _without_weight(block, entry.words[0], weights[entry.words[0]]))
@@ -241,7 +241,7 @@ def _tracked(
     for block, key, keyword in _TRACKED:
         known = origin.names.get(key, set())
         if key == "bfd_instances":
-            known = known - {one.name for one in vrrp.bfd_instances if not one.for_vrrp}
+            known = known - {session.name for session in vrrp.bfd_instances if not session.for_vrrp}
         for tracker in trackers:
             for entry in entries_of(tracker, block):
                 if entry.words[0] not in known:
@@ -249,10 +249,10 @@ def _tracked(
                     hint = known_names(f"{keyword}s", known)
                     yield error(Code.TRACK_UNKNOWN, entry.span(0), message, hint)
         used = used_names(vrrp, block) | checked.get(block, frozenset())
-        for one in origin.of(key):
-            if one.words[1] not in used:
-                message = f"nothing tracks the {one.words[0]} '{one.words[1]}'"
-                yield warning(Code.UNUSED_TRACK, one.span(1), message)
+        for directive in origin.of(key):
+            if directive.words[1] not in used:
+                message = f"nothing tracks the {directive.words[0]} '{directive.words[1]}'"
+                yield warning(Code.UNUSED_TRACK, directive.span(1), message)
 
 
 def _static(origin: VrrpOrigin) -> Iterator[Diagnostic]:

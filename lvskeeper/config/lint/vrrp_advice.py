@@ -45,16 +45,16 @@ def _adverts(sites: Sequence[VrrpSite]) -> Iterator[Diagnostic]:
 
 def _alike(vrrp: VrrpConfig, origin: VrrpOrigin) -> Iterator[Diagnostic]:
     """Find sync groups whose members differ in settings that should be the same."""
-    instances = {one.name: one for one in vrrp.instances}
+    instances = {instance.name: instance for instance in vrrp.instances}
     for group, at in zip(vrrp.groups, origin.of("groups"), strict=True):
         members = [instances[name] for name in group.group if name in instances]
         for what, of in (
             ("state", _state),
-            ("nopreempt", lambda one: "yes" if one.nopreempt else "no"),
-            ("preempt_delay", lambda one: f"{one.preempt_delay:g}"),
-            ("fast_failover", lambda one: "yes" if one.fast_failover else "no"),
+            ("nopreempt", lambda setting: "yes" if setting.nopreempt else "no"),
+            ("preempt_delay", lambda setting: f"{setting.preempt_delay:g}"),
+            ("fast_failover", lambda setting: "yes" if setting.fast_failover else "no"),
         ):
-            other = next((one for one in members if of(one) != of(members[0])), None)
+            other = next((instance for instance in members if of(instance) != of(members[0])), None)
             if other is not None:
                 first = members[0]
                 message = (
@@ -69,22 +69,26 @@ def _alike(vrrp: VrrpConfig, origin: VrrpOrigin) -> Iterator[Diagnostic]:
                 break
 
 
-def _state(one: VrrpInstance) -> str:
-    return one.state or ("MASTER" if one.priority == OWNER else "BACKUP")
+def _state(instance: VrrpInstance) -> str:
+    return instance.state or ("MASTER" if instance.priority == OWNER else "BACKUP")
 
 
 def _flapping(vrrp: VrrpConfig, origin: VrrpOrigin) -> Iterator[Diagnostic]:
     """Find scripts whose single result may move the addresses, without any delay."""
     defaults = {script.name: script.weight for script in vrrp.scripts}
     unweighted = {
-        name for one in vrrp.groups if not one.sync_group_tracking_weight for name in one.group
+        name
+        for group in vrrp.groups
+        if not group.sync_group_tracking_weight
+        for name in group.group
     }
     eager: dict[str, bool] = {}
-    for one in vrrp.instances:
-        for entry in () if one.nopreempt or one.preempt_delay else one.track_script:
-            is_fault = not weight_of(entry, defaults.get(entry.name)).weight
-            if is_fault or not (one.name in unweighted or priority_of(one) == OWNER):
-                eager[entry.name] = is_fault or eager.get(entry.name, False)
+    for instance in vrrp.instances:
+        if not (instance.nopreempt or instance.preempt_delay):
+            for entry in instance.track_script:
+                is_fault = not weight_of(entry, defaults.get(entry.name)).weight
+                if is_fault or not (instance.name in unweighted or priority_of(instance) == OWNER):
+                    eager[entry.name] = is_fault or eager.get(entry.name, False)
     for script, at in zip(vrrp.scripts, origin.of("scripts"), strict=True):
         if script.name in eager and script.fall == 1 and script.rise == 1:
             # What a weight does depends on the peer's priority.
@@ -102,15 +106,15 @@ def _flapping(vrrp: VrrpConfig, origin: VrrpOrigin) -> Iterator[Diagnostic]:
 
 def _cut_weights(site: VrrpSite, vrrp: VrrpConfig) -> Iterator[Diagnostic]:
     """Find weights that could raise the priority above the maximum, so that routers are equal."""
-    one = site.instance
+    instance = site.instance
     if site.resolved.priority == OWNER:
         return
     scripts = {script.name: script.weight for script in vrrp.scripts}
     gain = sum(
-        max(0, weight_of(entry, scripts.get(entry.name)).weight) for entry in one.track_script
+        max(0, weight_of(entry, scripts.get(entry.name)).weight) for entry in instance.track_script
     )
-    gain += sum(max(0, entry.weight or 0) for entry in one.track_interface)
-    gain += sum(max(0, entry.weight or 0) for entry in one.track_process)
+    gain += sum(max(0, entry.weight or 0) for entry in instance.track_interface)
+    gain += sum(max(0, entry.weight or 0) for entry in instance.track_process)
     if site.resolved.priority + gain > MOST:
         message = f"priority {site.resolved.priority} plus weights of {gain} is more than "
         message += f"{MOST}, the maximum"

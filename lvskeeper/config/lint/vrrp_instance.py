@@ -61,10 +61,10 @@ def entries_of(at: Directive, block: str) -> Iterator[Directive]:
 
 
 def _needed(site: VrrpSite) -> Iterator[Diagnostic]:
-    one = site.instance
+    instance = site.instance
     # It may have excluded VIPs; with vrrp_strict, a rule of its own reports this.
-    if not one.held and not one.no_virtual_ipaddress and not site.resolved.strict:
-        message = f"the instance '{one.name}' has no VIP"
+    if not instance.held and not instance.no_virtual_ipaddress and not site.resolved.strict:
+        message = f"the instance '{instance.name}' has no VIP"
         hint = "Add virtual_ipaddress, or no_virtual_ipaddress if this is intended."
         if site.given("virtual_ipaddress"):
             hint = "Write an address into virtual_ipaddress, or add no_virtual_ipaddress."
@@ -72,20 +72,20 @@ def _needed(site: VrrpSite) -> Iterator[Diagnostic]:
 
 
 def _election(site: VrrpSite) -> Iterator[Diagnostic]:
-    one, resolved = site.instance, site.resolved
+    instance, resolved = site.instance, site.resolved
     at = site.span("nopreempt", word=0)
-    if one.priority == OWNER and one.state == "BACKUP":
+    if instance.priority == OWNER and instance.state == "BACKUP":
         message = "priority 255 means that this router owns the addresses, so it starts as MASTER"
         hint = "Set state MASTER, or a priority up to 254."
         yield warning(Code.OWNER, site.span("state"), message, hint)
-    elif one.priority is None and one.state == "MASTER":
+    elif instance.priority is None and instance.state == "MASTER":
         message = "state MASTER without a priority means priority 255, the owner of the addresses"
         hint = "Add a priority, for example `priority 100`."
         yield warning(Code.OWNER, site.span("state"), message, hint)
-    if one.nopreempt and resolved.priority == OWNER:
+    if instance.nopreempt and resolved.priority == OWNER:
         message = "nopreempt has no effect with priority 255, the owner of the addresses"
         yield warning(Code.PREEMPT, at, message, "Remove nopreempt, or set a lower priority.")
-    elif one.nopreempt and resolved.master:
+    elif instance.nopreempt and resolved.master:
         message = (
             "nopreempt has no effect with state MASTER, because the router takes over when it "
             "starts"
@@ -97,10 +97,10 @@ def _election(site: VrrpSite) -> Iterator[Diagnostic]:
         if resolved.master:
             message = "preempt_delay has no effect with state MASTER"
             yield warning(Code.PREEMPT, at, message, "Set state BACKUP.")
-        elif one.nopreempt:
+        elif instance.nopreempt:
             message = "preempt_delay has no effect with nopreempt"
             yield warning(Code.PREEMPT, at, message, "Remove one of them.")
-    if one.timer_expired_backup and not one.nopreempt:
+    if instance.timer_expired_backup and not instance.nopreempt:
         message = (
             "timer_expired_backup needs nopreempt; without it, the router takes over again "
             "immediately"
@@ -155,7 +155,11 @@ def _authentication(site: VrrpSite) -> Iterator[Diagnostic]:
         return  # vrrp_strict has a rule of its own for this
     if len(given.auth_pass.encode()) > PASSWORD_SIZE:
         message = f"only the first {PASSWORD_SIZE} bytes of the password are used"
-        blocks = [one for one in site.at.children or () if one.words[0] == "authentication"]
+        blocks = [
+            directive
+            for directive in site.at.children or ()
+            if directive.words[0] == "authentication"
+        ]
         hint = f"Use a password of {PASSWORD_SIZE} bytes at most on all routers."
         yield warning(Code.AUTHENTICATION, place(blocks[-1], "auth_pass"), message, hint)
     if given.auth_type == "AH" and site.instance.state == "MASTER":
@@ -174,16 +178,16 @@ def _hmac(site: VrrpSite) -> Iterator[Diagnostic]:
 
 
 def _addresses(site: VrrpSite) -> Iterator[Diagnostic]:
-    one = site.instance
-    count = sum(len(entry.address) == one.address_size for entry in one.virtual_ipaddress)
-    room = room_of(one)
+    instance = site.instance
+    count = sum(len(entry.address) == instance.address_size for entry in instance.virtual_ipaddress)
+    room = room_of(instance)
     if count > room:
         message = f"an advert has room for {room} VIPs, not {count}, so the last ones are left out"
         hint = "Move them to virtual_ipaddress_excluded on all routers."
         yield warning(Code.TOO_MANY_VIPS, site.span("virtual_ipaddress", word=0), message, hint)
     for block, entries in (
-        ("virtual_ipaddress", one.virtual_ipaddress),
-        ("virtual_ipaddress_excluded", one.virtual_ipaddress_excluded),
+        ("virtual_ipaddress", instance.virtual_ipaddress),
+        ("virtual_ipaddress_excluded", instance.virtual_ipaddress_excluded),
     ):
         for entry in dict.fromkeys(entries):
             if 0 < entry.prefix < SHORTEST[len(entry.address)]:
@@ -210,28 +214,30 @@ def _names_network(entry: AddressEntry) -> bool:
 
 def _needing(site: VrrpSite) -> Iterator[Diagnostic]:
     """Find keywords that have no effect without another keyword."""
-    one = site.instance
-    if one.unicast_peer == () and not one.unicast_fault_no_peer:
+    instance = site.instance
+    if instance.unicast_peer == () and not instance.unicast_fault_no_peer:
         message = "without a peer, it uses multicast"
         hint = "Add the peers, remove the block, or add unicast_fault_no_peer."
         yield warning(Code.EMPTY_PEERS, site.span("unicast_peer", word=0), message, hint)
-    if one.track_src_ip and not one.source:
+    if instance.track_src_ip and not instance.source:
         message = "track_src_ip needs unicast_src_ip or mcast_src_ip"
         yield warning(Code.NO_EFFECT, site.span("track_src_ip", word=0), message)
-    if one.vrf and one.interface:
+    if instance.vrf and instance.interface:
         message = "vrf has no effect with interface"
         hint = "Remove vrf: the interface may be a member of a VRF."
         yield warning(Code.NO_EFFECT, site.span("vrf"), message, hint)
-    if one.vmac_xmit_base and not one.use_vmac and not one.use_ipvlan:
+    if instance.vmac_xmit_base and not instance.use_vmac and not instance.use_ipvlan:
         message = "vmac_xmit_base needs use_vmac or use_ipvlan"
         yield warning(Code.VMAC, site.span("vmac_xmit_base", word=0), message)
 
 
 def _own_interface(site: VrrpSite) -> Iterator[Diagnostic]:
     """Find entries with options for the instance's own interface."""
-    one = site.instance
+    instance = site.instance
     for entry in entries_of(site.at, "track_interface"):
-        if entry.words[0] == one.interface and (one.dont_track_primary or len(entry.words) > 1):
+        if entry.words[0] == instance.interface and (
+            instance.dont_track_primary or len(entry.words) > 1
+        ):
             message = (
                 f"'{entry.words[0]}' is the instance's own interface, so this entry is ignored"
             )

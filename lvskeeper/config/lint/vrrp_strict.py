@@ -22,17 +22,17 @@ def strict_rules(site: VrrpSite) -> Iterator[Diagnostic]:
 
 
 def _refused(site: VrrpSite) -> Iterator[Diagnostic]:
-    one, resolved = site.instance, site.resolved
-    if not one.virtual_ipaddress:
+    instance, resolved = site.instance, site.resolved
+    if not instance.virtual_ipaddress:
         message = "vrrp_strict requires a VIP"
         yield error(
             Code.STRICT, site.span(), message, "Add virtual_ipaddress, or remove vrrp_strict."
         )
-    if one.unicast_peer:
+    if instance.unicast_peer:
         # keepalived 2.2.7 accepts it without a warning
         message = "unicast is not part of the RFC that vrrp_strict enforces, but the peers are used"
         yield warning(Code.STRICT, site.span("unicast_peer", word=0), message, _HINT)
-    if resolved.family == 6 and one.version == 2:
+    if resolved.family == 6 and instance.version == 2:
         message = "with vrrp_strict, version 2 does not support IPv6"
         yield error(Code.STRICT, site.span("version"), message, "Set version 3.", ignored=True)
     if resolved.family == 6 and resolved.addresses:
@@ -45,30 +45,34 @@ def _refused(site: VrrpSite) -> Iterator[Diagnostic]:
 
 
 def _ignored(site: VrrpSite) -> Iterator[Diagnostic]:
-    one, resolved = site.instance, site.resolved
-    if one.state == "MASTER" and resolved.priority != OWNER:
+    instance, resolved = site.instance, site.resolved
+    if instance.state == "MASTER" and resolved.priority != OWNER:
         message = "with vrrp_strict, it starts as BACKUP, because it does not own its addresses"
         hint = "Set state BACKUP, or priority 255 if this router owns the addresses."
         yield warning(Code.STRICT, site.span("state"), message, hint)
-    if one.authentication and resolved.version == 2:
+    if instance.authentication and resolved.version == 2:
         message = "authentication is ignored with vrrp_strict"
         yield warning(Code.STRICT, site.span("authentication", word=0), message, _HINT)
-    if one.preempt_delay:
+    if instance.preempt_delay:
         message = "preempt_delay is ignored with vrrp_strict"
         yield warning(Code.STRICT, site.span("preempt_delay"), message, _HINT)
-    if one.accept is not None and resolved.version == 2 and one.accept is not resolved.accept:
+    if (
+        instance.accept is not None
+        and resolved.version == 2
+        and instance.accept is not resolved.accept
+    ):
         message = "with vrrp_strict and version 2, only the owner of the addresses accepts packets"
         yield warning(Code.STRICT, site.span("accept", "no_accept", word=0), message, _HINT)
-    if one.lower_prio_no_advert is False:
+    if instance.lower_prio_no_advert is False:
         message = "lower_prio_no_advert stays on with vrrp_strict"
         yield warning(Code.STRICT, site.span("lower_prio_no_advert"), message, _HINT)
-    if one.higher_prio_send_advert:
+    if instance.higher_prio_send_advert:
         message = "higher_prio_send_advert stays off with vrrp_strict"
         yield warning(Code.STRICT, site.span("higher_prio_send_advert"), message, _HINT)
-    if one.vmac_xmit_base:
+    if instance.vmac_xmit_base:
         message = "vmac_xmit_base stays off with vrrp_strict"
         yield warning(Code.STRICT, site.span("vmac_xmit_base", word=0), message, _HINT)
-    if one.down_timer_adverts not in {None, 3}:
+    if instance.down_timer_adverts not in {None, 3}:
         message = "with vrrp_strict, a backup always waits for three missing adverts"
         yield warning(Code.STRICT, site.span("down_timer_adverts"), message, _HINT)
     given = [name for name in _ANNOUNCE if site.given(name)]

@@ -47,13 +47,15 @@ class Ruled(Block):
         errors = [
             InitErrorDetails(
                 type=PydanticCustomError(
-                    one.code, "{message}", {"message": one.message, "broken": one}
+                    broken_object.code,
+                    "{message}",
+                    {"message": broken_object.message, "broken": broken_object},
                 ),
-                loc=one.field,
+                loc=broken_object.field,
                 input=None,
             )
-            for one in self.broken()
-            if one not in known
+            for broken_object in self.broken()
+            if broken_object not in known
         ]
         if errors:
             raise ValidationError.from_exception_data("rules", errors)
@@ -73,6 +75,6 @@ def validated(block: type[_B], values: Mapping[str, object]) -> tuple[_B, list[R
             return block.model_validate(values, context=known), found
         except ValidationError as bad:
             errors = bad.errors(include_url=False, include_input=False)
-            if not all("broken" in one.get("ctx", ()) for one in errors):
+            if not all("broken" in error.get("ctx", ()) for error in errors):
                 raise
-            found += ((one["loc"], one["ctx"]["broken"]) for one in errors)
+            found += ((error["loc"], error["ctx"]["broken"]) for error in errors)

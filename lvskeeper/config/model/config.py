@@ -289,15 +289,15 @@ class VirtualServer(Protection, frozen=True, dict=True):
     @cached_property
     def settings(self) -> Collection[ServerSettings]:
         """The different settings of its real servers."""
-        every = [one.settings for one in self.real_servers]
+        every = [real.settings for real in self.real_servers]
         if every and every.count(every[0]) == len(every):
             return every[:1]  # the usual case
-        return {id(one): one for one in every}.values()
+        return {id(settings): settings for settings in every}.values()
 
     @cached_property
     def methods(self) -> frozenset[str]:
         """The forwarding methods of its real servers."""
-        given = [one.lvs_method for one in self.settings]
+        given = [settings.lvs_method for settings in self.settings]
         found = {kind.method for kind in given if kind}
         if not all(given) or not given:
             found.add(self.lb_kind.method)
@@ -345,7 +345,7 @@ def label_of(server: VirtualServer, members: Sequence[GroupMember]) -> str:
 def crosses_families(server: VirtualServer) -> bool:
     """Return whether a tunnel of *server* leads to the other address family."""
     return bool(server.address) and any(
-        len(one.address) != len(server.address) for one in server.real_servers
+        len(real.address) != len(server.address) for real in server.real_servers
     )
 
 
@@ -449,13 +449,16 @@ class Config(Model, frozen=True):
         for number, server in enumerate(self.virtual_servers):
             for rule in server.broken():
                 yield ("virtual_servers", number, *rule.field), rule
-        for rule in self.state_sync.broken() if self.state_sync is not None else ():
-            yield ("state_sync", *rule.field), rule
+        if self.state_sync is not None:
+            for rule in self.state_sync.broken():
+                yield ("state_sync", *rule.field), rule
 
     @property
     def served(self) -> tuple[VirtualServer, ...]:
         """The virtual servers that have a server; as in keepalived, others are ignored."""
-        return tuple(one for one in self.virtual_servers if one.real_servers or one.sorry_server)
+        return tuple(
+            server for server in self.virtual_servers if server.real_servers or server.sorry_server
+        )
 
     @property
     def expires_templates(self) -> bool:
@@ -465,7 +468,7 @@ class Config(Model, frozen=True):
             defs.lvs_manage_sysctls
             and "expire_quiescent_template" not in defs.ipvs_sysctls
             and any(
-                server.persistent and any(one.backup for one in server.real_servers)
+                server.persistent and any(real.backup for real in server.real_servers)
                 for server in self.virtual_servers
             )
         )

@@ -208,14 +208,14 @@ class VrrpInstance(_Tracking, Ruled):
 
         ``native_ipv6`` or a source address is wrong if no VIP has its family, and does not count.
         """
-        held = [one.address for one in self.virtual_ipaddress]
+        held = [entry.address for entry in self.virtual_ipaddress]
         if self.native_ipv6 and (not held or 16 in map(len, held)):
             return 6
         known = [address for address in (self.unicast_src_ip, self.mcast_src_ip) if address]
         if held and known and len(known[0]) not in set(map(len, held)):
             known = []
         known += held[:1]
-        known += [one.address for one in (self.unicast_peer or ())[:1]]
+        known += [peer.address for peer in (self.unicast_peer or ())[:1]]
         return 6 if known and len(known[0]) == 16 else 4
 
     @property

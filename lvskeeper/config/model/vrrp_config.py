@@ -149,7 +149,11 @@ class VrrpConfig(Model, frozen=True):
     def services(self) -> tuple[str, ...]:
         """The names of the virtual servers that instances or groups track."""
         trackers = (*self.instances, *self.groups)
-        return tuple(sorted({it.name for one in trackers for it in one.track_virtual_server}))
+        return tuple(
+            sorted(
+                {tracked.name for tracking in trackers for tracked in tracking.track_virtual_server}
+            )
+        )
 
     @property
     def synced_instance(self) -> str:
@@ -157,4 +161,6 @@ class VrrpConfig(Model, frozen=True):
         daemon = self.globals.lvs_sync_daemon
         if daemon is not None and daemon.inst:
             return daemon.inst
-        return next((one.name for one in self.instances if one.lvs_sync_daemon_interface), "")
+        return next(
+            (instance.name for instance in self.instances if instance.lvs_sync_daemon_interface), ""
+        )

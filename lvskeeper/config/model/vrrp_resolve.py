@@ -117,7 +117,7 @@ def resolve(instance: VrrpInstance, settings: VrrpGlobals) -> Resolved:
     priority = priority_of(instance)
     room = room_of(instance)
     size = instance.address_size
-    own = [one for one in instance.virtual_ipaddress if len(one.address) == size]
+    own = [entry for entry in instance.virtual_ipaddress if len(entry.address) == size]
     master = starts_as_master(instance, settings)
     accept = not strict or priority == OWNER
     if instance.accept is not None and not (strict and version_of(instance, settings) == 2):
@@ -193,4 +193,4 @@ def weight_of(tracked: Tracked, default: Weight | None, otherwise: int = 0) -> W
 def used_names(config: VrrpConfig, kind: str) -> frozenset[str]:
     """Return the names in all blocks *kind* of instances and groups, such as ``track_script``."""
     trackers = (*config.instances, *config.groups)
-    return frozenset(one.name for tracker in trackers for one in getattr(tracker, kind))
+    return frozenset(entry.name for tracker in trackers for entry in getattr(tracker, kind))

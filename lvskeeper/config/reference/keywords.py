@@ -156,7 +156,7 @@ def _section(block: str) -> list[str]:
     keywords = BLOCKS[block].values()
     lines = ["", f"### {block or _TOP}"]
     for status, head in _HEADS.items():
-        found = [one for one in keywords if one.status is status]
+        found = [keyword for keyword in keywords if keyword.status is status]
         if found:
             row = _row if status is Status.SERVED else _why
             lines += ["", head, "| --- | --- | --- | --- | --- |", *map(row, found)]

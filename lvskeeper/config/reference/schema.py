@@ -137,13 +137,13 @@ def _block_value(block: str, keyword: Keyword) -> Schema:
         return {"$ref": "#/$defs/entries"}
     if keyword.name not in BLOCKS:
         return {}  # it is ignored with any content
-    one: Schema = {"$ref": f"#/$defs/{SAME.get(keyword.name, keyword.name)}"}
+    reference: Schema = {"$ref": f"#/$defs/{SAME.get(keyword.name, keyword.name)}"}
     # Not anyOf: with it, an editor could only report that no variant matches.
     return {
         "type": ["array", "object", "null"],
-        "items": one,
+        "items": reference,
         "if": {"type": "object"},
-        "then": one,
+        "then": reference,
     }
 
 

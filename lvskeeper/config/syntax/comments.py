@@ -93,11 +93,11 @@ def remarks_of(directives: "Sequence[Directive]") -> Remarks:
 
 
 def _gather(directives: "Iterable[Directive]", places: "dict[int, _Places]") -> None:
-    for one in directives:
-        if one.source.order not in places:
-            places[one.source.order] = _Places(one.source)
-        places[one.source.order].add(one)
-        _gather(one.children or (), places)
+    for directive in directives:
+        if directive.source.order not in places:
+            places[directive.source.order] = _Places(directive.source)
+        places[directive.source.order].add(directive)
+        _gather(directive.children or (), places)
 
 
 @final
@@ -114,12 +114,12 @@ class _Places:
         self.lines: list[int] = []
         self.ends: list[int] = []
 
-    def add(self, one: "Directive") -> None:
-        lines = {mark[0] for mark in one.marks} if one.marks else {one.line}
-        self.first.setdefault(min(lines), one)
-        self.last.update(dict.fromkeys(lines, one))
-        if one.closed:
-            self.closing[one.closed] = one
+    def add(self, directive: "Directive") -> None:
+        lines = {mark[0] for mark in directive.marks} if directive.marks else {directive.line}
+        self.first.setdefault(min(lines), directive)
+        self.last.update(dict.fromkeys(lines, directive))
+        if directive.closed:
+            self.closing[directive.closed] = directive
 
     def settle_all(self, found: Remarks, *, first: bool) -> None:
         """Assign each comment of the file to a directive."""
@@ -130,15 +130,15 @@ class _Places:
         for comment in comments_of(self.source):
             if comment.text.startswith(MADE):
                 continue
-            one = None if comment.alone else self.last.get(comment.line)
+            preceding = None if comment.alone else self.last.get(comment.line)
             if comment.alone and comment.line < top:
                 found.head.append(comment.text)
-            elif one is None:
+            elif preceding is None:
                 self.settle(comment, found)
-            elif id(one) in found.beside:
-                found.beside[id(one)] += f";{comment.text}"
+            elif id(preceding) in found.beside:
+                found.beside[id(preceding)] += f";{comment.text}"
             else:
-                found.beside[id(one)] = comment.text
+                found.beside[id(preceding)] = comment.text
 
     def settle(self, comment: Comment, found: Remarks) -> None:
         """Assign a comment to the next directive, or to the end of its block or file."""
@@ -154,17 +154,17 @@ class _Places:
             found.foot.setdefault(0, []).append(comment.text)
 
 
-def lines_of(one: "Directive", remarks: Remarks, pad: str = "") -> "Iterator[str]":
+def lines_of(directive: "Directive", remarks: Remarks, pad: str = "") -> "Iterator[str]":
     """Yield a directive, with its comments, as the lines of a comment."""
-    beside = remarks.beside.get(id(one))
+    beside = remarks.beside.get(id(directive))
     tail = "" if beside is None else f" #{beside}"
-    line = pad + " ".join(one.words)
-    if one.children is None:
+    line = pad + " ".join(directive.words)
+    if directive.children is None:
         yield f" left out: {line}{tail}"
         return
     yield f" left out: {line} {{{tail}"
-    for child in one.children:
+    for child in directive.children:
         yield from (f" left out: {pad}    #{text}" for text in remarks.before.get(id(child), ()))
         yield from lines_of(child, remarks, f"{pad}    ")
-    yield from (f" left out: {pad}    #{text}" for text in remarks.foot.get(id(one), ()))
+    yield from (f" left out: {pad}    #{text}" for text in remarks.foot.get(id(directive), ()))
     yield f" left out: {pad}}}"

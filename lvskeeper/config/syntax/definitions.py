@@ -103,8 +103,8 @@ class Expander:
                 return
             line, *rest = self._replace(at, line)
             if rest:
-                for one in (line, *rest):
-                    yield from self.lines(at, one, depth + 1)
+                for part in (line, *rest):
+                    yield from self.lines(at, part, depth + 1)
                 return
             if line is before:
                 yield line
@@ -234,7 +234,7 @@ class Expander:
         if not pieces:
             self._not_replaced(at, line)
             return [line]
-        size = len(line.text) + sum(len(one.lines[0]) for _, _, one in pieces)
+        size = len(line.text) + sum(len(definition.lines[0]) for _, _, definition in pieces)
         if size > MAX_LINE + sum(end - start for start, end, _ in pieces):
             raise self._too_long(at, line)
         self.made += len(pieces)

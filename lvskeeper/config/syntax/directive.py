@@ -95,4 +95,4 @@ class Tree(Struct):
     def has_wrong_braces(self) -> bool:
         """Whether a brace is missing or too many."""
         codes = {Code.BRACE_MISSING, Code.BRACE_EXTRA, Code.BRACE_STRAY}
-        return any(one.code in codes for one in self.diagnostics)
+        return any(diagnostic.code in codes for diagnostic in self.diagnostics)

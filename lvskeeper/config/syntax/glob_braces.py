@@ -21,23 +21,26 @@ def expand_braces(pattern: str) -> list[str]:
     start = pattern.find("{")
     depth = 0
     commas: list[int] = []
-    for index in range(max(start, 0), len(pattern)) if start >= 0 else ():
-        match pattern[index]:
-            case "{":
-                depth += 1
-            case "," if depth == 1:
-                commas.append(index)
-            case "}":
-                depth -= 1
-                if depth == 0:
-                    cuts = [start, *commas, index]
-                    pieces = [pattern[left + 1 : right] for left, right in pairwise(cuts)]
-                    rest = expand_braces(pattern[index + 1 :])
-                    inners = [inner for piece in pieces for inner in expand_braces(piece)]
-                    if len(inners) * len(rest) > MAX_PATTERNS:
-                        reason = f"the braces in the pattern give more than {MAX_PATTERNS} patterns"
-                        raise OSError(errno.E2BIG, reason, pattern)
-                    return [pattern[:start] + inner + tail for inner in inners for tail in rest]
-            case _:
-                pass
+    if start >= 0:
+        for index in range(max(start, 0), len(pattern)):
+            match pattern[index]:
+                case "{":
+                    depth += 1
+                case "," if depth == 1:
+                    commas.append(index)
+                case "}":
+                    depth -= 1
+                    if depth == 0:
+                        cuts = [start, *commas, index]
+                        pieces = [pattern[left + 1 : right] for left, right in pairwise(cuts)]
+                        rest = expand_braces(pattern[index + 1 :])
+                        inners = [inner for piece in pieces for inner in expand_braces(piece)]
+                        if len(inners) * len(rest) > MAX_PATTERNS:
+                            reason = (
+                                f"the braces in the pattern give more than {MAX_PATTERNS} patterns"
+                            )
+                            raise OSError(errno.E2BIG, reason, pattern)
+                        return [pattern[:start] + inner + tail for inner in inners for tail in rest]
+                case _:
+                    pass
     return [pattern]

@@ -33,7 +33,7 @@ def unhide(tree: Tree, read: Callable[[dict[str, str]], Tree]) -> Tree:
     *read* reads the files again, with other texts for some of them.
     """
     sources = (source for source in tree.sources if not source.is_yaml)
-    found = (one for source in sources for one in hidden_braces(source))
+    found = (brace for source in sources for brace in hidden_braces(source))
     for span, text, alone in islice(found, MAX_TRIED):
         again = read({span.source.path: text})
         if not again.has_wrong_braces:

@@ -114,7 +114,11 @@ def resolve_include(
     full = posixpath.join(base, pattern)
     wild = any(char in pattern for char in "*?[{")
     try:
-        branches = [(one, files.glob(one)) for one in expand_braces(full)] if wild else []
+        branches = (
+            [(alternative, files.glob(alternative)) for alternative in expand_braces(full)]
+            if wild
+            else []
+        )
     except OSError as failure:
         reason = failure.strerror or str(failure)
         found.append(error(Code.UNREADABLE, span, f"cannot search for {full}: {reason}"))
@@ -138,17 +142,17 @@ def _unmatched(
     checks: frozenset[str], pattern: str, branches: Branches, span: Span
 ) -> Iterator[Diagnostic]:
     """Report the patterns without a match; the braces in *pattern* produce *branches*."""
-    missing = [one for one, matched in branches if not matched]
+    missing = [branch for branch, matched in branches if not matched]
     none = len(missing) == len(branches)
     if none and ("wildcard_match" in checks or "brace_match" not in checks or len(branches) == 1):
         report = error if "wildcard_match" in checks else warning
         yield report(Code.INCLUDE_MISSING, span, f"no file matches '{pattern}'")
         return
-    for one in missing:
+    for path in missing:
         if "brace_match" in checks:
-            yield error(Code.INCLUDE_MISSING, span, f"no file matches '{one}'")
-        elif not _WILDCARD.search(one):  # one of several patterns may be without a match
-            yield warning(Code.INCLUDE_MISSING, span, f"there is no file '{one}'")
+            yield error(Code.INCLUDE_MISSING, span, f"no file matches '{path}'")
+        elif not _WILDCARD.search(path):  # one of several patterns may be without a match
+            yield warning(Code.INCLUDE_MISSING, span, f"there is no file '{path}'")
 
 
 def _loop(path: str, source: Source) -> str:

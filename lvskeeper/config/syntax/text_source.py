@@ -182,7 +182,7 @@ class _TextReader:
                     "Add the '{' at the end of the line.",
                 )
                 self.surplus += 1
-                directive.words = [one for one in words if one not in {"(", "["}]
+                directive.words = [word for word in words if word not in {"(", "["}]
                 directive.inner = []
                 self._push(directive)
         elif form is _Form.OPEN:
@@ -243,7 +243,7 @@ class _TextReader:
                     raise LimitError(Span(self.source, number, 1), message)
                 if not _goes_on(line, text):
                     break
-        return [one for one in more if one[0]], counted
+        return [place for place in more if place[0]], counted
 
     def _take(self, line: str, start: int, number: int) -> None:
         """Read the directives of *line* from the column *start*."""

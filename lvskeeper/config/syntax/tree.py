@@ -123,11 +123,11 @@ class Parser:
 
     def _find_blocks(self) -> None:
         root = self.tree.directives
-        for one in root[self.seen :]:
-            if one.words[0] == "global_defs":
-                self.globals.append(one)
-            elif one.words[0] == "cluster":
-                self.clusters.append(one)
+        for directive in root[self.seen :]:
+            if directive.words[0] == "global_defs":
+                self.globals.append(directive)
+            elif directive.words[0] == "cluster":
+                self.clusters.append(directive)
         self.seen = len(root)
 
     def finish(self) -> None:

@@ -43,10 +43,12 @@ def write_text(directives: Sequence[Directive], remarks: Remarks) -> str:
     writer.comments(remarks.head, "")
     if remarks.head:
         writer.lines.append("")
-    for number, one in enumerate(directives):
-        if number and (one.children is not None or directives[number - 1].children is not None):
+    for number, directive in enumerate(directives):
+        if number and (
+            directive.children is not None or directives[number - 1].children is not None
+        ):
             writer.lines.append("")
-        writer.add(one, "")
+        writer.add(directive, "")
     writer.comments(remarks.foot.get(0, ()), "")
     return "\n".join([*writer.lines, ""])
 
@@ -60,51 +62,51 @@ class _Writer:
     def comments(self, texts: Sequence[str], pad: str) -> None:
         self.lines += [f"{pad}#{_clean(text)}" for text in texts]
 
-    def add(self, one: Directive, pad: str) -> None:
-        self.comments(self.remarks.before.get(id(one), ()), pad)
-        if id(one) in self.remarks.left_out:
-            self.comments([*lines_of(one, self.remarks)], pad)
+    def add(self, directive: Directive, pad: str) -> None:
+        self.comments(self.remarks.before.get(id(directive), ()), pad)
+        if id(directive) in self.remarks.left_out:
+            self.comments([*lines_of(directive, self.remarks)], pad)
             return
-        words = [_word(one, index) for index in range(len(one.words))]
+        words = [_word(directive, index) for index in range(len(directive.words))]
         line = pad + " ".join(words)
         if len(line) > MAX_LINE:
-            raise _refused(one, 0, f"the line would have more than {MAX_LINE} characters")
-        beside = self.remarks.beside.get(id(one))
+            raise _refused(directive, 0, f"the line would have more than {MAX_LINE} characters")
+        beside = self.remarks.beside.get(id(directive))
         tail = "" if beside is None else f" #{_clean(beside)}"
-        if one.children is None:
+        if directive.children is None:
             self.lines.append(line + tail)
             return
         self.lines.append(f"{line} {{{tail}")
-        for child in one.children:
+        for child in directive.children:
             self.add(child, pad + INDENT)
-        self.comments(self.remarks.foot.get(id(one), ()), pad + INDENT)
+        self.comments(self.remarks.foot.get(id(directive), ()), pad + INDENT)
         self.lines.append(f"{pad}}}")
 
 
-def _word(one: Directive, index: int) -> str:
-    word = one.words[index]
+def _word(directive: Directive, index: int) -> str:
+    word = directive.words[index]
     if _STANDARD.search(word):
         raise _refused(
-            one,
+            directive,
             index,
             f"'{word}' would be replaced, because it is the name of a built-in definition",
         )
-    if index == 1 and one.words[0] in COMMANDS and _QUOTING.search(word):
+    if index == 1 and directive.words[0] in COMMANDS and _QUOTING.search(word):
         with suppress(BadValueError):  # an invalid command is written as any other word
             return write_command(word)
     if '"' in word:
         hint = "In a regex, write \\042 for a double quote."
-        raise _refused(one, index, "a value cannot contain a double quote", hint)
+        raise _refused(directive, index, "a value cannot contain a double quote", hint)
     if _BREAKS.search(word):
-        raise _refused(one, index, "a value cannot have several lines")
+        raise _refused(directive, index, "a value cannot have several lines")
     if _PLAIN.fullmatch(word) and not (index == 0 and word[0] in _FIRST):
         return word
     return f'"{word}"'
 
 
-def _refused(one: Directive, index: int, message: str, hint: str = "") -> WriteError:
+def _refused(directive: Directive, index: int, message: str, hint: str = "") -> WriteError:
     said = f"cannot be written as keepalived.conf: {message}"
-    return WriteError(error(Code.YAML_SHAPE, one.span(index), said, hint))
+    return WriteError(error(Code.YAML_SHAPE, directive.span(index), said, hint))
 
 
 def _clean(text: str) -> str:

@@ -58,47 +58,47 @@ class _Writer:
         if texts:
             self.lines.append("")
 
-    def before(self, one: Directive, pad: str) -> None:
-        self.comments(self.remarks.before.get(id(one), ()), pad)
+    def before(self, directive: Directive, pad: str) -> None:
+        self.comments(self.remarks.before.get(id(directive), ()), pad)
 
-    def beside(self, one: Directive) -> str:
-        text = self.remarks.beside.get(id(one))
+    def beside(self, directive: Directive) -> str:
+        text = self.remarks.beside.get(id(directive))
         return "" if text is None else f" #{_ODD.sub(' ', text)}"
 
     def besides(self, group: Sequence[Directive]) -> list[str]:
         """Return the comments beside directives that are written on the line of another one."""
         beside = self.remarks.beside
-        return [beside[id(one)] for one in group if id(one) in beside]
+        return [beside[id(directive)] for directive in group if id(directive) in beside]
 
     def mapping(self, directives: Sequence[Directive], block: str, pad: str) -> None:
         """Write the content of a block; directives with the same key are written together."""
         table = BLOCKS.get(block, {})
         left_out = self.remarks.left_out
         mixed = SAME.get(block, block) == "real_server" and _mixed(
-            [one for one in directives if id(one) not in left_out]
+            [directive for directive in directives if id(directive) not in left_out]
         )
         groups: dict[str, list[Directive]] = {}
-        for one in directives:
-            name = one.words[0]
+        for directive in directives:
+            name = directive.words[0]
             keyword = table.get(name)
-            if keyword is None or id(one) in left_out or _is_odd(one, keyword):
-                self.skipped(one, pad)
+            if keyword is None or id(directive) in left_out or _is_odd(directive, keyword):
+                self.skipped(directive, pad)
                 continue
             key = CHECKS if mixed and keyword.key == CHECKS else _ALIASES.get(name, name)
             if name in _ADDING and key in groups:
-                groups[key] = [_added(groups[key][0], one, self.remarks)]
+                groups[key] = [_added(groups[key][0], directive, self.remarks)]
                 continue
             if keyword.read is command and key in groups:
-                self.skipped(one, pad)  # the first command is used
+                self.skipped(directive, pad)  # the first command is used
                 continue
             if not keyword.block and not keyword.many and key in groups:
                 # The last one is used, at its position.
                 (earlier,) = groups.pop(key)
-                self.remarks.before.setdefault(id(one), [])[:0] = [
+                self.remarks.before.setdefault(id(directive), [])[:0] = [
                     *self.remarks.before.get(id(earlier), ()),
                     *filter(None, [self.remarks.beside.get(id(earlier))]),
                 ]
-            groups.setdefault(key, []).append(one)
+            groups.setdefault(key, []).append(directive)
         for number, (key, group) in enumerate(groups.items()):
             if block == ROOT and number:
                 self.lines.append("")
@@ -107,32 +107,32 @@ class _Writer:
             else:
                 self.key(key, group, table[key], block, pad)
 
-    def skipped(self, one: Directive, pad: str) -> None:
+    def skipped(self, directive: Directive, pad: str) -> None:
         """Write an ignored block as a comment, because its form is unknown."""
-        self.before(one, pad)
-        self.comments([*lines_of(one, self.remarks)], pad)
+        self.before(directive, pad)
+        self.comments([*lines_of(directive, self.remarks)], pad)
 
     def key(self, key: str, group: list[Directive], keyword: Keyword, block: str, pad: str) -> None:
         """Write a key with all its directives."""
         inner = pad + INDENT
         if block == ROOT and key in ENTRY_BLOCKS:
             self.lines.append(f"{pad}{_PLURAL_OF.get(key, key)}:")
-            for one in group:
-                self.before(one, inner)
-                name = _scalar(one.words[1], flag=False)
-                self.entries(f"{inner}{name}:", [one], inner + INDENT)
+            for directive in group:
+                self.before(directive, inner)
+                name = _scalar(directive.words[1], flag=False)
+                self.entries(f"{inner}{name}:", [directive], inner + INDENT)
         elif keyword.entries is not None:
-            for one in group:
-                self.before(one, pad)
+            for directive in group:
+                self.before(directive, pad)
             self.entries(f"{pad}{key}:", group, inner)
         elif keyword.block:
             self.blocks(key, group, pad)
         else:
-            for one in group:
-                self.before(one, pad)
+            for directive in group:
+                self.before(directive, pad)
             self.comments(self.besides(group[:-1]), pad)
             value = (
-                f"[{', '.join(_flow(one) for one in group)}]"
+                f"[{', '.join(_flow(directive) for directive in group)}]"
                 if len(group) > 1
                 else _value(group[0], keyword)
             )
@@ -140,7 +140,7 @@ class _Writer:
 
     def entries(self, key: str, group: list[Directive], pad: str) -> None:
         """Write the entries of blocks as one list."""
-        items = [entry for one in group for entry in one.children or ()]
+        items = [entry for directive in group for entry in directive.children or ()]
         empty = "" if {id(entry) for entry in items} - self.remarks.left_out else " []"
         self.lines.append(f"{key}{empty}{self.beside(group[0])}")
         for entry in items:
@@ -152,48 +152,48 @@ class _Writer:
             if not text:
                 text = _flow(entry, 0) if len(entry.words) > 1 else _quoted(entry.words[0])
             self.lines.append(f"{pad}- {text}{self.beside(entry)}")
-        for one in group:
-            self.comments(self.remarks.foot.get(id(one), ()), pad)
+        for directive in group:
+            self.comments(self.remarks.foot.get(id(directive), ()), pad)
         self.comments(self.besides(group[1:]), pad)
 
     def blocks(self, name: str, group: list[Directive], pad: str) -> None:
         """Write blocks of keywords as a mapping, or as a list of mappings."""
         inner = pad + INDENT
         if name not in _PLURAL_OF and name not in HEADS and len(group) == 1:
-            (one,) = group
-            self.before(one, pad)
-            self.body(f"{pad}{name}:", one, name, inner)
+            (directive,) = group
+            self.before(directive, pad)
+            self.body(f"{pad}{name}:", directive, name, inner)
             return
         self.lines.append(f"{pad}{_PLURAL_OF.get(name, name)}:")
-        for one in group:
-            self.before(one, inner)
-            self.item(one, name, inner)
+        for directive in group:
+            self.before(directive, inner)
+            self.item(directive, name, inner)
 
-    def body(self, key: str, one: Directive, name: str, pad: str) -> None:
+    def body(self, key: str, directive: Directive, name: str, pad: str) -> None:
         """Write a block as a mapping."""
         start = len(self.lines)
         self.lines.append(key)
-        self.mapping(one.children or (), name, pad)
+        self.mapping(directive.children or (), name, pad)
         said = any(not line.lstrip().startswith("#") for line in self.lines[start + 1 :])
-        self.lines[start] = f"{key}{'' if said else ' {}'}{self.beside(one)}"
-        self.comments(self.remarks.foot.get(id(one), ()), pad)
+        self.lines[start] = f"{key}{'' if said else ' {}'}{self.beside(directive)}"
+        self.comments(self.remarks.foot.get(id(directive), ()), pad)
 
-    def item(self, one: Directive, name: str, pad: str) -> None:
+    def item(self, directive: Directive, name: str, pad: str) -> None:
         """Write a block as an item of a list, with the words of its first line as keys."""
         inner = pad + INDENT
-        heads = [f"{key}: {_scalar(word, flag=False)}" for key, word in _heads(one, name)]
+        heads = [f"{key}: {_scalar(word, flag=False)}" for key, word in _heads(directive, name)]
         if not heads:
-            self.headless(one, name, pad)
+            self.headless(directive, name, pad)
             return
-        self.lines.append(f"{pad}- {heads[0]}{self.beside(one)}")
+        self.lines.append(f"{pad}- {heads[0]}{self.beside(directive)}")
         self.lines += [f"{inner}{head}" for head in heads[1:]]
-        self.mapping(one.children or (), name, inner)
-        self.comments(self.remarks.foot.get(id(one), ()), inner)
+        self.mapping(directive.children or (), name, inner)
+        self.comments(self.remarks.foot.get(id(directive), ()), inner)
 
-    def headless(self, one: Directive, name: str, pad: str) -> None:
+    def headless(self, directive: Directive, name: str, pad: str) -> None:
         """Write a block without such words as an item of a list."""
         start = len(self.lines)
-        self.body(f"{pad}-", one, name, pad + INDENT)
+        self.body(f"{pad}-", directive, name, pad + INDENT)
         first = self.lines[start + 1].lstrip() if start + 1 < len(self.lines) else "#"
         if self.lines[start] == f"{pad}-" and not first.startswith("#"):
             self.lines[start : start + 2] = [f"{pad}- {first}"]
@@ -202,20 +202,22 @@ class _Writer:
         """Write checks of several types as a list, to keep their order."""
         inner = pad + INDENT
         self.lines.append(f"{pad}{CHECKS}:")
-        for one in group:
-            self.before(one, inner)
-            self.body(f"{inner}- {one.words[0]}:", one, one.words[0], inner + 2 * INDENT)
+        for directive in group:
+            self.before(directive, inner)
+            self.body(
+                f"{inner}- {directive.words[0]}:", directive, directive.words[0], inner + 2 * INDENT
+            )
 
 
 _ALIASES: Final = {"vrrp_track_file": "track_file"}
 """Blocks that are written into the list of another name, to keep their order."""
 
 
-def _is_odd(one: Directive, keyword: Keyword) -> bool:
+def _is_odd(directive: Directive, keyword: Keyword) -> bool:
     """Return whether a directive is ignored and has a form without an equivalent in YAML."""
     if keyword.status is Status.SERVED:
         return False
-    return keyword.block and len(one.words) > 1 and one.words[0] not in HEADS
+    return keyword.block and len(directive.words) > 1 and directive.words[0] not in HEADS
 
 
 _ADDING: Final = frozenset({"global_defs", "SSL", "state_sync", "cluster", "ipvs_sysctls"})
@@ -224,44 +226,46 @@ _ADDING: Final = frozenset({"global_defs", "SSL", "state_sync", "cluster", "ipvs
 
 def _added(first: Directive, more: Directive, remarks: Remarks) -> Directive:
     """Return both blocks as one, with the comments of both."""
-    one = Directive(first.words, first.source, first.line)
-    one.inner = [*(first.children or ()), *(more.children or ())]
+    directive = Directive(first.words, first.source, first.line)
+    directive.inner = [*(first.children or ()), *(more.children or ())]
     for comments in (remarks.before, remarks.foot):
-        comments[id(one)] = [*comments.get(id(first), ()), *comments.get(id(more), ())]
+        comments[id(directive)] = [*comments.get(id(first), ()), *comments.get(id(more), ())]
     beside = [text for part in (first, more) if (text := remarks.beside.get(id(part)))]
     if beside:
-        remarks.beside[id(one)] = ";".join(beside)
-    remarks.made.append(one)
-    return one
+        remarks.beside[id(directive)] = ";".join(beside)
+    remarks.made.append(directive)
+    return directive
 
 
 def _mixed(directives: Sequence[Directive]) -> bool:
     """Return whether checks of the same type are separated, so that their order needs a list."""
     table = BLOCKS["real_server"]
     kinds = [
-        one.words[0]
-        for one in directives
-        if (keyword := table.get(one.words[0])) is not None and keyword.key == CHECKS
+        directive.words[0]
+        for directive in directives
+        if (keyword := table.get(directive.words[0])) is not None and keyword.key == CHECKS
     ]
     runs = [kind for kind, _ in groupby(kinds)]
     return len(runs) > len(set(runs))
 
 
-def _heads(one: Directive, name: str) -> Iterator[tuple[str, str]]:
+def _heads(directive: Directive, name: str) -> Iterator[tuple[str, str]]:
     """Yield the values on the first line of a block, as keys and values."""
-    match one.words:
+    match directive.words:
         case [_, ("fwmark" | "group") as form, word, *_] if name == "virtual_server":
             yield form, word
         case _:
             heads = HEADS.get(name, ())
-            yield from zip((key for key in heads if key not in _FORMS), one.words[1:], strict=False)
+            yield from zip(
+                (key for key in heads if key not in _FORMS), directive.words[1:], strict=False
+            )
 
 
 _FORMS: Final = frozenset({"fwmark", "group"})
 
 
-def _value(one: Directive, keyword: Keyword) -> str:
-    words = one.words[1:]
+def _value(directive: Directive, keyword: Keyword) -> str:
+    words = directive.words[1:]
     flag = keyword.type is not None and keyword.type.kind is Kind.FLAG
     if not words:
         return "yes" if flag else "~"
@@ -270,11 +274,11 @@ def _value(one: Directive, keyword: Keyword) -> str:
         if keyword.whole and " " in word and _plain_words(word.split(" ")) == word:
             return word
         return _scalar(word, flag=flag)
-    return ("" if keyword.whole else _plain_words(words)) or _flow(one)
+    return ("" if keyword.whole else _plain_words(words)) or _flow(directive)
 
 
-def _flow(one: Directive, start: int = 1) -> str:
-    return f"[{', '.join(_in_flow(word) for word in one.words[start:])}]"
+def _flow(directive: Directive, start: int = 1) -> str:
+    return f"[{', '.join(_in_flow(word) for word in directive.words[start:])}]"
 
 
 def _in_flow(word: str) -> str:

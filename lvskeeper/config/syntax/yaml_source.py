@@ -148,7 +148,9 @@ def with_plain_blanks(text: str) -> str:
     """Return *text* with normal spaces instead of special ones from web pages, except in quotes."""
     if text.isascii() or not _ODD_BLANK.search(text):
         return text
-    return _QUOTED_OR_ODD.sub(lambda one: " " if _ODD_BLANK.fullmatch(one[0]) else one[0], text)
+    return _QUOTED_OR_ODD.sub(
+        lambda match: " " if _ODD_BLANK.fullmatch(match[0]) else match[0], text
+    )
 
 
 def _reason(failure: yaml.MarkedYAMLError) -> str:
@@ -305,7 +307,8 @@ class _Walk:
         """Append a keyword with its words; a list of lists means a repeated keyword."""
         name = str(key.value)
         several = keyword is not None and keyword.many and _holds_lists(value)
-        for item in _items(value) if several else [value]:
+        values = _items(value) if several else [value]
+        for item in values:
             words, marks = self.words(item, whole=keyword is not None and keyword.whole)
             directive = Directive([name, *words], self.source, key.start_mark.line + 1)
             directive.marks = [self.mark(key), *marks]
@@ -325,14 +328,15 @@ class _Walk:
 
     def checks(self, node: yaml.Node, found: list[Directive]) -> None:
         """Append the checks of a list of mappings, in its order."""
-        for item in () if _is_null(node) else _items(node):
-            if not isinstance(item, yaml.MappingNode):
-                raise _ShapeError(item, "this must be a check: '- TCP_CHECK: {}'")
-            for one in self.mapping(item, "real_server"):
-                if one.children is None:
-                    message = f"'{one.words[0]}' is not a check"
-                    raise _ShapeError(item, message, "Move it to the keys of the real server.")
-                found.append(one)
+        if not _is_null(node):
+            for item in _items(node):
+                if not isinstance(item, yaml.MappingNode):
+                    raise _ShapeError(item, "this must be a check: '- TCP_CHECK: {}'")
+                for directive in self.mapping(item, "real_server"):
+                    if directive.children is None:
+                        message = f"'{directive.words[0]}' is not a check"
+                        raise _ShapeError(item, message, "Move it to the keys of the real server.")
+                    found.append(directive)
 
     def words(self, node: yaml.Node, *, whole: bool) -> tuple[list[str], list[Mark]]:
         """Return the words of a value and their places."""
@@ -432,11 +436,12 @@ class _Walk:
     def entries(self, node: yaml.Node) -> list[Directive]:
         """Return the entries of a list, or a single entry."""
         found: list[Directive] = []
-        for item in () if _is_null(node) else _items(node):
-            entry = Directive([], self.source, item.start_mark.line + 1)
-            entry.words, entry.marks = self.words(item, whole=False)
-            if entry.words:
-                found.append(entry)
+        if not _is_null(node):
+            for item in _items(node):
+                entry = Directive([], self.source, item.start_mark.line + 1)
+                entry.words, entry.marks = self.words(item, whole=False)
+                if entry.words:
+                    found.append(entry)
         return found
 
 

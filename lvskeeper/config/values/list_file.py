@@ -104,11 +104,15 @@ def other_format(text: str) -> tuple[str, str] | None:
     if start.startswith("<"):
         return "a web page or XML", "A download may have failed. Download the list as plain text."
     rows = [line for line in start.splitlines() if line.strip() and not line.startswith("#")][:2]
-    for sign, option in ((",", " -d,"), (";", " -d';'"), ("\t", "")) if len(rows) == 2 else ():
-        head, first = ([_is_entry(cell) for cell in row.split(sign)] for row in rows)
-        if len(head) > 1 and not any(head) and any(first):
-            command = f"grep -v '^#' FILE | tail -n +2 | cut{option} -f{first.index(True) + 1}"
-            return "a table with a header", f"Extract the addresses into another file: {command}"
+    if len(rows) == 2:
+        for sign, option in ((",", " -d,"), (";", " -d';'"), ("\t", "")):
+            head, first = ([_is_entry(cell) for cell in row.split(sign)] for row in rows)
+            if len(head) > 1 and not any(head) and any(first):
+                command = f"grep -v '^#' FILE | tail -n +2 | cut{option} -f{first.index(True) + 1}"
+                return (
+                    "a table with a header",
+                    f"Extract the addresses into another file: {command}",
+                )
     return None
 
 

@@ -66,8 +66,8 @@ def _number_hint(word: str, low: int, high: int) -> str:
 @lru_cache(maxsize=1024)
 def _network(text: str) -> bytes:
     """Return the first three bytes of an IPv4 address; many servers have the same ones."""
-    one, two, three = text.split(".")
-    return _BYTES[one] + _BYTES[two] + _BYTES[three]
+    first, two, three = text.split(".")
+    return _BYTES[first] + _BYTES[two] + _BYTES[three]
 
 
 def to_address(word: str, index: int) -> Address:
