@@ -177,13 +177,18 @@ class BfdDriver:
     def log_states(self) -> None:
         """Log the state of every session."""
         now = self._loop.time()
-        for name, one in self.node.sessions.items():
+        for name, session in self.node.sessions.items():
             self.events.emit(
                 events.BfdReport(
-                    name, format_address(one.spec.neighbour), one.state.name,
-                    format_duration(now - one.since), one.reason, one.flaps, one.received,
+                    name,
+                    format_address(session.spec.neighbour),
+                    session.state.name,
+                    format_duration(now - session.since),
+                    session.reason,
+                    session.flaps,
+                    session.received,
                 )
-            )  # fmt: skip
+            )
 
     def purpose(self, session: Session) -> str:
         """Return why *session* exists."""
@@ -218,7 +223,7 @@ class BfdDriver:
         if forgotten or self._failed:
             self._replace()
         if now >= self._late_reported + LATE_EVERY:
-            shortest = min((one.interval for one in self.node.by_key.values()), default=inf)
+            shortest = min((session.interval for session in self.node.by_key.values()), default=inf)
             if self._late > shortest:
                 self.events.emit(events.BfdLate(format_duration(self._late)))
                 self._late_reported = now
@@ -227,7 +232,9 @@ class BfdDriver:
 
     def _choose_rounds(self) -> None:
         """Decide whether each packet wakes the process."""
-        intervals = [one.interval for one in self.node.by_key.values() if one.interval < inf]
+        intervals = [
+            session.interval for session in self.node.by_key.values() if session.interval < inf
+        ]
         length = min(intervals, default=inf) / ROUNDS
         packets = 2 * length * sum(1 / interval for interval in intervals)
         chosen = length if intervals and packets >= WORTH else 0.0

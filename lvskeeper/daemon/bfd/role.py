@@ -108,14 +108,14 @@ class BfdRole:
             cpus=wanted.cpus,
             rttime=wanted.rttime,
         )
-        for one in refused:
-            if one.what not in self._refused:
-                self._driver.events.emit(SchedulingFailed(one.what, one.reason))
-        self._refused = {one.what for one in refused}
+        for refusal in refused:
+            if refusal.what not in self._refused:
+                self._driver.events.emit(SchedulingFailed(refusal.what, refusal.reason))
+        self._refused = {refusal.what for refusal in refused}
 
     async def _beat(self) -> None:
         while True:
-            states = [one.state.name for one in self._driver.node.sessions.values()]
+            states = [session.state.name for session in self._driver.node.sessions.values()]
             await self._send(Heartbeat(0, states.count("UP"), len(states)))
             await asyncio.sleep(BEAT_INTERVAL)
             self._driver.upkeep()
