@@ -18,7 +18,7 @@ def peers_of(config: Config) -> tuple[Address, ...]:
     """Return the addresses of directors that *config* names."""
     instances = config.vrrp.instances if config.vrrp else ()
     found: list[Address | None] = [
-        peer.address for one in instances for peer in one.unicast_peer or ()
+        peer.address for instance in instances for peer in instance.unicast_peer or ()
     ]
     found += [node.address for node in config.cluster.nodes] if config.cluster else []
     found += [config.state_sync.peer] if config.state_sync else []

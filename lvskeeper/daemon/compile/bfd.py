@@ -24,8 +24,8 @@ def without_bfd(config: Config) -> Config:
         vrrp = replace(
             vrrp,
             bfd_instances=(),
-            instances=tuple(one.model_copy(update=nothing) for one in vrrp.instances),
-            groups=tuple(one.model_copy(update={"track_bfd": ()}) for one in vrrp.groups),
+            instances=tuple(instance.model_copy(update=nothing) for instance in vrrp.instances),
+            groups=tuple(group.model_copy(update={"track_bfd": ()}) for group in vrrp.groups),
         )
     servers = tuple(
         replace(server, real_servers=tuple(map(_unchecked, server.real_servers)))
@@ -35,7 +35,7 @@ def without_bfd(config: Config) -> Config:
 
 
 def _unchecked(server: RealServer) -> RealServer:
-    others = tuple(one for one in server.settings.checks if not isinstance(one, BfdCheck))
+    others = tuple(check for check in server.settings.checks if not isinstance(check, BfdCheck))
     return replace(server, settings=replace(server.settings, checks=others))
 
 
@@ -44,26 +44,26 @@ def compile_bfd(config: Config, *, vrrp_runs: bool = True) -> BfdSpec | None:
     vrrp = config.vrrp
     if vrrp is None:
         return None
-    fast = vrrp_runs and any(one.fast_failover for one in vrrp.instances)
+    fast = vrrp_runs and any(instance.fast_failover for instance in vrrp.instances)
     if not vrrp.bfd_instances and not fast:
         return None
     settings = vrrp.globals
     return BfdSpec(
         sessions=tuple(
             SessionSpec(
-                one.name,
-                one.neighbor_ip,
-                one.source_ip,
-                min_rx=one.min_rx,
-                min_tx=one.min_tx,
-                idle_tx=one.idle_tx,
-                multiplier=one.multiplier,
-                passive=one.passive,
-                ttl=one.ttl,
-                max_hops=one.hops,
-                multihop=one.multihop,
+                session.name,
+                session.neighbor_ip,
+                session.source_ip,
+                min_rx=session.min_rx,
+                min_tx=session.min_tx,
+                idle_tx=session.idle_tx,
+                multiplier=session.multiplier,
+                passive=session.passive,
+                ttl=session.ttl,
+                max_hops=session.hops,
+                multihop=session.multihop,
             )
-            for one in vrrp.bfd_instances
+            for session in vrrp.bfd_instances
         ),
         scheduling=ProcessClass(
             rr_priority=settings.bfd_rt_priority or (REAL_TIME if fast else 0),

@@ -72,7 +72,7 @@ class Common(Struct, frozen=True):
 
 def compile_check(
     server: VirtualServer,
-    one: RealServer,
+    real: RealServer,
     members: tuple[GroupMember, ...],
     check: AnyCheck,
     common: Common,
@@ -82,10 +82,10 @@ def compile_check(
     If that has no address, nor has a check that goes to the server itself.
     """
     # A group may have several ports. A real server without a port is checked at the first of them.
-    given = one.settings
-    port = own_port = one.port or next((member.port for member in members if member.port), 0)
+    given = real.settings
+    port = own_port = real.port or next((member.port for member in members if member.port), 0)
     loop = first(check.delay_loop, given.delay_loop, server.delay_loop, default=_DELAY_LOOP)
-    to, limit, source = one.address, _CONNECT_TIMEOUT, health.ANYWHERE
+    to, limit, source = real.address, _CONNECT_TIMEOUT, health.ANYWHERE
     match check:
         case MiscCheck():
             limit = first(check.misc_timeout, default=loop)
@@ -125,12 +125,12 @@ def compile_check(
         alpha=server.announce or first(check.alpha, given.alpha, default=server.alpha),
         damping=check.flap_damping or given.flap_damping or server.flap_damping,
         source=source,
-        way=_way(server, one, members, check) if server.check_vip else None,
+        way=_way(server, real, members, check) if server.check_vip else None,
         proxy_header=_sends_header(
             check, at_own_port=server.sends_header(given) and own_port in {0, port}
         ),
     )
-    return _add_specifics(server, one, check, spec, common, port=own_port)
+    return _add_specifics(server, real, check, spec, common, port=own_port)
 
 
 def _sends_header(check: AnyCheck, *, at_own_port: bool) -> bool | None:
@@ -142,13 +142,13 @@ def _sends_header(check: AnyCheck, *, at_own_port: bool) -> bool | None:
 
 
 def _way(
-    server: VirtualServer, one: RealServer, members: tuple[GroupMember, ...], check: AnyCheck
+    server: VirtualServer, real: RealServer, members: tuple[GroupMember, ...], check: AnyCheck
 ) -> health.ClientsWay | None:
     """Return the way of clients to *one*, without the virtual address.
 
     ``None`` if they use the server's own address, or if *check* goes elsewhere.
     """
-    kind = one.settings.lvs_method or server.lb_kind
+    kind = real.settings.lvs_method or server.lb_kind
     if not takes_clients_way(check, {member.port for member in members}):
         return None
     if kind.method == "DR":
@@ -173,7 +173,7 @@ def _source(check: Connected) -> health.Source:
 
 def _add_specifics(
     server: VirtualServer,
-    one: RealServer,
+    real: RealServer,
     check: AnyCheck,
     spec: health.CheckSpec,
     common: Common,
@@ -187,7 +187,7 @@ def _add_specifics(
         case HttpGet() | SslGet():
             made = replace(
                 spec,
-                urls=_urls(server, one, check),
+                urls=_urls(server, real, check),
                 http_version=health.HttpVersion(check.http_protocol),
                 user_agent=check.user_agent or health.USER_AGENT,
                 check_timeout=first(check.check_timeout, default=0.0),
@@ -199,19 +199,19 @@ def _add_specifics(
             made = replace(spec, dns=health.Dns(check.name, check.type, check.require_answer))
         case SmtpCheck():
             timeout = first(
-                one.settings.connect_timeout, server.connect_timeout, default=_CONNECT_TIMEOUT
+                real.settings.connect_timeout, server.connect_timeout, default=_CONNECT_TIMEOUT
             )
             made = replace(
                 spec,
-                address=one.address if check.hosts else spec.address,
+                address=real.address if check.hosts else spec.address,
                 port=port if check.hosts else spec.port,
-                smtp=_smtp(check, health.Host(one.address, port, timeout)),
+                smtp=_smtp(check, health.Host(real.address, port, timeout)),
                 check_timeout=first(check.check_timeout, default=0.0),
             )
         case PingCheck():
             made = replace(spec, port=0)
         case MiscCheck() | FileCheck() | BfdCheck() | AgentCheck():
-            made = _add_other(server, one, check, spec, common)
+            made = _add_other(server, real, check, spec, common)
         case _:
             assert_never(check)
     return made
@@ -219,7 +219,7 @@ def _add_specifics(
 
 def _add_other(
     server: VirtualServer,
-    one: RealServer,
+    real: RealServer,
     check: MiscCheck | FileCheck | BfdCheck | AgentCheck,
     spec: health.CheckSpec,
     common: Common,
@@ -234,7 +234,7 @@ def _add_other(
             # Each change of the session takes effect at once, as in keepalived.
             return replace(spec, session=check.name, retry=0, warmup=0.0, damping=None)
         case _:
-            weight = first(one.settings.weight, default=server.weight)
+            weight = first(real.settings.weight, default=server.weight)
             agent = health.Agent(bytes.fromhex(check.send), weight)
             # `down` is an order, which needs no second attempt
             return replace(spec, agent=agent, retry=first(check.retry, default=0))
@@ -298,9 +298,9 @@ def _script(check: MiscCheck, common: Common) -> health.ScriptRun:
 
 
 def _urls(
-    server: VirtualServer, one: RealServer, check: HttpGet | SslGet
+    server: VirtualServer, real: RealServer, check: HttpGet | SslGet
 ) -> tuple[health.Url, ...]:
-    outer = first(check.virtualhost, one.settings.virtualhost, server.virtualhost, default="")
+    outer = first(check.virtualhost, real.settings.virtualhost, server.virtualhost, default="")
     return tuple(_url(check, url, first(url.virtualhost, default=outer)) for url in check.urls)
 
 

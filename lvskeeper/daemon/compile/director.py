@@ -135,7 +135,7 @@ def compile_message(config: Config, last: LastCompilation | None = None) -> Dire
     virtual_servers = tuple(spec for _, spec, _ in last.specs.values())
     if config.cluster is not None:
         virtual_servers = tuple(
-            replace(one, ordered=one.scheduler in HASHING) for one in virtual_servers
+            replace(virtual, ordered=virtual.scheduler in HASHING) for virtual in virtual_servers
         )
     names = [virtual.name for virtual in virtual_servers]
     if len(set(names)) != len(names):
@@ -171,9 +171,12 @@ def compile_message(config: Config, last: LastCompilation | None = None) -> Dire
 
 def _tracked(config: Config, names: Sequence[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
     """Return the *names* of the virtual servers for each entry of ``track_virtual_server``."""
-    found: dict[str, list[str]] = {one: [] for one in config.vrrp.services} if config.vrrp else {}
-    for server, name in zip(config.served, names, strict=True) if found else ():
-        found.get(server.tracked_as, []).append(name)
+    found: dict[str, list[str]] = (
+        {service: [] for service in config.vrrp.services} if config.vrrp else {}
+    )
+    if found:
+        for server, name in zip(config.served, names, strict=True):
+            found.get(server.tracked_as, []).append(name)
     return tuple((entry, tuple(matching)) for entry, matching in found.items())
 
 
@@ -225,7 +228,9 @@ def _implied_sync(config: Config) -> SyncSpec | None:
     if any(crosses_families(server) for server in config.served):
         return None  # the kernel does not support both
     # Other pairs on the same link must have another number, and the peer the same.
-    ends = sorted(one for one in (given.address, given.peer) if one and not given.multicast)
+    ends = sorted(
+        address for address in (given.address, given.peer) if address and not given.multicast
+    )
     number = crc32(b"".join(ends or (given.multicast or b"",))) % MAX_SYNC_ID + 1
     return SyncSpec(SyncDaemon(SyncState.MASTER, given.interface, number), implied=True)
 
@@ -233,7 +238,7 @@ def _implied_sync(config: Config) -> SyncSpec | None:
 def _sync(vrrp: VrrpConfig) -> SyncSpec | None:
     """Return the sync daemon. Its ID is configured, or the VRID of the followed instance."""
     daemon, follows = vrrp.globals.lvs_sync_daemon, vrrp.synced_instance
-    followed = next((one for one in vrrp.instances if one.name == follows), None)
+    followed = next((instance for instance in vrrp.instances if instance.name == follows), None)
     vrid = followed.virtual_router_id if followed else 0
     if daemon is not None:
         sync_id = daemon.id if daemon.id is not None else vrid or 0
@@ -286,7 +291,7 @@ def _split(server: VirtualServer) -> tuple[VirtualServer, Addresses]:
         server.real_servers, attrgetter("settings", "port", "backup")
     ):
         rows.append(RealServer(NO_ADDRESS, port, settings, backup))
-        addresses.append(tuple([one.address for one in row]))
+        addresses.append(tuple([real.address for real in row]))
     return replace(server, address=NO_ADDRESS, real_servers=tuple(rows)), tuple(addresses)
 
 
@@ -309,9 +314,11 @@ def _virtual_server(
     server: VirtualServer, members: tuple[GroupMember, ...], defs: GlobalDefs, common: Common
 ) -> VirtualServerSpec:
     """Return the spec of a *server* without addresses; :func:`_named` adds the rest."""
-    real_servers = tuple(_real_server(server, one, members, common) for one in server.real_servers)
+    real_servers = tuple(
+        _real_server(server, real, members, common) for real in server.real_servers
+    )
     sorry = _sorry_server(server)
-    forwards = {FORWARD[server.lb_kind.method], *(one.forward for one in real_servers)}
+    forwards = {FORWARD[server.lb_kind.method], *(real.forward for real in real_servers)}
     if sorry is not None:
         forwards.add(sorry.forward)
     timeout = server.persistence_timeout or PERSISTENCE
@@ -417,13 +424,13 @@ def _flags(server: VirtualServer) -> ServiceFlag:
 
 
 def _real_server(
-    server: VirtualServer, one: RealServer, members: tuple[GroupMember, ...], common: Common
+    server: VirtualServer, real: RealServer, members: tuple[GroupMember, ...], common: Common
 ) -> RealServerSpec:
-    given, defaults = one.settings, common.scripts
+    given, defaults = real.settings, common.scripts
     kind = given.lvs_method or server.lb_kind
     return RealServerSpec(
-        address=one.address,
-        port=one.port,
+        address=real.address,
+        port=real.port,
         forward=FORWARD[kind.method],
         weight=first(given.weight, default=server.weight),
         upper=given.uthreshold,
@@ -431,13 +438,13 @@ def _real_server(
         tunnel=_tunnel(kind),
         inhibit_on_failure=first(given.inhibit_on_failure, default=server.inhibit_on_failure),
         alpha=server.announce or first(given.alpha, default=server.alpha),
-        checks=tuple(compile_check(server, one, members, check, common) for check in given.checks),
+        checks=tuple(compile_check(server, real, members, check, common) for check in given.checks),
         notify_up=script(given.notify_up, defaults),
         notify_down=script(given.notify_down, defaults),
         mail=first(given.smtp_alert, common.mails, default=True),
         toa=first(given.toa, default=server.toa) if _carries_toa(server, kind) else 0,
         proxy_protocol=server.sends_header(given),
-        backup=one.backup,
+        backup=real.backup,
         reset_after=server.reset_after(given),
     )
 

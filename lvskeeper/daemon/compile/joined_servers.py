@@ -32,17 +32,17 @@ _TIMES: Final = ("retry", "delay_before_retry", "warmup", "delay_loop", "flap_da
 def join_servers(server: VirtualServer) -> VirtualServer:
     """Return *server* with one real server for each address that keeps its port."""
     servers = server.real_servers
-    if len({one.address for one in servers}) == len(servers):
+    if len({real.address for real in servers}) == len(servers):
         return server  # the usual case
     joined: dict[Address | tuple[Address, int], RealServer] = {}
-    for one in servers:
-        method = (one.settings.lvs_method or server.lb_kind).method
-        key = one.address if method in _KEEP_PORT else (one.address, one.port)
+    for real in servers:
+        method = (real.settings.lvs_method or server.lb_kind).method
+        key = real.address if method in _KEEP_PORT else (real.address, real.port)
         first = joined.get(key)
         if first is None:
-            joined[key] = one
+            joined[key] = real
             continue
-        checks = (*first.settings.checks, *(_moved(check, one) for check in one.settings.checks))
+        checks = (*first.settings.checks, *(_moved(check, real) for check in real.settings.checks))
         joined[key] = replace(first, settings=replace(first.settings, checks=checks))
     return replace(server, real_servers=tuple(joined.values()))
 

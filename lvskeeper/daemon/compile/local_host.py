@@ -192,14 +192,14 @@ class LocalHost:
 
     def lacking_programs(self, config: "Config") -> dict[str, OperatorError]:
         """Return the keywords of *config* whose eBPF programs this installation lacks, and why."""
-        blocks = [one for server in config.served for one in (server, *server.settings)]
+        blocks = [model for server in config.served for model in (server, *server.settings)]
         # Most files have no such keyword, and a check must be quick.
         lacking = {
-            one: why
-            for one in OBJECTS
-            if not one.optional
-            and any(getattr(block, one.keyword, None) for block in blocks)
-            and (why := _not_installed(one))
+            bpf_object: why
+            for bpf_object in OBJECTS
+            if not bpf_object.optional
+            and any(getattr(block, bpf_object.keyword, None) for block in blocks)
+            and (why := _not_installed(bpf_object))
         }
         if not lacking:
             return {}
@@ -210,7 +210,9 @@ class LocalHost:
         # Before ip_vs is loaded, only its age shows that a kernel may be a FULLNAT kernel.
         native = (ROOT / EXTENDED).exists() or os.uname().release.startswith(("2.", "3."))
         needed = needed_programs(compile_director(config), native=native)
-        return {one.keyword: why for one, why in lacking.items() if one in needed}
+        return {
+            bpf_object.keyword: why for bpf_object, why in lacking.items() if bpf_object in needed
+        }
 
     def user_problem(self, user: str) -> str:
         """Return how the packaged service runs a script of *user*, if not as that user."""

@@ -33,7 +33,9 @@ class ReadFiles:
 
     def view(self, sources: Iterable["Source"]) -> FilesView:
         """Return the patterns, and the checksums of *sources*."""
-        return FilesView({_absolute(one.path): _sum(one.text) for one in sources}, self._patterns)
+        return FilesView(
+            {_absolute(source.path): _sum(source.text) for source in sources}, self._patterns
+        )
 
 
 def changed_files(read: FilesView) -> list[str]:

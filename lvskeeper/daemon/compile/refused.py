@@ -20,24 +20,26 @@ def refused_entries(config: "Config") -> tuple[Refused, ...]:
     if spec is None or config.vrrp is None:
         return ()
     changes: dict[Change, tuple[str, str, int]] = {}
-    for one, compiled in zip(config.vrrp.instances, spec.instances, strict=True):
-        for block, number, change in _changes(one, compiled):
-            changes.setdefault(change, (one.name, block, number))
+    for instance, compiled in zip(config.vrrp.instances, spec.instances, strict=True):
+        for block, number, change in _changes(instance, compiled):
+            changes.setdefault(change, (instance.name, block, number))
     # Routes and rules may need the addresses of other instances
-    ordered = sorted(changes, key=lambda one: not isinstance(one, AddAddress))
-    devices = {one.spec.key.interface for one in spec.instances}
-    devices |= {held.device for one in spec.instances for held in one.addresses}
-    devices |= {route.device for one in spec.instances for route in one.routes}
-    virtual = {held.address for one in spec.instances for held in one.addresses}
+    ordered = sorted(changes, key=lambda change: not isinstance(change, AddAddress))
+    devices = {instance.spec.key.interface for instance in spec.instances}
+    devices |= {held.device for instance in spec.instances for held in instance.addresses}
+    devices |= {route.device for instance in spec.instances for route in instance.routes}
+    virtual = {held.address for instance in spec.instances for held in instance.addresses}
     return tuple(
         Refused(*changes[refusal.change], refusal.reason, refusal.hint)
         for refusal in refused_in_copy(ordered, devices - {""}, virtual)
     )
 
 
-def _changes(one: "VrrpInstance", compiled: "InstanceConfig") -> Iterator[tuple[str, int, Change]]:
+def _changes(
+    instance: "VrrpInstance", compiled: "InstanceConfig"
+) -> Iterator[tuple[str, int, Change]]:
     """Yield what an instance installs, with the block and the number of each entry."""
-    numbers = {entry.address: number for number, entry in enumerate(one.held)}
+    numbers = {entry.address: number for number, entry in enumerate(instance.held)}
     for held in compiled.addresses:
         if held.watched:
             yield "virtual_ipaddress", numbers[held.address], AddAddress(held)

@@ -66,13 +66,13 @@ def compile_router(config: Config, *, director_runs: bool = True) -> r.RouterSpe
         ),
         static_routes=tuple(route(entry) for entry in vrrp.static_routes),
         static_policies=tuple(rule(entry, priorities) for entry in vrrp.static_rules),
-        instances=tuple(compiler.instance(one) for one in vrrp.instances),
-        groups=tuple(compiler.group(one) for one in vrrp.groups),
+        instances=tuple(compiler.instance(instance) for instance in vrrp.instances),
+        groups=tuple(compiler.group(group) for group in vrrp.groups),
         scripts=tuple(t.scripts(vrrp, defaults)),
         files=tuple(t.files(vrrp)),
         processes=tuple(t.processes(vrrp)),
-        bfd_sessions=tuple(one.name for one in vrrp.bfd_instances),
-        link_delays=tuple((one.interface, one.up) for one in vrrp.link_delays if one.up),
+        bfd_sessions=tuple(session.name for session in vrrp.bfd_instances),
+        link_delays=tuple((delay.interface, delay.up) for delay in vrrp.link_delays if delay.up),
         fence=settings.vrrp_fence,
         director_timeout=first(settings.vrrp_director_timeout, default=DIRECTOR_TIMEOUT)
         if config.served
@@ -102,14 +102,14 @@ def written_tracks(config: Config) -> dict[str, tuple[Track, ...]]:
     """Return what the file lets each instance and its group track, also where it has no effect."""
     vrrp = config.vrrp or VrrpConfig()
     compiler = _Compiler(vrrp, config.script_defaults)
-    of_group = {name: (*compiler.tracks(one),) for one in vrrp.groups for name in one.group}
+    of_group = {name: (*compiler.tracks(group),) for group in vrrp.groups for name in group.group}
     return {
-        one.name: (
-            *compiler.tracks(one, own=one.interface),
-            *compiler.service_tracks(one),
-            *of_group.get(one.name, ()),
+        instance.name: (
+            *compiler.tracks(instance, own=instance.interface),
+            *compiler.service_tracks(instance),
+            *of_group.get(instance.name, ()),
         )
-        for one in vrrp.instances
+        for instance in vrrp.instances
     }
 
 
@@ -117,7 +117,7 @@ def _followed(config: Config, vrrp: VrrpConfig) -> str:
     """Return the name of the instance that ``state_sync`` follows, or an empty text."""
     if config.state_sync is None:
         return ""
-    return config.state_sync.follows or next((one.name for one in vrrp.instances), "")
+    return config.state_sync.follows or next((instance.name for instance in vrrp.instances), "")
 
 
 @final
@@ -131,15 +131,15 @@ class _Compiler:
         self.priorities = Priorities()
         self.services = vrrp.services
         self.weights = {
-            TrackKind.SCRIPT: {one.name: one.weight for one in vrrp.scripts},
-            TrackKind.FILE: {one.name: one.weight for one in vrrp.files},
-            TrackKind.PROCESS: {one.name: one.weight for one in vrrp.processes},
-            TrackKind.BFD: {one.name: one.weight for one in vrrp.bfd_instances},
+            TrackKind.SCRIPT: {tracked.name: tracked.weight for tracked in vrrp.scripts},
+            TrackKind.FILE: {file.name: file.weight for file in vrrp.files},
+            TrackKind.PROCESS: {process.name: process.weight for process in vrrp.processes},
+            TrackKind.BFD: {session.name: session.weight for session in vrrp.bfd_instances},
         }
         self.devices = {
             device.name
-            for one in vrrp.instances
-            for device in (one.use_vmac, one.use_ipvlan)
+            for instance in vrrp.instances
+            for device in (instance.use_vmac, instance.use_ipvlan)
             if device is not None and device.name
         }
         """Names of virtual devices that are in use."""
@@ -158,54 +158,54 @@ class _Compiler:
         self.devices.add(name)
         return name
 
-    def instance(self, one: m.VrrpInstance) -> r.InstanceConfig:
+    def instance(self, instance: m.VrrpInstance) -> r.InstanceConfig:
         """Return the spec of the instance *one*."""
         settings = self.settings
-        resolved = resolve(one, settings)
-        vrid = one.virtual_router_id
+        resolved = resolve(instance, settings)
+        vrid = instance.virtual_router_id
         if vrid is None:
-            raise KeyError(one.name)
+            raise KeyError(instance.name)
         # The sockets are bound to the device of a VRF as to an interface.
-        wire = one.interface or one.vrf
-        key = self.keys[one.name] = InstanceKey(wire, resolved.family, vrid)
-        vmac = self.vmac(one, resolved, vrid)
+        wire = instance.interface or instance.vrf
+        key = self.keys[instance.name] = InstanceKey(wire, resolved.family, vrid)
+        vmac = self.vmac(instance, resolved, vrid)
         below: dict[str, r.VmacSpec] = {}
         addresses = tuple(
-            self.address(one, entry, vmac, below, key)
+            self.address(instance, entry, vmac, below, key)
             for entry in (*resolved.addresses, *resolved.excluded)
         )
         group = settings.vrrp_mcast_group4 if resolved.family == 4 else settings.vrrp_mcast_group6
         return r.InstanceConfig(
-            spec=self.spec(one, resolved, key),
-            rules=self.rules(one, resolved, vrid),
-            group=one.mcast_dst_ip or group,
-            ttl=first(one.unicast_ttl, default=LOCAL_TTL),
+            spec=self.spec(instance, resolved, key),
+            rules=self.rules(instance, resolved, vrid),
+            group=instance.mcast_dst_ip or group,
+            ttl=first(instance.unicast_ttl, default=LOCAL_TTL),
             skip_addresses=first(
-                one.skip_check_adv_addr, default=settings.vrrp_skip_check_adv_addr
+                instance.skip_check_adv_addr, default=settings.vrrp_skip_check_adv_addr
             ),
             addresses=addresses,
-            routes=tuple(route(entry) for entry in one.virtual_routes),
-            policies=tuple(rule(entry, self.priorities) for entry in one.virtual_rules),
+            routes=tuple(route(entry) for entry in instance.virtual_routes),
+            policies=tuple(rule(entry, self.priorities) for entry in instance.virtual_rules),
             vmac=vmac,
             address_vmacs=tuple(below.items()),
             accept=resolved.accept,
-            track_primary=not one.dont_track_primary,
-            no_peer_fault=one.unicast_fault_no_peer and not one.unicast_peer,
-            promote_secondaries=one.promote_secondaries,
-            extra_refresh=first(one.garp_extra_if, default=settings.vrrp_garp_extra_if),
-            notifies=self.notifies(one),
+            track_primary=not instance.dont_track_primary,
+            no_peer_fault=instance.unicast_fault_no_peer and not instance.unicast_peer,
+            promote_secondaries=instance.promote_secondaries,
+            extra_refresh=first(instance.garp_extra_if, default=settings.vrrp_garp_extra_if),
+            notifies=self.notifies(instance),
         )
 
-    def vmac(self, one: m.VrrpInstance, resolved: Resolved, vrid: int) -> r.VmacSpec | None:
+    def vmac(self, instance: m.VrrpInstance, resolved: Resolved, vrid: int) -> r.VmacSpec | None:
         """Return the virtual device of an instance, or ``None``."""
         prefix = self.settings.vmac_prefix
-        base = bool(one.unicast_peer) or (one.vmac_xmit_base and not resolved.strict)
-        if one.use_vmac is not None:
-            name = self.device_name(prefix, one.use_vmac.name, resolved.family, vrid)
-            mac = one.use_vmac.mac or _mac(resolved.family, vrid)
+        base = bool(instance.unicast_peer) or (instance.vmac_xmit_base and not resolved.strict)
+        if instance.use_vmac is not None:
+            name = self.device_name(prefix, instance.use_vmac.name, resolved.family, vrid)
+            mac = instance.use_vmac.mac or _mac(resolved.family, vrid)
             return r.VmacSpec(name, mac=mac, xmit_base=base)
-        if one.use_ipvlan is not None:
-            given = one.use_ipvlan
+        if instance.use_ipvlan is not None:
+            given = instance.use_ipvlan
             return r.VmacSpec(
                 self.device_name(prefix, given.name, resolved.family, vrid),
                 kind=r.VmacKind.IPVLAN,
@@ -218,18 +218,18 @@ class _Compiler:
 
     def address(
         self,
-        one: m.VrrpInstance,
+        instance: m.VrrpInstance,
         entry: AddressEntry,
         vmac: r.VmacSpec | None,
         below: dict[str, r.VmacSpec],
         key: InstanceKey,
     ) -> HeldAddress:
         """Return a VIP with its device: that of *entry*, a virtual one, or the instance's own."""
-        on_own_interface = entry.dev in {"", one.interface}
-        device = entry.dev or one.interface
+        on_own_interface = entry.dev in {"", instance.interface}
+        device = entry.dev or instance.interface
         if on_own_interface and vmac is not None:
             device = vmac.name
-        elif not on_own_interface and (one.use_vmac_addr or entry.use_vmac):
+        elif not on_own_interface and (instance.use_vmac_addr or entry.use_vmac):
             if entry.dev not in below:
                 prefix = self.settings.vmac_addr_prefix or self.settings.vmac_prefix
                 name = self.device_name(prefix, "", key.family, key.vrid)
@@ -237,19 +237,21 @@ class _Compiler:
             device = below[entry.dev].name
         return held_address(entry.model_copy(update={"dev": ""}), device=device)
 
-    def spec(self, one: m.VrrpInstance, resolved: Resolved, key: InstanceKey) -> InstanceSpec:
+    def spec(self, instance: m.VrrpInstance, resolved: Resolved, key: InstanceKey) -> InstanceSpec:
         """Return the settings of the instance's state machine."""
         settings, strict = self.settings, resolved.strict
-        adverts = first(one.down_timer_adverts, default=settings.vrrp_down_timer_adverts)
-        quiet = first(one.lower_prio_no_advert, default=settings.vrrp_lower_prio_no_advert)
-        last = first(one.higher_prio_send_advert, default=settings.vrrp_higher_prio_send_advert)
+        adverts = first(instance.down_timer_adverts, default=settings.vrrp_down_timer_adverts)
+        quiet = first(instance.lower_prio_no_advert, default=settings.vrrp_lower_prio_no_advert)
+        last = first(
+            instance.higher_prio_send_advert, default=settings.vrrp_higher_prio_send_advert
+        )
         return InstanceSpec(
             key=key,
-            name=one.name,
+            name=instance.name,
             source=resolved.source,
             version=resolved.version,
             priority=resolved.priority,
-            interval=one.advert_int,
+            interval=instance.advert_int,
             start=Start.MASTER if resolved.master else Start.BACKUP,
             preempt=resolved.preempt,
             preempt_delay=resolved.preempt_delay,
@@ -259,20 +261,22 @@ class _Compiler:
             lower_prio_no_advert=strict or quiet,
             higher_prio_send_advert=last and not strict,
             owner_ignore_adverts=first(
-                one.owner_ignore_adverts, default=settings.vrrp_owner_ignore_adverts
+                instance.owner_ignore_adverts, default=settings.vrrp_owner_ignore_adverts
             ),
-            timer_expired_backup=one.timer_expired_backup,
-            fast_failover=FastFailover(one.fast_failover.interval, one.fast_failover.multiplier)
-            if one.fast_failover
+            timer_expired_backup=instance.timer_expired_backup,
+            fast_failover=FastFailover(
+                instance.fast_failover.interval, instance.fast_failover.multiplier
+            )
+            if instance.fast_failover
             else None,
-            announce=self.announce(one),
-            tracks=self.own_tracks(one, owner=resolved.priority == OWNER),
+            announce=self.announce(instance),
+            tracks=self.own_tracks(instance, owner=resolved.priority == OWNER),
         )
 
-    def announce(self, one: m.VrrpInstance) -> AnnounceSpec:
+    def announce(self, instance: m.VrrpInstance) -> AnnounceSpec:
         """Return the settings for the gratuitous ARPs of an instance."""
-        found = announcing_of(one, self.settings)
-        garp, gna, shared = spacing_of(one, self.vrrp.garp_groups, self.settings)
+        found = announcing_of(instance, self.settings)
+        garp, gna, shared = spacing_of(instance, self.vrrp.garp_groups, self.settings)
         return AnnounceSpec(
             repeat=found.repeat,
             delay=found.delay,
@@ -285,55 +289,62 @@ class _Compiler:
             spacing=shared,
         )
 
-    def rules(self, one: m.VrrpInstance, resolved: Resolved, vrid: int) -> Rules:
+    def rules(self, instance: m.VrrpInstance, resolved: Resolved, vrid: int) -> Rules:
         """Return the rules that received packets of an instance must meet."""
-        settings, old = self.settings, one.old_unicast_checksum
+        settings, old = self.settings, instance.old_unicast_checksum
         peers = tuple(
-            Peer(peer.address, peer.min_ttl, peer.max_ttl) for peer in one.unicast_peer or ()
+            Peer(peer.address, peer.min_ttl, peer.max_ttl) for peer in instance.unicast_peer or ()
         )
         checksum = ChecksumKind.STANDARD
         if resolved.version == 3 and resolved.family == 4:
-            if first(one.v3_checksum_as_v2, default=settings.v3_checksum_as_v2):
+            if first(instance.v3_checksum_as_v2, default=settings.v3_checksum_as_v2):
                 checksum = ChecksumKind.AS_V2
             elif old == "send" and peers:
                 checksum = ChecksumKind.OLD_UNICAST
         return Rules(
             version=resolved.version,
             vrid=vrid,
-            interval=one.advert_int,
+            interval=instance.advert_int,
             addresses=tuple(entry.address for entry in resolved.addresses),
             auth=_authentication(resolved),
             peers=peers,
-            check_source=first(one.check_unicast_src, default=settings.vrrp_check_unicast_src),
+            check_source=first(instance.check_unicast_src, default=settings.vrrp_check_unicast_src),
             checksum=checksum,
             old_checksum=old != "never",
-            hmac=_hmac(one),
+            hmac=_hmac(instance),
         )
 
-    def own_tracks(self, one: m.VrrpInstance, *, owner: bool) -> tuple[Track, ...]:
+    def own_tracks(self, instance: m.VrrpInstance, *, owner: bool) -> tuple[Track, ...]:
         """Return what an instance tracks by itself. Weights do not change an owner's priority."""
-        tracks = (*self.tracks(one, own=one.interface), *self.service_tracks(one))
+        tracks = (*self.tracks(instance, own=instance.interface), *self.service_tracks(instance))
         if not owner:
             return tracks
         return tuple(track for track in without_weights(tracks) if not track.weight)
 
-    def service_tracks(self, one: m.VrrpInstance) -> Iterator[Track]:
+    def service_tracks(self, instance: m.VrrpInstance) -> Iterator[Track]:
         """Yield the tracked virtual servers; all members of a group track the same ones.
 
         Otherwise one member could be better here and another one at the peer.
         """
         if not self.services:
             return
-        trackers: list[m.VrrpInstance | m.SyncGroup] = [one]
+        trackers: list[m.VrrpInstance | m.SyncGroup] = [instance]
         for group in self.vrrp.groups:
-            if one.name in group.group:
-                trackers = [*(it for it in self.vrrp.instances if it.name in group.group), group]
-        entries = {it.name: it for each in trackers for it in each.track_virtual_server}
+            if instance.name in group.group:
+                trackers = [
+                    *(instance for instance in self.vrrp.instances if instance.name in group.group),
+                    group,
+                ]
+        entries = {
+            tracked.name: tracked
+            for tracker in trackers
+            for tracked in tracker.track_virtual_server
+        }
         for name, entry in entries.items():
-            track = TrackId(TrackKind.SERVICE, name, one.name)
+            track = TrackId(TrackKind.SERVICE, name, instance.name)
             yield Track(track, entry.weight or 0, impairs=entry.impairs)
 
-    def group_tracks(self, one: m.SyncGroup) -> tuple[Track, ...]:
+    def group_tracks(self, group: m.SyncGroup) -> tuple[Track, ...]:
         """Return what all members of a group track.
 
         As in keepalived, an address owner among them makes each failure a fault, because its
@@ -342,22 +353,22 @@ class _Compiler:
         owned = any(
             priority_of(member) == OWNER
             for member in self.vrrp.instances
-            if member.name in one.group
+            if member.name in group.group
         )
-        tracks = self.tracks(one)
+        tracks = self.tracks(group)
         return tuple(replace(track, weight=0) if owned else track for track in tracks)
 
-    def tracks(self, one: m.VrrpInstance | m.SyncGroup, *, own: str = "") -> Iterator[Track]:
+    def tracks(self, tracker: m.VrrpInstance | m.SyncGroup, *, own: str = "") -> Iterator[Track]:
         """Yield what the file lets an instance or a group track.
 
         As in keepalived an entry for the interface of an instance, *own*, does not count.
         """
         for kind, listed in (
-            (TrackKind.INTERFACE, one.track_interface),
-            (TrackKind.SCRIPT, one.track_script),
-            (TrackKind.FILE, one.track_file),
-            (TrackKind.BFD, one.track_bfd),
-            (TrackKind.PROCESS, one.track_process),
+            (TrackKind.INTERFACE, tracker.track_interface),
+            (TrackKind.SCRIPT, tracker.track_script),
+            (TrackKind.FILE, tracker.track_file),
+            (TrackKind.BFD, tracker.track_bfd),
+            (TrackKind.PROCESS, tracker.track_process),
         ):
             for tracked in listed:
                 if kind is TrackKind.INTERFACE and tracked.name == own:
@@ -369,30 +380,30 @@ class _Compiler:
                     TrackId(kind, tracked.name), weight.weight, weight.reverse, weight.impairs
                 )
 
-    def notifies(self, one: m.VrrpInstance | m.SyncGroup) -> r.Notifies:
+    def notifies(self, tracker: m.VrrpInstance | m.SyncGroup) -> r.Notifies:
         """Return the scripts and the other notifications for transitions."""
         settings, defaults = self.settings, self.defaults
         mail = first(settings.smtp_alert_vrrp, settings.smtp_alert, default=False)
         changes = settings.vrrp_notify_priority_changes
-        instance = one if isinstance(one, m.VrrpInstance) else None
+        instance = tracker if isinstance(tracker, m.VrrpInstance) else None
         return r.Notifies(
-            master=script(one.notify_master, defaults),
-            backup=script(one.notify_backup, defaults),
-            fault=script(one.notify_fault, defaults),
-            stop=script(one.notify_stop, defaults),
+            master=script(tracker.notify_master, defaults),
+            backup=script(tracker.notify_backup, defaults),
+            fault=script(tracker.notify_fault, defaults),
+            stop=script(tracker.notify_stop, defaults),
             deleted=script(instance.notify_deleted, defaults) if instance else None,
-            any=script(one.notify, defaults),
+            any=script(tracker.notify, defaults),
             lower_heard=script(instance.notify_master_rx_lower_pri, defaults) if instance else None,
-            priority_changes=first(one.notify_priority_changes, default=changes),
-            mail=first(one.smtp_alert, default=mail),
+            priority_changes=first(tracker.notify_priority_changes, default=changes),
+            mail=first(tracker.smtp_alert, default=mail),
         )
 
-    def group(self, one: m.SyncGroup) -> r.GroupConfig:
+    def group(self, group: m.SyncGroup) -> r.GroupConfig:
         """Return the spec of a sync group; its instances must have been compiled before."""
-        members = tuple(self.keys[name] for name in dict.fromkeys(one.group))
-        tracks = self.group_tracks(one)
-        spec = GroupSpec(one.name, members, tracks, one.sync_group_tracking_weight)
-        return r.GroupConfig(spec, self.notifies(one))
+        members = tuple(self.keys[name] for name in dict.fromkeys(group.group))
+        tracks = self.group_tracks(group)
+        spec = GroupSpec(group.name, members, tracks, group.sync_group_tracking_weight)
+        return r.GroupConfig(spec, self.notifies(group))
 
 
 def _mac(family: int, vrid: int) -> bytes:
@@ -406,14 +417,14 @@ def _authentication(resolved: Resolved) -> Authentication:
     return Authentication(AuthKind[password.auth_type], password.auth_pass.encode()[:PASSWORD_SIZE])
 
 
-def _hmac(one: m.VrrpInstance) -> HmacAuth | None:
-    given = one.auth_hmac
+def _hmac(instance: m.VrrpInstance) -> HmacAuth | None:
+    given = instance.auth_hmac
     if given is None or not given.keys:
         return None
     return HmacAuth(
         keys=tuple(HmacKey(key.id, key.secret) for key in given.keys),
         active=first(given.active_key, default=given.keys[0].id),
-        window=first(given.time_window, default=default_window(one.advert_int)),
+        window=first(given.time_window, default=default_window(instance.advert_int)),
         anti_replay=ReplayMode(given.anti_replay),
         mode=HmacMode(given.mode),
     )

@@ -131,23 +131,24 @@ class Service(Struct, frozen=True):
                 return f"{folder} is empty for the service"
         if not self.capabilities.isdisjoint({"cap_dac_override", "cap_dac_read_search"}):
             return ""
-        steps = [(one, os.X_OK) for place in places for one in reversed(place.parents)]
-        steps = [(one, needed) for one, needed in (*steps, (places[1], os.R_OK)) if one.exists()]
+        steps = [(step, os.X_OK) for place in places for step in reversed(place.parents)]
+        steps = [(step, needed) for step, needed in (*steps, (places[1], os.R_OK)) if step.exists()]
         with acting_as(self.account()) as switched:
-            for place, needed in steps if switched else ():
-                if not os.access(place, needed, effective_ids=True):
-                    name = shlex.quote(str(place))
-                    return (
-                        f"the service runs as {self.user}, who may not read it "
-                        f"(chgrp {self.user} {name} && chmod g+rX {name})"
-                    )
+            if switched:
+                for place, needed in steps:
+                    if not os.access(place, needed, effective_ids=True):
+                        name = shlex.quote(str(place))
+                        return (
+                            f"the service runs as {self.user}, who may not read it "
+                            f"(chgrp {self.user} {name} && chmod g+rX {name})"
+                        )
         return ""
 
     def _hiding(self, path: str) -> str:
         """Return the folder that hides *path*; empty if none does."""
-        if any(Path(path).is_relative_to(one) for one in self.bound):
+        if any(Path(path).is_relative_to(folder) for folder in self.bound):
             return ""
-        return next((one for one in self.hidden if path.startswith(f"{one}/")), "")
+        return next((folder for folder in self.hidden if path.startswith(f"{folder}/")), "")
 
     def account(self) -> Account | None:
         """Return the IDs of the service; ``None`` if its user or a group is missing."""
@@ -156,7 +157,10 @@ class Service(Struct, frozen=True):
 
         try:
             entry = pwd.getpwnam(self.user)
-            more = [int(one) if one.isdigit() else grp.getgrnam(one).gr_gid for one in self.groups]
+            more = [
+                int(group) if group.isdigit() else grp.getgrnam(group).gr_gid
+                for group in self.groups
+            ]
         except KeyError:
             return None
         groups = [*os.getgrouplist(self.user, entry.pw_gid), *more]
@@ -199,7 +203,7 @@ def parse_service(text: str, unit: str = UNIT) -> Service | None:
         folder for name, folders in HIDDEN.items() for folder in folders
         if values.get(name) in {"yes", "tmpfs", "disconnected"}
     )  # fmt: skip
-    bound = (one for name in _BOUND for one in re.findall(r":(/[^:\s]*)", values.get(name, "")))
+    bound = (path for name in _BOUND for path in re.findall(r":(/[^:\s]*)", values.get(name, "")))
     return Service(
         values.get("User") or "root",
         tuple(f"{values.get('Group', '')} {values.get('SupplementaryGroups', '')}".split()),
@@ -246,18 +250,19 @@ def _state(values: Mapping[str, str]) -> UnitState:
 def _options(values: Mapping[str, str], program: str) -> tuple[str, ...]:
     """Return the words of ``ExecStart`` after *program*; replace variables as systemd does."""
     assignments = _split(values.get("Environment", ""))
-    variables = dict(one.split("=", 1) for one in assignments if "=" in one)
+    variables = dict(assignment.split("=", 1) for assignment in assignments if "=" in assignment)
     for line in values.get("EnvironmentFiles", "").splitlines():
         with contextlib.suppress(OSError):
             variables |= _variables(Path(line.rpartition(" (")[0]).read_text(errors="replace"))
     pattern = rf"argv\[\]=.*?{program}((?: .*?)??) ; ignore_errors"
     command = re.search(pattern, values.get("ExecStart", ""))
     words: list[str] = []
-    for word in command[1].split() if command else ():
-        if re.fullmatch(r"\$\w+", word):
-            words += _split(variables.get(word[1:], ""))
-        else:
-            words.append(re.sub(r"\$\{(\w+)\}", lambda name: variables.get(name[1], ""), word))
+    if command:
+        for word in command[1].split():
+            if re.fullmatch(r"\$\w+", word):
+                words += _split(variables.get(word[1:], ""))
+            else:
+                words.append(re.sub(r"\$\{(\w+)\}", lambda name: variables.get(name[1], ""), word))
     return tuple(words)
 
 

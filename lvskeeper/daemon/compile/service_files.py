@@ -41,8 +41,9 @@ class ServiceFiles:
         """Return the files that *pattern* matches."""
         found = self._files.glob(pattern)
         for above, listed in searched_folders(pattern):
-            for folder in glob(above) if listed else ():  # noqa: PTH207 - patterns may be absolute
-                self._require(folder)
+            if listed:
+                for folder in glob(above):  # noqa: PTH207 - patterns may be absolute
+                    self._require(folder)
         return found
 
     def _require(self, path: str) -> None:

@@ -32,7 +32,9 @@ def compile_snmp(config: Config, options: LoadOptions) -> SnmpSpec | None:
         groups={group.name: _members(group.members) for group in groups},
         virtual_servers=tuple(map(_virtual, config.served)) if checker else (),
         script_weights={
-            one.name: (one.weight.weight, one.weight.reverse) for one in scripts if one.weight
+            script.name: (script.weight.weight, script.weight.reverse)
+            for script in scripts
+            if script.weight
         },
     )
     return spec if spec.vrrp or spec.checker or spec.rfc2787 or spec.rfc6527 else None
@@ -41,8 +43,8 @@ def compile_snmp(config: Config, options: LoadOptions) -> SnmpSpec | None:
 def _members(members: Iterable[GroupMember]) -> tuple[Member, ...]:
     """Return them as keepalived numbers them: the marks first."""
     return tuple(
-        Member(one.fwmark, one.address, _last(one), one.port)
-        for one in sorted(members, key=lambda one: not one.fwmark)
+        Member(member.fwmark, member.address, _last(member), member.port)
+        for member in sorted(members, key=lambda member: not member.fwmark)
     )
 
 
@@ -55,7 +57,7 @@ def _virtual(server: VirtualServer) -> VirtualSettings:
     own, kind = _written(server, Written()), server.lb_kind
     return VirtualSettings(
         written=own,
-        servers=tuple(_written(one.settings, own) for one in join_servers(server).real_servers),
+        servers=tuple(_written(real.settings, own) for real in join_servers(server).real_servers),
         forward=FORWARD[kind.method],
         tunnel=(kind.type, kind.port, kind.csum),
         group=server.group,

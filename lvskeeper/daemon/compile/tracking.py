@@ -13,23 +13,29 @@ from lvskeeper.vrrp.trackers import ProcessSpec, ScriptSpec
 def scripts(vrrp: VrrpConfig, defaults: ScriptDefaults) -> Iterator[r.TrackedScript]:
     """Yield the scripts that an instance or a group tracks."""
     used = used_names(vrrp, "track_script")
-    for one in vrrp.scripts:
-        command = script(one.script, defaults.with_user(one.user))
-        if one.name in used and command is not None:
-            spec = ScriptSpec(one.interval, one.timeout, one.rise, one.fall, one.init_fail)
+    for vrrp_script in vrrp.scripts:
+        command = script(vrrp_script.script, defaults.with_user(vrrp_script.user))
+        if vrrp_script.name in used and command is not None:
+            spec = ScriptSpec(
+                vrrp_script.interval,
+                vrrp_script.timeout,
+                vrrp_script.rise,
+                vrrp_script.fall,
+                vrrp_script.init_fail,
+            )
             secure = vrrp.globals.enable_script_security
-            yield r.TrackedScript(one.name, command, spec, secure)
+            yield r.TrackedScript(vrrp_script.name, command, spec, secure)
 
 
 def files(vrrp: VrrpConfig) -> Iterator[r.TrackedFile]:
     """Yield the files that an instance or a group tracks."""
     used = used_names(vrrp, "track_file")
-    for one in vrrp.files:
-        if one.name in used:
-            init = one.init_file
+    for file in vrrp.files:
+        if file.name in used:
+            init = file.init_file
             yield r.TrackedFile(
-                one.name,
-                one.file,
+                file.name,
+                file.file,
                 initial=init.value if init else None,
                 overwrite=init is not None and init.overwrite,
             )
@@ -38,19 +44,19 @@ def files(vrrp: VrrpConfig) -> Iterator[r.TrackedFile]:
 def processes(vrrp: VrrpConfig) -> Iterator[r.TrackedProcess]:
     """Yield the processes that an instance or a group tracks."""
     used = used_names(vrrp, "track_process")
-    for one in vrrp.processes:
-        if one.name in used:
-            compared = one.process.arguments or one.param_match is not None
+    for process in vrrp.processes:
+        if process.name in used:
+            compared = process.process.arguments or process.param_match is not None
             yield r.TrackedProcess(
-                one.name,
-                one.process.path,
-                arguments=one.process.arguments if compared else None,
-                match=r.ArgumentMatch(one.param_match or "exact"),
-                full_command=one.full_command,
+                process.name,
+                process.process.path,
+                arguments=process.process.arguments if compared else None,
+                match=r.ArgumentMatch(process.param_match or "exact"),
+                full_command=process.full_command,
                 spec=ProcessSpec(
-                    quorum=one.quorum,
-                    quorum_max=one.quorum_max,
-                    up_delay=first(one.fork_delay, default=one.delay),
-                    down_delay=first(one.terminate_delay, default=one.delay),
+                    quorum=process.quorum,
+                    quorum_max=process.quorum_max,
+                    up_delay=first(process.fork_delay, default=process.delay),
+                    down_delay=first(process.terminate_delay, default=process.delay),
                 ),
             )
