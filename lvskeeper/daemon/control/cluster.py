@@ -160,7 +160,7 @@ class Cluster:
         return msgspec.json.encode(replace(given, shared=True, nodes=problems))
 
     async def _fetch(self, name: str) -> None:
-        node = next((one for one in self._spec.nodes if one.name == name), None)
+        node = next((node for node in self._spec.nodes if node.name == name), None)
         view = (await self._answer(node)).view if node else None
         if view is None or view.director is None:
             raise RequestError("unavailable", f"{name} does not answer")
@@ -199,7 +199,7 @@ class Cluster:
 
     def _differences(self) -> tuple[DifferenceView, ...]:
         now = asyncio.get_running_loop().time()
-        return tuple(view_of(one, now) for one in self._agreement.lasting)
+        return tuple(view_of(difference, now) for difference in self._agreement.lasting)
 
     async def _compare(self) -> None:
         """Ask all nodes, and report differences that have lasted or ended."""

@@ -71,8 +71,8 @@ class KernelReader:
             client.open()
             return {
                 str(key): {
-                    str(one.key): _view(with_tally(one, key, tallies))
-                    for one in client.destination_stats(key)
+                    str(stats.key): _view(with_tally(stats, key, tallies))
+                    for stats in client.destination_stats(key)
                 }
                 for key in client.services()
                 if str(key) in wanted
@@ -95,8 +95,10 @@ def _devices(addresses: Iterable[str]) -> tuple[dict[str, str] | None, frozenset
             links = client.links()
             names = {link.index: link.name for link in links}
             placed: defaultdict[Address, list[str]] = defaultdict(list)
-            for one in client.addresses():
-                placed[one.address].append(names.get(one.index, f"interface {one.index}"))
+            for present in client.addresses():
+                placed[present.address].append(
+                    names.get(present.index, f"interface {present.index}")
+                )
             withdrawn = withdrawn_addresses(client)
             for text in addresses:
                 address = parse_address(text)
@@ -110,9 +112,18 @@ def _devices(addresses: Iterable[str]) -> tuple[dict[str, str] | None, frozenset
 
 
 def _view(stats: DestinationStats) -> TrafficView:
-    it = stats.counters
+    counters = stats.counters
     return TrafficView(
-        stats.active, stats.inactive, it.connections, it.packets_in, it.packets_out, it.bytes_in,
-        it.bytes_out, it.connection_rate, it.packet_rate_in, it.packet_rate_out, it.byte_rate_in,
-        it.byte_rate_out,
-    )  # fmt: skip
+        stats.active,
+        stats.inactive,
+        counters.connections,
+        counters.packets_in,
+        counters.packets_out,
+        counters.bytes_in,
+        counters.bytes_out,
+        counters.connection_rate,
+        counters.packet_rate_in,
+        counters.packet_rate_out,
+        counters.byte_rate_in,
+        counters.byte_rate_out,
+    )

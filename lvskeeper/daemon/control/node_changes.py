@@ -94,14 +94,14 @@ def message_of(change: Change, now: float) -> NodesChanged:
 
 def event_of(change: NodesChanged) -> Event:
     """Return the event of *change*."""
-    it = change.difference
-    lasted = format_duration(it.for_seconds)
-    if it.servers:
+    difference = change.difference
+    lasted = format_duration(difference.for_seconds)
+    if difference.servers:
         if not change.began:
-            return events.NodeHealthAgrees(it.names, it.servers, lasted)
-        up, down = (", ".join(it.nodes[state]) for state in ("up", "down"))
-        return events.NodeHealthDiffers(it.names, it.servers, up, down)
+            return events.NodeHealthAgrees(difference.names, difference.servers, lasted)
+        up, down = (", ".join(difference.nodes[state]) for state in ("up", "down"))
+        return events.NodeHealthDiffers(difference.names, difference.servers, up, down)
     if not change.began:
         return events.NodeConfigurationAgrees(lasted)
-    nodes = "; ".join(f"{value}: {', '.join(names)}" for value, names in it.nodes.items())
+    nodes = "; ".join(f"{value}: {', '.join(names)}" for value, names in difference.nodes.items())
     return events.NodeConfigurationDiffers(nodes)

@@ -39,7 +39,10 @@ def _read(run_dir: Path) -> tuple[dict[str, Reading] | None, float]:
         for key in client.services():
             # Not the sum of its servers: a server gets its old counters back when it returns.
             stats = with_tallies(client.stats(key), tallies)
-            active, own = sum(one.active for one in stats.destinations), stats.counters
+            active, own = (
+                sum(server_stats.active for server_stats in stats.destinations),
+                stats.counters,
+            )
             readings[str(key)] = Reading(active, own.connections, own.bytes_in + own.bytes_out)
     except OperatorError:
         return None, 0.0

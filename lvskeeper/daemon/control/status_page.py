@@ -133,7 +133,7 @@ class Pages:
             return _answer(503, f"{error.problem.message}\n".encode())
         why = [f"{problem.message}\n" for problem in snapshot.problems]
         virtuals = snapshot.director.virtual_servers if snapshot.director else ()
-        why += [f"{each.name}: {each.blocked}\n" for each in virtuals if each.blocked]
+        why += [f"{virtual.name}: {virtual.blocked}\n" for virtual in virtuals if virtual.blocked]
         if snapshot.daemon.applied_age is None:
             why.append("no configuration is applied yet\n")
         return _answer(503 if why else 200, "".join(why or ["ok\n"]).encode())
