@@ -62,5 +62,6 @@ async def remove_leftovers(found: Leftovers, run_dir: Path) -> None:
 def _unpin(folder: Path) -> None:
     """Free the programs that version 0.1.0 has loaded for the daemon."""
     with contextlib.suppress(OSError), held(folder) as pins:
-        for pin in pins.glob("*_0_1_0/*") if is_bpf_file_system(pins) else ():
-            remove(pin)
+        if is_bpf_file_system(pins):
+            for pin in pins.glob("*_0_1_0/*"):
+                remove(pin)

@@ -350,5 +350,5 @@ def _view_check(checker: Checker, name: str, now: float) -> CheckView:
         command=" ".join(spec.script.argv) if spec.script else "",
         cause=checker.cause,
         remedy=checker.remedy,
-        said={one.word: max(0.0, time.time() - one.since) for one in words} if words else {},
+        said={word.word: max(0.0, time.time() - word.since) for word in words} if words else {},
     )

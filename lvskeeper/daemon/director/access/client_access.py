@@ -151,7 +151,9 @@ class ClientAccess(Component):
                 self.denials.latest(Denial(name, now, until, by, node, asked.reason, asked.lift))
                 for name in names
             ]
-            await self._adopt([one for one in orders if not self.denials.outlasts(one, now)], now)
+            await self._adopt(
+                [denial for denial in orders if not self.denials.outlasts(denial, now)], now
+            )
             return tuple(
                 _view(self.denials.orders.get(order.network, order), now) for order in orders
             )
@@ -232,10 +234,8 @@ class ClientAccess(Component):
 
     async def _poll_denials(self) -> None:
         async with self._lock:
-            now, first_end = (
-                time.time(),
-                min((one.end for one in self._holding.values()), default=inf),
-            )
+            now = time.time()
+            first_end = min((denial.end for denial in self._holding.values()), default=inf)
             # If the clock was ahead, orders have ended too early.
             if first_end <= now or now < self._polled:
                 await self._enforce(self.denials, now)

@@ -21,11 +21,12 @@ def shared_machine(spec: DirectorSpec, own: AbstractSet[Address]) -> SharedMachi
     """Return the services that the machine with the addresses *own* serves itself."""
     services: set[ServiceKey] = set()
     fellows: set[Address] = set()
-    for virtual in spec.virtual_servers if own else ():
-        direct = {server.address for server in virtual.servers if server.forward is Forward.DR}
-        if not direct.isdisjoint(own):
-            services.update(key for key in virtual.keys if not key.fwmark)
-            fellows |= direct - own
+    if own:
+        for virtual in spec.virtual_servers:
+            direct = {server.address for server in virtual.servers if server.forward is Forward.DR}
+            if not direct.isdisjoint(own):
+                services.update(key for key in virtual.keys if not key.fwmark)
+                fellows |= direct - own
     return SharedMachine(frozenset(services), frozenset(fellows))
 
 

@@ -296,15 +296,17 @@ def servers_behind(spec: DirectorSpec) -> dict[str, tuple[Address, ...]]:
     by_pool: dict[str, dict[Address, None]] = {}
     for virtual in filter(needs_conntrack, spec.virtual_servers):
         behind = by_pool.setdefault(virtual.pool, {})
-        for server in virtual.real_servers if len(behind) < MAX_WAYS else ():
-            if Family.of(server.address) is Family.INET:
-                behind[server.address] = None
+        if len(behind) < MAX_WAYS:
+            for server in virtual.real_servers:
+                if Family.of(server.address) is Family.INET:
+                    behind[server.address] = None
     by_device: dict[str, dict[Address, None]] = {}
     for pool in spec.pools:
-        for item in pool.addresses if pool.name in by_pool else ():
-            # For a LIP on lo, replies may arrive on any interface.
-            if item.device not in {"", "lo"} and Family.of(item.address) is Family.INET:
-                by_device.setdefault(item.device, {}).update(by_pool[pool.name])
+        if pool.name in by_pool:
+            for item in pool.addresses:
+                # For a LIP on lo, replies may arrive on any interface.
+                if item.device not in {"", "lo"} and Family.of(item.address) is Family.INET:
+                    by_device.setdefault(item.device, {}).update(by_pool[pool.name])
     return {device: tuple(found)[:MAX_WAYS] for device, found in by_device.items()}
 
 

@@ -43,10 +43,11 @@ NOTICE_PAUSE: Final = 0.25
 def servers_of(spec: DirectorSpec, *, only_fast: bool) -> Iterator[Server]:
     """Yield the real servers with NAT or FULLNAT as IPVS names them, each with its service."""
     for virtual in spec.virtual_servers:
-        for key in virtual.keys if virtual.fast_path or not only_fast else ():
-            for server in virtual.servers:
-                if server.forward in TRANSLATING:
-                    yield key, server.key_in(key)
+        if virtual.fast_path or not only_fast:
+            for key in virtual.keys:
+                for server in virtual.servers:
+                    if server.forward in TRANSLATING:
+                        yield key, server.key_in(key)
 
 
 @final

@@ -132,12 +132,13 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
         super()._judge()
         self._blocked.clear()
         whole = {DestKey(key.address, 0): cause for key, cause in self._failing.items()}
-        for virtual in self._director.spec.virtual_servers if self._failing else ():
-            for server in filter(attrgetter("proxy_protocol"), virtual.real_servers):
-                for key in map(server.key_in, virtual.keys):
-                    if cause := self._failing.get(key) or whole.get(key):
-                        text = f"connections to {key} {self.LOSS}: {cause}"
-                        self._blocked.setdefault(virtual.name, {})[server_key(server)] = text
+        if self._failing:
+            for virtual in self._director.spec.virtual_servers:
+                for server in filter(attrgetter("proxy_protocol"), virtual.real_servers):
+                    for key in map(server.key_in, virtual.keys):
+                        if cause := self._failing.get(key) or whole.get(key):
+                            text = f"connections to {key} {self.LOSS}: {cause}"
+                            self._blocked.setdefault(virtual.name, {})[server_key(server)] = text
 
     @override
     def on_health(

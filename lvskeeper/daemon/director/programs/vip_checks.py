@@ -92,12 +92,14 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
     def _doubtful(self) -> list[Obstacle]:
         """Return what may hide replies from the programs, so that healthy servers would fail."""
         return [
-            each for each in self._obstacles if each.side == INGRESS and each not in self._proven
+            obstacle
+            for obstacle in self._obstacles
+            if obstacle.side == INGRESS and obstacle not in self._proven
         ]
 
     @override
     def _on_way_changed(self) -> None:
-        self._proven = tuple(each for each in self._proven if each in self._obstacles)
+        self._proven = tuple(obstacle for obstacle in self._proven if obstacle in self._obstacles)
         self._use_marks({} if self._doubtful() else self._marks)
 
     async def _try_way(self) -> None:

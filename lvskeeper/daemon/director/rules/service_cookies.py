@@ -140,7 +140,9 @@ class ServiceCookies(Component):
                 found[virtual.name] = CookiesView(
                     on, now - since, total, virtual.syn_proxy.above, in_xdp
                 )
-        shown = (replace(each, cookies=found.get(each.name)) for each in view.virtual_servers)
+        shown = (
+            replace(virtual, cookies=found.get(virtual.name)) for virtual in view.virtual_servers
+        )
         return replace(view, virtual_servers=tuple(shown))
 
     @override

@@ -276,7 +276,9 @@ def _without(
         for key, entry in idle.items()
         if (
             left := {
-                name: it for name, it in entry.destinations.items() if (key, name) not in servers
+                name: destination
+                for name, destination in entry.destinations.items()
+                if (key, name) not in servers
             }
         )
     }
@@ -286,7 +288,7 @@ def _served_here(failed: Collection[FailedServer]) -> frozenset[FailedServer]:
     """Return *failed* without the services whose address is on another machine."""
     ways = ways_out({failure.service.address for failure in failed if failure.service.address})
     return frozenset(
-        each for each in failed if ways.get(each.service.address, LOOPBACK) == LOOPBACK
+        server for server in failed if ways.get(server.service.address, LOOPBACK) == LOOPBACK
     )
 
 

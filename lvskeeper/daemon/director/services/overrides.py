@@ -134,7 +134,9 @@ class Overrides:
             case "undrain" | "enable":
                 subjects = self._ordered(asked, virtual_servers, whole=asked.action == "enable")
                 why = f"lifted by {by}" if by else "lifted"
-                lifted = [(each, self.book.lift(each, self._stamp(each))) for each in subjects]
+                lifted = [
+                    (subject, self.book.lift(subject, self._stamp(subject))) for subject in subjects
+                ]
                 return subjects, [_ended(of, held, why) for of, held in lifted if held]
             case _:
                 assert_never(asked.action)
@@ -146,7 +148,9 @@ class Overrides:
         self, virtual_servers: Iterable[VirtualServerState], now: float
     ) -> tuple[SharedOrder, ...]:
         """Return the orders for the other nodes, without those whose subject is not configured."""
-        ended = [SharedOrder(*_words(each), *stamp) for each, stamp in self.book.ended.items()]
+        ended = [
+            SharedOrder(*_words(subject), *stamp) for subject, stamp in self.book.ended.items()
+        ]
         orders = {_words(subject): order for subject, order in self.book.entries.items()}
         held = [
             SharedOrder(*words, *order.stamp, replace(view.override, by=order.by))
@@ -425,7 +429,9 @@ class Overrides:
                 for key, server in pool.servers.items()
                 if server.up and server.weight and server.backup is pool.backups_serve
             }
-            then = {key: each for key in now if (each := new_weights.get(key, now[key]))}
+            then = {
+                key: new_weight for key in now if (new_weight := new_weights.get(key, now[key]))
+            }
             if not now:
                 continue
             if not then and spec.sorry_server is None:
@@ -517,9 +523,9 @@ def _left(
         names = names_in_kernel(virtual, key, found.keys())
         for server in servers:
             if server in names:
-                one = found[names[server]]
-                connections[server] += one.active + one.inactive
-                templates[server] += one.persistent
+                server_stats = found[names[server]]
+                connections[server] += server_stats.active + server_stats.inactive
+                templates[server] += server_stats.persistent
     return {server: Left(connections[server], templates[server]) for server in servers}
 
 

@@ -85,11 +85,12 @@ class RejectedChanges:
         """Return the real servers that *key* lacks, or why it is absent itself."""
         rejected = self._rejected.get(key)
         found = {}
-        for operation, failure in rejected.operations.items() if rejected else ():
-            if isinstance(operation, AddService):
-                return _in_words(failure)
-            if isinstance(operation, AddDest):
-                found[operation.destination.key] = _in_words(failure)
+        if rejected:
+            for operation, failure in rejected.operations.items():
+                if isinstance(operation, AddService):
+                    return _in_words(failure)
+                if isinstance(operation, AddDest):
+                    found[operation.destination.key] = _in_words(failure)
         return found
 
     def forget(self, keys: Iterable[ServiceKey]) -> None:
@@ -145,7 +146,11 @@ def _in_words(failure: Failure) -> str:
 
 def _causes(failures: Iterable[Failure]) -> dict[ServiceKey, dict[Operation, Failure]]:
     """Return the rejected operations by service, without the real servers of a rejected service."""
-    absent = {each.operation.service for each in failures if isinstance(each.operation, AddService)}
+    absent = {
+        failure.operation.service
+        for failure in failures
+        if isinstance(failure.operation, AddService)
+    }
     causes: dict[ServiceKey, dict[Operation, Failure]] = {}
     for failure in failures:
         key = failure.operation.service

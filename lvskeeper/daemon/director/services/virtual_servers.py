@@ -169,7 +169,7 @@ class VirtualServers:
                 ):
                     self._by_name.setdefault(known, []).append(spec.name)
         names = dict.fromkeys((*self._by_name.get(name, ()), *(table.blocked if table else ())))
-        return [self._items[each] for each in names if each in self._items]
+        return [self._items[key] for key in names if key in self._items]
 
     @property
     def past(self) -> dict[str, LastKnownHealth]:
@@ -259,14 +259,16 @@ class VirtualServers:
             known = {key: server.up for key, server in before.pool.servers.items()}
         if known.keys() == servers.keys():
             return
-        for server in virtual.spec.real_servers if self._notifier.reports_present else ():
-            key = server_key(server)
-            if key not in known and servers[key].up:
-                self._notifier.present(virtual.spec, server)
-        for server in before.spec.real_servers if before else ():
-            key = server_key(server)
-            if known[key] and key not in servers:
-                self._notifier.gone(virtual.spec, server)
+        if self._notifier.reports_present:
+            for server in virtual.spec.real_servers:
+                key = server_key(server)
+                if key not in known and servers[key].up:
+                    self._notifier.present(virtual.spec, server)
+        if before:
+            for server in before.spec.real_servers:
+                key = server_key(server)
+                if known[key] and key not in servers:
+                    self._notifier.gone(virtual.spec, server)
 
     def count_up(self, table: IpvsTable | None = None) -> tuple[int, int]:
         """Return the number of real servers that are up, and of all real servers.

@@ -30,7 +30,9 @@ def check_sources(spec: DirectorSpec) -> tuple[Address, ...]:
             targets.update((check.address, check.source) for check in server.checks)
     found = sorted({_source_toward(*target) for target in targets} - needed)
     return tuple(
-        address for size in (4, 16) for address in [one for one in found if len(one) == size][:MOST]
+        address
+        for size in (4, 16)
+        for address in [address for address in found if len(address) == size][:MOST]
     )
 
 
