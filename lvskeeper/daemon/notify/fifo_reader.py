@@ -104,5 +104,5 @@ def _how(result: ScriptResult) -> str:
         return f"{'ended' if result.begun else 'cannot be started'}: {result.error}"
     if result.code >= 0:
         return f"ended: exit status {result.code}"
-    names = {one.value: one.name for one in signal.Signals}
+    names = {number.value: number.name for number in signal.Signals}
     return f"ended: killed by {names.get(-result.code, f'signal {-result.code}')}"

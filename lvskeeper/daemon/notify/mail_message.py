@@ -59,7 +59,7 @@ def compose(
     message = EmailMessage(WholeSubject())
     message["Date"] = formatdate(localtime=True)
     message["From"] = Address(*sender)
-    message["To"] = [Address(*one) for one in recipients]
+    message["To"] = [Address(*recipient) for recipient in recipients]
     message["Subject"] = escape_controls(subject)
     message["Message-ID"] = make_msgid(domain=host)
     message["Auto-Submitted"] = "auto-generated"

@@ -190,7 +190,10 @@ class ScriptQueue:
         await self._finish()
 
     async def _finish(self) -> None:
-        while tasks := {*self._runs, *(one.task for one in self._subjects.values() if one.task)}:
+        while tasks := {
+            *self._runs,
+            *(subject.task for subject in self._subjects.values() if subject.task),
+        }:
             await asyncio.wait(tasks)
 
     async def _work(self, subject: str, state: _Subject) -> None:
