@@ -44,7 +44,7 @@ class Reservations:
 
     def __init__(self, packets: Collection[OwnPackets]) -> None:
         self._packets = packets
-        self._servers = {one.port for one in packets if one.protocol == Protocol.TCP}
+        self._servers = {kind.port for kind in packets if kind.protocol == Protocol.TCP}
         self._table = SmallTable(own_flows.TABLE, "note the packets of peers")
         self._reader = TableReader(numbered(own_flows.TABLE))
         self._entries, self._neighbours = OwnEntries(), NeighbourTable()
@@ -68,10 +68,11 @@ class Reservations:
         elif now - self._restored_at >= RECHECK:
             self._restored_at = now
             self._table.restore()
-        for hop in own_flows.read_next_hops(self._reader) if NEIGHBOURS in tables else ():
-            is_host = len(hop.address) == 16 and hop.address[0] != 0xFF
-            wanted = (hop.solicited, hop) if is_host else (hop,)
-            self._reserved.update(filter(self._neighbours.reserve, wanted))
+        if NEIGHBOURS in tables:
+            for hop in own_flows.read_next_hops(self._reader):
+                is_host = len(hop.address) == 16 and hop.address[0] != 0xFF
+                wanted = (hop.solicited, hop) if is_host else (hop,)
+                self._reserved.update(filter(self._neighbours.reserve, wanted))
 
     def close(self) -> None:
         """Remove the table. Entries of connection tracking end by their timeouts."""
@@ -105,7 +106,7 @@ class Reservations:
             if now - self._replaced[0] < 60 or entries() > entry_limit() + 1:
                 return False
             self._replaced.append(now)
-            if self._entries.replace_other(flow, own | {one.reply for one in own}):
+            if self._entries.replace_other(flow, own | {own_flow.reply for own_flow in own}):
                 return True
         return False
 
