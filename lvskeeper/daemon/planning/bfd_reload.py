@@ -6,8 +6,8 @@ from lvskeeper.daemon.specs.bfd import BfdSpec
 
 def compare_bfd(old: BfdSpec | None, new: BfdSpec | None) -> list[Change]:
     """Return what a bfd role with *old* would change for *new*; ``None`` stands for no role."""
-    before = {one.name: one for one in (old.sessions if old else ())}
-    after = {one.name: one for one in (new.sessions if new else ())}
+    before = {session.name: session for session in (old.sessions if old else ())}
+    after = {session.name: session for session in (new.sessions if new else ())}
     found = [
         *(Change(f"BFD session {name} starts", Effect.NOTHING, "vrrp")
           for name in after.keys() - before.keys()),

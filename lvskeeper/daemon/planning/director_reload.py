@@ -150,7 +150,7 @@ def _local_addresses(old: DirectorSpec, new: DirectorSpec) -> Iterator[Change]:
             yield Change(text, Effect.NOTHING, "addresses")
     left = {(pool.name, pool.addresses) for pool in old.pools}
     for pool in new.pools:
-        was = next((one for name, one in left if name == pool.name), None)
+        was = next((addresses for name, addresses in left if name == pool.name), None)
         if was is not None and {*was} != {*pool.addresses}:
             yield _pool_change(pool.name, {*was}, {*pool.addresses})
 
@@ -294,7 +294,9 @@ def _defence(old: VirtualServerSpec, new: VirtualServerSpec) -> Iterator[Change]
 
 
 def _servers(old: VirtualServerSpec, new: VirtualServerSpec) -> Iterator[Change]:
-    before: dict[DestKey, RealServerSpec] = {server_key(one): one for one in old.real_servers}
+    before: dict[DestKey, RealServerSpec] = {
+        server_key(server): server for server in old.real_servers
+    }
     for server in new.real_servers:
         was = before.get(server_key(server))
         if was is None or was == server:

@@ -85,21 +85,26 @@ def plan(
     actual = client.table(keys)
     known = dict(health or {})
     awaited: list[Change] = []
-    for virtual in spec.virtual_servers if health is None else ():
-        ordered = orders(virtual)
-        prior = prior_of(virtual, actual, owned.past.get(virtual.name), ordered)
-        pool = make_pool(virtual, 0.0, prior, ordered, agents)
-        pool.start()
-        known[virtual.name] = pool.serving(), pool.is_served
-        awaited += _awaited(virtual, prior)
-        awaited += _unannounced(virtual) if not pool.is_served else ()
+    if health is None:
+        for virtual in spec.virtual_servers:
+            ordered = orders(virtual)
+            prior = prior_of(virtual, actual, owned.past.get(virtual.name), ordered)
+            pool = make_pool(virtual, 0.0, prior, ordered, agents)
+            pool.start()
+            known[virtual.name] = pool.serving(), pool.is_served
+            awaited += _awaited(virtual, prior)
+            awaited += _unannounced(virtual) if not pool.is_served else ()
     present = _present(spec, owned)
     own = {address for address, _ in present}
     changes = list(_addresses(spec, owned, present))
     if not client.traits.native_fullnat:
         changes += _ruleset(spec, _served(spec, known), own)
     changes += _access(spec)
-    served = [one.name for one in spec.virtual_servers if not actual.keys().isdisjoint(one.keys)]
+    served = [
+        virtual.name
+        for virtual in spec.virtual_servers
+        if not actual.keys().isdisjoint(virtual.keys)
+    ]
     changes += program_changes(spec, working, native=client.traits.native_fullnat, present=served)
     groups = local_pools(spec)
     desired: dict[ServiceKey, Entry] = {}
@@ -156,9 +161,10 @@ def _awaited(virtual: VirtualServerSpec, prior: Prior | None) -> Iterator[Change
 
 
 def _unannounced(virtual: VirtualServerSpec) -> Iterator[Change]:
-    for address in virtual.addresses if virtual.announce else ():
-        text = f"{format_address(address)} is announced when {virtual.name} has its quorum"
-        yield Change(text, Effect.IN_PLACE, waiting=True)
+    if virtual.announce:
+        for address in virtual.addresses:
+            text = f"{format_address(address)} is announced when {virtual.name} has its quorum"
+            yield Change(text, Effect.IN_PLACE, waiting=True)
 
 
 def _ruleset(
@@ -195,8 +201,8 @@ def _access(spec: DirectorSpec) -> Iterator[Change]:
                 f"set access rules of {gate.name}: {gate.access}", Effect.IN_PLACE, "rules"
             )
     kept = tuple(gate.named("") for gate in (*wanted.gates, Gate(OTHERS, ())))
-    chains = (one for one in found.chains if one.startswith("gate."))
-    for chain in sorted(one for one in chains if not one.endswith(kept)):
+    chains = (chain for chain in found.chains if chain.startswith("gate."))
+    for chain in sorted(chain for chain in chains if not chain.endswith(kept)):
         yield Change(f"remove access rules: chain {chain}", Effect.IN_PLACE, "rules")
 
 

@@ -131,44 +131,44 @@ def _addresses(
     An address that gets another prefix length, or moves to a device on the same link, is missing
     for some microseconds only, because both steps are one request to the kernel.
     """
-    before = {one.name: one for one in old}
-    after = {one.name: one for one in new}
+    before = {address.name: address for address in old}
+    after = {address.name: address for address in new}
     leaving: dict[Address, list[HeldAddress]] = {}
-    for name, one in before.items():
+    for name, address in before.items():
         if name not in after:
-            leaving.setdefault(one.address, []).append(one)
-    for name, one in after.items():
+            leaving.setdefault(address.address, []).append(address)
+    for name, address in after.items():
         if name in before:
-            if before[name] != one:
-                yield Change(f"change {words} {one}", Effect.IN_PLACE, "addresses")
-        elif others := leaving.get(one.address):
+            if before[name] != address:
+                yield Change(f"change {words} {address}", Effect.IN_PLACE, "addresses")
+        elif others := leaving.get(address.address):
             was = others.pop()
-            stays = links.get(was.device, was.device) == links.get(one.device, one.device)
+            stays = links.get(was.device, was.device) == links.get(address.device, address.device)
             effect = Effect.IN_PLACE if stays else Effect.INTERRUPTS
-            yield Change(f"change {words} {was} -> {one}", effect, "addresses")
+            yield Change(f"change {words} {was} -> {address}", effect, "addresses")
         else:
-            yield Change(f"add {words} {one}", Effect.IN_PLACE, "addresses")
-    there = {one.address for one in new}
-    for one in chain.from_iterable(leaving.values()):
-        effect = Effect.IN_PLACE if one.address in there else Effect.INTERRUPTS
-        yield Change(f"delete {words} {one}", effect, "addresses")
+            yield Change(f"add {words} {address}", Effect.IN_PLACE, "addresses")
+    there = {address.address for address in new}
+    for address in chain.from_iterable(leaving.values()):
+        effect = Effect.IN_PLACE if address.address in there else Effect.INTERRUPTS
+        yield Change(f"delete {words} {address}", effect, "addresses")
 
 
 def _set(words: str, old: Sequence[H], new: Sequence[H]) -> Iterator[Change]:
-    for one in new:
-        if one not in old:
-            yield Change(f"add {words} {one}", Effect.IN_PLACE, "addresses")
-    for one in old:
-        if one not in new:
-            yield Change(f"delete {words} {one}", Effect.CONNECTIONS, "addresses")
+    for holding in new:
+        if holding not in old:
+            yield Change(f"add {words} {holding}", Effect.IN_PLACE, "addresses")
+    for holding in old:
+        if holding not in new:
+            yield Change(f"delete {words} {holding}", Effect.CONNECTIONS, "addresses")
 
 
 def _tracked(words: str, old: Sequence[N], new: Sequence[N]) -> Iterator[Change]:
-    before, after = ({one.name: one for one in items} for items in (old, new))
-    for name, one in after.items():
+    before, after = ({item.name: item for item in items} for items in (old, new))
+    for name, item in after.items():
         if name not in before:
             yield Change(f"{words} {name} starts", Effect.NOTHING, "scripts")
-        elif before[name] != one:
+        elif before[name] != item:
             text = f"{words} {name} changes and restarts"
             yield Change(text, Effect.IN_PLACE, "scripts")
     for name in before.keys() - after.keys():
@@ -176,9 +176,9 @@ def _tracked(words: str, old: Sequence[N], new: Sequence[N]) -> Iterator[Change]
 
 
 def _instances(old: RouterSpec, new: RouterSpec) -> Iterator[Change]:
-    before = {one.spec.key: one for one in old.instances}
-    after = {one.spec.key: one for one in new.instances}
-    names = {one.spec.name: one.spec.key for one in new.instances}
+    before = {config.spec.key: config for config in old.instances}
+    after = {config.spec.key: config for config in new.instances}
+    names = {config.spec.name: config.spec.key for config in new.instances}
     moves = list(_moves(before, after))
     yield from (change for _, change in moves)
     moving = {address for address, _ in moves}
@@ -194,7 +194,7 @@ def _instances(old: RouterSpec, new: RouterSpec) -> Iterator[Change]:
             text = f"vrrp_instance {was.spec.name} is removed"
             text += f"; a peer, if there is one, takes over {_all(was)}" if was.addresses else ""
             yield Change(text, Effect.INTERRUPTS, _NEWS)
-    moved = {one.spec.name for one in old.instances}
+    moved = {config.spec.name for config in old.instances}
     for key, now in after.items():
         if key not in before and now.spec.name not in moved:
             text = f"vrrp_instance {now.spec.name} is added: {held_text(now)}"
@@ -206,20 +206,22 @@ def _moves(
 ) -> Iterator[tuple[Address, Change]]:
     """Yield the addresses that an instance passes on to another one on its interface."""
     owners = {
-        (key.interface, one.address): key for key, now in after.items() for one in now.addresses
+        (key.interface, address.address): key
+        for key, now in after.items()
+        for address in now.addresses
     }
     for key, was in before.items():
         if key not in after or after[key].spec.version != was.spec.version:
             continue
-        for one in was.addresses:
-            owner = owners.get((key.interface, one.address), key)
+        for address in was.addresses:
+            owner = owners.get((key.interface, address.address), key)
             if owner == key:
                 continue
-            text = f"address {one} moves from {was.spec.name} to {after[owner].spec.name}"
+            text = f"address {address} moves from {was.spec.name} to {after[owner].spec.name}"
             if owner in before:
                 text += "; its connections end if these have different masters"
             effect = Effect.CONNECTIONS if owner in before else Effect.IN_PLACE
-            yield one.address, Change(text, effect, "addresses")
+            yield address.address, Change(text, effect, "addresses")
 
 
 def joins_again(config: InstanceConfig, why: str, *, master: bool = True) -> Change:
@@ -236,12 +238,12 @@ def joins_again(config: InstanceConfig, why: str, *, master: bool = True) -> Cha
 
 
 def _all(config: InstanceConfig) -> str:
-    return ", ".join(dict.fromkeys(format_address(one.address) for one in config.addresses))
+    return ", ".join(dict.fromkeys(format_address(address.address) for address in config.addresses))
 
 
 def held_text(config: InstanceConfig) -> str:
     """Return the text for the addresses that an instance has as master."""
-    names = [format_address(one.address) for one in config.addresses[:3]]
+    names = [format_address(address.address) for address in config.addresses[:3]]
     more = len(config.addresses) - len(names)
     text = ", ".join(names) + (f" and {more} more" if more else "")
     return f"{text or 'no address'}, if it becomes master"
@@ -263,7 +265,10 @@ def _instance(old: InstanceConfig, new: InstanceConfig, moving: set[Address]) ->
     yield from _interval(old, new, prefix)
     yield from _source(old, new, prefix)
     links = links_below(old) | links_below(new)
-    was, now = ([one for one in it.addresses if one.address not in moving] for it in (old, new))
+    was, now = (
+        [address for address in config.addresses if address.address not in moving]
+        for config in (old, new)
+    )
     yield from _addresses(f"address of {new.spec.name}", was, now, links)
     if {*old.spec.addresses} != {*new.spec.addresses} and old.addresses == new.addresses:
         text = f"{prefix}its adverts list other addresses"
@@ -301,7 +306,9 @@ def _source(old: InstanceConfig, new: InstanceConfig, prefix: str) -> Iterator[C
     before, after = old.spec.source, new.spec.source
     if before == after:
         return
-    shown = [format_address(one) if one else "the interface's" for one in (before, after)]
+    shown = [
+        format_address(address) if address else "the interface's" for address in (before, after)
+    ]
     effect = Effect.INTERRUPTS if new.rules.peers else Effect.CONNECTIONS
     yield Change(f"{prefix}source address {shown[0]} -> {shown[1]}{_MOVES}", effect, _NEWS)
 
@@ -315,12 +322,12 @@ def _rules(old: Rules, new: Rules, prefix: str) -> Iterator[Change]:
         hard = change.impact is Effect.INTERRUPTS
         yield replace(change, what=change.what + more) if hard else change
     yield from _hmac(old, new, prefix)
-    before, after = ({peer.address: peer for peer in one.peers} for one in (old, new))
+    before, after = ({peer.address: peer for peer in rules.peers} for rules in (old, new))
     if bool(before) is not bool(after):
         text = f"{prefix}{'unicast' if after else 'multicast'} from now on"
         yield Change(f"{text}; peers need the same setting", Effect.INTERRUPTS, _NEWS)
     elif before != after:
-        lost = [format_address(one) for one in before.keys() - after.keys()]
+        lost = [format_address(address) for address in before.keys() - after.keys()]
         text = f"{prefix}unicast_peer changed"
         more = f"; {', '.join(sorted(lost))} no longer gets adverts" if lost else ""
         effect = Effect.INTERRUPTS if lost else Effect.IN_PLACE
@@ -347,26 +354,26 @@ def _hmac(old: Rules, new: Rules, prefix: str) -> Iterator[Change]:
 
 
 def _groups(old: RouterSpec, new: RouterSpec) -> Iterator[Change]:
-    names = {one.spec.key: one.spec.name for one in (*old.instances, *new.instances)}
+    names = {config.spec.key: config.spec.name for config in (*old.instances, *new.instances)}
 
     def members(group: GroupConfig) -> str:
         return ", ".join(names.get(key, str(key)) for key in group.spec.members) or "none"
 
-    before, after = ({one.spec.name: one for one in spec.groups} for spec in (old, new))
-    for name, one in after.items():
+    before, after = ({group.spec.name: group for group in spec.groups} for spec in (old, new))
+    for name, group_config in after.items():
         words = f"vrrp_sync_group {name}"
         was = before.get(name)
         if was is None:
-            text = f"{words} starts with {members(one)}{_MOVES}"
+            text = f"{words} starts with {members(group_config)}{_MOVES}"
             yield Change(text, Effect.CONNECTIONS, _NEWS)
             continue
-        if was.spec.members != one.spec.members:
-            text = f"{words}: members {members(was)} -> {members(one)}{_MOVES}"
+        if was.spec.members != group_config.spec.members:
+            text = f"{words}: members {members(was)} -> {members(group_config)}{_MOVES}"
             yield Change(text, Effect.CONNECTIONS, _NEWS)
-        if replace(was.spec, members=one.spec.members) != one.spec:
+        if replace(was.spec, members=group_config.spec.members) != group_config.spec:
             text = f"{words}: what it tracks changed{_MOVES}"
             yield Change(text, Effect.CONNECTIONS, _NEWS)
-        if replace(was, spec=one.spec) != one:
+        if replace(was, spec=group_config.spec) != group_config:
             yield Change(f"{words}: notify scripts changed", Effect.NOTHING, _NEWS)
     for name in before.keys() - after.keys():
         text = f"vrrp_sync_group {name} ends: its members change state independently"

@@ -44,11 +44,11 @@ def plan_router(
         *_other_leftovers(wanted, noted or Holdings(), routes, rules, running=running),
         *(
             change
-            for one in wanted.instances
+            for config in wanted.instances
             for change in (
-                _instance(one, noted, present, running)
+                _instance(config, noted, present, running)
                 if instances is None
-                else _running_instance(one, instances, present)
+                else _running_instance(config, instances, present)
             )
         ),
     ]
@@ -67,13 +67,16 @@ def _devices(spec: RouterSpec) -> Iterator[Change]:
 def _routes_here(client: RouteClient, spec: RouterSpec, noted: Holdings) -> frozenset[Route]:
     """Return lvskeeper's routes that the kernel has."""
     wanted = {*spec.static_routes, *noted.routes}
-    wanted |= {route for one in spec.instances for route in one.routes}
+    wanted |= {route for config in spec.instances for route in config.routes}
     places = {(route.table, route.protocol) for route in wanted}
     found = [route for place in places for route in client.routes(*place)]
     return frozenset(
         route
         for route in wanted
-        if any(one.is_like(route, index_of(route.device) if route.device else 0) for one in found)
+        if any(
+            present.is_like(route, index_of(route.device) if route.device else 0)
+            for present in found
+        )
     )
 
 
@@ -99,11 +102,11 @@ def _leftovers(
 ) -> Iterator[Change]:
     """Yield the addresses of an earlier or running router that would be removed."""
     stay = {_place(held) for held in spec.static_addresses}
-    later = {_place(held) for one in spec.instances for held in one.addresses}
+    later = {_place(held) for config in spec.instances for held in config.addresses}
     below = {
-        (held.address, links_below(one).get(held.device))
-        for one in spec.instances
-        for held in one.addresses
+        (held.address, links_below(config).get(held.device))
+        for config in spec.instances
+        for held in config.addresses
     }
     for held in noted.addresses:
         place = _place(held)
@@ -125,8 +128,8 @@ def _other_leftovers(
 ) -> Iterator[Change]:
     """Yield the routes and rules that would be removed."""
     later = spec.instances if running else ()
-    kept_routes = {*spec.static_routes, *(route for one in later for route in one.routes)}
-    kept_rules = {*spec.static_policies, *(rule for one in later for rule in one.policies)}
+    kept_routes = {*spec.static_routes, *(route for config in later for route in config.routes)}
+    kept_rules = {*spec.static_policies, *(rule for config in later for rule in config.policies)}
     for route in noted.routes:
         if route in routes and route not in kept_routes:
             yield Change(f"delete route {route}", Effect.CONNECTIONS, "addresses")
@@ -154,9 +157,9 @@ def _running_instance(
 ) -> Iterator[Change]:
     """Yield what a reload changes in an instance that is *running*, or in a new one."""
     key = str(config.spec.key)
-    was = next((one for one in running if one.key == key), None)
+    was = next((instance for instance in running if instance.key == key), None)
     if was is None:
-        was = next((one for one in running if one.name == config.spec.name), None)
+        was = next((instance for instance in running if instance.name == config.spec.name), None)
     if was is None:
         yield _joins(config)
         return
