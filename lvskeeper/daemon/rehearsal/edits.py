@@ -31,12 +31,12 @@ class Edit(NamedTuple):
 def edited(part: Part, edit: Edit) -> Iterator[Node]:
     """Yield the nodes of *part* with only its instances, after *edit*."""
     for node in part.nodes:
-        names = {one.name for one in part.members if one.node is node}
+        names = {member.name for member in part.members if member.node is node}
         vrrp = node.config.vrrp or VrrpConfig()
         vrrp = replace(
             vrrp,
-            instances=tuple(one for one in vrrp.instances if one.name in names),
-            groups=tuple(one for one in vrrp.groups if not names.isdisjoint(one.group)),
+            instances=tuple(instance for instance in vrrp.instances if instance.name in names),
+            groups=tuple(group for group in vrrp.groups if not names.isdisjoint(group.group)),
         )
         config = replace(node.config, vrrp=edit.change(node, vrrp))
         changed = Node(node.name, config)
@@ -56,8 +56,8 @@ def setting(member: Member, text: str, **values: object) -> Edit:
         if node is not member.node:
             return vrrp
         instances = (
-            one.model_copy(update=values) if one.name == member.name else one
-            for one in vrrp.instances
+            instance.model_copy(update=values) if instance.name == member.name else instance
+            for instance in vrrp.instances
         )
         return replace(vrrp, instances=tuple(instances))
 
@@ -100,15 +100,18 @@ def weight(track: Track, value: int, *, impairs: bool = False) -> Edit:
     block = f"track_{track.id.kind.value}"
     values = {"weight": value, "impairs": impairs}
 
-    def changed(one: Tracker) -> Tracker:
+    def changed(change: Tracker) -> Tracker:
         entries = tuple(
             entry.model_copy(update=values) if entry.name == track.id.name else entry
-            for entry in getattr(one, block)
+            for entry in getattr(change, block)
         )
-        return one.model_copy(update={block: entries})
+        return change.model_copy(update={block: entries})
 
     def change(_: Node, vrrp: VrrpConfig) -> VrrpConfig:
-        instances, groups = (changed(it) for it in vrrp.instances), map(changed, vrrp.groups)
+        instances, groups = (
+            (changed(instance) for instance in vrrp.instances),
+            map(changed, vrrp.groups),
+        )
         return replace(vrrp, instances=tuple(instances), groups=tuple(groups))
 
     words = f"weight {IMPAIRED if impairs else value}{' reverse' * track.reverse}"
@@ -119,12 +122,12 @@ def grouped(members: Collection[Member]) -> Edit:
     """Return the edit that puts *members*, and the members of their groups, into one sync group."""
 
     def change(node: Node, vrrp: VrrpConfig) -> VrrpConfig:
-        names = dict.fromkeys(one.name for one in members if one.node is node)
-        joined = [one for one in vrrp.groups if not names.keys().isdisjoint(one.group)]
-        names |= dict.fromkeys(name for one in joined for name in one.group)
+        names = dict.fromkeys(member.name for member in members if member.node is node)
+        joined = [group for group in vrrp.groups if not names.keys().isdisjoint(group.group)]
+        names |= dict.fromkeys(name for group in joined for name in group.group)
         first = joined[0] if joined else SyncGroup(name=GROUP)
-        others = (one for one in vrrp.groups if one not in joined)
+        others = (group for group in vrrp.groups if group not in joined)
         return replace(vrrp, groups=(*others, first.model_copy(update={"group": tuple(names)})))
 
-    listed = " and ".join(dict.fromkeys(one.name for one in members))
+    listed = " and ".join(dict.fromkeys(member.name for member in members))
     return Edit(f"Put {listed} into one vrrp_sync_group on all nodes", change)

@@ -51,7 +51,9 @@ class Failure(NamedTuple):
     def track_of(self, member: Member) -> Track | None:
         """Return the entry with which *member* tracks the thing, if it does."""
         what = self.track, self.name
-        return next((one for one in member.tracks if (one.id.kind, one.id.name) == what), None)
+        return next(
+            (track for track in member.tracks if (track.id.kind, track.id.name) == what), None
+        )
 
     def disables(self, member: Member) -> bool:
         """Return whether clients of *member* get no answer until the repair."""
@@ -64,27 +66,31 @@ class Failure(NamedTuple):
 
 def failures_of(part: Part) -> Iterator[Failure]:
     """Yield each single failure that concerns *part*, then the checks that fail on all nodes."""
-    single = [one for node in part.nodes for one in _failures_of_node(part, node)]
+    single = [failure for node in part.nodes for failure in _failures_of_node(part, node)]
     yield from single
-    checks = Counter((one.name, one.track) for one in single if one.kind is Kind.TRACK)
+    checks = Counter(
+        (failure.name, failure.track) for failure in single if failure.kind is Kind.TRACK
+    )
     for (name, kind), count in checks.items():
         if count == len(part.nodes) > 1:
             yield Failure(Kind.TRACK, part.nodes, name, kind)
 
 
 def _failures_of_node(part: Part, node: Node) -> Iterator[Failure]:
-    members = [one for one in part.members if one.node is node]
-    tracked = {(it.id.name, it.id.kind): None for one in members for it in one.tracks}
+    members = [member for member in part.members if member.node is node]
+    tracked = {
+        (track.id.name, track.id.kind): None for member in members for track in member.tracks
+    }
     links = {name for name, kind in tracked if kind is TrackKind.INTERFACE}
-    for one in members:
-        links |= one.links | {one.config.spec.key.interface}
+    for member in members:
+        links |= member.links | {member.config.spec.key.interface}
     for name, kind in tracked:
         if kind is not TrackKind.INTERFACE:
             yield Failure(
                 Kind.SERVICE if kind is TrackKind.SERVICE else Kind.TRACK, (node,), name, kind
             )
-    serves = any(one.services(node) for one in part.sets)
-    if serves and not any(one.config.spec.services for one in members):
+    serves = any(address_set.services(node) for address_set in part.sets)
+    if serves and not any(member.config.spec.services for member in members):
         yield Failure(Kind.SERVERS, (node,))
     for name in sorted(links - {""}):
         yield Failure(Kind.LINK, (node,), name, TrackKind.INTERFACE)
@@ -97,9 +103,9 @@ def fail(failure: Failure, part: Part, simulation: Simulation) -> None:
     node = failure.nodes[0]
     match failure.kind:
         case Kind.TRACK | Kind.SERVICE:
-            for after, one, track in _notices(failure, part):
+            for after, other, track in _notices(failure, part):
                 simulation.wait(after - simulation.elapsed)
-                simulation.set_status(one, track.id, status_of(track, failed=True))
+                simulation.set_status(other, track.id, status_of(track, failed=True))
         case Kind.SERVERS:
             pass
         case Kind.LINK:
@@ -128,8 +134,8 @@ def repair(failure: Failure, part: Part, simulation: Simulation) -> None:
     node = failure.nodes[0]
     match failure.kind:
         case Kind.TRACK | Kind.SERVICE:
-            for _, one, track in _notices(failure, part):
-                simulation.set_status(one, track.id, status_of(track, failed=False))
+            for _, other, track in _notices(failure, part):
+                simulation.set_status(other, track.id, status_of(track, failed=False))
         case Kind.LINK:
             simulation.set_link(node, failure.name, up=True)
         case Kind.POWER | Kind.STOP:
@@ -142,7 +148,9 @@ def repair(failure: Failure, part: Part, simulation: Simulation) -> None:
 
 def has_reporting_peer(failure: Failure, part: Part) -> bool:
     """Return whether another node reports the virtual server that fails; only then it counts."""
-    return any(one.node not in failure.nodes and failure.track_of(one) for one in part.members)
+    return any(
+        member.node not in failure.nodes and failure.track_of(member) for member in part.members
+    )
 
 
 def _notices(failure: Failure, part: Part) -> list[tuple[float, Node, Track]]:
@@ -150,14 +158,17 @@ def _notices(failure: Failure, part: Part) -> list[tuple[float, Node, Track]]:
     if failure.kind is Kind.SERVICE and not has_reporting_peer(failure, part):
         return []
     found = {
-        (one.node, track.id): (one.node.notice_time(track.id), one.node, track)
-        for one in part.members
-        if one.node in failure.nodes and (track := failure.track_of(one))
+        (member.node, track.id): (member.node.notice_time(track.id), member.node, track)
+        for member in part.members
+        if member.node in failure.nodes and (track := failure.track_of(member))
     }
-    return sorted((one for one in found.values() if one[0] < inf), key=lambda one: one[0])
+    return sorted(
+        (candidate for candidate in found.values() if candidate[0] < inf),
+        key=lambda candidate: candidate[0],
+    )
 
 
 def _time_out(watchers: list[tuple[float, Member, Member]], simulation: Simulation) -> None:
-    for after, backup, master in sorted(watchers, key=lambda one: one[0]):
+    for after, backup, master in sorted(watchers, key=lambda watcher: watcher[0]):
         simulation.wait(after - simulation.elapsed)
         simulation.lose_master(backup, master)

@@ -53,7 +53,11 @@ def _named_in(loaded: Loaded) -> tuple[str, ...]:
 
 def nodes_of(files: Sequence[NodeFile]) -> list[Node]:
     """Return the nodes whose files are valid."""
-    return [Node(name, it.config, it.origin) for name, it in files if it.config is not None]
+    return [
+        Node(name, loaded.config, loaded.origin)
+        for name, loaded in files
+        if loaded.config is not None
+    ]
 
 
 def _names(paths: Sequence[str]) -> list[str]:
@@ -61,4 +65,6 @@ def _names(paths: Sequence[str]) -> list[str]:
     stems = [PurePath(path).stem for path in paths]
     folders = zip(*(reversed(PurePath(path).parent.parts) for path in paths), strict=False)
     numbered = [f"node{number}" for number in range(1, len(paths) + 1)]
-    return next([*one] for one in (stems, *folders, numbered) if len({*one}) == len(paths))
+    return next(
+        [*sequence] for sequence in (stems, *folders, numbered) if len({*sequence}) == len(paths)
+    )

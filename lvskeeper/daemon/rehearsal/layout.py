@@ -35,7 +35,7 @@ class AddressSet:
 
     def on(self, node: Node) -> Member:
         """Return the instance of *node* that has the addresses."""
-        return next(one for one in self.members if one.node is node)
+        return next(member for member in self.members if member.node is node)
 
     def services(self, node: Node) -> dict[ServiceKey, VirtualServerSpec]:
         """Return the virtual services of *node* at the addresses."""
@@ -67,7 +67,7 @@ class Part(NamedTuple):
     @property
     def nodes(self) -> tuple[Node, ...]:
         """The nodes that have one of its instances."""
-        return tuple(dict.fromkeys(one.node for one in self.members))
+        return tuple(dict.fromkeys(member.node for member in self.members))
 
 
 @final
@@ -87,22 +87,22 @@ class _Classes(Generic[Item]):
 
 def parts_of(nodes: Sequence[Node]) -> list[Part]:
     """Return the instances of *nodes* in independent parts."""
-    members = [one for node in nodes for one in members_of(node)]
+    members = [member for node in nodes for member in members_of(node)]
     holders: defaultdict[Address, dict[Member, None]] = defaultdict(dict)
-    for one in members:
-        for held in one.config.addresses:
-            holders[held.address][one] = None
+    for member in members:
+        for held in member.config.addresses:
+            holders[held.address][member] = None
     routers = _routers(members, holders.values())
     sets = [*_sets(holders, routers)]
     ways = [*_ways_back(sets)]
     classes = _Classes(members)
-    for one in members:
-        classes.merge(*routers[one])
+    for member in members:
+        classes.merge(*routers[member])
     for addresses in sets:
         classes.merge(*addresses.members)
     for way in ways:
-        classes.merge(*(one.members[0] for one in (way.front, *way.back)))
-    for group in _by(members, lambda one: (one.node, _group_name(one))):
+        classes.merge(*(address_set.members[0] for address_set in (way.front, *way.back)))
+    for group in _by(members, lambda member: (member.node, _group_name(member))):
         if _group_name(group[0]):
             classes.merge(*group)
     return [*_split(classes, members, sets, routers, ways)]
@@ -125,16 +125,16 @@ def _split(
         sets_of[classes.of[addresses.members[0]][0]].append(addresses)
     for way in ways:
         ways_of[classes.of[way.front.members[0]][0]].append(way)
-    for part in _by(members, lambda one: classes.of[one][0]):
+    for part in _by(members, lambda member: classes.of[member][0]):
         first = classes.of[part[0]][0]
-        own = {one: routers[one] for one in part}
+        own = {member: routers[member] for member in part}
         yield Part(tuple(part), tuple(sets_of[first]), own, tuple(ways_of[first]))
 
 
 def _by(members: Iterable[Member], key: Callable[[Member], Hashable]) -> list[list[Member]]:
     found = defaultdict(list)
-    for one in members:
-        found[key(one)].append(one)
+    for member in members:
+        found[key(member)].append(member)
     return [*found.values()]
 
 
@@ -142,19 +142,21 @@ def _routers(
     members: list[Member], sharing: Iterable[Iterable[Member]]
 ) -> dict[Member, list[Member]]:
     """Return the virtual router of each instance; those in *sharing* have a common address."""
-    place = {one: (one.node, one.config.spec.key.interface) for one in members}
+    place = {member: (member.node, member.config.spec.key.interface) for member in members}
     networks = _Classes(place.values())
-    same_vrid = _by(members, lambda one: one.config.spec.key[1:])
-    same_both = _by(members, lambda one: one.config.spec.key)
-    same_name = _by(members, lambda one: place[one][1])
+    same_vrid = _by(members, lambda member: member.config.spec.key[1:])
+    same_both = _by(members, lambda member: member.config.spec.key)
+    same_name = _by(members, lambda member: place[member][1])
     for alike in (*sharing, *same_both, *same_vrid, *same_name):
-        for first, second in combinations(dict.fromkeys(place[one] for one in alike), 2):
+        for first, second in combinations(dict.fromkeys(place[member] for member in alike), 2):
             # Two interfaces of one node are in different networks.
             nodes = {node for node, _ in networks.of[first]}
             if nodes.isdisjoint(node for node, _ in networks.of[second]):
                 networks.merge(first, second)
-    routers = _by(members, lambda one: (networks.of[place[one]][0], one.config.spec.key[1:]))
-    return {one: router for router in routers for one in router}
+    routers = _by(
+        members, lambda member: (networks.of[place[member]][0], member.config.spec.key[1:])
+    )
+    return {member: router for router in routers for member in router}
 
 
 def _sets(
@@ -176,22 +178,23 @@ def _ways_back(sets: list[AddressSet]) -> Iterator[WayBack]:
     These are the local addresses of FULLNAT. With NAT, a virtual address without services in the
     network of the real servers is their gateway.
     """
-    set_of = {address: one for one in sets for address in one.addresses}
+    set_of = {address: address_set for address_set in sets for address in address_set.addresses}
     gateways = {
         (ip_network((bytes(held.address), held.prefix), strict=False), set_of[held.address]): None
-        for one in sets
-        for held in one.members[0].config.addresses
-        if held.address not in one.members[0].node.services and held.prefix < 8 * len(held.address)
+        for address_set in sets
+        for held in address_set.members[0].config.addresses
+        if held.address not in address_set.members[0].node.services
+        and held.prefix < 8 * len(held.address)
     }
     for front in sets:
         node = front.members[0].node
         pools = {pool.name: pool.addresses for pool in node.director.pools}
         found: dict[tuple[AddressSet, ...], None] = {}
         for server in front.services(node).values():
-            back = [set_of.get(one.address) for one in pools.get(server.pool, ())]
+            back = [set_of.get(local.address) for local in pools.get(server.pool, ())]
             for real in server.real_servers[:1]:
                 if real.forward is Forward.NAT:
                     address = ip_address(bytes(real.address))
-                    back += (one for network, one in gateways if address in network)
+                    back += (address_set for network, address_set in gateways if address in network)
             found[tuple(dict.fromkeys(filter(None, back)))] = None
         yield from (WayBack(front, back) for back in found if back and front not in back)

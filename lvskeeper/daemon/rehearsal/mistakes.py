@@ -56,9 +56,13 @@ class _Cause(NamedTuple):
 
 def mistakes_of(played: Played) -> Iterator[Mistake]:
     """Yield what is wrong while nothing fails; if nothing is, what the failures have shown."""
-    always = [one for it in played.part.sets for one in _without_failure(played, it)]
+    always = [
+        mistake
+        for address_set in played.part.sets
+        for mistake in _without_failure(played, address_set)
+    ]
     yield from always
-    if any(one.code is Code.NO_AGREEMENT for one in always):
+    if any(mistake.code is Code.NO_AGREEMENT for mistake in always):
         return
     for outcome in played.outcomes:
         shared = len(outcome.addresses.members) > 1
@@ -68,13 +72,13 @@ def mistakes_of(played: Played) -> Iterator[Mistake]:
 
 def names(members: tuple[Member, ...]) -> str:
     """Return the nodes of *members* as text."""
-    return " and ".join(one.node.name for one in members) or "no node"
+    return " and ".join(member.node.name for member in members) or "no node"
 
 
 def _without_failure(played: Played, addresses: AddressSet) -> Iterator[Mistake]:
     first = addresses.members[0]
     if len(addresses.members) == 1:
-        lips = {one.address for pool in first.node.director.pools for one in pool.addresses}
+        lips = {local.address for pool in first.node.director.pools for local in pool.addresses}
         if not addresses.addresses or not lips.issuperset(addresses.addresses):
             message = f"only {first.node} has {addresses}, so no other node can take over"
             place = Place(first, address=next(iter(addresses.addresses), None))
@@ -85,7 +89,10 @@ def _without_failure(played: Played, addresses: AddressSet) -> Iterator[Mistake]
         if pair[0].config.spec.source == pair[1].config.spec.source != NO_ADDRESS:
             yield _same_source(addresses, *pair)
             return
-    holders = [tuple(one for one in addresses.members if one in it) for it in played.normal]
+    holders = [
+        tuple(member for member in addresses.members if member in holdings)
+        for holdings in played.normal
+    ]
     most = max(holders, key=len)
     for sender, receiver in permutations(addresses.members, 2):
         if receiver not in played.network.receivers[sender] and sender.node is not receiver.node:
@@ -115,7 +122,9 @@ def _same_source(addresses: AddressSet, first: Member, second: Member) -> Mistak
         f"so one of them cannot take over {addresses}"
     )
     # The first instance of a file shows best which address its node has.
-    owners = [one for one in (first, second) if one.node.spec.instances[0].spec.source == source]
+    owners = [
+        member for member in (first, second) if member.node.spec.instances[0].spec.source == source
+    ]
     wrong = first if owners == [second] else second
     advice = "Write the address of each node into its own file."
     return Mistake(
@@ -167,7 +176,7 @@ def _refused(sender: Member, receiver: Member, refusal: Reject) -> _Cause:
 
 def _after_failure(played: Played, outcome: Outcome) -> Mistake | None:
     failure, members = outcome.failure, outcome.addresses.members
-    failed_member = next((each for each in members if each.node in failure.nodes), members[0])
+    failed_member = next((member for member in members if member.node in failure.nodes), members[0])
     if len(outcome.during) > 1:
         return _two_holders(outcome, failed_member)
     if outcome.missing_services:
@@ -281,9 +290,11 @@ def _stays(played: Played, outcome: Outcome, track: Track, able: list[Member]) -
 def _without(member: Member, track: Track) -> int:
     """Return the priority of a healthy *member* that does not track *track*."""
     tracks = [
-        one for one in member.tracks if (one.id.kind, one.id.name) != (track.id.kind, track.id.name)
+        other
+        for other in member.tracks
+        if (other.id.kind, other.id.name) != (track.id.kind, track.id.name)
     ]
-    statuses = {one.id: status_of(one, failed=False) for one in tracks}
+    statuses = {other.id: status_of(other, failed=False) for other in tracks}
     return judge(member.config.spec.priority, tracks, statuses).priority.total
 
 

@@ -28,17 +28,19 @@ class Network:
     def __init__(self, part: Part) -> None:
         self.configs: Final[dict[Member, InstanceConfig]] = {}
         """The settings of each instance, with a source address."""
-        self.receivers: Final[dict[Member, list[Member]]] = {one: [] for one in part.members}
+        self.receivers: Final[dict[Member, list[Member]]] = {member: [] for member in part.members}
         self.refusals: Final[dict[tuple[Member, Member], Reject]] = {}
         """Why the adverts of the first instance are refused by the second one."""
         self._adverts: dict[Member, Advert] = {}
         self._sent: dict[tuple[Member, int], Advert] = {}
-        partners = {one: {*part.routers[one]} for one in part.members}
+        partners = {member: {*part.routers[member]} for member in part.members}
         for addresses in part.sets:
-            for one in addresses.members:
-                partners[one].update(addresses.members)
-        for one in part.members:
-            self._give_source(one, sorted(partners[one] - {one}, key=lambda it: it.node.name))
+            for member in addresses.members:
+                partners[member].update(addresses.members)
+        for member in part.members:
+            self._give_source(
+                member, sorted(partners[member] - {member}, key=lambda member: member.node.name)
+            )
         for sender in part.members:
             for receiver in part.routers[sender]:
                 if receiver is not sender:
@@ -63,14 +65,16 @@ class Network:
 
     def _listed(self, member: Member, partners: list[Member]) -> Iterator[Address]:
         """Yield the unicast peers of *partners* that *member* may be, the most likely first."""
-        taken = {self.configs.get(one, one.config).spec.source for one in partners}
+        taken = {self.configs.get(other, other.config).spec.source for other in partners}
         own = {peer.address for peer in member.config.rules.peers}
-        listed = (peer.address for one in partners for peer in one.config.rules.peers)
+        listed = (peer.address for other in partners for peer in other.config.rules.peers)
         # Some files have one list for all nodes, which includes the node itself.
-        yield from sorted((one for one in listed if one not in taken), key=own.__contains__)
+        yield from sorted(
+            (address for address in listed if address not in taken), key=own.__contains__
+        )
 
     def _connect(self, sender: Member, receiver: Member) -> None:
-        here, there = (InstanceRuntime(self.configs[one]) for one in (sender, receiver))
+        here, there = (InstanceRuntime(self.configs[member]) for member in (sender, receiver))
         for destination, data in here.messages(PRIORITY, WALL):
             if destination not in {there.source, *there.groups}:
                 continue

@@ -34,10 +34,10 @@ class Node:
         self.written: Final = written_tracks(config)
         """What each instance tracks according to the file, by its name."""
         self.groups: Final[dict[str, GroupConfig]] = {
-            one.spec.name: group
+            instance.spec.name: group
             for group in self.spec.groups
-            for one in self.spec.instances
-            if one.spec.key in group.spec.members
+            for instance in self.spec.instances
+            if instance.spec.key in group.spec.members
         }
         """The sync group of each member, by the member's name."""
 
@@ -69,13 +69,19 @@ class Node:
     @cached_property
     def _notice_times(self) -> dict[tuple[TrackKind, str], float]:
         found = {
-            (TrackKind.SCRIPT, one.name): one.spec.fall * one.spec.interval + SCRIPT_RUN
-            for one in self.spec.scripts
+            (TrackKind.SCRIPT, script.name): script.spec.fall * script.spec.interval + SCRIPT_RUN
+            for script in self.spec.scripts
         }
-        found |= {(TrackKind.PROCESS, one.name): one.spec.down_delay for one in self.spec.processes}
-        for one in self.config.vrrp.bfd_instances if self.config.vrrp else ():
-            found[TrackKind.BFD, one.name] = one.multiplier * max(one.min_rx, one.min_tx)
-        servers = {one.name: one for one in self.director.virtual_servers}
+        found |= {
+            (TrackKind.PROCESS, process.name): process.spec.down_delay
+            for process in self.spec.processes
+        }
+        if self.config.vrrp:
+            for session in self.config.vrrp.bfd_instances:
+                found[TrackKind.BFD, session.name] = session.multiplier * max(
+                    session.min_rx, session.min_tx
+                )
+        servers = {virtual.name: virtual for virtual in self.director.virtual_servers}
         for entry, names in self.director.tracked:
             first = min(max(_down_times(servers[name]), default=inf) for name in names)
             found[TrackKind.SERVICE, entry] = first + CONFIRMATION
@@ -113,8 +119,8 @@ class Member(NamedTuple):
 
 def members_of(node: Node) -> Iterator[Member]:
     """Yield the instances of *node*."""
-    for index, one in enumerate(node.spec.instances):
-        yield Member(node, one.spec.name, index)
+    for index, config in enumerate(node.spec.instances):
+        yield Member(node, config.spec.name, index)
 
 
 def status_of(track: Track, *, failed: bool) -> Status:
@@ -143,10 +149,10 @@ def _down_times(virtual: VirtualServerSpec) -> Iterator[float]:
     for server in virtual.real_servers:
         yield min(
             (
-                one.delay_loop
-                + one.connect_timeout
-                + one.retry * (one.delay_before_retry + one.connect_timeout)
-                for one in server.checks
+                check.delay_loop
+                + check.connect_timeout
+                + check.retry * (check.delay_before_retry + check.connect_timeout)
+                for check in server.checks
             ),
             default=inf,
         )

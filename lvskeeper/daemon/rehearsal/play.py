@@ -48,7 +48,7 @@ class Played:
         self._simulation = Simulation(part, self.network)
         self.stable = True
         """Whether the routers keep their states while nothing fails."""
-        saved = {one.holds: one for one in map(self._started, _start_orders(part))}
+        saved = {saved.holds: saved for saved in map(self._started, _start_orders(part))}
         self.normal: Final = [*saved]
         """The instances that have their addresses while nothing fails, in each possible state."""
         self.failures: Final = [*failures_of(part)]
@@ -72,11 +72,11 @@ class Played:
         simulation.settle()
         middle, held = simulation.elapsed, frozenset(simulation.holds)
         log, simulation.log = simulation.log, {}
-        during = {one: self._reachable(one) for one in sets}
+        during = {address_set: self._reachable(address_set) for address_set in sets}
         priorities = {
-            one: simulation.routers[one.node].instances[one.config.spec.key].priority
-            for one in self.part.members
-            if one.node in simulation.routers
+            member: simulation.routers[member.node].instances[member.config.spec.key].priority
+            for member in self.part.members
+            if member.node in simulation.routers
         }
         repair(failure, self.part, simulation)
         simulation.settle()
@@ -96,7 +96,9 @@ class Played:
                 after=self._reachable(addresses),
                 outage=inf if missing or stranded else _outage(story, able, state.holds, 0.0),
                 outage_after=_outage(_story(addresses, simulation.log), members, held, middle),
-                priorities={each: priorities[each] for each in members if each in priorities},
+                priorities={
+                    member: priorities[member] for member in members if member in priorities
+                },
                 story=story,
                 missing_services=missing,
                 stranded_gateway=stranded,
@@ -105,9 +107,10 @@ class Played:
     def _reachable(self, addresses: AddressSet) -> tuple[Member, ...]:
         holds, down = self._simulation.holds, self._simulation.down
         return tuple(
-            one
-            for one in addresses.members
-            if one in holds and not (down and any((one.node, it) in down for it in one.links))
+            member
+            for member in addresses.members
+            if member in holds
+            and not (down and any((member.node, link) in down for link in member.links))
         )
 
     def _stranded_gateway(
@@ -119,10 +122,17 @@ class Played:
         """Return the addresses for replies that were on the same node, and no longer are."""
         for front, back in self.part.ways_back:
             if front is addresses and during[front]:
-                was = {one.node for one in front.members if one in normal}
-                now = {one.node for one in during[front]}
-                beside = any(it.node in was for one in back for it in one.members if it in normal)
-                if beside and not any(it.node in now for one in back for it in during[one]):
+                was = {member.node for member in front.members if member in normal}
+                now = {member.node for member in during[front]}
+                beside = any(
+                    member.node in was
+                    for address_set in back
+                    for member in address_set.members
+                    if member in normal
+                )
+                if beside and not any(
+                    member.node in now for address_set in back for member in during[address_set]
+                ):
                     return back[0]
         return None
 
@@ -132,22 +142,22 @@ def _start_orders(part: Part) -> Iterator[tuple[Node, ...]]:
 
     The node with the highest priority begins.
     """
-    members = sorted(part.members, key=lambda one: -one.config.spec.priority)
-    nodes = [*dict.fromkeys(one.node for one in members)]
+    members = sorted(part.members, key=lambda member: -member.config.spec.priority)
+    nodes = [*dict.fromkeys(member.node for member in members)]
     for first in nodes:
         yield first, *(node for node in nodes if node is not first)
 
 
 def _story(addresses: AddressSet, log: dict[Member, list[Entry]]) -> list[tuple[Member, Entry]]:
-    found = [(one, entry) for one in addresses.members for entry in log.get(one, ())]
-    return sorted(found, key=lambda one: one[1].at)
+    found = [(member, entry) for member in addresses.members for entry in log.get(member, ())]
+    return sorted(found, key=lambda candidate: candidate[1].at)
 
 
 def _outage(
     story: list[tuple[Member, Entry]], able: Collection[Member], held: Collection[Member], at: float
 ) -> float:
     """Return the seconds from *at* in which none of *able* had the addresses; *held* had them."""
-    serving, total = {one for one in able if one in held}, 0.0
+    serving, total = {member for member in able if member in held}, 0.0
     for member, entry in story:
         if not serving:
             total += entry.at - at

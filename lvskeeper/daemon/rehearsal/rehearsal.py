@@ -40,7 +40,7 @@ class Rehearsal:
     ) -> None:
         self.nodes: Final = nodes
         self._played: Final = [Played(part, progress) for part in parts_of(nodes)]
-        self.outcomes: Final = [one for played in self._played for one in played.outcomes]
+        self.outcomes: Final = [outcome for played in self._played for outcome in played.outcomes]
         causes = self._causes()
         wanted = [same for same in causes if not _is_off(same[0][1], off)]
         self.findings: Final = [_finding(same) for same in wanted]
@@ -49,7 +49,7 @@ class Rehearsal:
     @property
     def failures(self) -> set[Failure]:
         """The single failures that were played."""
-        return {one for played in self._played for one in played.failures if one.single}
+        return {failure for played in self._played for failure in played.failures if failure.single}
 
     @property
     def longest_outage(self) -> float:
@@ -61,11 +61,11 @@ class Rehearsal:
         """What stops the service without being a mistake."""
         lost: dict[Failure, dict[AddressSet, None]] = {}
         unreached: dict[AddressSet, None] = {}
-        for one in self.outcomes:
-            if not one.failure.single and not one.during:
-                lost.setdefault(one.failure, {})[one.addresses] = None
-            elif one.failure.kind is Kind.SERVERS and len(one.addresses.members) > 1:
-                unreached[one.addresses] = None
+        for outcome in self.outcomes:
+            if not outcome.failure.single and not outcome.during:
+                lost.setdefault(outcome.failure, {})[outcome.addresses] = None
+            elif outcome.failure.kind is Kind.SERVERS and len(outcome.addresses.members) > 1:
+                unreached[outcome.addresses] = None
         notes = [
             f"if {failure}, no node has {listed(sets)}; `weight impaired` keeps one node serving"
             for failure, sets in lost.items()
@@ -81,14 +81,16 @@ class Rehearsal:
         """Return the mistakes; those with one code at one place together."""
         found: dict[object, list[tuple[Played, Mistake]]] = {}
         for played in self._played:
-            for one in mistakes_of(played):
-                found.setdefault((one.code, str(span_of(one.place))), []).append((played, one))
+            for mistake in mistakes_of(played):
+                found.setdefault((mistake.code, str(span_of(mistake.place))), []).append(
+                    (played, mistake)
+                )
         return [*found.values()]
 
 
 def listed(items: Iterable[object]) -> str:
     """Return the first of *items* as text, and the number of the others."""
-    return in_words([str(one) for one in items])
+    return in_words([str(item) for item in items])
 
 
 def _is_off(mistake: Mistake, off: Collection[str]) -> bool:
@@ -97,14 +99,16 @@ def _is_off(mistake: Mistake, off: Collection[str]) -> bool:
 
 
 def _longest(outcomes: Iterable[Outcome]) -> float:
-    ending = (one.outage for one in outcomes if one.outage < inf and one.failure.single)
+    ending = (
+        outcome.outage for outcome in outcomes if outcome.outage < inf and outcome.failure.single
+    )
     return max(ending, default=0.0)
 
 
 def _finding(same: list[tuple[Played, Mistake]]) -> Finding:
     """Return one warning for mistakes at one place. The widest gap needs the strongest weight."""
-    played, mistake = max(same, key=lambda one: one[1].gap)
-    others = len({one.addresses for _, one in same}) - 1
+    played, mistake = max(same, key=lambda candidate: candidate[1].gap)
+    others = len({mistake.addresses for _, mistake in same}) - 1
     more = f"; the same for {format_count(others, 'other set')} of addresses" if others else ""
     hint = _hint(played, mistake)
     return Finding(
@@ -114,11 +118,16 @@ def _finding(same: list[tuple[Played, Mistake]]) -> Finding:
 
 def _hint(played: Played, mistake: Mistake) -> str:
     """Return the first edit that corrects *mistake*, with its result."""
-    known = {one.message for one in mistakes_of(played)}
+    known = {earlier.message for earlier in mistakes_of(played)}
     partial = ""
     for edit in mistake.edits:
         again = [*map(Played, parts_of([*edited(played.part, edit)]))]
-        left = [it for one in again for it in mistakes_of(one) if _concerns(it, mistake)]
+        left = [
+            remaining
+            for replayed in again
+            for remaining in mistakes_of(replayed)
+            if _concerns(remaining, mistake)
+        ]
         if not left:
             return _success(edit, again, mistake)
         if mistake.outcome is None and left[0].message not in known:
@@ -146,4 +155,4 @@ def _success(edit: Edit, again: list[Played], mistake: Mistake) -> str:
 
 def _same_failure(again: list[Played], outcome: Outcome) -> Iterator[Outcome]:
     failure = str(outcome.failure)
-    return (one for played in again for one in played.outcomes if str(one.failure) == failure)
+    return (other for played in again for other in played.outcomes if str(other.failure) == failure)

@@ -47,7 +47,7 @@ def summary(rehearsal: Rehearsal) -> str:
     played = format_count(len(rehearsal.failures), "single failure")
     if rehearsal.findings or off:
         return f"{format_count(len(rehearsal.findings), 'warning')}{off} in {played}"
-    if any(one.outage == inf and one.failure.single for one in rehearsal.outcomes):
+    if any(outcome.outage == inf and outcome.failure.single for outcome in rehearsal.outcomes):
         return f"ok: {played} played; except as noted, {back}"
     return f"ok: after each of {played}, {back}"
 
@@ -55,15 +55,18 @@ def summary(rehearsal: Rehearsal) -> str:
 def table(rehearsal: Rehearsal) -> Iterator[str]:
     """Yield the lines of one table for each normal state, and for sets that differ in it."""
     rows: dict[tuple[AddressSet, str], list[_Row]] = {}
-    for one in rehearsal.outcomes:
-        after = names(one.after)
-        if one.outage_after:
-            after += f", {seconds(one.outage_after)} without service"
-        outage = seconds(one.outage) if one.outage else "no"
-        row = _Row(str(one.failure), names(one.during), outage, after)
-        if one.before == one.during == one.after and not one.outage + one.outage_after:
+    for outcome in rehearsal.outcomes:
+        after = names(outcome.after)
+        if outcome.outage_after:
+            after += f", {seconds(outcome.outage_after)} without service"
+        outage = seconds(outcome.outage) if outcome.outage else "no"
+        row = _Row(str(outcome.failure), names(outcome.during), outage, after)
+        if (
+            outcome.before == outcome.during == outcome.after
+            and not outcome.outage + outcome.outage_after
+        ):
             row = row._replace(failure=HARMLESS)
-        rows.setdefault((one.addresses, names(one.before)), []).append(row)
+        rows.setdefault((outcome.addresses, names(outcome.before)), []).append(row)
     alike: dict[tuple[str, tuple[_Row, ...]], list[AddressSet]] = {}
     for (addresses, normal), found in rows.items():
         ordered = sorted(dict.fromkeys(found), key=lambda row: row.failure == HARMLESS)
@@ -84,21 +87,22 @@ def document(rehearsal: Rehearsal) -> dict[str, object]:
         "longest_outage": _number(rehearsal.longest_outage),
         "notes": rehearsal.notes,
         "diagnostics": [
-            as_json(one.diagnostic) | {"story": [" ".join(it) for it in _story(one.outcome)]}
-            for one in rehearsal.findings
+            as_json(finding.diagnostic)
+            | {"story": [" ".join(row) for row in _story(finding.outcome)]}
+            for finding in rehearsal.findings
         ],
         "outcomes": [
             {
-                "failure": str(one.failure),
-                "addresses": [format_address(address) for address in one.addresses.addresses],
-                "instance": one.addresses.members[0].name,
-                "before": [member.node.name for member in one.before],
-                "during": [member.node.name for member in one.during],
-                "after": [member.node.name for member in one.after],
-                "outage": _number(one.outage),
-                "outage_after": _number(one.outage_after),
+                "failure": str(outcome.failure),
+                "addresses": [format_address(address) for address in outcome.addresses.addresses],
+                "instance": outcome.addresses.members[0].name,
+                "before": [member.node.name for member in outcome.before],
+                "during": [member.node.name for member in outcome.during],
+                "after": [member.node.name for member in outcome.after],
+                "outage": _number(outcome.outage),
+                "outage_after": _number(outcome.outage_after),
             }
-            for one in rehearsal.outcomes
+            for outcome in rehearsal.outcomes
         ],
     }
 
@@ -112,18 +116,23 @@ def worse(old: Rehearsal, new: Rehearsal) -> Iterator[str]:
             found.setdefault((failure, seconds(outage), seconds(earlier)), []).append(address)
     for (failure, now, then), addresses in found.items():
         yield f"if {failure}, {listed(addresses)} has no service: {now} instead of {then}"
-    known = {one.diagnostic.message for one in old.findings}
-    yield from (str(one.diagnostic) for one in new.findings if one.diagnostic.message not in known)
+    known = {finding.diagnostic.message for finding in old.findings}
+    yield from (
+        str(finding.diagnostic)
+        for finding in new.findings
+        if finding.diagnostic.message not in known
+    )
 
 
 def _outages(rehearsal: Rehearsal) -> dict[tuple[str, str], float]:
     """Return the longest outage of each address after each failure, from any normal state."""
     found: dict[tuple[str, str], float] = {}
-    for one in rehearsal.outcomes:
+    for outcome in rehearsal.outcomes:
         # The same check on all nodes stops the service in any case.
-        for address in one.addresses.addresses if one.failure.single else ():
-            key = str(one.failure), format_address(address)
-            found[key] = max(found.get(key, 0.0), round(one.outage, 1))
+        if outcome.failure.single:
+            for address in outcome.addresses.addresses:
+                key = str(outcome.failure), format_address(address)
+                found[key] = max(found.get(key, 0.0), round(outcome.outage, 1))
     return found
 
 

@@ -54,11 +54,11 @@ class Simulation:
     def __init__(self, part: Part, network: Network) -> None:
         self._network: Final = network
         self._members: Final[dict[Node, dict[InstanceKey, Member]]] = {}
-        for one in part.members:
-            self._members.setdefault(one.node, {})[one.config.spec.key] = one
-        specs = [one.config.spec for one in part.members]
+        for member in part.members:
+            self._members.setdefault(member.node, {})[member.config.spec.key] = member
+        specs = [member.config.spec for member in part.members]
         longest = max(spec.interval for spec in specs)
-        wait = max(master_down_time(3, LOWEST, longest, one.down_timer_adverts) for one in specs)
+        wait = max(master_down_time(3, LOWEST, longest, spec.down_timer_adverts) for spec in specs)
         self._patience: Final = ROUNDS * (wait + 1) + max(spec.patience for spec in specs)
         self._now = self._changed = self._began = 0.0
         self._packets: Final[deque[tuple[Member, int]]] = deque()
@@ -77,7 +77,7 @@ class Simulation:
 
     def save(self) -> Saved:
         """Return the present state."""
-        routers = {node: one.checkpoint(self._now) for node, one in self.routers.items()}
+        routers = {node: router.checkpoint(self._now) for node, router in self.routers.items()}
         return Saved(self._now, routers, frozenset(self.holds))
 
     def restore(self, saved: Saved) -> None:
@@ -93,13 +93,21 @@ class Simulation:
     def start(self, node: Node) -> None:
         """Start the router of *node*, with all that it tracks in order."""
         members = self._members[node].values()
-        specs = [self._network.configs[one].spec for one in members]
-        groups = {one.spec.name: one.spec for it in members if (one := node.groups.get(it.name))}
-        statuses = {one.id: status_of(one, failed=False) for it in members for one in it.tracks}
+        specs = [self._network.configs[member].spec for member in members]
+        groups = {
+            group.spec.name: group.spec
+            for member in members
+            if (group := node.groups.get(member.name))
+        }
+        statuses = {
+            track.id: status_of(track, failed=False)
+            for member in members
+            for track in member.tracks
+        }
         faults = {
-            one.config.spec.key: [Fault(FaultKind.NO_PEER)]
-            for one in members
-            if one.config.no_peer_fault
+            member.config.spec.key: [Fault(FaultKind.NO_PEER)]
+            for member in members
+            if member.config.no_peer_fault
         }
         router = self.routers[node] = Router(specs, groups.values(), statuses, faults)
         self._input(node, router.start(self._now))
@@ -183,10 +191,14 @@ class Simulation:
     def _is_stable(self) -> bool:
         """Return whether an advert has restarted every timer since the last change."""
         for router in self.routers.values():
-            for one in router.instances.values():
-                wait = one.spec.interval if one.state is State.MASTER else one.master_down
-                renewed = one.deadline() - wait > self._changed + _ROUNDING
-                if not renewed or (one.state is State.BACKUP and one.preempt_at > -inf):
+            for instance in router.instances.values():
+                wait = (
+                    instance.spec.interval
+                    if instance.state is State.MASTER
+                    else instance.master_down
+                )
+                renewed = instance.deadline() - wait > self._changed + _ROUNDING
+                if not renewed or (instance.state is State.BACKUP and instance.preempt_at > -inf):
                     return False
         return True
 

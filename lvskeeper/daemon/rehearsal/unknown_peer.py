@@ -46,7 +46,7 @@ def _fitting(own: int, tracks: tuple[Track, ...], failing: Track) -> range | Non
 
     Return ``None`` if its failure is a fault, which always does, or changes nothing.
     """
-    well = {one.id: status_of(one, failed=False) for one in tracks}
+    well = {track.id: status_of(track, failed=False) for track in tracks}
     failed = well | {failing.id: status_of(failing, failed=True)}
 
     def healthy(priority: int) -> int:
