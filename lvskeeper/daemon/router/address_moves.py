@@ -59,20 +59,22 @@ class AddressMoves:
         """Handle new configurations, before masters change the addresses that they have *held*."""
         runtimes = self._driver.runtimes
         self._owners = {
-            (key.interface, one.address): key
+            (key.interface, address.address): key
             for key, runtime in runtimes.items()
-            for one in runtime.config.addresses
+            for address in runtime.config.addresses
         }
         self._retired = {
-            key: one for key, one in (self._retired | {**before}).items() if key not in runtimes
+            key: runtime
+            for key, runtime in (self._retired | {**before}).items()
+            if key not in runtimes
         }
         for key in held.keys() & runtimes.keys():
-            runtime, had = runtimes[key], {one.address for one in held[key]}
-            new = frozenset(one.address for one in runtime.config.addresses) - had
+            runtime, had = runtimes[key], {address.address for address in held[key]}
+            new = frozenset(address.address for address in runtime.config.addresses) - had
             moved = (
-                one
-                for one in held[key]
-                if self._owners.get((key.interface, one.address), key) != key
+                address
+                for address in held[key]
+                if self._owners.get((key.interface, address.address), key) != key
             )
             runtime.set_moving(new, tuple(moved))
         self._decide(self._driver.begin_turn())
@@ -80,7 +82,7 @@ class AddressMoves:
     def on_other_addresses(self, runtime: InstanceRuntime) -> None:
         """Handle an advert for *runtime* with other addresses than configured, or than before."""
         key, listed = runtime.key, runtime.last_advert.addresses if runtime.last_advert else ()
-        moved = any(self._owners.get((key.interface, one), key) != key for one in listed)
+        moved = any(self._owners.get((key.interface, address), key) != key for address in listed)
         self._moving |= moved
         self.look_soon()
 
@@ -114,12 +116,12 @@ class AddressMoves:
         """Set the addresses of all instances; return the masters whose addresses have changed."""
         listed = dict(self._listings(now))
         elsewhere = {
-            place: one
-            for (key, place), one in listed.items()
+            place: listing
+            for (key, place), listing in listed.items()
             if self._owners.get(place, key) != key
         }
-        sources = {one.runtime.key for one in elsewhere.values()}
-        self._retired = {key: one for key, one in self._retired.items() if key in sources}
+        sources = {listing.runtime.key for listing in elsewhere.values()}
+        self._retired = {key: runtime for key, runtime in self._retired.items() if key in sources}
         taken = {place for _, place in listed}
         taken.update(place for place, key in self._owners.items() if self._holds(key, place[1]))
         changed = []
@@ -128,11 +130,17 @@ class AddressMoves:
             master = self._driver.state(key) is State.MASTER
             # A master never gives up an address because of another instance's adverts.
             wanted = (
-                runtime.awaited if master else [one.address for one in runtime.config.addresses]
+                runtime.awaited
+                if master
+                else [address.address for address in runtime.config.addresses]
             )
-            awaited = frozenset(one for one in wanted if (key.interface, one) in elsewhere)
+            awaited = frozenset(
+                address for address in wanted if (key.interface, address) in elsewhere
+            )
             kept = tuple(
-                one for one in runtime.kept if master and (key.interface, one.address) not in taken
+                address
+                for address in runtime.kept
+                if master and (key.interface, address.address) not in taken
             )
             if master and (awaited, kept) != (runtime.awaited, runtime.kept):
                 changed.append(runtime)
@@ -192,6 +200,6 @@ def describe_moves(runtime: InstanceRuntime) -> str:
         names = ", ".join(map(format_address, sorted(runtime.awaited)))
         parts.append(f"it waits for {names}, which another director has in another instance")
     if runtime.kept:
-        names = ", ".join(format_address(one.address) for one in runtime.kept)
+        names = ", ".join(format_address(address.address) for address in runtime.kept)
         parts.append(f"it keeps {names} until a master of the new instance takes over")
     return "; ".join(parts)

@@ -153,7 +153,11 @@ class AdvertSockets:
 
     def receivers(self) -> list[tuple[SocketKey, Receiver]]:
         """Return all open receivers."""
-        return [(key, one) for key, wire in self._advert_sockets.items() for one in wire.receivers]
+        return [
+            (key, receiver)
+            for key, wire in self._advert_sockets.items()
+            for receiver in wire.receivers
+        ]
 
     def send(self, runtime: InstanceRuntime, priority: int, wall: float, *, leaving: bool) -> None:
         """Send an advert to all destinations of *runtime*; raise :class:`OperatorError` on failure.

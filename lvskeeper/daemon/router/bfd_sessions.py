@@ -63,7 +63,11 @@ class BfdSessions:
     def look(self, now: float) -> None:
         """Find the backups that lack their session; call this every second."""
         instances = self._driver.core.instances
-        watched = {key: one.watched for key, one in instances.items() if one.watched != NO_ADDRESS}
+        watched = {
+            key: instance.watched
+            for key, instance in instances.items()
+            if instance.watched != NO_ADDRESS
+        }
         self._up &= {(key.interface, master) for key, master in watched.items()}
         self._missing = {
             key: self._missing.get(key, now)
@@ -102,7 +106,7 @@ class BfdSessions:
         if self._client is not None:
             instances = self._driver.core.instances.values()
             needed = needed_sessions(instances, self._interfaces.source_device)
-            vrfs = {self._interfaces.vrf_of(one.interface) for one in needed.masters} - {0}
+            vrfs = {self._interfaces.vrf_of(master.interface) for master in needed.masters} - {0}
             self._client.request(replace(needed, vrfs=tuple(sorted(vrfs))))
 
     def _on_change(self, change: SessionChanged | MasterChanged) -> None:

@@ -132,7 +132,10 @@ class ClaimListener:
         ]
         self._driver.garp_sender.announce(announcements)
         # A rival gets no answer, but it may be any machine that claims an address all the time.
-        for place in (*(one.place for one in announcements), *self._claims.rivals()):
+        for place in (
+            *(announcement.place for announcement in announcements),
+            *self._claims.rivals(),
+        ):
             for event in self._unreported.pop(place, ()):
                 self._driver.emit(event)
         self._note_rivals()

@@ -189,7 +189,7 @@ class VrrpDriver:
                 runtime = self.runtimes.get(config.spec.key)
                 if runtime is None:
                     if config.addresses and served.issuperset(
-                        one.address for one in config.addresses
+                        address.address for address in config.addresses
                     ):
                         successors.add(config.spec.key)
                     runtime = self.runtimes[config.spec.key] = InstanceRuntime(config)
@@ -483,12 +483,14 @@ class VrrpDriver:
     def on_refusal(self, key: InstanceKey, fault: Fault | None, now: float) -> None:
         """Replace the fault of an instance whose addresses the kernel refused before."""
         known = {
-            one for one in self._core.instances[key].faults if one.kind in REFUSALS and one != fault
+            earlier
+            for earlier in self._core.instances[key].faults
+            if earlier.kind in REFUSALS and earlier != fault
         }
         if fault is not None:
             self.event(key, ev.Faulted(fault), now)
-        for one in known:
-            self.event(key, ev.Healed(one), now)
+        for earlier in known:
+            self.event(key, ev.Healed(earlier), now)
 
     def read_adverts(self) -> None:
         """Process all adverts that have arrived: a new master sends one before it announces."""

@@ -44,11 +44,15 @@ def event_of(  # noqa: C901, PLR0911, PLR0912 - one case an effect
             return events.VrrpImpaired(name, ", ".join(sorted(map(str, found))) or "none")
         case fx.PriorityChanged(old=old, new=new):
             return events.VrrpPriorityChanged(name, old, new.total, str(new))
-        case fx.ContentionBegan(contention=it):
-            return events.VrrpContentionBegan(name, str(it.stronger), str(it.weaker), it.why)
-        case fx.ContentionEnded(contention=it, lasted=lasted):
+        case fx.ContentionBegan(contention=contention):
+            return events.VrrpContentionBegan(
+                name, str(contention.stronger), str(contention.weaker), contention.why
+            )
+        case fx.ContentionEnded(contention=contention, lasted=lasted):
             long = format_duration(lasted)
-            return events.VrrpContentionEnded(name, str(it.stronger), str(it.weaker), long)
+            return events.VrrpContentionEnded(
+                name, str(contention.stronger), str(contention.weaker), long
+            )
         case fx.MasterLearned(address=address, priority=priority, before=before):
             return events.VrrpMasterLearned(
                 name, format_address(address), priority, address_text(before)

@@ -13,7 +13,7 @@ from lvskeeper.vrrp.announce import Announcement
 from lvskeeper.vrrp.types import InstanceKey
 
 MOST_PREPARED: Final = 16
-"""To close a packet socket takes the kernel some 20 ms, and a stop must stay quick."""
+"""The kernel needs about 20 ms to close a packet socket, and a stop must stay quick."""
 
 
 @final
@@ -39,24 +39,24 @@ class GarpSender:
     def announce(self, announcements: Iterable[Announcement]) -> None:
         """Send *announcements* without waiting."""
         by_device: dict[str, list[Announcement]] = {}
-        for one in announcements:
-            by_device.setdefault(self._device_for(one), []).append(one)
+        for announcement in announcements:
+            by_device.setdefault(self._device_for(announcement), []).append(announcement)
         for device, batch in by_device.items():
             reason = self._announce_on(device, batch)
             found = {reason: reason} if reason else {}
             for new in self._problems.update(device, found):
                 self._on_failure(batch[0].key, device, new)
 
-    def _device_for(self, one: Announcement) -> str:
+    def _device_for(self, announcement: Announcement) -> str:
         """Return the interface of the address, or the instance's if that has no neighbours.
 
         The host also answers on the instance's interface for an address on the loopback.
         """
         try:
-            silent = self._announcer(one.place.interface) is None
+            silent = self._announcer(announcement.place.interface) is None
         except OperatorError:
             silent = False  # the announcement reports it
-        return one.key.interface if silent else one.place.interface
+        return announcement.key.interface if silent else announcement.place.interface
 
     def _announce_on(self, device: str, announcements: list[Announcement]) -> str:
         """Send the announcements for *device*; return the cause of a failure, or nothing."""
@@ -64,7 +64,9 @@ class GarpSender:
             announcer = self._announcer(device)
             if announcer is None:
                 return ""
-            unsent = announcer.announce([each.place.address for each in announcements])
+            unsent = announcer.announce(
+                [announcement.place.address for announcement in announcements]
+            )
         except OperatorError as error:
             self.forget(device)
             return error.message

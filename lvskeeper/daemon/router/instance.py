@@ -199,7 +199,7 @@ class InstanceRuntime:
     def set_moving(self, awaited: frozenset[Address], kept: tuple[HeldAddress, ...]) -> None:
         """Set how the addresses of a master differ from the configured ones."""
         self.awaited, self.kept = awaited, kept
-        present = (one for one in self.config.addresses if one.address not in awaited)
+        present = (address for address in self.config.addresses if address.address not in awaited)
         self.addresses = (*present, *kept)
         """What it holds as master."""
         self.places = tuple(Place(held.device, held.address) for held in self.addresses)

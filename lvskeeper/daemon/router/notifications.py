@@ -85,7 +85,7 @@ class VrrpNotifier:
             group.spec.name: tuple(names[key] for key in group.spec.members if key in names)
             for group in spec.groups
         }
-        notifies_of_all = (*groups.values(), *(one.notifies for one in spec.instances))
+        notifies_of_all = (*groups.values(), *(config.notifies for config in spec.instances))
         ready = any(notifies != QUIET for notifies in notifies_of_all)
         self._scripts.configure(
             secure=spec.script_security, ready=ready, timeout=spec.notify_timeout

@@ -205,9 +205,10 @@ class RouterRole:
         """Send the flight recording piece by piece, because packets come first."""
         tape = self._driver.core.tape
         pieces = []
-        for segment in tape.segments() if tape else ():
-            pieces.append(msgspec.Raw(msgspec.json.encode(segment)))
-            await asyncio.sleep(0)
+        if tape:
+            for segment in tape.segments():
+                pieces.append(msgspec.Raw(msgspec.json.encode(segment)))
+                await asyncio.sleep(0)
         body = msgspec.Raw(msgspec.json.encode({"segments": pieces}))
         await self._send(Response(number, body))
 
@@ -332,7 +333,10 @@ class RouterRole:
             cpus=wanted.cpus,
             rttime=wanted.rttime,
         )
-        problems = {one.what: vrrp_events.SchedulingFailed(one.what, one.reason) for one in refused}
+        problems = {
+            refusal.what: vrrp_events.SchedulingFailed(refusal.what, refusal.reason)
+            for refusal in refused
+        }
         for event in self._refused.update("scheduling", problems):
             self._driver.emit(event)
 
@@ -430,7 +434,7 @@ class RouterRole:
 
     async def _beat(self) -> None:
         while True:
-            states = [one.state for one in self._driver.core.instances.values()]
+            states = [instance.state for instance in self._driver.core.instances.values()]
             await self._send(Heartbeat(self._rounds, states.count(State.MASTER), len(states)))
             await asyncio.sleep(BEAT_INTERVAL)
 

@@ -66,16 +66,20 @@ class ServiceTracking:
             if tracks := config.spec.services:
                 tracker = self._trackers[config.spec.key] = before.get(config.spec.key, _Tracker())
                 tracker.tracks = tracks
-        return {track: one.status(track) for one in self._trackers.values() for track in one.tracks}
+        return {
+            track: tracker.status(track)
+            for tracker in self._trackers.values()
+            for track in tracker.tracks
+        }
 
     @property
     def decisions(self) -> dict[TrackId, str]:
         """Why each tracked virtual server counts or does not."""
         return {
-            track: one.decisions[track.name].value
-            for one in self._trackers.values()
-            for track in one.tracks
-            if track.name in one.decisions
+            track: tracker.decisions[track.name].value
+            for tracker in self._trackers.values()
+            for track in tracker.tracks
+            if track.name in tracker.decisions
         }
 
     def on_states(self, states: Mapping[str, Evidence]) -> None:
@@ -113,7 +117,7 @@ class ServiceTracking:
         now = self._loop.time()
         for key, tracker in self._trackers.items():
             own = self._own_of(tracker) if self._may_take_over(key) else {}
-            self._send(key, (_entry(name, one, now) for name, one in own.items()))
+            self._send(key, (_entry(name, evidence, now) for name, evidence in own.items()))
 
     def close(self) -> None:
         """Report that this director takes nothing over any more."""
@@ -130,15 +134,18 @@ class ServiceTracking:
         self._driver.advert_sockets.send_report(runtime, instance.source, message)
 
     def _own_of(self, tracker: _Tracker) -> dict[str, Evidence]:
-        return {one.name: self._own[one.name] for one in tracker.tracks if one.name in self._own}
+        return {
+            track.name: self._own[track.name] for track in tracker.tracks if track.name in self._own
+        }
 
     def _may_take_over(self, key: InstanceKey) -> bool:
         core = self._driver.core
-        groups = (one.members for one in core.groups.values() if key in one.spec.members)
+        groups = (group.members for group in core.groups.values() if key in group.spec.members)
         members = next(groups, [core.instances[key]] if key in core.instances else [])
         return all(
-            one.state is not State.INIT and all(fault.kind in _OWN_FAULTS for fault in one.faults)
-            for one in members
+            instance.state is not State.INIT
+            and all(fault.kind in _OWN_FAULTS for fault in instance.faults)
+            for instance in members
         )
 
     def _decide(self) -> None:
@@ -165,20 +172,22 @@ class ServiceTracking:
 
 
 def _outline(states: Mapping[str, Evidence]) -> dict[str, tuple[bool, bool]]:
-    return {name: (one.served, one.checked is None) for name, one in states.items()}
+    return {name: (evidence.served, evidence.checked is None) for name, evidence in states.items()}
 
 
-def _entry(name: str, one: Evidence, now: float) -> wire.Entry:
-    checked = None if one.checked is None else now - one.checked
-    return wire.Entry(wire.number_of(name), one.served, now - one.since, checked)
+def _entry(name: str, evidence: Evidence, now: float) -> wire.Entry:
+    checked = None if evidence.checked is None else now - evidence.checked
+    return wire.Entry(wire.number_of(name), evidence.served, now - evidence.since, checked)
 
 
 def _evidence(report: wire.Report, tracker: _Tracker, now: float) -> dict[str, Evidence]:
     names = {wire.number_of(track.name): track.name for track in tracker.tracks}
     return {
-        names[one.number]: Evidence(
-            one.served, now - one.changed, None if one.checked is None else now - one.checked
+        names[entry.number]: Evidence(
+            entry.served,
+            now - entry.changed,
+            None if entry.checked is None else now - entry.checked,
         )
-        for one in report.entries
-        if one.number in names
+        for entry in report.entries
+        if entry.number in names
     }

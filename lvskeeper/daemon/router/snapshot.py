@@ -174,15 +174,15 @@ def _contention(
 
 
 def _counters(runtime: InstanceRuntime) -> CountersView:
-    it = runtime.counters
+    counters = runtime.counters
     return CountersView(
-        sent=it.sent,
-        received=it.received,
-        zero_sent=it.zero_sent,
-        zero_received=it.zero_received,
-        became_master=it.became_master,
-        released_master=it.released_master,
-        late=it.late,
-        lost=it.lost,
-        rejected={kind.value: count for kind, count in it.rejected.items()},
+        sent=counters.sent,
+        received=counters.received,
+        zero_sent=counters.zero_sent,
+        zero_received=counters.zero_received,
+        became_master=counters.became_master,
+        released_master=counters.released_master,
+        late=counters.late,
+        lost=counters.lost,
+        rejected={kind.value: count for kind, count in counters.rejected.items()},
     )

@@ -100,7 +100,7 @@ class VipInstaller:
     @property
     def addresses(self) -> set[Address]:
         """All addresses that are held."""
-        return {each.address for held in self._held.values() for each in held.addresses}
+        return {address.address for held in self._held.values() for address in held.addresses}
 
     def hold(self, owner: str, wanted: Holdings, *, own: bool = False) -> Result:
         """Install *wanted*, and remove everything else that *owner* held.
@@ -112,9 +112,9 @@ class VipInstaller:
         if own:
             known = self._names()
             self._foreign |= {
-                each.name
-                for each in wanted.addresses
-                if each.name not in known and self._links.stands(*each.name)
+                address.name
+                for address in wanted.addresses
+                if address.name not in known and self._links.stands(*address.name)
             }
         self._held[owner] = wanted
         return self._apply([*self._removals(before, wanted), *self._additions(wanted)])
@@ -125,11 +125,13 @@ class VipInstaller:
         Both are one request, which takes about ten microseconds. The addresses respond during that
         time.
         """
-        absent = tuple(each for each in wanted.addresses if not self._links.stands(*each.name))
+        absent = tuple(
+            address for address in wanted.addresses if not self._links.stands(*address.name)
+        )
         wanted = replace(wanted, addresses=absent)
         changes = [*self._additions(wanted), *self._removals(wanted, Holdings())]
         refusals = self._apply(changes).refusals
-        return tuple(one for one in refusals if _added(one.change) is not None)
+        return tuple(refusal for refusal in refusals if _added(refusal.change) is not None)
 
     def may_change(self) -> bool:
         """Return whether the kernel allows this process to change addresses."""
@@ -143,12 +145,12 @@ class VipInstaller:
     def leave(self, device: str, renamed: str) -> Result:
         """Remove the addresses held on *device*, which is now called *renamed*."""
         addresses = dict.fromkeys(
-            each
+            address
             for held in self._held.values()
-            for each in held.addresses
-            if each.device == device and each.name not in self._foreign
+            for address in held.addresses
+            if address.device == device and address.name not in self._foreign
         )
-        return self._apply(DeleteAddress(replace(each, device=renamed)) for each in addresses)
+        return self._apply(DeleteAddress(replace(address, device=renamed)) for address in addresses)
 
     def remove_strays(self, virtual: Mapping[str, AbstractSet[Address]]) -> tuple[HeldAddress, ...]:
         """Remove the addresses in *virtual*, by device, that no instance holds, and return them.
@@ -180,7 +182,7 @@ class VipInstaller:
         )
 
     def _names(self) -> set[AddressName]:
-        return {each.name for held in self._held.values() for each in held.addresses}
+        return {address.name for held in self._held.values() for address in held.addresses}
 
     def restore(self, owner: str) -> Result:
         """Install again what *owner* holds."""
@@ -197,7 +199,7 @@ class VipInstaller:
         addresses = dict.fromkeys(
             (*noted.addresses, *(a for a in configured.addresses if a.address not in owned))
         )
-        there = [each for each in addresses if self._links.stands(*each.name)]
+        there = [address for address in addresses if self._links.stands(*address.name)]
         left = Holdings(tuple(there), noted.routes, noted.rules)
         result = self._apply(self._removals(left, Holdings()))
         return ", ".join(map(str, there)), result
@@ -220,9 +222,11 @@ class VipInstaller:
         """
         known = self._names() - self._foreign
         addresses = tuple(
-            each
-            for each in possible.addresses
-            if each.name in known or each.address not in owned or not self._links.stands(*each.name)
+            address
+            for address in possible.addresses
+            if address.name in known
+            or address.address not in owned
+            or not self._links.stands(*address.name)
         )
         possible = replace(possible, addresses=addresses)
         # No sync is needed: after a crash of the machine nothing of it is installed.
@@ -239,16 +243,17 @@ class VipInstaller:
     def _additions(self, wanted: Holdings) -> list[Change]:
         lifetime = self.fence or None
         indices = {
-            name: self._client.index_of(name) for name in {each.device for each in wanted.addresses}
+            name: self._client.index_of(name)
+            for name in {address.device for address in wanted.addresses}
         }
-        for each in wanted.addresses:
-            if index := indices[each.device]:
-                self._indices[each.name] = index
+        for address in wanted.addresses:
+            if index := indices[address.device]:
+                self._indices[address.name] = index
         return [
             *(
-                AddAddress(each, lifetime)
-                for each in wanted.addresses
-                if each.name not in self._foreign or not self._links.stands(*each.name)
+                AddAddress(address, lifetime)
+                for address in wanted.addresses
+                if address.name not in self._foreign or not self._links.stands(*address.name)
             ),
             *map(AddRoute, wanted.routes),
             *map(AddRule, wanted.rules),
@@ -256,14 +261,14 @@ class VipInstaller:
 
     def _removals(self, before: Holdings, wanted: Holdings) -> list[Change]:
         """Return the changes that remove *before*, except *wanted* and what other owners hold."""
-        addresses = {each.name for each in wanted.addresses}
+        addresses = {address.name for address in wanted.addresses}
         routes, rules = set(wanted.routes), set(wanted.rules)
         for held in self._held.values():
-            addresses |= {each.name for each in held.addresses}
+            addresses |= {address.name for address in held.addresses}
             routes |= set(held.routes)
             rules |= set(held.rules)
-        gone = [each for each in before.addresses if each.name not in addresses]
-        names = {each.name for each in gone}
+        gone = [address for address in before.addresses if address.name not in addresses]
+        names = {address.name for address in gone}
         kept, self._foreign = self._foreign, self._foreign - names
         indices = {name: self._indices.pop(name, 0) for name in names}
         self._absent -= names
@@ -273,9 +278,9 @@ class VipInstaller:
             *(DeleteRule(rule) for rule in reversed(before.rules) if rule not in rules),
             *(DeleteRoute(route) for route in reversed(before.routes) if route not in routes),
             *(
-                DeleteAddress(each, indices[each.name])
-                for each in reversed(gone)
-                if each.name not in kept
+                DeleteAddress(address, indices[address.name])
+                for address in reversed(gone)
+                if address.name not in kept
             ),
         ]
 
@@ -307,7 +312,9 @@ class VipInstaller:
         try:
             return self._client.apply(changes)
         except OperatorError as error:
-            if any(isinstance(each, DeleteAddress | DeleteRoute | DeleteRule) for each in changes):
+            if any(
+                isinstance(change, DeleteAddress | DeleteRoute | DeleteRule) for change in changes
+            ):
                 # Another router may hold them by now. The next router here starts by removing them.
                 raise
             self.unsure = True
@@ -316,7 +323,7 @@ class VipInstaller:
     def accepted(self, wanted: Holdings) -> Holdings:
         """Return *wanted* without what the kernel refused at the last attempt."""
         return Holdings(
-            tuple(each for each in wanted.addresses if each.name not in self._absent),
+            tuple(address for address in wanted.addresses if address.name not in self._absent),
             tuple(route for route in wanted.routes if route not in self._absent),
             tuple(rule for rule in wanted.rules if rule not in self._absent),
         )
@@ -330,8 +337,8 @@ class VipInstaller:
         return [
             owner
             for owner, held in self._held.items()
-            for each in held.addresses
-            if each.name == (address, prefix, device) and each.watched
+            for vip in held.addresses
+            if vip.name == (address, prefix, device) and vip.watched
         ]
 
     def owners_of_rule(self, rule: Rule) -> list[str]:
@@ -339,8 +346,8 @@ class VipInstaller:
         return [
             owner
             for owner, held in self._held.items()
-            for each in held.rules
-            if each.watched and comparable(each) == rule
+            for held_rule in held.rules
+            if held_rule.watched and comparable(held_rule) == rule
         ]
 
     def missing_rules(self) -> dict[str, list[Rule]]:

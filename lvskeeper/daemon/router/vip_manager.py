@@ -102,9 +102,12 @@ class VipManager:
         """Return all that may be held."""
         held = [self._wanted(config, config.addresses) for config in spec.instances]
         return Holdings(
-            (*spec.static_addresses, *(each for one in held for each in one.addresses)),
-            (*spec.static_routes, *(each for one in held for each in one.routes)),
-            (*spec.static_policies, *(each for one in held for each in one.rules)),
+            (
+                *spec.static_addresses,
+                *(address for holdings in held for address in holdings.addresses),
+            ),
+            (*spec.static_routes, *(route for holdings in held for route in holdings.routes)),
+            (*spec.static_policies, *(rule for holdings in held for rule in holdings.rules)),
         )
 
     def _note(self, possible: Holdings, owned: set[Address], devices: tuple[str, ...]) -> None:
@@ -177,7 +180,9 @@ class VipManager:
             return None
         result = self._installer.hold(owner, wanted, own=runtime.config.spec.owner)
         # The notification of an IPv6 address comes later; until then it seems to be missing.
-        self._tried[owner] = set() if result.refusals else {each.name for each in wanted.addresses}
+        self._tried[owner] = (
+            set() if result.refusals else {address.name for address in wanted.addresses}
+        )
         fault = self._judge(owner, result.refusals)
         if fault is None or fault.kind is not FaultKind.REFUSED:
             self._in_place.add(owner)
@@ -236,8 +241,10 @@ class VipManager:
     def _report_once(self, what: Hashable, owner: str, refusals: tuple[Refusal, ...]) -> None:
         name = self._names.get(owner, owner)
         problems = {
-            str(one): vip_events.VipRefused(name, str(one.change), one.reason, one.hint)
-            for one in refusals
+            str(refusal): vip_events.VipRefused(
+                name, str(refusal.change), refusal.reason, refusal.hint
+            )
+            for refusal in refusals
         }
         for event in self._problems.update(what, problems):
             self._driver.emit(event)
@@ -319,7 +326,7 @@ class VipManager:
                 continue
             for owner in self._installer.owners_of_address(*name):
                 held = self._installer.held[owner].addresses
-                what = next(str(each) for each in held if each.name == name)
+                what = next(str(address) for address in held if address.name == name)
                 self._lost(owner, what, _who(port), now)
 
     def on_rule_gone(self, rule: Rule, now: float) -> None:
@@ -333,13 +340,13 @@ class VipManager:
         Raises :class:`OperatorError` if the kernel does not respond.
         """
         possible = self._possible(wanted)
-        names, rules = {each.name for each in possible.addresses}, set(possible.rules)
+        names, rules = {address.name for address in possible.addresses}, set(possible.rules)
         missing = self._installer.missing_rules()
         for owner, held in [*self._installer.held.items()]:
             addresses = [
-                str(each)
-                for each in held.addresses
-                if each.name in names and not self._links.stands(*each.name)
+                str(address)
+                for address in held.addresses
+                if address.name in names and not self._links.stands(*address.name)
             ]
             gone = [f"rule {rule}" for rule in missing.get(owner, ()) if rule in rules]
             if addresses or gone:
@@ -404,17 +411,19 @@ class VipManager:
         unsure, self._installer.unsure = self._installer.unsure, False
         for owner, held in [*self._installer.held.items()]:
             missing = [
-                each
-                for each in held.addresses
-                if self._links.link(each.device)
-                and not self._links.stands(*each.name)
-                and (each.watched or self._installer.was_refused(each))
+                address
+                for address in held.addresses
+                if self._links.link(address.device)
+                and not self._links.stands(*address.name)
+                and (address.watched or self._installer.was_refused(address))
             ]
             if not missing and not unsure:
                 continue
             with self._driver.turn() as now:
                 self._put_back(owner, now)
-                taken = {each.name for each in missing if not self._installer.was_refused(each)}
+                taken = {
+                    address.name for address in missing if not self._installer.was_refused(address)
+                }
                 self._tried[owner] = taken
                 runtime = self._runtime(owner)
                 if runtime is not None and taken - before.get(owner, set()):

@@ -84,12 +84,14 @@ class VipRefusals:
         """Return the refused part of *wanted*, with the addresses that a route may need."""
         held = self._refused[owner].held
         routes = tuple(route for route in wanted.routes if route in held)
-        addresses = tuple(each for each in wanted.addresses if routes or each in held)
+        addresses = tuple(address for address in wanted.addresses if routes or address in held)
         return Holdings(addresses, routes, tuple(rule for rule in wanted.rules if rule in held))
 
     def keep(self, owners: Mapping[str, object]) -> None:
         """Remove all owners except *owners*."""
-        self._refused = {owner: one for owner, one in self._refused.items() if owner in owners}
+        self._refused = {
+            owner: refusal for owner, refusal in self._refused.items() if owner in owners
+        }
 
 
 def _held(change: Change) -> Held | None:

@@ -157,8 +157,8 @@ class VmacManager:
     def _report(self, step: str, refusals: Iterable[Refusal], findings: Iterable[Finding]) -> None:
         """Report the problems of *step*, each one once until the step succeeds."""
         problems: dict[str, Event] = {
-            str(one): events.VipRefused("", str(one.change), one.reason, one.hint)
-            for one in refusals
+            str(refusal): events.VipRefused("", str(refusal.change), refusal.reason, refusal.hint)
+            for refusal in refusals
         }
         for finding in findings:
             event = sysctl_event(finding)
