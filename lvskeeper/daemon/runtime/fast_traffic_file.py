@@ -35,7 +35,7 @@ def read_tallies(run_dir: Path) -> dict[Subject, Tally]:
     except OSError:
         return {}
     if age > RATES_LAST:
-        return {key: replace(one, rates=Counts()) for key, one in saved.tallies}
+        return {key: replace(tally, rates=Counts()) for key, tally in saved.tallies}
     return dict(saved.tallies)
 
 
@@ -62,5 +62,7 @@ def with_tallies(stats: ServiceStats, tallies: Mapping[Subject, Tally]) -> Servi
     tally, counters = tallies.get((stats.key, None)), stats.counters
     if tally is not None:
         counters = Counters(*tally.added_to(astuple(counters)))
-    servers = tuple(with_tally(one, stats.key, tallies) for one in stats.destinations)
+    servers = tuple(
+        with_tally(server_stats, stats.key, tallies) for server_stats in stats.destinations
+    )
     return ServiceStats(stats.key, counters, servers)
