@@ -360,7 +360,9 @@ def main() -> None:
     """Serve the socket whose descriptor is the only argument."""
     _use_normal_scheduling()
     allow_open_files()
-    ignored = {one for one in signal.valid_signals() if signal.getsignal(one) == signal.SIG_IGN}
+    ignored = {
+        number for number in signal.valid_signals() if signal.getsignal(number) == signal.SIG_IGN
+    }
     for number in {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, *ignored}:
         signal.signal(number, _ignore_signal)
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
