@@ -17,9 +17,11 @@ def read_links() -> Links:
     """Return the devices and addresses of VRRP's namespace. Raises :class:`OperatorError`."""
     with outside_ipvs(), RouteClient() as client:
         links = list(client.links())
-        addresses = {(one.address, one.index) for one in client.addresses()}
+        addresses = {(address.address, address.index) for address in client.addresses()}
     return Links(
-        {one.name: one.index for one in links}, {one.name: one.mac for one in links}, addresses
+        {link.name: link.index for link in links},
+        {link.name: link.mac for link in links},
+        addresses,
     )
 
 

@@ -256,37 +256,37 @@ def virtuals_of(
     snmp: SnmpSpec, spec: DirectorSpec, view: DirectorView, traffic: Traffic
 ) -> list[Virtual]:
     """Return the virtual servers in the order of the file."""
-    views = {one.name: one for one in view.virtual_servers}
+    views = {virtual.name: virtual for virtual in view.virtual_servers}
     return [
         Virtual(
-            one,
+            virtual,
             settings,
             seen,
-            _total([traffic[key].counters for key in one.keys if key in traffic]),
+            _total([traffic[key].counters for key in virtual.keys if key in traffic]),
             sum(server.up for server in seen.servers),
             seen.quorum,
         )
-        for one, settings in zip(spec.virtual_servers, snmp.virtual_servers, strict=True)
-        if (seen := views.get(one.name))
+        for virtual, settings in zip(spec.virtual_servers, snmp.virtual_servers, strict=True)
+        if (seen := views.get(virtual.name))
     ]
 
 
 def reals_of(virtual: Virtual, traffic: Traffic) -> Iterator[Real]:
     """Yield the real servers as keepalived numbers them: the sorry server comes first."""
     tables = [
-        (key, {one.key: one for one in traffic[key].destinations})
+        (key, {stats.key: stats for stats in traffic[key].destinations})
         for key in virtual.spec.keys
         if key in traffic
     ]
 
     def real(spec: RealServerSpec, written: Written, view: ServerView | None) -> Real:
         found = [stats for key, table in tables if (stats := table.get(spec.key_in(key)))]
-        counters = _total([one.counters for one in found])
+        counters = _total([stats.counters for stats in found])
         return Real(spec, written, view, view is not None and view.up, counters, _open(found))
 
     if virtual.spec.sorry_server is not None:
         yield real(virtual.spec.sorry_server, Written(delay_loop=0, connect_timeout=0), None)
-    views = {one.name: one for one in virtual.view.servers}
+    views = {server.name: server for server in virtual.view.servers}
     for spec, written in zip(virtual.spec.real_servers, virtual.settings.servers, strict=True):
         if view := views.get(str(DestKey(spec.address, spec.port))):
             yield real(spec, written, view)
@@ -314,5 +314,5 @@ def _total(counters: Sequence[Counters]) -> Counters:
 
 
 def _open(found: Sequence[DestinationStats]) -> tuple[int, ...]:
-    each = [(one.active, one.inactive, one.persistent) for one in found]
-    return tuple(map(sum, zip((0, 0, 0), *each, strict=True)))
+    counts = [(stats.active, stats.inactive, stats.persistent) for stats in found]
+    return tuple(map(sum, zip((0, 0, 0), *counts, strict=True)))

@@ -20,7 +20,7 @@ def connect(name: str) -> socket.socket:
         found = socket.getaddrinfo(host, port, type=kind)
     except UnicodeError as error:
         raise OSError(f"'{host}' is no host name") from error
-    family, _, _, _, address = min(found, key=lambda one: one[0] != socket.AF_INET)
+    family, _, _, _, address = min(found, key=lambda candidate: candidate[0] != socket.AF_INET)
     made = socket.socket(family, kind)
     if kind == socket.SOCK_STREAM:
         made.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -143,7 +143,7 @@ class Mibs:
     def _on_director(self, body: msgspec.Raw) -> None:
         if (view := msgspec.json.decode(body, type=DirectorView | None)) is None:
             return
-        keys = {key for one in self._director.virtual_servers for key in one.keys}
+        keys = {key for virtual in self._director.virtual_servers for key in virtual.keys}
         traffic = self._read_traffic(keys)
         rows = virtuals_of(self.spec, self._director, view, traffic)
         self._servers = ServerTraps(self.spec, rows, self._changes.waiting.get(DIRECTOR, ()))

@@ -10,7 +10,12 @@ from lvskeeper.snmp.tables import Table
 def all_tables() -> list[Table[Any]]:
     """Return the tables of all MIBs, in the order of their OIDs."""
     modules = (common, vrrp_tables, lvs_tables, rfc_tables)
-    found = [one for module in modules for one in vars(module).values() if isinstance(one, Table)]
+    found = [
+        member
+        for module in modules
+        for member in vars(module).values()
+        if isinstance(member, Table)
+    ]
     return sorted(found, key=lambda table: table.entry)
 
 

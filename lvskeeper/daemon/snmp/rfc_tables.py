@@ -40,7 +40,9 @@ def _stat(kind: _Kind, name: str) -> Callable[[Instance], Value]:
 
 
 def _rejected(kind: _Kind, why: RejectKind) -> Callable[[_All], Value]:
-    return lambda rows: kind(sum((one.view.counters.rejected or {}).get(why, 0) for one in rows))
+    return lambda rows: kind(
+        sum((instance.view.counters.rejected or {}).get(why, 0) for instance in rows)
+    )
 
 
 def _state(row: Instance) -> Value | None:

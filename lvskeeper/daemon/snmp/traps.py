@@ -50,23 +50,26 @@ def vrrp_traps(
     """Yield the traps for a *change* of an instance or a sync group."""
     sender = GLOBAL.cells(snmp, 2, index=(0,))
     state = "STOP" if change.new == "INIT" else change.new
-    for config in router.groups if snmp.vrrp else ():
-        if config.spec.name == change.group:
-            yield (*VRRP, 10, 0, 1), GROUPS.cells(Group(config, state), 2, 3) + sender
     rows = [
         row._replace(view=replace(row.view, state=state), won=change.reason)
         for row in instances
         if row.view.name == change.instance
     ]
-    for row in rows if snmp.vrrp else ():
-        yield (*VRRP, 10, 0, 2), INSTANCES.cells(row, 2, 4, 5) + sender
+    if snmp.vrrp:
+        for config in router.groups:
+            if config.spec.name == change.group:
+                yield (*VRRP, 10, 0, 1), GROUPS.cells(Group(config, state), 2, 3) + sender
+        for row in rows:
+            yield (*VRRP, 10, 0, 2), INSTANCES.cells(row, 2, 4, 5) + sender
     if state != "MASTER":
         return
-    for index, row in rfc.rows_2(rows).items() if snmp.rfc2787 else ():
-        yield (*rfc.RFC_2787, 0, 1), rfc.OPERATIONS_2.cells(row, 7, index=index)
-    for index, row in rfc.rows_3(rows).items() if snmp.rfc6527 else ():
-        reason = rfc.STATISTICS_3.cells(row, 2, index=index)
-        yield (*rfc.RFC_6527, 0, 1), rfc.OPERATIONS_3.cells(row, 3, index=index) + reason
+    if snmp.rfc2787:
+        for index, row in rfc.rows_2(rows).items():
+            yield (*rfc.RFC_2787, 0, 1), rfc.OPERATIONS_2.cells(row, 7, index=index)
+    if snmp.rfc6527:
+        for index, row in rfc.rows_3(rows).items():
+            reason = rfc.STATISTICS_3.cells(row, 2, index=index)
+            yield (*rfc.RFC_6527, 0, 1), rfc.OPERATIONS_3.cells(row, 3, index=index) + reason
 
 
 @final
@@ -80,7 +83,7 @@ class ServerTraps:
         self._sender = GLOBAL.cells(snmp, 2, index=(0,))
         self._virtuals = {row.spec.name: row for row in virtuals}
         self._down = {
-            name: {one.name for one in row.view.servers if not one.up}
+            name: {server.name for server in row.view.servers if not server.up}
             for name, row in self._virtuals.items()
         }
         for change in reversed(included):

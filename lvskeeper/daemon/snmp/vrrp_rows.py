@@ -59,7 +59,7 @@ def instances_of(
     spec: RouterSpec, view: RouterView, links: Links, won: Mapping[str, str], master_start: float
 ) -> list[Instance]:
     """Return the instances in the order of the file, because monitors remember their numbers."""
-    views = {one.name: one for one in view.instances}
+    views = {instance.name: instance for instance in view.instances}
     return [
         Instance(
             views[config.spec.name],

@@ -48,7 +48,9 @@ def _notifies(of: Notifies) -> Value | None:
 
 
 def _has_all(row: Instance) -> bool:
-    return row.view.held and all(row.has(one.address, one.device) for one in row.config.addresses)
+    return row.view.held and all(
+        row.has(address.address, address.device) for address in row.config.addresses
+    )
 
 
 def _interval(row: Instance) -> float:
@@ -148,8 +150,8 @@ def vrrp_tables(
     snmp: SnmpSpec, spec: RouterSpec, view: RouterView, instances: Sequence[Instance]
 ) -> Iterator[Filled]:
     """Yield the tables with their rows."""
-    groups = {one.name: one for one in view.groups}
-    shown = [(one, groups[one.spec.name]) for one in spec.groups if one.spec.name in groups]
+    groups = {group.name: group for group in view.groups}
+    shown = [(group, groups[group.spec.name]) for group in spec.groups if group.spec.name in groups]
     yield GROUPS.filled(numbered(Group(config, group.state) for config, group in shown))
     members: dict[Oid, str] = {}
     for number, (_, group) in enumerate(shown, 1):
@@ -161,7 +163,9 @@ def vrrp_tables(
     for table, kind in ((TRACKED_INTERFACES, "interface "), (TRACKED_SCRIPTS, "script ")):
         tracks: dict[Oid, TrackView] = {}
         for index, row in rows.items():
-            tracks |= numbered((one for one in row.view.tracks if one.name.startswith(kind)), index)
+            tracks |= numbered(
+                (track for track in row.view.tracks if track.name.startswith(kind)), index
+            )
         yield table.filled(tracks)
     addresses: dict[Oid, _Address] = {}
     for index, row in rows.items():
@@ -172,7 +176,9 @@ def vrrp_tables(
     weights = snmp.script_weights
     yield SCRIPTS.filled(
         numbered(
-            _Script(one, well.get(f"script {one.name}"), *weights.get(one.name, (0, False)))
-            for one in spec.scripts
+            _Script(
+                script, well.get(f"script {script.name}"), *weights.get(script.name, (0, False))
+            )
+            for script in spec.scripts
         )
     )
