@@ -41,9 +41,9 @@ _OF_SERVER: Final[Mapping[BpfObject, Callable[[RealServerSpec], object]]] = {
 def needed_programs(spec: DirectorSpec, *, native: bool) -> dict[BpfObject, Need]:
     """Return the programs that *spec* needs; *native* stands for a FULLNAT kernel."""
     return {
-        one: need
-        for one in OBJECTS
-        if not (native and one.built_in) and (need := need_of(one, spec)) is not None
+        bpf_object: need
+        for bpf_object in OBJECTS
+        if not (native and bpf_object.built_in) and (need := need_of(bpf_object, spec)) is not None
     }
 
 
@@ -54,7 +54,9 @@ def need_of(programs: BpfObject, spec: DirectorSpec) -> Need | None:
     users: set[str] = set()
     servers: set[Address] = set()
     if programs in _OF_SERVICE:
-        users.update(one.name for one in filter(_OF_SERVICE[programs], spec.virtual_servers))
+        users.update(
+            virtual.name for virtual in filter(_OF_SERVICE[programs], spec.virtual_servers)
+        )
     else:
         uses = _OF_SERVER[programs]
         for virtual in spec.virtual_servers:
@@ -73,4 +75,4 @@ def _targets(programs: BpfObject, using: list[RealServerSpec]) -> list[Address]:
 def _names(virtual: VirtualServerSpec, using: list[RealServerSpec]) -> list[str]:
     if len(using) == len(virtual.servers):
         return [virtual.name]
-    return [f"{format_endpoint(one.address, one.port)} of {virtual.name}" for one in using]
+    return [f"{format_endpoint(server.address, server.port)} of {virtual.name}" for server in using]
