@@ -52,9 +52,12 @@ def render_json(spec: RouterSpec, view: RouterView, wall: float) -> str:
     configs = {config.spec.name: config for config in spec.instances}
     scripts = {script.name: script.script for script in spec.scripts}
     whole = [
-        {"data": _data(configs[one.name], one, scripts, wall), "stats": stats_of(one)}
-        for one in view.instances
-        if one.name in configs
+        {
+            "data": _data(configs[instance.name], instance, scripts, wall),
+            "stats": stats_of(instance),
+        }
+        for instance in view.instances
+        if instance.name in configs
     ]
     return json.dumps(whole, separators=(",", ":"))
 
@@ -62,9 +65,9 @@ def render_json(spec: RouterSpec, view: RouterView, wall: float) -> str:
 def render_stats(view: RouterView) -> str:
     """Return the text of ``keepalived.stats``."""
     lines: list[str] = []
-    for one in view.instances:
-        stats = stats_of(one)
-        lines.append(f"VRRP Instance: {one.name}")
+    for instance in view.instances:
+        stats = stats_of(instance)
+        lines.append(f"VRRP Instance: {instance.name}")
         lines += [f"{name}: {stats[key]}" if key else name for name, key in _LINES]
     return "\n".join(lines) + "\n" if lines else ""
 
@@ -73,11 +76,11 @@ def render_data(spec: RouterSpec, view: RouterView, wall: float) -> str:
     """Return the text of ``keepalived.data``; *wall* is the time of day of *view*."""
     configs = {config.spec.name: config for config in spec.instances}
     lines = ["------< VRRP Topology >------"]
-    for one in view.instances:
-        if one.name in configs:
-            lines += _instance_lines(configs[one.name], one, wall)
+    for instance in view.instances:
+        if instance.name in configs:
+            lines += _instance_lines(configs[instance.name], instance, wall)
     lines.append("------< VRRP Scripts >------")
-    well = {track.name: track.well for one in view.instances for track in one.tracks}
+    well = {track.name: track.well for instance in view.instances for track in instance.tracks}
     for script in spec.scripts:
         status = {True: "GOOD", False: "BAD", None: "INIT"}[well.get(f"script {script.name}")]
         command = _command(script.script)
@@ -100,10 +103,13 @@ def _instance_lines(config: InstanceConfig, view: InstanceView, wall: float) -> 
         "Effective priority": view.priority,
     }
     vips, others = _addresses(config, view)
-    lines = [f" VRRP Instance = {view.name}", *(f"   {key} = {one}" for key, one in values.items())]
-    lines += [f"   Virtual IP ({len(vips)}):", *(f"     {one}" for one in vips)]
+    lines = [
+        f" VRRP Instance = {view.name}",
+        *(f"   {key} = {value}" for key, value in values.items()),
+    ]
+    lines += [f"   Virtual IP ({len(vips)}):", *(f"     {vip}" for vip in vips)]
     if others:
-        lines += ["   Virtual IP Excluded :", *(f"     {one}" for one in others)]
+        lines += ["   Virtual IP Excluded :", *(f"     {other}" for other in others)]
     return lines
 
 
@@ -179,13 +185,13 @@ def _lists(
         "evips": others,
         "vroutes": [str(route) for route in config.routes],
         "vrules": [str(rule) for rule in config.policies],
-        "track_ifp": [one.name for one in tracks if one.kind is TrackKind.INTERFACE],
+        "track_ifp": [track.name for track in tracks if track.kind is TrackKind.INTERFACE],
         "track_script": [
-            _command(scripts[one.name])
-            for one in tracks
-            if one.kind is TrackKind.SCRIPT and one.name in scripts
+            _command(scripts[track.name])
+            for track in tracks
+            if track.kind is TrackKind.SCRIPT and track.name in scripts
         ],
-        "track_process": [one.name for one in tracks if one.kind is TrackKind.PROCESS],
+        "track_process": [track.name for track in tracks if track.kind is TrackKind.PROCESS],
     }
     return {key: value for key, value in lists.items() if value}
 
@@ -193,8 +199,10 @@ def _lists(
 def _addresses(config: InstanceConfig, view: InstanceView) -> tuple[list[str], list[str]]:
     """Return the addresses that adverts name, and the excluded ones."""
     named = set(config.spec.addresses)
-    vips = [_address(one, view) for one in config.addresses if one.address in named]
-    return vips, [_address(one, view) for one in config.addresses if one.address not in named]
+    vips = [_address(address, view) for address in config.addresses if address.address in named]
+    return vips, [
+        _address(address, view) for address in config.addresses if address.address not in named
+    ]
 
 
 def _address(held: HeldAddress, view: InstanceView) -> str:

@@ -82,12 +82,14 @@ def _send(spec: MailSpec, subject: str, body: str) -> _Outcome:
             server.ehlo_or_helo_if_needed()
             recipients = [*written]
             if not server.has_extn("smtputf8"):
-                recipients = [one for one in written if one.bare.isascii()]
+                recipients = [recipient for recipient in written if recipient.bare.isascii()]
                 why = (553, b"the server takes ASCII only")
-                refused = {one.bare: why for one in written if one not in recipients}
+                refused = {
+                    recipient.bare: why for recipient in written if recipient not in recipients
+                }
             if recipients:
                 message = compose(sender, recipients, subject, body, host)
-                bare = [one.bare for one in recipients]
+                bare = [recipient.bare for recipient in recipients]
                 refused |= server.send_message(message, sender.bare, bare)
             # The server has accepted the mail: a later error must not send it a second time.
             with contextlib.suppress(OSError):
@@ -111,7 +113,7 @@ def _send(spec: MailSpec, subject: str, body: str) -> _Outcome:
         if not refused:
             return _Outcome(SENT)
         outcome = _refusals(refused, SENT if recipients else REFUSED)
-    left = tuple(text for one, text in written.items() if one.bare in outcome.left)
+    left = tuple(text for recipient, text in written.items() if recipient.bare in outcome.left)
     return outcome._replace(left=left)
 
 

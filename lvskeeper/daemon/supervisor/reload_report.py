@@ -76,17 +76,18 @@ class ReloadReporter:
                     await self._hurry.wait()
         # Long lists are cut, so losses come first, and then what has another trouble.
         changes = sorted(
-            _changes(before, after, now - began), key=lambda one: (not one.lost, not one.why)
+            _changes(before, after, now - began),
+            key=lambda change: (not change.lost, not change.why),
         )
         message = view.message
-        if lost := [one.name for one in changes if one.lost]:
+        if lost := [change.name for change in changes if change.lost]:
             message = f"applied, but no longer served: {', '.join(lost[:SHOWN])}"
             message += f" and {len(lost) - SHOWN} more" if len(lost) > SHOWN else ""
         refusals = [
-            str(one)
+            str(problem)
             for state in after.values()
-            for one in state.refusals
-            if not (one.of_file or one.keyword)
+            for problem in state.refusals
+            if not (problem.of_file or problem.keyword)
         ]
         if refusals and message == APPLIED:
             message = APPLIED_IN_PART
@@ -94,9 +95,10 @@ class ReloadReporter:
             view,
             message=message,
             refused=view.refused + len(refusals),
-            refusals=(*(one for state in after.values() for one in state.refused), *refusals)[
-                :MAX_LINES
-            ],
+            refusals=(
+                *(refusal for state in after.values() for refusal in state.refused),
+                *refusals,
+            )[:MAX_LINES],
             served=tuple(changes[:MAX_LINES]),
         )
 
@@ -142,7 +144,7 @@ def _with_known_servers(before: State, after: State) -> Iterator[tuple[Served, s
     """Yield virtual servers with unchecked or failing real servers, and their servers *before*."""
     if RoleName.DIRECTOR not in before or RoleName.DIRECTOR not in after:
         return
-    known = {one.name: one.servers for one in before[RoleName.DIRECTOR].served}
+    known = {served.name: served.servers for served in before[RoleName.DIRECTOR].served}
     for virtual in after[RoleName.DIRECTOR].served:
         if virtual.unchecked or virtual.failing:
             yield virtual, set(known.get(virtual.name, ()))

@@ -309,7 +309,7 @@ def _view_of_idle(question: RoleQuestion) -> msgspec.Struct | None:
 
 
 def _role_view(slot: RoleSlot, now: float, *, needed: bool) -> RoleView:
-    role, deaths = slot.role, sum(now - one < DEATHS_KEPT for one in slot.deaths)
+    role, deaths = slot.role, sum(now - death < DEATHS_KEPT for death in slot.deaths)
     if role is None:
         return RoleView(slot.name, None, None, None, needed, deaths)
     return RoleView(slot.name, role.pid, now - role.born, now - role.last_sign, needed, deaths)

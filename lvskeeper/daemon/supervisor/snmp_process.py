@@ -120,7 +120,7 @@ class SnmpProcess:
     def _new_events(self) -> Events:
         ring, found = self._handler.event_history.ring, []
         while entries := ring.after(self._forwarded)[0]:
-            found += [one for one in entries if one.event in FORWARDED]
+            found += [entry for entry in entries if entry.event in FORWARDED]
             self._forwarded = entries[-1].number
         return Events(found)
 

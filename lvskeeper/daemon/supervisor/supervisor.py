@@ -490,7 +490,7 @@ class Supervisor:
         match news:
             case Heartbeat():
                 wanted = [
-                    one.name for one in self._role_manager.slots.values() if one.spec != NOTHING
+                    role.name for role in self._role_manager.slots.values() if role.spec != NOTHING
                 ]
                 self._systemd_status.on_beat(slot.name, news, wanted)
                 if slot is self._role_manager.director and not slot.keeps_dying(time.monotonic()):
