@@ -40,7 +40,7 @@ def clients_way(needs: Needs, network: Network) -> Iterator[Finding]:
     Programs are at the devices to these servers while they are checked.
     """
     virtuals = needs.director.virtual_servers if needs.director else ()
-    checks = list(islice((check for one in virtuals for check in _checks(one)), MOST))
+    checks = list(islice((check for virtual in virtuals for check in _checks(virtual)), MOST))
     if not checks:
         return
     try:
@@ -69,7 +69,10 @@ def _too_long(check: CheckSpec, mss: int, mtu: int, network: Network) -> Iterato
     """Yield whether packets of clients may be too long for the tunnel of *check*."""
     assert check.way is not None
     server = ip_address(check.address)
-    if any(server in ip_interface((one.address, one.prefix)).network for one in network.addresses):
+    if any(
+        server in ip_interface((address.address, address.prefix)).network
+        for address in network.addresses
+    ):
         return  # it uses another route to the clients than to this machine
     header = 40 if server.version == 6 else 20
     most = mtu - header - _HEADERS[check.way.tunnel] - header - TCP_HEADER
@@ -117,20 +120,20 @@ async def _examine(
     ways = devices_toward(found)
     devices = frozenset[int]().union(*ways.values()) - {LOOPBACK}
     others = receiving_devices() - devices
-    marks = give_marks(dict.fromkeys(one.way for one in checks if one.way), first=ONCE_MARK)
+    marks = give_marks(dict.fromkeys(check.way for check in checks if check.way), first=ONCE_MARK)
     programs = await asyncio.to_thread(VipCheckPrograms)
     try:
         programs.fill(marks)
         await asyncio.to_thread(programs.attach_to, devices, ONCE_HOOK)
         await asyncio.to_thread(programs.attach_where_possible, others, ONCE_HOOK)
         results = dict(zip(checks, await ask(checks, marks, offers=True), strict=True))
-        failed = [one for one, result in results.items() if not result.ok]
+        failed = [check for check, result in results.items() if not result.ok]
         for obstacle in find_obstacles(ONCE_HOOK, devices, read_filters()):
             # It may hide the replies
-            behind = (results[one] for one in checks if obstacle.device in ways[one.address])
+            behind = (results[check] for check in checks if obstacle.device in ways[check.address])
             if obstacle.side == INGRESS and not any(result.ok for result in behind):
                 raise OperatorError(obstacle.text, status=ExitStatus.KERNEL, hint=obstacle.hint)
-        compared = await ask([other for one in failed for other in comparisons(one)], marks)
+        compared = await ask([other for check in failed for other in comparisons(check)], marks)
         causes = {
             check: find_cause(check, results[check], usual, ping, refused=_refuses(programs, check))
             for check, usual, ping in zip(failed, compared[::2], compared[1::2], strict=True)

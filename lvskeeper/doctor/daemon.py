@@ -23,9 +23,11 @@ def running(snapshot: Snapshot, unit: str = UNIT) -> Iterator[Finding]:
         if role.deaths >= OFTEN:
             text = f"the {role.name} process has died {role.deaths} times in the last"
             yield problem("daemon", f"{text} {format_duration(DEATHS_KEPT)}", log)
-    yield from (problem("daemon", one.message, log) for one in snapshot.problems)
-    for one in snapshot.refusals:
-        yield problem("daemon", f"it runs, but {one.text}", f"({one.hint})" if one.hint else "")
+    yield from (problem("daemon", reported.message, log) for reported in snapshot.problems)
+    for refusal in snapshot.refusals:
+        yield problem(
+            "daemon", f"it runs, but {refusal.text}", f"({refusal.hint})" if refusal.hint else ""
+        )
     if daemon.snmp_problem:
         yield problem("SNMP", f"the daemon reports: {daemon.snmp_problem}", log)
     for text in misplaced_vips(snapshot):

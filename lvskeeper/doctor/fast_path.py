@@ -43,7 +43,7 @@ def fast_path(needs: Needs) -> Iterator[Finding]:
 def _ways(servers: list[Address], devices: dict[int, str]) -> Iterator[Finding]:
     with RouteClient() as client:
         links = {link.index: link for link in client.links()}
-        ways = {client.way_out(one): one for one in servers}
+        ways = {client.way_out(address): address for address in servers}
     for index in sorted((ways.keys() & links.keys()) - devices.keys()):
         server = format_address(ways[index])
         reason = f"{links[index].name} is no Ethernet device with an address"
@@ -51,8 +51,13 @@ def _ways(servers: list[Address], devices: dict[int, str]) -> Iterator[Finding]:
             reason = "it is this machine"
         yield warning(_PART, f"packets to {server} will take the kernel's path: {reason}")
     bridges = ", ".join(name for index, name in devices.items() if links[index].kind == "bridge")
-    for name in sorted({BRIDGE_FILTERS[len(one)] for one in servers}) if bridges else ():
-        if read_number(name) == 1:
-            dotted = name.replace("/", ".")
-            text = f"replies that arrive at {bridges} will take the kernel's path: {dotted} is 1"
-            yield warning(_PART, text, f"(set {dotted} to 0, unless Docker or a firewall needs it)")
+    if bridges:
+        for name in sorted({BRIDGE_FILTERS[len(address)] for address in servers}):
+            if read_number(name) == 1:
+                dotted = name.replace("/", ".")
+                text = (
+                    f"replies that arrive at {bridges} will take the kernel's path: {dotted} is 1"
+                )
+                yield warning(
+                    _PART, text, f"(set {dotted} to 0, unless Docker or a firewall needs it)"
+                )

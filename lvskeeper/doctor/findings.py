@@ -175,19 +175,23 @@ SYSCTL_FILE: Final = "/etc/sysctl.d/90-lvskeeper.conf"
 def render(findings: Iterable[Finding], *, colors: bool = False) -> str:
     """Return the findings as text, one line each, followed by the command if there is one."""
     findings = list(findings)
-    width = max((len(one.topic) for one in findings), default=0)
+    width = max((len(finding.topic) for finding in findings), default=0)
     lines = []
-    for one in findings:
-        mark = f"{_MARKS[one.verdict]:<8}"
-        if colors and one.verdict is not Verdict.OK:
-            mark = f"\x1b[{33 if one.verdict is Verdict.WARNING else 31}m{mark}\x1b[0m"
-        lines.append(f"{mark} {one.topic:<{width}}  {one.text}")
-        if one.command:
-            lines.append(f"{'':8} {'':<{width}}  -> {_advice(one.command)}")
-    if settings := [one.command for one in findings if one.command.startswith("sysctl -w ")]:
-        names = " ".join(dict.fromkeys(word for one in settings for word in one.split()[2:]))
+    for finding in findings:
+        mark = f"{_MARKS[finding.verdict]:<8}"
+        if colors and finding.verdict is not Verdict.OK:
+            mark = f"\x1b[{33 if finding.verdict is Verdict.WARNING else 31}m{mark}\x1b[0m"
+        lines.append(f"{mark} {finding.topic:<{width}}  {finding.text}")
+        if finding.command:
+            lines.append(f"{'':8} {'':<{width}}  -> {_advice(finding.command)}")
+    if settings := [
+        finding.command for finding in findings if finding.command.startswith("sysctl -w ")
+    ]:
+        names = " ".join(
+            dict.fromkeys(word for setting in settings for word in setting.split()[2:])
+        )
         lines.append(f"To keep these settings after a reboot, write them to {SYSCTL_FILE}: {names}")
-    ok, *bad = (sum(one.verdict is verdict for one in findings) for verdict in Verdict)
+    ok, *bad = (sum(finding.verdict is verdict for finding in findings) for verdict in Verdict)
     lines.append(", ".join([f"{ok} ok", *map(format_count, bad, ("warning", "problem"))]))
     return "\n".join(lines)
 

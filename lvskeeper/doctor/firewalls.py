@@ -37,5 +37,5 @@ def firewalls(needs: Needs) -> Iterator[Finding]:
 def _names(tables: tuple[FirewallTable, ...]) -> str:
     if not tables:
         return "no rules of other programs"
-    names = ", ".join(f"{one.family} {one.name}" for one in tables)
+    names = ", ".join(f"{table.family} {table.name}" for table in tables)
     return f"the rules in {names} let clients pass"

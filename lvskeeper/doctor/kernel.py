@@ -74,16 +74,18 @@ _RPM_NAMES: Final = {"conntrackd": "conntrack-tools", "systemd-timesyncd": "chro
 def version(needs: Needs, release: str = platform.release()) -> Iterator[Finding]:
     """Yield the needed features that this kernel does not have."""
     newer = [
-        one for one in linux_versions.FEATURES if one.is_newer_than(release) and one.is_used(needs)
+        feature
+        for feature in linux_versions.FEATURES
+        if feature.is_newer_than(release) and feature.is_used(needs)
     ]
-    provable = any(one.proof for one in newer)
+    provable = any(feature.proof for feature in newer)
     refused = (
         _refused() if provable and find_program("nft") and "NET_ADMIN" in effective() else None
     )
     lacking = [
-        f"{one.name} (Linux {one.since})"
-        for one in newer
-        if refused is None or not one.proof or refused[one.proof]
+        f"{feature.name} (Linux {feature.since})"
+        for feature in newer
+        if refused is None or not feature.proof or refused[feature.proof]
     ]
     if lacking:
         untested = "; if the nft check below is ok, this kernel has the feature"
@@ -215,29 +217,38 @@ def sysctls(needs: Needs, root: Path = ROOT) -> Iterator[Finding]:
     kept = wanted if needs.manages_sysctls else ()
     found = ensure(wanted, set_allowed=False, root=root)
     if needs.fullnat:
-        names = {one.name for one in wanted}
-        optional = [one for one in recommended_for_fullnat() if not one.at_least]
+        names = {requirement.name for requirement in wanted}
+        optional = [
+            requirement for requirement in recommended_for_fullnat() if not requirement.at_least
+        ]
         found += ensure(
-            (one for one in optional if one.name not in names), set_allowed=False, root=root
+            (requirement for requirement in optional if requirement.name not in names),
+            set_allowed=False,
+            root=root,
         )
-    bad = [one for one in found if not one.ok]
-    for one in bad:
-        yield _sysctl(one, needed=one.requirement in wanted, kept=one.requirement in kept)
+    bad = [finding for finding in found if not finding.ok]
+    for finding in bad:
+        yield _sysctl(
+            finding, needed=finding.requirement in wanted, kept=finding.requirement in kept
+        )
     if found and not bad:
-        yield ok("sysctls", ", ".join(f"{one.requirement.dotted}={one.found}" for one in found))
+        yield ok(
+            "sysctls",
+            ", ".join(f"{finding.requirement.dotted}={finding.found}" for finding in found),
+        )
 
 
-def _sysctl(one: Sysctl, *, needed: bool, kept: bool) -> Finding:
+def _sysctl(finding: Sysctl, *, needed: bool, kept: bool) -> Finding:
     """Return the finding for a wrong sysctl; *kept*: the daemon sets it by itself."""
-    name, value = one.requirement.dotted, one.requirement.wanted
-    if one.state is State.MISSING:
-        module = "ip_vs" if "/vs/" in one.requirement.name else "nf_conntrack"
+    name, value = finding.requirement.dotted, finding.requirement.wanted
+    if finding.state is State.MISSING:
+        module = "ip_vs" if "/vs/" in finding.requirement.name else "nf_conntrack"
         if kept and not is_loaded(module) and _loadable(module):
             return ok("sysctls", f"{name} comes with {module}; the daemon will set it to {value}")
         return warning("sysctls", f"{name} does not exist yet", f"modprobe {module}")
     if kept:
-        return ok("sysctls", f"{name} is {one.found}; the daemon will set it to {value}")
-    text = f"{name} is {one.found}, not {value}: {one.requirement.consequence}"
+        return ok("sysctls", f"{name} is {finding.found}; the daemon will set it to {value}")
+    text = f"{name} is {finding.found}, not {value}: {finding.requirement.consequence}"
     return (problem if needed else warning)("sysctls", text, f"sysctl -w {name}={value}")
 
 
@@ -311,9 +322,9 @@ def _logs_connections(config: Path = SAMPLE, processes: Path = Path("/proc")) ->
         return False
     if not logs:
         return False
-    for one in processes.glob("[0-9]*/cmdline"):
+    for path in processes.glob("[0-9]*/cmdline"):
         with contextlib.suppress(OSError):
-            if str(config).encode() in one.read_bytes().split(b"\0"):
+            if str(config).encode() in path.read_bytes().split(b"\0"):
                 return True
     return False
 

@@ -55,41 +55,54 @@ def _has_xdp(needs: Needs) -> object:
 FEATURES: Final = (
     Feature("VRRP, health checks, NAT, DR, TUN", "2.6.32", lambda _: True),
     Feature(
-        "FULLNAT and SYN cookies on kernels patched for FULLNAT", "2.6.32", lambda it: it.native
+        "FULLNAT and SYN cookies on kernels patched for FULLNAT",
+        "2.6.32",
+        lambda needs: needs.native,
     ),
-    Feature("`lb_algo mh`", "4.18", lambda it: "mh" in it.schedulers),
+    Feature("`lb_algo mh`", "4.18", lambda needs: "mh" in needs.schedulers),
     Feature(
-        "FULLNAT on a stock kernel", "5.2", lambda it: it.fullnat or _has_no_file(it), "source NAT"
+        "FULLNAT on a stock kernel",
+        "5.2",
+        lambda needs: needs.fullnat or _has_no_file(needs),
+        "source NAT",
     ),
     Feature("TUN by GUE", "5.2", _tunnel(TunnelType.GUE)),
-    Feature("`check_vip`", "5.2", _server(lambda it: any(check.way for check in it.checks))),
+    Feature(
+        "`check_vip`", "5.2", _server(lambda server: any(check.way for check in server.checks))
+    ),
     Feature("TUN by GRE", "5.3", _tunnel(TunnelType.GRE)),
     Feature(
         "SYN cookies on a stock kernel",
         "5.3",
-        lambda it: it.cookies or _has_no_file(it),
+        lambda needs: needs.cookies or _has_no_file(needs),
         "SYN cookies",
     ),
-    Feature("access lists and limits per client", "5.4", _service(lambda it: it.access)),
-    Feature("FULLNAT connections that outlive `nft flush ruleset`", "5.12", lambda it: it.fullnat),
-    Feature("`on_server_down reset`", "5.12", _server(lambda it: it.reset_after is not None)),
+    Feature("access lists and limits per client", "5.4", _service(lambda virtual: virtual.access)),
+    Feature(
+        "FULLNAT connections that outlive `nft flush ruleset`", "5.12", lambda needs: needs.fullnat
+    ),
+    Feature(
+        "`on_server_down reset`", "5.12", _server(lambda server: server.reset_after is not None)
+    ),
     Feature(
         "checks that refused clients start",
         "5.12",
-        _server(lambda it: it.checks and it.forward in {Forward.NAT, Forward.FULLNAT}),
+        _server(lambda server: server.checks and server.forward in {Forward.NAT, Forward.FULLNAT}),
     ),
     Feature(
         "SYN cookies for SSH, SMTP and FTP without a delay of 1 s",
         "5.18",
-        lambda it: it.cookies,
+        lambda needs: needs.cookies,
         "reset tcp option",
     ),
     Feature("SYN cookies in XDP", "6.0", _has_xdp),
     Feature(
-        "`toa`: real servers see the client's address behind FULLNAT", "6.1", lambda it: it.toa
+        "`toa`: real servers see the client's address behind FULLNAT",
+        "6.1",
+        lambda needs: needs.toa,
     ),
-    Feature("`proxy_protocol`", "6.1", _server(lambda it: it.proxy_protocol)),
-    Feature("`fast_path`", "6.1", _service(lambda it: it.fast_path)),
+    Feature("`proxy_protocol`", "6.1", _server(lambda server: server.proxy_protocol)),
+    Feature("`fast_path`", "6.1", _service(lambda virtual: virtual.fast_path)),
 )
 _HEAD: Final = "| feature | since Linux |\n| --- | --- |\n"
 

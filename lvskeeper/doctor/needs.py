@@ -47,17 +47,17 @@ def needs_of(
 ) -> Needs:
     """Return what the compiled configuration needs from the machine."""
     virtuals = director.virtual_servers
-    translated = [one for one in virtuals if needs_conntrack(one)]
+    translated = [virtual for virtual in virtuals if needs_conntrack(virtual)]
     instances = router.instances if router else ()
     schedules = router.scheduling if router else None
     return Needs(
         given=True,
         ipvs=bool(virtuals or director.pools or director.sync),
-        schedulers=tuple(sorted({one.scheduler for one in virtuals})),
-        forwards=frozenset(_families(one for one in virtuals if _forwards(one))),
+        schedulers=tuple(sorted({virtual.scheduler for virtual in virtuals})),
+        forwards=frozenset(_families(virtual for virtual in virtuals if _forwards(virtual))),
         fullnat=frozenset(_families(translated)),
-        cookies=any(one.syn_proxy for one in virtuals),
-        toa=any(server.toa for one in virtuals for server in one.servers),
+        cookies=any(virtual.syn_proxy for virtual in virtuals),
+        toa=any(server.toa for virtual in virtuals for server in virtual.servers),
         firewall=router is not None and any(blocked_by(router)),
         connections=wanted_entries(director) if translated else 0,
         manages_sysctls=director.manage_sysctls,
@@ -66,56 +66,64 @@ def needs_of(
         locks_memory=bool(schedules and schedules.lock_memory),
         routers=tuple(
             Router(
-                one.spec.name, one.spec.key.interface, one.spec.key.vrid, one.spec.key.family,
-                frozenset(held.address for held in one.addresses),
-                tuple(peer.address for peer in one.rules.peers),
-                one.accept or one.spec.owner, one.spec.version,
-                frozenset(held.address for held in one.addresses) - {*one.spec.addresses},
+                config.spec.name,
+                config.spec.key.interface,
+                config.spec.key.vrid,
+                config.spec.key.family,
+                frozenset(held.address for held in config.addresses),
+                tuple(peer.address for peer in config.rules.peers),
+                config.accept or config.spec.owner,
+                config.spec.version,
+                frozenset(held.address for held in config.addresses) - {*config.spec.addresses},
             )
-            for one in instances
+            for config in instances
         ),
         vips=tuple(
-            Place(held.address, held.device) for one in instances for held in one.addresses
+            Place(held.address, held.device) for config in instances for held in config.addresses
         ),
         secondaries=frozenset(
             held.device
-            for one in instances
-            for held in one.addresses
+            for config in instances
+            for held in config.addresses
             if len(held.address) == 4 and held.prefix < 32
         ),
-        routes=any(one.routes or one.policies for one in instances)
+        routes=any(config.routes or config.policies for config in instances)
         or bool(router and (router.static_routes or router.static_policies)),
         probes=tuple(
-            Place(held.address, _link_of(one, held)) for one in instances for held in one.addresses
+            Place(held.address, _link_of(config, held))
+            for config in instances
+            for held in config.addresses
         ),
         services=tuple(_left_alone(virtuals, instances)),
-        announces=any(one.announce for one in virtuals),
+        announces=any(virtual.announce for virtual in virtuals),
         lips=tuple(
-            Place(one.address, one.device) for pool in director.pools for one in pool.addresses
+            Place(local.address, local.device)
+            for pool in director.pools
+            for local in pool.addresses
         ),
         speaks_bfd=bfd is not None,
         bfd=tuple(
-            (one.neighbour, MULTIHOP_PORT if one.multihop else SINGLE_HOP_PORT)
-            for one in (bfd.sessions if bfd else ())
+            (session.neighbour, MULTIHOP_PORT if session.multihop else SINGLE_HOP_PORT)
+            for session in (bfd.sessions if bfd else ())
         ),
         servers=tuple(
-            dict.fromkeys(one.address for virtual in virtuals for one in virtual.servers)
+            dict.fromkeys(server.address for virtual in virtuals for server in virtual.servers)
         ),
         scripts=tuple(_scripts(director, router)),
-        files=tuple(one.path for one in router.files) if router else (),
+        files=tuple(file.path for file in router.files) if router else (),
         director=director if virtuals else None,
         behind=servers_behind(director),
-    )  # fmt: skip
+    )
 
 
 def _scripts(director: DirectorSpec, router: RouterSpec | None) -> Iterator[Script]:
     """Yield the tracked scripts and the scripts of MISC_CHECK."""
-    yield from (one.script for one in (router.scripts if router else ()))
+    yield from (script.script for script in (router.scripts if router else ()))
     for virtual in director.virtual_servers:
         for server in virtual.real_servers:
             for check in server.checks:
-                if (one := check.script) is not None:
-                    yield Script(one.argv, one.user, one.group, one.rules)
+                if (script := check.script) is not None:
+                    yield Script(script.argv, script.user, script.group, script.rules)
 
 
 def _link_of(config: InstanceConfig, held: HeldAddress) -> str:
@@ -130,7 +138,7 @@ def _left_alone(
     virtuals: Iterable[VirtualServerSpec], instances: Iterable[InstanceConfig]
 ) -> Iterator[tuple[str, Address]]:
     """Yield virtual servers with addresses that lvskeeper does not add."""
-    managed = {held.address for one in instances for held in one.addresses}
+    managed = {held.address for config in instances for held in config.addresses}
     for virtual in virtuals:
         if not virtual.vip_device and not virtual.suspends:
             for address in virtual.addresses:
@@ -139,7 +147,7 @@ def _left_alone(
 
 
 def _forwards(virtual: VirtualServerSpec) -> bool:
-    return any(one.forward is Forward.NAT for one in virtual.servers)
+    return any(server.forward is Forward.NAT for server in virtual.servers)
 
 
 def _families(virtuals: Iterable[VirtualServerSpec]) -> set[Family]:
@@ -178,7 +186,7 @@ def examine(
         found += virtual_addresses.announced(needs, programs)
     except OperatorError as error:
         found.append(problem("network", error.message, f"({error.hint})" if error.hint else ""))
-    found += (problem("VIPs", one) for one in needs.refused)
+    found += (problem("VIPs", refusal) for refusal in needs.refused)
     found += scripts(needs, service)
     found += cluster.nodes(needs)
     if needs.snmp_socket:

@@ -82,7 +82,7 @@ def reverse_paths(needs: Needs, network: Network, root: Path = ROOT) -> Iterator
 
 def arp(needs: Needs, network: Network, root: Path = ROOT) -> Iterator[Finding]:
     """Yield ARP settings that hide virtual addresses, or announce them on the wrong interface."""
-    devices = [one for one in dict.fromkeys(place.device for place in needs.vips) if one]
+    devices = [device for device in dict.fromkeys(place.device for place in needs.vips) if device]
     count = 0
     for device in devices:
         for found in (*_arp_of(device, network, root), *_secondaries(device, needs, network, root)):
@@ -115,7 +115,7 @@ def _secondaries(device: str, needs: Needs, network: Network, root: Path) -> Ite
     if device not in needs.secondaries or device not in network.links:
         return
     names = ("all", device)
-    if not any(read_number(f"net/ipv4/conf/{one}/promote_secondaries", root) for one in names):
+    if not any(read_number(f"net/ipv4/conf/{name}/promote_secondaries", root) for name in names):
         yield warning(
             "arp",
             f"removing the first address of {device} also removes the others of the same network",
@@ -127,9 +127,12 @@ def _same_network(device: str, network: Network) -> list[str]:
     def networks(name: str) -> set[ipaddress.IPv4Network]:
         link = network.links.get(name)
         return {
-            ipaddress.IPv4Network((one.address, one.prefix), strict=False)
-            for one in network.addresses
-            if link and one.index == link.index and len(one.address) == 4 and one.prefix < 32
+            ipaddress.IPv4Network((address.address, address.prefix), strict=False)
+            for address in network.addresses
+            if link
+            and address.index == link.index
+            and len(address.address) == 4
+            and address.prefix < 32
         }
 
     own = networks(device)
@@ -175,7 +178,7 @@ def virtual_routers(needs: Needs, network: Network, seconds: float) -> Iterator[
     devices = needs.devices or tuple(
         name for name, link in network.links.items() if link.running and name != "lo"
     )
-    devices = tuple(one for one in devices[:MAX_LINKS] if one in network.links)
+    devices = tuple(device for device in devices[:MAX_LINKS] if device in network.links)
     if not devices:
         return
     try:
@@ -205,9 +208,9 @@ def _listen(
         while (left := deadline - time.monotonic()) > 0:
             for number, _ in poll.poll(left * 1000):
                 receiver, device, family = receivers[number]
-                for one in receiver.drain():
-                    if isinstance(one, Received) and one.vrid != NO_VRID:
-                        found[device, family, one.vrid, one.source] = one
+                for received in receiver.drain():
+                    if isinstance(received, Received) and received.vrid != NO_VRID:
+                        found[device, family, received.vrid, received.source] = received
     return found
 
 
@@ -222,7 +225,12 @@ def _judge(
     who = f"VRID {vrid} on {device} from {format_address(source)}, priority "
     who += str(received.message.priority)
     router = next(
-        (one for one in needs.routers if (one.device, one.family, one.vrid) == where), None
+        (
+            router
+            for router in needs.routers
+            if (router.device, router.family, router.vrid) == where
+        ),
+        None,
     )
     if network.device_of(source):
         return ok("VRRP", f"{who}: this machine itself")
@@ -275,8 +283,8 @@ def managers(
         if link is None:
             continue
         looks = {NETWORKD: _networkd, NETWORK_MANAGER: _manager}
-        for found in (look(device, link.index, root) for one, look in looks.items()
-                      if one in running):  # fmt: skip
+        for found in (look(device, link.index, root) for name, look in looks.items()
+                      if name in running):  # fmt: skip
             if found is not None:
                 count += 1
                 yield found
@@ -297,11 +305,11 @@ def programs_here(processes: Path = Path("/proc")) -> frozenset[str]:
     """
     here = network_namespace(processes / f"self/task/{threading.get_native_id()}")
     names = set()
-    for one in processes.glob("[0-9]*"):
+    for path in processes.glob("[0-9]*"):
         with contextlib.suppress(OSError):
-            if network_namespace(one) == here:
-                name = (one / "comm").read_text(encoding="utf-8", errors="replace").strip()
-                is_lvskeeper = name == "keepalived" and _runs_python(one)
+            if network_namespace(path) == here:
+                name = (path / "comm").read_text(encoding="utf-8", errors="replace").strip()
+                is_lvskeeper = name == "keepalived" and _runs_python(path)
                 names.add(PROCESS_PREFIX * is_lvskeeper + name)
     return frozenset(names)
 
@@ -337,8 +345,8 @@ def _drop_ins(root: Path, name: str) -> list[str]:
     """Return the drop-ins of a file in systemd's order: by name, the first folder wins."""
     found: dict[str, Path] = {}
     for folder in reversed(SYSTEMD_FOLDERS):
-        found |= {one.name: one for one in (root / folder / f"{name}.d").glob("*.conf")}
-    return [_text(found[one]) for one in sorted(found)]
+        found |= {path.name: path for path in (root / folder / f"{name}.d").glob("*.conf")}
+    return [_text(found[device]) for device in sorted(found)]
 
 
 def _foreign_routes(root: Path) -> Finding | None:

@@ -34,17 +34,17 @@ _KERNEL: Final = "it needs a kernel with BTF, also for modules; docs/install.md 
 def programs(needs: Needs, service: Service | None = None) -> Iterator[Finding]:
     """Yield for each needed set of programs whether the daemon of *service* gets it."""
     needed = needed_programs(needs.director, native=needs.native) if needs.director else {}
-    for one, need in needed.items():
+    for bpf_object, need in needed.items():
         try:
-            text = _try(one, service)
-            found = list(_in_the_way(one, need))
+            text = _try(bpf_object, service)
+            found = list(_in_the_way(bpf_object, need))
         except OperatorError as error:
-            finding, consequence = _WITHOUT[one]
+            finding, consequence = _WITHOUT[bpf_object]
             yield finding(
-                one.keyword, f"{consequence}: {error.message}", f"({error.hint or _KERNEL})"
+                bpf_object.keyword, f"{consequence}: {error.message}", f"({error.hint or _KERNEL})"
             )
         else:
-            yield from found or [ok(one.keyword, text)]
+            yield from found or [ok(bpf_object.keyword, text)]
 
 
 def _in_the_way(wanted: BpfObject, need: Need) -> Iterator[Finding]:

@@ -35,9 +35,9 @@ async def _examine(spec: DirectorSpec) -> dict[DestKey, Mismatch]:
     questions = [
         *((key, refuses_header(key)) for key in islice(sending, MOST)),
         *(
-            (DestKey(one.address, one.port), misses_header(one, of_clients=own))
-            for one, own in islice(checks, MOST)
+            (DestKey(check.address, check.port), misses_header(check, of_clients=own))
+            for check, own in islice(checks, MOST)
         ),
     ]
     answers = await asyncio.gather(*(question for _, question in questions))
-    return {key: one for (key, _), one in zip(questions, answers, strict=True) if one}
+    return {key: answer for (key, _), answer in zip(questions, answers, strict=True) if answer}

@@ -21,16 +21,16 @@ def scripts(needs: Needs, service: Service | None = None) -> Iterator[Finding]:
     if service is None or not (needs.scripts or needs.files):
         return
     sound = not needs.unstartable
-    for user in dict.fromkeys(one.user for one in needs.scripts):
+    for user in dict.fromkeys(script.user for script in needs.scripts):
         if why := service.user_problem(user):
             sound = False
             finding = warning if user == "root" else problem
             command = f"install -D -m 644 -t {FOLDER} {DROP_IN} && systemctl daemon-reload"
             yield finding("scripts", f"script_user {user}: {why}", command)
-    commands = dict.fromkeys(one.argv for one in needs.scripts)
+    commands = dict.fromkeys(script.argv for script in needs.scripts)
     found = [
         *map(service.command_problem, commands),
-        *(service.unseen([one]) or _unreadable(one, service) for one in needs.files),
+        *(service.unseen([file]) or _unreadable(file, service) for file in needs.files),
     ]
     for why in filter(None, found):
         sound = False

@@ -33,7 +33,7 @@ MAX_ADDRESSES: Final = 5
 
 def services(needs: Needs, network: Network) -> Iterator[Finding]:
     """Yield virtual servers with an address that is not here and that lvskeeper does not add."""
-    away = [one for one in needs.services if not network.device_of(one[1])]
+    away = [service for service in needs.services if not network.device_of(service[1])]
     outgoing = ways_out({address for _, address in away})
     missing: defaultdict[Address, list[str]] = defaultdict(list)
     for name, address in away:
@@ -84,7 +84,9 @@ def silent(needs: Needs, network: Network) -> Iterator[Finding]:
     for router in needs.routers:
         if router.accepts:
             continue
-        now = [one for one in sorted(router.addresses) if format_address(one) in blocked]
+        now = [
+            address for address in sorted(router.addresses) if format_address(address) in blocked
+        ]
         here = any(map(network.device_of, now))
         names = ", ".join(map(format_address, now or sorted(router.addresses)))
         cure = f"(add accept to vrrp_instance {router.name})"
@@ -110,7 +112,9 @@ def _blocked() -> frozenset[str]:
     if done.returncode:
         return frozenset()  # the table does not exist
     sets = (item.get("set", {}) for item in json.loads(done.stdout)["nftables"])
-    return frozenset(one for found in sets for one in found.get("elem", ()) if isinstance(one, str))
+    return frozenset(
+        element for found in sets for element in found.get("elem", ()) if isinstance(element, str)
+    )
 
 
 def holders(needs: Needs, network: Network, seconds: float) -> Iterator[Finding]:
@@ -131,7 +135,9 @@ def holders(needs: Needs, network: Network, seconds: float) -> Iterator[Finding]
         except OperatorError as error:
             yield warning("VIPs", error.message, f"({error.hint})" if error.hint else "")
             continue
-        servers = {(mac, len(one)): one for one in direct for mac in found.pop(one, ())}
+        servers = {
+            (mac, len(address)): address for address in direct for mac in found.pop(address, ())
+        }
         problems = [
             *_answering_servers(found, servers),
             *_several(network, device, found, staying),

@@ -13,15 +13,18 @@ TOPIC: Final = "fail-over"
 def weights(instances: Iterable[InstanceView]) -> Iterator[Finding]:
     """Yield what a failure on the master would do, if the master tracks what this backup does."""
     judged = [
-        (one, track)
-        for one in instances
-        if one.state == "BACKUP" and one.master and not one.impairments
-        for track in one.tracks
+        (instance, track)
+        for instance in instances
+        if instance.state == "BACKUP" and instance.master and not instance.impairments
+        for track in instance.tracks
         if _counts(track)
     ]
-    stuck = [(one, track, why) for one, track in judged if (why := _why_not(one, track))]
-    for one, track, why in stuck:
-        text = f"if {track.name} fails on the master of {one.name}, the addresses stay there: {why}"
+    stuck = [
+        (instance, track, why) for instance, track in judged if (why := _why_not(instance, track))
+    ]
+    for instance, track, why in stuck:
+        failure = f"{track.name} fails on the master of {instance.name}"
+        text = f"if {failure}, the addresses stay there: {why}"
         yield warning(TOPIC, text, "lvskeeper rehearse FILE FILE-OF-THE-PEER")
     if judged and not stuck:
         yield ok(TOPIC, "each weight would move the addresses from the master to this backup")
