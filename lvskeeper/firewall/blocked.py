@@ -62,7 +62,9 @@ def drops_replies(
     """Return whether a rule drops the replies of any of the *paths*, and not the requests."""
     examiner = _Examiner(tables, clients)
     found = map(examiner.look, paths)
-    return any(one is not None and one.effect == _EFFECTS[Direction.REPLY] for one in found)
+    return any(
+        obstacle is not None and obstacle.effect == _EFFECTS[Direction.REPLY] for obstacle in found
+    )
 
 
 @final
@@ -88,7 +90,9 @@ class _Examiner:
             for rule in chain.rules
             for statement in rule.statements
         ]
-        self._targets: dict[Family, list[tuple[object, Elements]]] = {one: [] for one in Family}
+        self._targets: dict[Family, list[tuple[object, Elements]]] = {
+            family: [] for family in Family
+        }
         """What rules compare virtual addresses with."""
         names: set[str] = set()
         for table, statement in statements:
@@ -144,7 +148,11 @@ class _Examiner:
 def _shortens(stop: Stop, path: ServicePath) -> bool:
     """Return whether the flowtable of a rule has the interface of the real servers."""
     rule = stop.rule
-    names = [one["flow"]["flowtable"] for one in rule.statements if "flow" in one] if rule else []
+    names = (
+        [statement["flow"]["flowtable"] for statement in rule.statements if "flow" in statement]
+        if rule
+        else []
+    )
     return any(
         path.device in stop.table.flowtables.get(name.lstrip("@"), (path.device,)) for name in names
     )
@@ -170,9 +178,9 @@ def _describe(obstacle: _Obstacle, path: ServicePath) -> BlockingRule:
 def _zone(stop: Stop) -> str:
     """Return the zone of firewalld that decided last, empty for other programs."""
     chains = stop.table.chains
-    zones = (one for one in reversed(stop.visited) if f"{one}_allow" in chains)
-    names = (one.removeprefix(ZONE) for one in zones if one.startswith(ZONE))
-    return next((one for one in names if not one.startswith("policy_")), "")
+    zones = (name for name in reversed(stop.visited) if f"{name}_allow" in chains)
+    names = (zone.removeprefix(ZONE) for zone in zones if zone.startswith(ZONE))
+    return next((name for name in names if not name.startswith("policy_")), "")
 
 
 def _named(value: Any) -> Iterator[str]:
@@ -183,5 +191,5 @@ def _named(value: Any) -> Iterator[str]:
         else:
             yield from _named(tuple(value.values()))
     elif isinstance(value, list | tuple):
-        for one in value:
-            yield from _named(one)
+        for element in value:
+            yield from _named(element)

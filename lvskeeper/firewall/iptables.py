@@ -47,8 +47,8 @@ def with_iptables(
     tables: Iterable[FirewallTable], saved: Iterable[FirewallTable]
 ) -> tuple[FirewallTable, ...]:
     """Return *tables* with the complete rules of *saved* in place of the same tables."""
-    complete = {(one.family, one.name): one for one in saved}
-    return tuple(complete.get((one.family, one.name), one) for one in tables)
+    complete = {(table.family, table.name): table for table in saved}
+    return tuple(complete.get((table.family, table.name), table) for table in tables)
 
 
 def parse_saved(text: str, family: str) -> Iterator[FirewallTable]:
@@ -67,7 +67,10 @@ def parse_saved(text: str, family: str) -> Iterator[FirewallTable]:
             statements = tuple(_statements(words[2:], family, chains))
             rules[words[1]].append(FirewallRule(statements, text=line.split(maxsplit=2)[-1]))
         elif line == "COMMIT":
-            full = {one: replace(chain, rules=tuple(rules[one])) for one, chain in chains.items()}
+            full = {
+                chain_name: replace(chain, rules=tuple(rules[chain_name]))
+                for chain_name, chain in chains.items()
+            }
             yield FirewallTable(family, name, full)
 
 
@@ -119,7 +122,7 @@ def _match(option: str, value: str, family: str, *, negated: bool) -> dict[str, 
     left = _FIELDS[option]
     if option in {"-s", "-d"}:
         left = {"payload": {**left["payload"], "protocol": family}}
-    right = {"set": [_value(option, one) for one in value.split(",")]}
+    right = {"set": [_value(option, part) for part in value.split(",")]}
     return {"match": {"op": "!=" if negated else "==", "left": left, "right": right}}
 
 

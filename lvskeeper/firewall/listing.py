@@ -48,8 +48,10 @@ class FirewallTable(Struct, frozen=True):
 
     def filters(self, hook: str) -> list[FirewallChain]:
         """Return the filter chains at *hook*, in the order in which packets pass them."""
-        chains = (one for one in self.chains.values() if (one.kind, one.hook) == ("filter", hook))
-        return sorted(chains, key=lambda one: one.priority)
+        chains = (
+            chain for chain in self.chains.values() if (chain.kind, chain.hook) == ("filter", hook)
+        )
+        return sorted(chains, key=lambda chain: chain.priority)
 
 
 def parse_ruleset(listing: str | bytes) -> tuple[FirewallTable, ...]:
@@ -70,11 +72,11 @@ def _tables(items: Iterable[Mapping[str, Any]]) -> Iterable[FirewallTable]:
         for kind, body in item.items():
             bodies[kind].append(body)
     rules: defaultdict[tuple[str, str, str], list[FirewallRule]] = defaultdict(list)
-    for one in bodies["rule"]:
+    for body in bodies["rule"]:
         # Counters would make every listing differ from the one before.
-        statements = tuple(each for each in one["expr"] if "counter" not in each)
-        rule = FirewallRule(statements, one.get("handle", 0))
-        rules[one["family"], one["table"], one["chain"]].append(rule)
+        statements = tuple(expression for expression in body["expr"] if "counter" not in expression)
+        rule = FirewallRule(statements, body.get("handle", 0))
+        rules[body["family"], body["table"], body["chain"]].append(rule)
     for table in bodies["table"]:
         family, name = place = table["family"], table["name"]
         if family not in FAMILIES or name.startswith(PREFIX):
@@ -87,9 +89,12 @@ def _tables(items: Iterable[Mapping[str, Any]]) -> Iterable[FirewallTable]:
         yield FirewallTable(
             family,
             name,
-            {one["name"]: _chain(one, rules[(*place, one["name"])]) for one in inside("chain")},
-            {one["name"]: tuple(one.get("elem", ())) for one in inside("set", "map")},
-            {one["name"]: _devices(one) for one in inside("flowtable")},
+            {
+                chain["name"]: _chain(chain, rules[(*place, chain["name"])])
+                for chain in inside("chain")
+            },
+            {nft_set["name"]: tuple(nft_set.get("elem", ())) for nft_set in inside("set", "map")},
+            {flowtable["name"]: _devices(flowtable) for flowtable in inside("flowtable")},
         )
 
 

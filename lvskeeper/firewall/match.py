@@ -59,14 +59,14 @@ def field_values(left: Any, packet: Packet) -> frozenset[Any] | None:
             return frozenset()
         case {"&": [{"payload": {"protocol": "tcp", "field": "flags"}}, mask]}:
             flags = packet.get("tcp flags")
-            return None if flags is None else frozenset(_masked(one, mask) for one in flags)
+            return None if flags is None else frozenset(_masked(flag, mask) for flag in flags)
         case {"concat": [*parts]}:
             combined: frozenset[Any] = frozenset({()})
             for part in parts:
                 values = field_values(part, packet)
                 if values is None:
                     return None
-                combined = frozenset((*one, value) for one in combined for value in values)
+                combined = frozenset((*operand, value) for operand in combined for value in values)
             return combined
         case _:
             return packet.get(field_name(left))
@@ -100,14 +100,17 @@ def contains(  # noqa: PLR0911 - one case a kind of value
         case {"elem": {"val": inner}}:
             return contains(inner, value, elements)
         case {"concat": [*parts]} if isinstance(value, tuple):
-            found = [contains(part, one, elements) for part, one in zip(parts, value, strict=False)]
+            found = [
+                contains(part, element, elements)
+                for part, element in zip(parts, value, strict=False)
+            ]
             return False if False in found else None if None in found else True
         case {"prefix": {"addr": str(address), "len": int(length)}}:
             return isinstance(value, str) and ip_address(value) in _network(address, length)
         case {"range": [first, last]}:
-            low, high, one = _ordered(first), _ordered(last), _ordered(value)
-            if isinstance(one, int):
-                return isinstance(low, int) and isinstance(high, int) and low <= one <= high
+            low, high, number = _ordered(first), _ordered(last), _ordered(value)
+            if isinstance(number, int):
+                return isinstance(low, int) and isinstance(high, int) and low <= number <= high
             return None
         case str() | int():
             return _equal(right, value)

@@ -107,7 +107,7 @@ class _Walk:
             else:
                 verdicts, sure = self._verdicts(kind, body)
                 if verdicts:
-                    ended = [self._verdict(chain, rule, one, found) for one in verdicts]
+                    ended = [self._verdict(chain, rule, verdict, found) for verdict in verdicts]
                     return all(ended) and sure and certain
                 certain = certain and sure
         return False

@@ -10,7 +10,7 @@ _SILENT: Final = frozenset({"counter", "log", "comment"})
 
 def rule_text(statements: tuple[Any, ...]) -> str:
     """Return the conditions and the verdict of a rule of nft's JSON."""
-    words = (_statement(kind, body) for one in statements for kind, body in one.items())
+    words = (_statement(kind, body) for statement in statements for kind, body in statement.items())
     return " ".join(filter(None, words))
 
 
@@ -73,4 +73,4 @@ def _listed(members: Any) -> str:
     """Return the members of a set; of pairs, only the keys."""
     if not isinstance(members, list):
         return _text(members)
-    return ", ".join(_text(one[0] if isinstance(one, list) else one) for one in members)
+    return ", ".join(_text(member[0] if isinstance(member, list) else member) for member in members)
