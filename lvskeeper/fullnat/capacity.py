@@ -122,8 +122,8 @@ class Room(Struct, frozen=True):
             ports += f", {self.first}-{self.last}"
         lips = f"{self.lips} local address{'es' * (self.lips != 1)}"
         text = f"pool {self.pool}{family} has room for {self.each} connections to "
-        each = f"each real server, and {self.total} to all {self.servers}"
-        return f"{text}{each if self.servers > 1 else 'its real server'} ({lips} x {ports})"
+        per_server = f"each real server, and {self.total} to all {self.servers}"
+        return f"{text}{per_server if self.servers > 1 else 'its real server'} ({lips} x {ports})"
 
 
 def conntrack_limit(rooms: Iterable[Room], memory: int) -> int:
@@ -318,7 +318,7 @@ class Judge:
         """
         if conntrack is None:
             return
-        known = sum(each.connections for each in loads if each.place.protocol is Protocol.TCP)
+        known = sum(load.connections for load in loads if load.place.protocol is Protocol.TCP)
         lost = known >= LOST_LEAST and conntrack.entries < known * LOST_SHARE
         if lost and not self._lost and not synced:
             yield ConntrackLost(conntrack.entries, known)
@@ -333,6 +333,6 @@ class Judge:
         }
         for load in loads:
             connections, worst = uses.get(load.place.pool, (0, load))
-            worst = max(worst, load, key=lambda each: (each.share, each.place))
+            worst = max(worst, load, key=lambda load: (load.share, load.place))
             uses[load.place.pool] = connections + load.connections, worst
         return uses

@@ -46,11 +46,11 @@ class FailedServer(NamedTuple):
 
 def _elements(failed: Iterable[FailedServer], digit: str) -> str:
     return ", ".join(
-        f"{format_address(one.service.address)} . {one.service.port} . "
-        f"{format_address(one.server.address)} . {one.server.port}"
-        for one in sorted(failed)
-        if one.translated and one.service.protocol is Protocol.TCP and one.service.port
-        if (one.service.family is Family.INET) is (digit == "4")
+        f"{format_address(server.service.address)} . {server.service.port} . "
+        f"{format_address(server.server.address)} . {server.server.port}"
+        for server in sorted(failed)
+        if server.translated and server.service.protocol is Protocol.TCP and server.service.port
+        if (server.service.family is Family.INET) is (digit == "4")
     )
 
 

@@ -45,7 +45,7 @@ def deciding(name: str, rate: int, cookies: str, family: Family, *, every_port: 
     It comes after conntrack, because a repeated SYN of an ordinary connection must get no cookie.
     """
     key, suffix = _key_and_suffix(family, every_port=every_port)
-    sent, rates, flood = (f"@syn_{one}_{suffix}" for one in ("sent", "rate", "flood"))
+    sent, rates, flood = (f"@syn_{metric}_{suffix}" for metric in ("sent", "rate", "flood"))
     # With a small burst, real clients that come together would get cookies.
     limit = f"limit rate over {rate}/second burst {rate} packets"
     rules = (

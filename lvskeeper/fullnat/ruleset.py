@@ -163,7 +163,7 @@ class Ruleset(Struct, frozen=True):
         """Return all maps and sets."""
         translating = tuple(CONTAINERS[name] for name in MAPS)
         parts = (self.cookies, self.defences, self.hold, self.one_way, self.shared)
-        return (*translating, *(one for part in parts for one in part.containers()))
+        return (*translating, *(container for part in parts for container in part.containers()))
 
     def chains(self) -> tuple[Chain, ...]:
         """Return all chains; a chain comes before the chains that jump to it."""
@@ -186,7 +186,8 @@ class Ruleset(Struct, frozen=True):
         for pool in self.pools:
             sources = [Source(pool.name)]
             sources += sorted(
-                special.get(pool.name, ()), key=lambda one: (one.ports or (0, 0), one.per_client)
+                special.get(pool.name, ()),
+                key=lambda source: (source.ports or (0, 0), source.per_client),
             )
             for source in sources:
                 for family in Family:

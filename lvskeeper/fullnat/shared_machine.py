@@ -58,8 +58,8 @@ class SharedMachine(Struct, frozen=True):
         for key in self.services:
             yield Slot(f"own_{'port' if key.port else 'any'}{family_digit(key.family)}", key)
         for address in self.fellows:
-            one = ServiceKey(Family.of(address), Protocol.TCP, address)
-            yield Slot(f"fellow{family_digit(one.family)}", one)
+            service = ServiceKey(Family.of(address), Protocol.TCP, address)
+            yield Slot(f"fellow{family_digit(service.family)}", service)
 
 
 def _learn(family: str, digit: str) -> Rule:

@@ -180,20 +180,22 @@ class Cookies(Struct, frozen=True):
         """Return the chains of the options in use, and the chains with hooks."""
         if not self.used:
             return ()
-        kinds = sorted({(key.family, not key.port, one) for key, one in self.proxied.items()})
+        kinds = sorted({(key.family, not key.port, proxy) for key, proxy in self.proxied.items()})
         answering = dict.fromkeys(
-            chain for family, whole, one in kinds for chain in one.chains(family, every_port=whole)
+            chain
+            for family, whole, proxy in kinds
+            for chain in proxy.chains(family, every_port=whole)
         )
-        sends = self.in_flood or any(not one.above for _, _, one in kinds)
+        sends = self.in_flood or any(not proxy.above for _, _, proxy in kinds)
         sending = cookie_rules.sending_chains(modern=self.strip) if sends else ()
         return (_KEEP, *answering, *cookie_rules.lasting_chains(modern=self.strip), *sending)
 
     def changes_rates(self, new: "Cookies") -> bool:
         """Return whether a service has another rate in *new*; its element keeps the first one."""
         return any(
-            one.above != new.proxied.get(key, one).above
-            for key, one in self.proxied.items()
-            if one.above
+            proxy.above != new.proxied.get(key, proxy).above
+            for key, proxy in self.proxied.items()
+            if proxy.above
         )
 
     def elements(self) -> dict[Slot, str]:
