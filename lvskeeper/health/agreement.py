@@ -79,41 +79,45 @@ class Agreement:
         for key, views in found.items():
             self._open.setdefault(key, _Open(views, now)).views = views
         begun = {
-            key: one
-            for key, one in self._open.items()
-            if key in found and not one.reported and now - one.since >= LASTING
+            key: incident
+            for key, incident in self._open.items()
+            if key in found and not incident.reported and now - incident.since >= LASTING
         }
-        for one in begun.values():
-            one.reported = True
-        over = {key: one for key, one in ended.items() if one.reported}
+        for incident in begun.values():
+            incident.reported = True
+        over = {key: incident for key, incident in ended.items() if incident.reported}
         return [
-            *(Change(False, one) for one in _together(over)),
-            *(Change(True, one) for one in _together(begun)),
+            *(Change(False, difference) for difference in _together(over)),
+            *(Change(True, difference) for difference in _together(begun)),
         ]
 
-    def _is_unknown(self, one: _Open, now: float) -> bool:
+    def _is_unknown(self, incident: _Open, now: float) -> bool:
         """Return whether a node that differed does not answer, but did shortly before."""
-        nodes = (name for _, names in one.views for name in names)
+        nodes = (name for _, names in incident.views for name in names)
         return any(0 < now - self._answered.get(name, now) < FORGOTTEN for name in nodes)
 
     @property
     def lasting(self) -> tuple[Difference, ...]:
         """The differences that were reported and have not ended."""
-        return _together({key: one for key, one in self._open.items() if one.reported})
+        return _together(
+            {key: incident for key, incident in self._open.items() if incident.reported}
+        )
 
 
 def _compare(reports: Mapping[str, NodeReport]) -> dict[Server, Views]:
     """Return what the nodes have differently."""
     found: dict[Server, Views] = {}
     if len({report.configuration for report in reports.values()}) > 1:
-        found[_CONFIGURATION] = _views((n, one.configuration) for n, one in reports.items())
+        found[_CONFIGURATION] = _views((n, report.configuration) for n, report in reports.items())
     first = next(iter(reports.values()), None)
     if first is None or all(report.servers == first.servers for report in reports.values()):
         return found
     every = dict.fromkeys(key for report in reports.values() for key in report.servers)
     for key in every:
         # A node without the server has another configuration, which is a difference of its own.
-        seen = {name: one.servers[key] for name, one in reports.items() if key in one.servers}
+        seen = {
+            name: report.servers[key] for name, report in reports.items() if key in report.servers
+        }
         if len(set(seen.values())) > 1:
             found[key] = _views((name, "up" if up else "down") for name, up in seen.items())
     return found
@@ -131,9 +135,9 @@ def _together(differences: Mapping[Server, _Open]) -> tuple[Difference, ...]:
     """Put servers together that the same nodes see in the same way."""
     groups: dict[Views, list[Server]] = {}
     since: dict[Views, float] = {}
-    for key, one in sorted(differences.items()):
-        groups.setdefault(one.views, []).append(key)
-        since[one.views] = min(one.since, since.get(one.views, one.since))
+    for key, incident in sorted(differences.items()):
+        groups.setdefault(incident.views, []).append(key)
+        since[incident.views] = min(incident.since, since.get(incident.views, incident.since))
     return tuple(
         Difference(() if keys == [_CONFIGURATION] else tuple(keys), views, since[views])
         for views, keys in groups.items()

@@ -44,7 +44,11 @@ class _Peer(NamedTuple):
 
 
 def _serving(services: Mapping[str, Evidence]) -> set[str]:
-    return {name for name, one in services.items() if one.served and one.checked is not None}
+    return {
+        name
+        for name, evidence in services.items()
+        if evidence.served and evidence.checked is not None
+    }
 
 
 @final
@@ -67,10 +71,10 @@ class Comparison:
     ) -> dict[str, Decision]:
         """Return the decision on each virtual server of which this director has *own* evidence."""
         self._peers = {
-            key: one for key, one in self._peers.items() if now - one.received <= SILENT_AFTER
+            key: peer for key, peer in self._peers.items() if now - peer.received <= SILENT_AFTER
         }
         peers = [
-            (one.services, _serving(one.services) & own.keys()) for one in self._peers.values()
+            (peer.services, _serving(peer.services) & own.keys()) for peer in self._peers.values()
         ]
         count = len(_serving(own))
         decisions = {}
@@ -88,7 +92,9 @@ class Comparison:
                 decisions[name] = Decision.PEER_BETTER
             else:
                 decisions[name] = Decision.WAITING
-        self._counting = {name for name, one in decisions.items() if one is Decision.PEER_BETTER}
+        self._counting = {
+            name for name, decision in decisions.items() if decision is Decision.PEER_BETTER
+        }
         return decisions
 
     def to_check(self, own: Mapping[str, Evidence]) -> set[str]:
@@ -106,6 +112,8 @@ class Comparison:
 def _outlasts(peers: Iterable[Evidence], mine: Evidence) -> bool:
     """Return whether a peer served before this director's failed checks, and after its failure."""
     return mine.checked is not None and any(
-        one.checked is not None and one.since < mine.checked and mine.since < one.checked
-        for one in peers
+        evidence.checked is not None
+        and evidence.since < mine.checked
+        and mine.since < evidence.checked
+        for evidence in peers
     )

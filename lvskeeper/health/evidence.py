@@ -62,7 +62,10 @@ def _serving_at(pool: "Pool[Any]", now: float) -> float:
     """Return since when enough servers have passed all their checks."""
     backups = pool.backups_serve
     passed = [
-        (min((_began(one, passed=True) for one in server.checkers), default=now), server.weight)
+        (
+            min((_began(checker, passed=True) for checker in server.checkers), default=now),
+            server.weight,
+        )
         for server in pool.servers.values()
         if server.up and server.backup is backups
     ]
@@ -77,7 +80,7 @@ def _serving_at(pool: "Pool[Any]", now: float) -> float:
 def _failing_at(pool: "Pool[Any]", now: float) -> float:
     """Return since when all failed servers have failed again; weights of 0 need no check."""
     failed = [
-        max(_began(one, passed=False) for one in server.checkers)
+        max(_began(checker, passed=False) for checker in server.checkers)
         for server in pool.servers.values()
         if not server.up
     ]

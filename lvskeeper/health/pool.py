@@ -334,12 +334,14 @@ class Pool(Generic[K]):
     @property
     def checkers(self) -> Iterator[tuple[K, Checker]]:
         """All checks, each with the key of its server."""
-        return ((key, one) for key, server in self._servers.items() for one in server.checkers)
+        return (
+            (key, checker) for key, server in self._servers.items() for checker in server.checkers
+        )
 
     def has(self, key: K, checker: Checker) -> bool:
         """Return whether the server *key* has this check; a reload may have removed it."""
         server = self._servers.get(key)
-        return server is not None and any(one is checker for one in server.checkers)
+        return server is not None and any(other is checker for other in server.checkers)
 
     @property
     def has_quorum(self) -> bool:
@@ -423,7 +425,8 @@ class Pool(Generic[K]):
         self._adopted = {
             key: weight
             for key, weight in old._adopted.items()  # noqa: SLF001 - the same class
-            if key in self._servers and any(one.spec.weighs for one in self._servers[key].checkers)
+            if key in self._servers
+            and any(checker.spec.weighs for checker in self._servers[key].checkers)
         }
         effects: list[PoolEffect[K]] = []
         for key, server in self._servers.items():
@@ -452,7 +455,9 @@ class Pool(Generic[K]):
 
     def on_silence(self, key: K, checker: Checker, now: float) -> list[PoolEffect[K]]:
         """Return the effects of a check of *key* that may have had no result for long."""
-        return [CheckUnknown(key, checker.spec, each.seconds) for each in checker.on_silence(now)]
+        return [
+            CheckUnknown(key, checker.spec, silence.seconds) for silence in checker.on_silence(now)
+        ]
 
     def on_result(
         self, key: K, checker: Checker, result: ProbeResult, now: float
@@ -520,7 +525,7 @@ class Pool(Generic[K]):
         effects = self._settle_quorum(now)
         more = self._settle_backups()
         if effects and (before or self._backups_serve):
-            effects = [msgspec.structs.replace(one, sorry=False) for one in effects]
+            effects = [msgspec.structs.replace(effect, sorry=False) for effect in effects]
         return [*effects, *more]
 
     def _settle_quorum(self, now: float) -> list[QuorumGained | QuorumLost]:
@@ -541,7 +546,9 @@ class Pool(Generic[K]):
         others = [server for server in self._servers.values() if not server.backup]
         down = sum([not server.up for server in others])
         needed = not self._has_quorum or down * 100 >= self._threshold * len(others)
-        ready = any(one.backup and one.up and one.weight for one in self._servers.values())
+        ready = any(
+            server.backup and server.up and server.weight for server in self._servers.values()
+        )
         self._backups_serve = needed and ready
         for server in self._servers.values():
             server.served = server.up and (server.served or server.backup is self._backups_serve)
@@ -588,11 +595,11 @@ def _continued(
     checkers: tuple[Checker, ...], before: PoolServer, now: float
 ) -> tuple[Checker, ...]:
     """Return *checkers* after a reload; those that the server had *before* continue."""
-    if [one.spec for one in checkers] == [one.spec for one in before.checkers]:
+    if [checker.spec for checker in checkers] == [checker.spec for checker in before.checkers]:
         for fresh, old in zip(checkers, before.checkers, strict=True):
             old.follow(fresh.spec, now)
         return before.checkers  # the usual case, and a comparison of targets takes long
-    known = {one.spec.target: one for one in before.checkers}
+    known = {checker.spec.target: checker for checker in before.checkers}
     found = []
     for checker in checkers:
         if (same := known.get(checker.spec.target)) is not None:
