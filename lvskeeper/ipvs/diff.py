@@ -49,8 +49,10 @@ def diff(
         present = actual.get(key)
         if present is None:
             operations.append(AddService(wanted.service))
-            operations += [AddLocal(key, each) for each in sorted(wanted.local_addresses)]
-            operations += [AddDest(key, each) for each in wanted.destinations.values()]
+            operations += [AddLocal(key, address) for address in sorted(wanted.local_addresses)]
+            operations += [
+                AddDest(key, destination) for destination in wanted.destinations.values()
+            ]
             continue
         change = None
         removals = operations
@@ -96,7 +98,8 @@ def _destinations(
     oldest_first = iter(tuple(present.destinations)[::-1] if in_order else ())
     moving = False
     names = kernel_names(
-        ((each.key, each.forward) for each in wanted.destinations.values()), present.destinations
+        ((destination.key, destination.forward) for destination in wanted.destinations.values()),
+        present.destinations,
     )
     for configured, destination in wanted.destinations.items():
         dest_key = names.get(configured, configured)

@@ -25,11 +25,11 @@ class Counts(NamedTuple):
 
     def plus(self, other: Sequence[int]) -> "Counts":
         """Return the sums."""
-        return Counts(*[one + more for one, more in zip(self, other, strict=True)])
+        return Counts(*[count + more for count, more in zip(self, other, strict=True)])
 
     def minus(self, other: "Counts") -> "Counts":
         """Return the differences."""
-        return self.plus([-one for one in other])
+        return self.plus([-count for count in other])
 
 
 @final

@@ -323,8 +323,8 @@ class Book:
 
     def follow_clock(self, boot: float, now: float) -> list[Subject]:
         """Process the time of day at which ``now`` was 0; return the orders that come back."""
-        self._entries = {subject: one.on_clock(boot) for subject, one in self._entries.items()}
-        self.lapsed = {subject: one.on_clock(boot) for subject, one in self.lapsed.items()}
+        self._entries = {subject: order.on_clock(boot) for subject, order in self._entries.items()}
+        self.lapsed = {subject: order.on_clock(boot) for subject, order in self.lapsed.items()}
         back = [subject for subject, order in self.lapsed.items() if not order.is_over(now)]
         for subject in back:
             self._entries[subject] = self.lapsed.pop(subject)
@@ -377,8 +377,10 @@ class Book:
     def _drains_of(self, virtual: str, server: DestKey) -> list[tuple[Subject, Order]]:
         """Return the orders that drain *server*; none once its drain has ended."""
         subjects = (Subject(virtual), Subject(virtual, server))
-        held = [(each, self._entries[each]) for each in subjects if each in self._entries]
-        drains = [(each, order) for each, order in held if order.drains]
+        held = [
+            (subject, self._entries[subject]) for subject in subjects if subject in self._entries
+        ]
+        drains = [(subject, order) for subject, order in held if order.drains]
         return [] if any(server in order.gone for _, order in drains) else drains
 
     def _forget_looks(self, subject: Subject) -> None:

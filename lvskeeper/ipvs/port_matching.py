@@ -29,7 +29,7 @@ def kernel_names(
     if missing:
         free = sorted(set(present) - names.keys())
         for key in missing:
-            name = next((each for each in free if each.address == key.address), None)
+            name = next((server for server in free if server.address == key.address), None)
             if name is not None:
                 free.remove(name)
                 names[key] = name

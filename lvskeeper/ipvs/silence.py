@@ -140,8 +140,8 @@ class Judge(Generic[K]):
 
     def doubts(self, now: float) -> Iterator[K]:
         """Yield the real servers for which :meth:`on_clients` must decide."""
-        for key, one in self._suspects.items():
-            if one.needs_clients and not one.several and one.trouble(now):
+        for key, suspicion in self._suspects.items():
+            if suspicion.needs_clients and not suspicion.several and suspicion.trouble(now):
                 yield key
 
     def on_clients(self, key: K, *, several: bool) -> None:
@@ -153,12 +153,15 @@ class Judge(Generic[K]):
 
     def look(self, now: float) -> dict[K, Found]:
         """Return all real servers that leave their clients without a reply."""
-        for key in [key for key, one in self._suspects.items() if now - one.last > FORGET_AFTER]:
+        for key in [
+            key for key, suspicion in self._suspects.items() if now - suspicion.last > FORGET_AFTER
+        ]:
             del self._suspects[key]
         return {
-            key: Found(trouble, one.since, one.new)
-            for key, one in self._suspects.items()
-            if (one.several or not one.needs_clients) and (trouble := one.trouble(now))
+            key: Found(trouble, suspicion.since, suspicion.new)
+            for key, suspicion in self._suspects.items()
+            if (suspicion.several or not suspicion.needs_clients)
+            and (trouble := suspicion.trouble(now))
         }
 
 

@@ -186,8 +186,8 @@ _FORK_V3: Final = (
 )
 
 SYSCTLS: Final = {
-    one.name: one
-    for one in (
+    sysctl.name: sysctl
+    for sysctl in (
         *_SHARED,
         *_MAINLINE,
         *_FULLNAT,
