@@ -262,9 +262,9 @@ class Programs:
             getattr(_library(), f"bpf_{function}")
             for function in (f"object__next_{kind}", f"{kind}__name", f"{kind}__fd")
         )
-        one = None
-        while one := following(self._object, one):
-            yield name(one).decode(), os.dup(fd(one))
+        library = None
+        while library := following(self._object, library):
+            yield name(library).decode(), os.dup(fd(library))
 
     def close(self) -> None:
         """Free the object. Programs at devices and cgroups, and pinned maps, stay in the kernel."""

@@ -111,7 +111,7 @@ class ConntrackClient:
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             _refuse("counters", error)
         failed, dropped, early = (
-            sum(each.get(kind, 0) for each in processors)
+            sum(counters.get(kind, 0) for counters in processors)
             for kind in (STATS_INSERT_FAILED, STATS_DROP, STATS_EARLY_DROP)
         )
         entries, limit = totals.get(STATS_ENTRIES, 0), totals.get(STATS_LIMIT, 0)
@@ -244,9 +244,10 @@ class ConntrackClient:
     ) -> Iterator[dict[int, bytes]]:
         """Yield the attributes of the entries of a dump; skip datagrams without *part*."""
         for data in self._channel.stream(asked, sequence):
-            for kind, number, start, end in messages(data) if part in data else ():
-                if number == sequence and kind not in (NLMSG_DONE, NLMSG_ERROR):
-                    yield attributes(data, start + FIRST, end)
+            if part in data:
+                for kind, number, start, end in messages(data):
+                    if number == sequence and kind not in (NLMSG_DONE, NLMSG_ERROR):
+                        yield attributes(data, start + FIRST, end)
 
     def _change(self, kind: int, body: bytes, family: Family) -> bool:
         """Change or delete one entry; return false if it has ended in the meantime."""

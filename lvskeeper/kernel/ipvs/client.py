@@ -224,7 +224,7 @@ class IpvsClient:
 
     def local_addresses(self, key: ServiceKey) -> frozenset[Address]:
         """Return the local addresses of a service; empty if the dialect has none."""
-        return frozenset(each.address for each in self.local_address_stats(key))
+        return frozenset(stats.address for stats in self.local_address_stats(key))
 
     def entry(self, service: Service, dump: Dump | None = None) -> Entry:
         """Return *service* with its destinations, from *dump* or a new one, and local addresses."""
@@ -298,7 +298,7 @@ class IpvsClient:
 
     def loads(self, key: ServiceKey) -> Iterator[tuple[DestKey, int]]:
         """Return the connections of each destination; the iteration decodes a complete dump."""
-        return ((one.key, one.active + one.inactive) for one in self._dump_stats(key))
+        return ((stats.key, stats.active + stats.inactive) for stats in self._dump_stats(key))
 
     def _dump_stats(self, key: ServiceKey) -> Iterator[DestinationStats]:
         sequence = self._channel.sequence()

@@ -28,4 +28,4 @@ def wrong_local_marks(table: Table) -> frozenset[Address]:
     if not marked:
         return frozenset()
     with RouteClient() as routes:
-        return frozenset(each for each in marked if routes.way_out(each) not in _HERE)
+        return frozenset(address for address in marked if routes.way_out(address) not in _HERE)

@@ -88,9 +88,9 @@ class Network(Struct, frozen=True):
         """Return the prefix length of each address on each device, the longest if it has two."""
         names = {link.index: name for name, link in self.links.items()}
         return {
-            (one.address, names[one.index]): one.prefix
-            for one in sorted(self.addresses, key=lambda one: one.prefix)
-            if one.index in names
+            (address.address, names[address.index]): address.prefix
+            for address in sorted(self.addresses, key=lambda address: address.prefix)
+            if address.index in names
         }
 
     def name(self, index: int) -> str:
@@ -99,7 +99,10 @@ class Network(Struct, frozen=True):
 
     def device_of(self, address: Address) -> str:
         """Return the name of the first interface with *address*, or an empty string."""
-        return next((self.name(one.index) for one in self.addresses if one.address == address), "")
+        return next(
+            (self.name(present.index) for present in self.addresses if present.address == address),
+            "",
+        )
 
 
 async def read_network() -> Network:
@@ -238,7 +241,7 @@ def _failure(message: str) -> OperatorError:
 
 
 async def _links(route: Any) -> list[Link]:
-    return [_link(one) for one in await _list(route, "link", ext_mask=_SKIP_STATISTICS)]
+    return [_link(link) for link in await _list(route, "link", ext_mask=_SKIP_STATISTICS)]
 
 
 async def _list(route: Any, kind: str, **options: int) -> list[Any]:
@@ -246,7 +249,7 @@ async def _list(route: Any, kind: str, **options: int) -> list[Any]:
     async with asyncio.timeout(DEADLINE):
         while True:
             try:
-                return [one async for one in await getattr(route, kind)("dump", **options)]
+                return [message async for message in await getattr(route, kind)("dump", **options)]
             except pyroute2().NetlinkDumpInterrupted:
                 await asyncio.sleep(PAUSE)
 

@@ -48,7 +48,10 @@ def bfd_arrivals(seconds: float) -> Arrivals:
         arrived = _read(before[0], 4) | _read(before[1], 6)
         time.sleep(GRACE)
         passed = _read(after[0], 4) | _read(after[1], 6, header=False)
-    return {one: one in passed for one in sorted(arrived, key=lambda one: (len(one[0]), one))}
+    return {
+        source: source in passed
+        for source in sorted(arrived, key=lambda source: (len(source[0]), source))
+    }
 
 
 def _open_before(opened: ExitStack, family: int) -> socket.socket:

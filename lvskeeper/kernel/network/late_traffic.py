@@ -29,13 +29,13 @@ def accept_late_traffic(addresses: Iterable[Address]) -> None:
 def refuse_late_traffic() -> None:
     """Remove all routes of :func:`accept_late_traffic`, also if an earlier process added them."""
     with RouteClient() as client:
-        client.apply([DeleteRoute(_route(one)) for one in withdrawn_addresses(client)])
+        client.apply([DeleteRoute(_route(address)) for address in withdrawn_addresses(client)])
 
 
 def withdrawn_addresses(client: RouteClient) -> frozenset[Address]:
     """Return the addresses that are withdrawn and still accept packets."""
     found = client.routes(_LOCAL_TABLE, PROTOCOL)
-    return frozenset(one.destination for one in found if one.metric == _METRIC)
+    return frozenset(route.destination for route in found if route.metric == _METRIC)
 
 
 def _route(address: Address) -> Route:

@@ -24,7 +24,8 @@ def joined_groups(family: int) -> dict[int, set[Address]]:
     except OSError:
         return {}
     groups: dict[int, set[Address]] = {}
-    for index, group in _read_ipv6(lines) if family == 6 else _read_ipv4(lines[1:]):
+    memberships = _read_ipv6(lines) if family == 6 else _read_ipv4(lines[1:])
+    for index, group in memberships:
         groups.setdefault(index, set()).add(group)
     return groups
 

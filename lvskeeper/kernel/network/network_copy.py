@@ -82,15 +82,21 @@ def _copy(
             if device != "lo":
                 _add_veth(channel, device)
     client.apply([SetLink(device, up=True) for device in ("lo", *devices)])
-    client.apply([
-        AddAddress(
-            HeldAddress(
-                one.address, one.prefix, names[one.index], scope=one.scope, peer=one.peer
+    client.apply(
+        [
+            AddAddress(
+                HeldAddress(
+                    address.address,
+                    address.prefix,
+                    names[address.index],
+                    scope=address.scope,
+                    peer=address.peer,
+                )
             )
-        )
-        for one in addresses
-        if names.get(one.index) in devices
-    ])  # fmt: skip
+            for address in addresses
+            if names.get(address.index) in devices
+        ]
+    )
 
 
 def _add_veth(channel: NetlinkChannel, name: str) -> None:
@@ -109,7 +115,9 @@ def _direct_routes(
     """Return the routes without a gateway, through which other gateways may be reached."""
     names = {link.index: link.name for link in links}
     return [
-        AddRoute(Route(one.destination, one.prefix, device=names[one.index], scope=one.scope))
-        for one in routes
-        if one.gateway == NO_ADDRESS and names.get(one.index) in devices
+        AddRoute(
+            Route(route.destination, route.prefix, device=names[route.index], scope=route.scope)
+        )
+        for route in routes
+        if route.gateway == NO_ADDRESS and names.get(route.index) in devices
     ]

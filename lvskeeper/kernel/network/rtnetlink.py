@@ -216,7 +216,7 @@ class RouteClient:
                 payload = tc.TCMSG.pack(device, 0, side, 0)
                 listed = self._dump(tc.RTM_GETTFILTER, payload, tc.RTM_NEWTFILTER, tc.decode_filter)
                 # The filters of a shared block name no device
-                found += (each._replace(device=device, side=side) for each in listed)
+                found += (tc_filter._replace(device=device, side=side) for tc_filter in listed)
         return tuple(dict.fromkeys(found))
 
     def _route_to(self, address: Address, flags: int) -> list[Part]:
@@ -286,14 +286,14 @@ class RouteClient:
             return self.apply(one_by_one)
         refusals = self.apply([SetGroup(name, CONDEMNED) for name in names])
         refusals += self.apply([DeleteGroup(CONDEMNED)])
-        if any(each.number == errno.EINVAL for each in refusals):
+        if any(refusal.number == errno.EINVAL for refusal in refusals):
             return self.apply(one_by_one)
-        return tuple(each for each in refusals if each.number != errno.ENODEV)
+        return tuple(refusal for refusal in refusals if refusal.number != errno.ENODEV)
 
     def remove_addresses(self, addresses: Sequence[HeldAddress]) -> tuple[HeldAddress, ...]:
         """Remove *addresses*; return those that existed and are removed."""
-        failed = self.attempt([DeleteAddress(each) for each in addresses])
-        return tuple(each for place, each in enumerate(addresses) if place not in failed)
+        failed = self.attempt([DeleteAddress(address) for address in addresses])
+        return tuple(address for place, address in enumerate(addresses) if place not in failed)
 
     def attempt(self, changes: Sequence[Change]) -> dict[int, int]:
         """Make *changes* as :meth:`apply` does, but only once.
@@ -329,9 +329,11 @@ class RouteClient:
             return 0
         index = index_of(route.device) if route.device else 0
         own = [
-            each for each in self.routes(route.table, route.protocol) if each.takes_place_of(route)
+            present
+            for present in self.routes(route.table, route.protocol)
+            if present.takes_place_of(route)
         ]
-        if any(each.is_like(route, index) for each in own):
+        if any(present.is_like(route, index) for present in own):
             return 0
         if own and route.protocol == PROTOCOL:
             beside = AddRoute(replace(route, metric=own[0].metric), merges=True)
@@ -340,8 +342,8 @@ class RouteClient:
         if not route.metric:
             return self._try([AddRoute(replace(route, metric=METRIC6_BEFORE))]).get(0, 0)
         same = any(
-            each.is_like(replace(route, protocol=each.protocol), index)
-            for each in self.routes(route.table)
+            present.is_like(replace(route, protocol=present.protocol), index)
+            for present in self.routes(route.table)
         )
         return 0 if same else errno.EEXIST
 

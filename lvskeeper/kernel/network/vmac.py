@@ -88,11 +88,11 @@ class Vmacs:
             findings += self._prepare(device)
         # Firewalls may match the group of the interface below.
         groups = [
-            SetGroup(each.name, links[each.lower].group) for each in made if each.lower in links
+            SetGroup(link.name, links[link.lower].group) for link in made if link.lower in links
         ]
         up = self._client.apply([
-            *(one for one in groups if one.group),
-            *(_switching_on(each, links.get(each.lower)) for each in (*adopted, *made)),
+            *(group for group in groups if group.group),
+            *(_switching_on(link, links.get(link.lower)) for link in (*adopted, *made)),
         ])  # fmt: skip
         return Outcome(
             tuple(device.name for device in made),
@@ -123,7 +123,7 @@ class Vmacs:
         addresses.
         """
         findings = self._sysctls.hold(f"{_SHARED}{holder}", map(_promotion, devices))
-        return tuple(each for each in findings if each.state is not State.OK)
+        return tuple(finding for finding in findings if finding.state is not State.OK)
 
     def demote_secondaries(self, holder: str) -> tuple[Finding, ...]:
         """Undo :meth:`promote_secondaries` for *holder*."""
@@ -137,8 +137,8 @@ class Vmacs:
         shared += self._sysctls.hold(device.name, _below(device))
         own = self._sysctls.hold(device.name, self._own(device.name))
         return [
-            *(each for each in shared if each.state is not State.OK),
-            *(each for each in own if not each.ok),
+            *(finding for finding in shared if finding.state is not State.OK),
+            *(finding for finding in own if not finding.ok),
         ]
 
     def _reverse_path(self) -> list[Requirement]:

@@ -35,9 +35,12 @@ def nudge(connections: Iterable[tuple[DestKey, DestKey]]) -> None:
                 made.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, MARK)
         for number, (client, virtual) in enumerate(connections, 1):
             family = socket.AF_INET if len(client.address) == 4 else socket.AF_INET6
-            for packet in nudges(virtual, client) if family in sockets else ():
-                with contextlib.suppress(OSError):  # this client is reset when it sends something
-                    target = socket.inet_ntop(family, client.address)
-                    sockets[family].sendto(packet, (target, 0))
+            if family in sockets:
+                for packet in nudges(virtual, client):
+                    with contextlib.suppress(
+                        OSError
+                    ):  # this client is reset when it sends something
+                        target = socket.inet_ntop(family, client.address)
+                        sockets[family].sendto(packet, (target, 0))
             if number % GROUP == 0:
                 time.sleep(PAUSE)

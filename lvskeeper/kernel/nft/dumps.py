@@ -70,16 +70,16 @@ class TableReader:
 
     def chains(self) -> frozenset[str]:
         """Return the names of the chains."""
-        return frozenset(_text(one[_CHAIN_NAME]) for one in self._dump(_GET_CHAIN))
+        return frozenset(_text(chain[_CHAIN_NAME]) for chain in self._dump(_GET_CHAIN))
 
     def sets(self) -> frozenset[str]:
         """Return the names of the sets and maps, without those inside of rules."""
-        names = (_text(one[_NAME]) for one in self._dump(_GET_SET))
+        names = (_text(nft_set[_NAME]) for nft_set in self._dump(_GET_SET))
         return frozenset(name for name in names if not name.startswith("__"))
 
     def rules(self) -> Counter[str]:
         """Return the number of rules in each chain."""
-        return Counter(_text(one[_NAME]) for one in self._dump(_GET_RULE))
+        return Counter(_text(rule[_NAME]) for rule in self._dump(_GET_RULE))
 
     def fingerprint(self, sets: Iterable[str] = ()) -> tuple[object, ...]:
         """Return a value that changes with the table, its chains, its rules and these *sets*.
@@ -92,8 +92,10 @@ class TableReader:
     def counters(self) -> dict[str, int]:
         """Return the packets of each named counter."""
         return {
-            _text(one[_NAME]): int.from_bytes(_inner(one[_OBJECT_DATA], _COUNTER_PACKETS))
-            for one in self._dump(_GET_OBJECT)
+            _text(nft_object[_NAME]): int.from_bytes(
+                _inner(nft_object[_OBJECT_DATA], _COUNTER_PACKETS)
+            )
+            for nft_object in self._dump(_GET_OBJECT)
         }
 
     def elements(self, name: str) -> list[Element]:
@@ -101,7 +103,7 @@ class TableReader:
         parts = self._dump(_GET_ELEMENTS, attribute(_NAME, name.encode() + b"\0"))
         return [
             Element(attributes(found, start, end))
-            for found in filter(None, (one.get(_ELEMENTS) for one in parts))
+            for found in filter(None, (part.get(_ELEMENTS) for part in parts))
             for _, start, end in walk(found, 0, len(found))
         ]
 
@@ -130,7 +132,7 @@ def lasting_tables() -> list[str]:
         except (NetlinkError, NetlinkLostError, CodecError, OSError) as error:
             message = f"cannot list the tables of nftables: {error}"
             raise OperatorError(message, status=ExitStatus.KERNEL) from error
-    return [_text(one[TABLE_NAME]) for one in tables if _TABLE_OWNER not in one]
+    return [_text(table[TABLE_NAME]) for table in tables if _TABLE_OWNER not in table]
 
 
 def _text(data: bytes) -> str:

@@ -45,7 +45,7 @@ async def read_firewalls() -> tuple[FirewallTable, ...]:
     for place in _filtering(await _output(nft, "-j", "list", "chains")):
         tables += parse_ruleset(await _output(nft, "-j", "list", "table", *place))
     complete: list[FirewallTable] = []
-    for family in sorted({one.family for one in tables if uses_iptables(one)} & _SAVE.keys()):
+    for family in sorted({table.family for table in tables if uses_iptables(table)} & _SAVE.keys()):
         program = next(filter(None, map(find_program, _SAVE[family])), None)
         if program is not None:
             complete += parse_saved((await _output(program)).decode(errors="replace"), family)
@@ -75,9 +75,9 @@ def _filtering(listing: bytes) -> list[tuple[str, str]]:
         item["chain"] for item in msgspec.json.decode(listing)["nftables"] if "chain" in item
     )
     places = {
-        (str(one["family"]), str(one["table"])): None
-        for one in chains
-        if one.get("type") == "filter" and one["family"] in FAMILIES
+        (str(chain["family"]), str(chain["table"])): None
+        for chain in chains
+        if chain.get("type") == "filter" and chain["family"] in FAMILIES
     }
     return [place for place in places if not place[1].startswith(PREFIX)]
 

@@ -53,7 +53,7 @@ def untracking(flows: Iterable[Flow]) -> str:
     """Return the commands after which only *flows* pass untracked, in both directions."""
     prefix = f"inet {numbered(TABLE)} untracked"
     lines = [f"flush set {prefix}{size}_{ports}\n" for size, ports in product(_FAMILIES, (0, 2))]
-    for flow in {each for one in flows for each in (one, one.reply)}:
+    for flow in {direction for own_flow in flows for direction in (own_flow, own_flow.reply)}:
         parts = (*map(format_address, flow[:2]), flow.protocol, *flow.ports)
         name = f"{prefix}{len(flow.source)}_{len(flow.ports)}"
         lines.append(f"add element {name} {{ {' . '.join(map(str, parts))} }}\n")
@@ -98,8 +98,14 @@ def _matches(patterns: Collection[Pattern]) -> Iterator[tuple[int, str]]:
     """Yield a few rules, however many peers there are, each with the size of its addresses."""
     kinds = sorted({(protocol, port, on_link) for protocol, port, _, on_link in patterns})
     for (protocol, port, on_link), (size, (family, _, ttl)) in product(kinds, _FAMILIES.items()):
-        addresses = {one[2] for one in patterns if (*one[:2], one[3]) == (protocol, port, on_link)}
-        listed = ", ".join(format_address(one) for one in sorted(addresses) if len(one) == size)
+        addresses = {
+            pattern[2]
+            for pattern in patterns
+            if (*pattern[:2], pattern[3]) == (protocol, port, on_link)
+        }
+        listed = ", ".join(
+            format_address(address) for address in sorted(addresses) if len(address) == size
+        )
         if b"" in addresses:
             ends = [f"{family} {ttl} {255 if on_link else '> 0'}"]
         else:

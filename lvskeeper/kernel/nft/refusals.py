@@ -42,9 +42,9 @@ def table_text(servers: Collection[Address]) -> str:
     parts, jumps = [], []
     for family, length in (("ip", 4), ("ip6", 16)):
         kind = "ipv4_addr" if length == 4 else "ipv6_addr"
-        chosen, mask = [one for one in servers if len(one) == length], ""
+        chosen, mask = [address for address in servers if len(address) == length], ""
         if len(chosen) > MOST_SINGLE:
-            chosen = [Address(network + b"\0") for network in {one[:-1] for one in chosen}]
+            chosen = [Address(network + b"\0") for network in {address[:-1] for address in chosen}]
             mask = " & " + format_address(Address(b"\xff" * (length - 1) + b"\0"))
         found = ", ".join(map(format_address, sorted(chosen)))
         elements = f" elements = {{ {found} }};" if found else ""

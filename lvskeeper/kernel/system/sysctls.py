@@ -149,7 +149,7 @@ def required_for_replies(families: Iterable[Family]) -> tuple[Requirement, ...]:
         Family.INET: "net/ipv4/ip_forward",
         Family.INET6: "net/ipv6/conf/all/forwarding",
     }
-    return tuple(Requirement(names[one], 1, replies) for one in sorted(set(families)))
+    return tuple(Requirement(names[family], 1, replies) for family in sorted(set(families)))
 
 
 ASYMMETRIC: Final = Requirement(

@@ -40,26 +40,33 @@ def follow(
         if not tracer.sees_packets and now - looked >= PATIENCE:
             looked, machine = now, tracer.complete(connections)
         settled = [
-            one for one in connections
-            if id(one) not in explained and one.complete and _is_settled(one, machine)
-        ]  # fmt: skip
+            connection
+            for connection in connections
+            if id(connection) not in explained
+            and connection.complete
+            and _is_settled(connection, machine)
+        ]
         if settled:
             # The tables of IPVS may be long, so they are read only now.
             machine = tracer.complete(connections)
             tracer.begin()
             reported = now
-        for one in settled[: count - len(explained)]:
-            explained.add(id(one))
-            yield explain(one, machine)
+        for connection in settled[: count - len(explained)]:
+            explained.add(id(connection))
+            yield explain(connection, machine)
         if now - reported >= PROGRESS:
             reported = now
             report(began + seconds - now, len(list(connections)))
     if len(explained) < count:
         machine = tracer.complete(connections)
-        rest = [one for one in connections if id(one) not in explained]
+        rest = [connection for connection in connections if id(connection) not in explained]
         # Connections that were open before are worth a look only if there is no other.
-        complete = [one for one in rest if one.complete] or ([] if explained else rest)
-        yield from (explain(one, machine) for one in complete[: count - len(explained)])
+        complete = [connection for connection in rest if connection.complete] or (
+            [] if explained else rest
+        )
+        yield from (
+            explain(connection, machine) for connection in complete[: count - len(explained)]
+        )
 
 
 def _is_settled(connection: Connection, machine: Machine) -> bool:

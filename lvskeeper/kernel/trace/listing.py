@@ -26,13 +26,18 @@ def rule_texts(family: str, table: str, chain: str) -> dict[int, str]:
 def chain_names(family: str, table: str) -> frozenset[str]:
     """Return the names of all chains of a table."""
     return frozenset(
-        one["name"] for one in _listed("chain", "list", "chains", family) if one["table"] == table
+        chain["name"]
+        for chain in _listed("chain", "list", "chains", family)
+        if chain["table"] == table
     )
 
 
 def flow_rules() -> tuple[FlowRule, ...]:
     """Return the rules that add connections to a flowtable."""
-    tables = {(one["family"], one["table"]) for one in _listed("flowtable", "list", "flowtables")}
+    tables = {
+        (flowtable["family"], flowtable["table"])
+        for flowtable in _listed("flowtable", "list", "flowtables")
+    }
     found = []
     for family, name in sorted(tables):
         for table in parse_ruleset(_nft("-j", "list", "table", family, name) or "{}"):
@@ -47,7 +52,7 @@ def flow_rules() -> tuple[FlowRule, ...]:
 
 def _listed(kind: str, *arguments: str) -> list[dict[str, Any]]:
     listed = json.loads(_nft("-j", *arguments) or '{"nftables": []}')["nftables"]
-    return [one[kind] for one in listed if kind in one]
+    return [entry[kind] for entry in listed if kind in entry]
 
 
 def _nft(*arguments: str) -> str:

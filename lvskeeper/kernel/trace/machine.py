@@ -45,8 +45,12 @@ class MachineReader:
 
 def _idle_services() -> frozenset[Endpoint]:
     lines = _text(TABLE).splitlines()
-    busy = {(one.protocol, one.address, one.port) for one in parse_backends(lines) if one.weight}
-    idle = (one for one in parse_services(lines) if one not in busy)
+    busy = {
+        (backend.protocol, backend.address, backend.port)
+        for backend in parse_backends(lines)
+        if backend.weight
+    }
+    idle = (service for service in parse_services(lines) if service not in busy)
     return frozenset(Endpoint(parse_address(address), port) for _, address, port in idle)
 
 

@@ -69,7 +69,7 @@ class Tracer:
 
     def read(self, seconds: float) -> list[Step | Verdict]:
         """Return what the sources have reported; wait *seconds* for it at most."""
-        sources = [one for one in (self._packets, self._rules) if one is not None]
+        sources = [tracer for tracer in (self._packets, self._rules) if tracer is not None]
         if select.select(sources, [], [], seconds)[0]:
             time.sleep(PAUSE)
         news: list[Step | Verdict] = []
@@ -78,7 +78,9 @@ class Tracer:
         if self._rules is not None:
             self._rules.mark_replies()
             found = self._rules.reader.read(self._rules.drain(BATCH))
-            news += [one for one in found if isinstance(one, Verdict) or self._packets is None]
+            news += [
+                record for record in found if isinstance(record, Verdict) or self._packets is None
+            ]
         return news
 
     def complete(self, connections: Connections) -> Machine:
