@@ -39,10 +39,11 @@ def module_files(folder: Path, names: Iterable[str]) -> list[Path]:
     """
     listing = folder / "modules.dep"
     needs = {}
-    for line in listing.read_text().splitlines() if listing.exists() else ():
-        file, _, others = line.partition(":")
-        name = file.rpartition("/")[2].partition(".")[0].replace("-", "_")
-        needs[name] = [*reversed(others.split()), file]
+    if listing.exists():
+        for line in listing.read_text().splitlines():
+            file, _, others = line.partition(":")
+            name = file.rpartition("/")[2].partition(".")[0].replace("-", "_")
+            needs[name] = [*reversed(others.split()), file]
     files = dict.fromkeys(file for name in names for file in needs.get(name, ()))
     return [folder / file for file in files]
 

@@ -209,7 +209,7 @@ class Cluster:
         deadline = time.monotonic() + ROUTE_LIMIT
         while True:
             peers = self.router.ask("show bfd peers json")
-            if sum(one["status"] == "up" for one in peers) == len(self.numbers):
+            if sum(peer["status"] == "up" for peer in peers) == len(self.numbers):
                 return
             if time.monotonic() > deadline:
                 raise TimeoutError(f"BFD sessions: {peers}")

@@ -309,7 +309,11 @@ class Demonstration:
         counts, explained = count(answers), 0
         if outage is not None:
             explained = count(
-                [one for one in answers if one.started < outage[1] and one.ended >= outage[0]]
+                [
+                    answer
+                    for answer in answers
+                    if answer.started < outage[1] and answer.ended >= outage[0]
+                ]
             ).failed
             failed = format_count(explained, "request")
             self.stage.say(f"   {failed} failed until then, {RATE:g} a second were sent")

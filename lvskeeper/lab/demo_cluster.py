@@ -106,12 +106,12 @@ class ClusterDemonstration:
         happen()
         changed = time.monotonic()
         after = self._watch()
-        failures = [one for one in self.traffic.failures if one.ended >= mark]
+        failures = [answer for answer in self.traffic.failures if answer.ended >= mark]
         explained = sum(
-            self.cluster.changes.explain(one) or (silent and one.started < changed)
-            for one in failures
+            self.cluster.changes.explain(answer) or (silent and answer.started < changed)
+            for answer in failures
         )
-        last = max((one.started - mark for one in failures), default=0.0)
+        last = max((answer.started - mark for answer in failures), default=0.0)
         self.stage.say(f"   {len(failures)} requests failed, the last after {last:.1f} s")
         held = not after.failed and explained == len(failures)
         self.stage.close(held=held, counts=self.traffic.since(mark), explained=explained)

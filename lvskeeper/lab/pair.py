@@ -245,7 +245,7 @@ class Pair:
         traffic.wait_for(
             lambda seen: any(self.director_of(peer) == taker for peer in seen.peers), since=mark
         )
-        answered = traffic.first(mark, lambda one: self.director_of(one.peer) == taker).ended
+        answered = traffic.first(mark, lambda answer: self.director_of(answer.peer) == taker).ended
         # Wait until pending requests have timed out and new ones succeed.
         traffic.wait_for(lambda seen: seen.sent >= 1, since=time.monotonic() + traffic.timeout)
         before, after = traffic.longest_gap(mark)

@@ -160,17 +160,17 @@ class OpenConnections:
     @property
     def streams(self) -> int:
         """Number of TCP connections."""
-        return sum(not isinstance(one, Datagrams) for _, one in self.members)
+        return sum(not isinstance(member, Datagrams) for _, member in self.members)
 
     def survivors(self, patience: float = LOST_AFTER) -> dict[str, int]:
         """Return how many connections of each kind work from now on."""
-        for _, one in self.members:
-            one.begin()
+        for _, member in self.members:
+            member.begin()
         for speaker in self.speakers:
             speaker.speak()
         deadline = time.monotonic() + patience
         while True:
-            alive = [one.works() for _, one in self.members]
+            alive = [member.works() for _, member in self.members]
             if all(alive) or time.monotonic() > deadline:
                 break
             time.sleep(0.3)
@@ -205,10 +205,10 @@ class SyncedPair:
     def __enter__(self) -> Self:
         with contextlib.ExitStack() as undo:
             undo.enter_context(self.pair)
-            one, two = self.pair.lab.directors
-            one.run(["modprobe", "-a", *MODULES], check=False)
-            one.ip(f"link add {SYNC} type veth peer name {SYNC} netns {two.name}")
-            for number, director in enumerate((one, two), 1):
+            first, two = self.pair.lab.directors
+            first.run(["modprobe", "-a", *MODULES], check=False)
+            first.ip(f"link add {SYNC} type veth peer name {SYNC} netns {two.name}")
+            for number, director in enumerate((first, two), 1):
                 self.leave(number, stay=True)
                 address = SYNC_ADDRESSES[number]
                 director.ip(f"addr add {address}/24 dev {SYNC}", f"link set {SYNC} up")
@@ -256,18 +256,20 @@ class SyncedPair:
         return self.pair.lab.directors[number - 1].run(command).stdout
 
     @contextlib.contextmanager
-    def open_connections(self, kinds: Sequence[str], each: int) -> Iterator[OpenConnections]:
+    def open_connections(self, kinds: Sequence[str], per_kind: int) -> Iterator[OpenConnections]:
         """Open *each* connections of every one of *kinds*."""
         assert self._speaker is not None
         with contextlib.ExitStack() as stack:
             connections = OpenConnections([], (self._speaker,))
             for kind in kinds:
                 make, vip, port = KINDS[kind]
-                for _ in range(each):
-                    connections.members.append((kind, one := make(self.pair.lab.client, vip, port)))
-                    stack.callback(one.close)
+                for _ in range(per_kind):
+                    connections.members.append(
+                        (kind, member := make(self.pair.lab.client, vip, port))
+                    )
+                    stack.callback(member.close)
             begun = connections.survivors()
-            assert begun == dict.fromkeys(kinds, each), begun
+            assert begun == dict.fromkeys(kinds, per_kind), begun
             yield connections
 
     def server_of_client(self, vip: str = VIP4) -> str:

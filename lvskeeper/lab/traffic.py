@@ -294,12 +294,18 @@ class Traffic:
         limit = self.timeout + STOP_DEADLINE
         self._program.wait_for(lambda: self._complete, lambda complete: complete >= end, limit)
         with self._program.changed:
-            return [one for one in self._answers if begin <= one.started < end]
+            return [answer for answer in self._answers if begin <= answer.started < end]
 
     def between(self, begin: float, end: float) -> Counts:
         """Return the counts of ended requests that were pending between *begin* and *end*."""
         with self._program.changed:
-            return count([one for one in self._answers if one.started < end and one.ended >= begin])
+            return count(
+                [
+                    answer
+                    for answer in self._answers
+                    if answer.started < end and answer.ended >= begin
+                ]
+            )
 
     def first(self, since: float, predicate: Callable[[Answer], bool]) -> Answer:
         """Return the first successful response since a mark that *predicate* accepts.
@@ -308,8 +314,12 @@ class Traffic:
         """
         with self._program.changed:
             return min(
-                (one for one in self._answers if one.ok and one.ended >= since and predicate(one)),
-                key=lambda one: one.ended,
+                (
+                    answer
+                    for answer in self._answers
+                    if answer.ok and answer.ended >= since and predicate(answer)
+                ),
+                key=lambda answer: answer.ended,
             )
 
     def longest_gap(self, since: float) -> tuple[Answer, Answer]:
@@ -319,9 +329,11 @@ class Traffic:
         fewer than two.
         """
         with self._program.changed:
-            good = sorted((one for one in self._answers if one.ok), key=lambda one: one.ended)
-        before = [one for one in good if one.ended < since][-1:]
-        after = before + [one for one in good if one.ended >= since]
+            good = sorted(
+                (answer for answer in self._answers if answer.ok), key=lambda answer: answer.ended
+            )
+        before = [answer for answer in good if answer.ended < since][-1:]
+        after = before + [answer for answer in good if answer.ended >= since]
         return max(pairwise(after), key=lambda pair: pair[1].ended - pair[0].ended)
 
     def wait_for(

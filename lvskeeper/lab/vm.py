@@ -100,7 +100,11 @@ def _prepare() -> Path:
 def _accelerators(machine: Machine) -> list[Accelerator]:
     """Return the ways to run *machine* that may work here, and that the user allows."""
     chosen = os.environ.get(ACCELERATOR_VARIABLE, "")
-    allowed = [one for one in Accelerator if chosen.lower() in {"", one.value.lower()}]
+    allowed = [
+        accelerator
+        for accelerator in Accelerator
+        if chosen.lower() in {"", accelerator.value.lower()}
+    ]
     if not allowed:
         raise OperatorError(
             f"{ACCELERATOR_VARIABLE} is {chosen!r}, which is not known",
@@ -128,7 +132,9 @@ def _run_in_vm(argv: list[str], machine: Machine) -> int:
     _sweep()
     _compile()
     with signals_unwind(), contextlib.ExitStack() as stack:
-        machines = [stack.enter_context(Vm(image, machine, one)) for one in accelerators]
+        machines = [
+            stack.enter_context(Vm(image, machine, accelerator)) for accelerator in accelerators
+        ]
         first = _first_up(machines, image)
         for other in machines:
             if other is not first:

@@ -101,26 +101,29 @@ class Wire:
         """Return the adverts over IPv4 since a mark."""
         with self._changed:
             return [
-                one for one in self._seen
-                if isinstance(one, Advert) and one.version == 4 and one.at >= since
+                message for message in self._seen
+                if isinstance(message, Advert) and message.version == 4 and message.at >= since
             ]  # fmt: skip
 
     def announced(self, address: str, *, since: float = float("-inf")) -> list[Announced]:
         """Return the announcements of *address* since a mark."""
         with self._changed:
             return [
-                one for one in self._seen
-                if isinstance(one, Announced) and one.address == address and one.at >= since
-            ]  # fmt: skip
+                message
+                for message in self._seen
+                if isinstance(message, Announced)
+                and message.address == address
+                and message.at >= since
+            ]
 
     def wait_for(self, what: Callable[[Seen], bool], timeout: float, *, since: float) -> Seen:
         """Return the first frame that *what* accepts; raise ``TimeoutError`` if none comes."""
         deadline = time.monotonic() + timeout
         with self._changed:
             while True:
-                for one in self._seen:
-                    if one.at >= since and what(one):
-                        return one
+                for message in self._seen:
+                    if message.at >= since and what(message):
+                        return message
                 if (left := deadline - time.monotonic()) <= 0:
                     raise TimeoutError(f"not on the wire within {timeout:g} s: {self._seen[-20:]}")
                 self._changed.wait(left)
