@@ -39,10 +39,11 @@ def store_events(folder: Path, lines: bytes) -> None:
     """
     with contextlib.suppress(OSError):
         _append(folder, lines)
-    for line in lines.splitlines() if FlightRecorded.NAME.encode() in lines else ():
-        with contextlib.suppress(OSError, msgspec.DecodeError):
-            if (entry := _DECODER.decode(line)).event == FlightRecorded.NAME:
-                _keep(folder, Path(msgspec.json.decode(entry.fields)["file"]))
+    if FlightRecorded.NAME.encode() in lines:
+        for line in lines.splitlines():
+            with contextlib.suppress(OSError, msgspec.DecodeError):
+                if (entry := _DECODER.decode(line)).event == FlightRecorded.NAME:
+                    _keep(folder, Path(msgspec.json.decode(entry.fields)["file"]))
 
 
 def _append(folder: Path, lines: bytes) -> None:
@@ -86,15 +87,16 @@ def stored_events(folder: Path) -> Iterator[Entry]:
     """
     for path in reversed(_files(folder)):
         with contextlib.suppress(FileNotFoundError), path.open("rb") as file:
-            for line in file if file.readline() == HEAD else ():
-                with contextlib.suppress(msgspec.DecodeError, UnicodeError):
-                    yield _DECODER.decode(line)
+            if file.readline() == HEAD:
+                for line in file:
+                    with contextlib.suppress(msgspec.DecodeError, UnicodeError):
+                        yield _DECODER.decode(line)
 
 
 def recordings(folder: Path) -> list[Path]:
     """Return the recordings of a state or runtime directory; raise ``OSError``."""
     try:
-        return [one for one in (folder / RECORDINGS).iterdir() if one.name.endswith(".json.gz")]
+        return [path for path in (folder / RECORDINGS).iterdir() if path.name.endswith(".json.gz")]
     except FileNotFoundError:
         return []
 

@@ -150,8 +150,8 @@ def without_repeats(emit: Emit) -> Emit:
             timer.append(loop.call_later(wait, settle))
 
     def emit_or_count(event: Event) -> None:
-        for one in repeats.admit(event, time.monotonic()):
-            emit(one)
+        for summary in repeats.admit(event, time.monotonic()):
+            emit(summary)
         arm()
 
     return emit_or_count

@@ -69,7 +69,7 @@ class Repeats:
 
     def finish(self, now: float) -> list[Event]:
         """End all windows, and return their summary events."""
-        events = [one for seen in self._seen.values() for one in _summary(seen, now)]
+        events = [event for seen in self._seen.values() for event in _summary(seen, now)]
         self._seen.clear()
         return events
 

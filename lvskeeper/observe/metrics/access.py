@@ -20,8 +20,9 @@ def _packets(facts: Facts) -> Iterable[Sample]:
 
 def _busiest(facts: Facts) -> Iterable[Sample]:
     for view in _access(facts).refused:
-        for client, packets in view.busiest.items() if view.wave_age is not None else ():
-            yield (view.virtual_server, client), float(packets)
+        if view.wave_age is not None:
+            for client, packets in view.busiest.items():
+                yield (view.virtual_server, client), float(packets)
 
 
 def _denials(facts: Facts) -> Iterable[Sample]:

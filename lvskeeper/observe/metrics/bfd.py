@@ -9,10 +9,11 @@ from lvskeeper.observe.status.router_views import BfdSessionView
 
 def _each(value: Callable[[BfdSessionView], float | None]) -> Callable[[Facts], Iterable[Sample]]:
     def read(facts: Facts) -> Iterable[Sample]:
-        for session in facts.snapshot.bfd.sessions if facts.snapshot.bfd else ():
-            found = value(session)
-            if found is not None:
-                yield (session.name, session.neighbour), float(found)
+        if facts.snapshot.bfd:
+            for session in facts.snapshot.bfd.sessions:
+                found = value(session)
+                if found is not None:
+                    yield (session.name, session.neighbour), float(found)
 
     return read
 
@@ -25,24 +26,39 @@ def _metric(
 
 def _dropped(facts: Facts) -> Iterable[Sample]:
     bfd = facts.snapshot.bfd
-    for reason, number in (bfd.dropped or {}).items() if bfd else ():
-        yield (reason,), float(number)
+    if bfd:
+        for reason, number in (bfd.dropped or {}).items():
+            yield (reason,), float(number)
 
 
 BFD_METRICS: Final = (
-    _metric("session_up", "1 if the BFD session is up, else 0.", lambda it: it.state == "UP"),
-    _metric("session_age_seconds", "Seconds in the current state.", lambda it: it.for_seconds),
-    _metric("flaps_total", "How often the session went down.", lambda it: it.flaps, Kind.COUNTER),
     _metric(
-        "interval_seconds", "Negotiated time between two sent packets.", lambda it: it.interval
+        "session_up", "1 if the BFD session is up, else 0.", lambda session: session.state == "UP"
+    ),
+    _metric(
+        "session_age_seconds", "Seconds in the current state.", lambda session: session.for_seconds
+    ),
+    _metric(
+        "flaps_total",
+        "How often the session went down.",
+        lambda session: session.flaps,
+        Kind.COUNTER,
+    ),
+    _metric(
+        "interval_seconds",
+        "Negotiated time between two sent packets.",
+        lambda session: session.interval,
     ),
     _metric(
         "detection_seconds",
         "Negotiated time without a packet after which the session goes down.",
-        lambda it: it.detection,
+        lambda session: session.detection,
     ),
     _metric(
-        "packets_received_total", "Packets of the neighbour.", lambda it: it.received, Kind.COUNTER
+        "packets_received_total",
+        "Packets of the neighbour.",
+        lambda session: session.received,
+        Kind.COUNTER,
     ),
     Metric(
         "lvskeeper_bfd_packets_dropped_total",

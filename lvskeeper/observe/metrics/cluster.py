@@ -14,8 +14,11 @@ def _answers(facts: Facts) -> Iterable[Sample]:
 def _differences(facts: Facts) -> Iterable[Sample]:
     cluster = facts.snapshot.cluster
     if cluster is not None:
-        yield ("configuration",), float(any(not one.servers for one in cluster.differences))
-        yield ("health",), float(sum(one.servers for one in cluster.differences))
+        yield (
+            ("configuration",),
+            float(any(not difference.servers for difference in cluster.differences)),
+        )
+        yield ("health",), float(sum(difference.servers for difference in cluster.differences))
 
 
 CLUSTER_METRICS: Final = (

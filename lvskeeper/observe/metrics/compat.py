@@ -41,21 +41,25 @@ def _up(facts: Facts) -> Iterable[Sample]:
 
 
 def _states(facts: Facts, *, excluded: bool) -> Iterable[Sample]:
-    for it in _instances(facts):
+    for instance in _instances(facts):
         # The exporter takes them from keepalived's dump, which has the prefix length
-        left_out = frozenset(it.excluded)
+        left_out = frozenset(instance.excluded)
         # A daemon that has not been restarted since an upgrade may name no interfaces.
-        places = zip_longest(it.networks, it.interfaces, fillvalue=it.interface)
+        places = zip_longest(instance.networks, instance.interfaces, fillvalue=instance.interface)
         found = [place for place in places if (place[0] in left_out) is excluded]
-        for address, device in found if found or excluded else [("", it.interface)]:
-            yield (it.name, device, str(it.vrid), address), float(_NUMBERS[it.state])
+        labelled = found if found or excluded else [("", instance.interface)]
+        for address, device in labelled:
+            yield (
+                (instance.name, device, str(instance.vrid), address),
+                float(_NUMBERS[instance.state]),
+            )
 
 
 def _scripts(facts: Facts) -> Iterable[Sample]:
     found = {
         track.name.removeprefix("script "): track.well
-        for it in _instances(facts)
-        for track in it.tracks
+        for instance in _instances(facts)
+        for track in instance.tracks
         if track.name.startswith("script ")
     }
     return (((name,), float(well)) for name, well in found.items() if well is not None)
@@ -63,8 +67,8 @@ def _scripts(facts: Facts) -> Iterable[Sample]:
 
 def _counter(name: str, text: str, value: Callable[[InstanceView], int]) -> Metric:
     def read(facts: Facts) -> Iterable[Sample]:
-        for it in _instances(facts):
-            yield (it.name, it.interface, str(it.vrid)), float(value(it))
+        for instance in _instances(facts):
+            yield (instance.name, instance.interface, str(instance.vrid)), float(value(instance))
 
     return Metric(f"keepalived_{name}_total", text, _LABELS, read, Kind.COUNTER, Suite.KEEPALIVED)
 
@@ -72,8 +76,8 @@ def _counter(name: str, text: str, value: Callable[[InstanceView], int]) -> Metr
 def _rejects(name: str) -> Metric:
     kinds = _REJECTS[name]
 
-    def count(it: InstanceView) -> int:
-        rejected = it.counters.rejected or {}
+    def count(instance: InstanceView) -> int:
+        rejected = instance.counters.rejected or {}
         return sum(rejected.get(kind.value, 0) for kind in kinds)
 
     reasons = ", ".join(kind.value for kind in kinds)
@@ -82,10 +86,11 @@ def _rejects(name: str) -> Metric:
 
 def _backends(name: str, text: str, value: Callable[[Backend], int]) -> Metric:
     def read(facts: Facts) -> Iterable[Sample]:
-        for it in facts.traffic.backends if facts.traffic else ():
-            port = "" if it.mark else str(it.port)
-            local = (it.address, port, it.server, str(it.server_port))
-            yield (*local, it.protocol, it.mark), float(value(it))
+        if facts.traffic:
+            for backend in facts.traffic.backends:
+                port = "" if backend.mark else str(backend.port)
+                local = (backend.address, port, backend.server, str(backend.server_port))
+                yield (*local, backend.protocol, backend.mark), float(value(backend))
 
     labels = (
         "local_address", "local_port", "remote_address", "remote_port", "proto", "local_mark",
@@ -124,23 +129,35 @@ COMPAT_METRICS: Final = (
         _scripts,
         suite=Suite.KEEPALIVED,
     ),
-    _counter("become_master", "Transitions to MASTER.", lambda it: it.counters.became_master),
-    _counter("release_master", "Transitions from MASTER.", lambda it: it.counters.released_master),
-    _counter("advertisements_received", "Accepted adverts.", lambda it: it.counters.received),
-    _counter("advertisements_sent", "Adverts sent.", lambda it: it.counters.sent),
+    _counter(
+        "become_master", "Transitions to MASTER.", lambda instance: instance.counters.became_master
+    ),
+    _counter(
+        "release_master",
+        "Transitions from MASTER.",
+        lambda instance: instance.counters.released_master,
+    ),
+    _counter(
+        "advertisements_received", "Accepted adverts.", lambda instance: instance.counters.received
+    ),
+    _counter("advertisements_sent", "Adverts sent.", lambda instance: instance.counters.sent),
     _counter(
         "priority_zero_received",
         "Received adverts of priority 0.",
-        lambda it: it.counters.zero_received,
+        lambda instance: instance.counters.zero_received,
     ),
-    _counter("priority_zero_sent", "Sent adverts of priority 0.", lambda it: it.counters.zero_sent),
+    _counter(
+        "priority_zero_sent",
+        "Sent adverts of priority 0.",
+        lambda instance: instance.counters.zero_sent,
+    ),
     *map(_rejects, _REJECTS),
-    _totals("connections", "Connections of all services.", lambda it: it.connections),
-    _totals("incoming_packets", "Packets from clients.", lambda it: it.incoming_packets),
-    _totals("outgoing_packets", "Packets to clients.", lambda it: it.outgoing_packets),
-    _totals("incoming_bytes", "Bytes from clients.", lambda it: it.incoming_bytes),
-    _totals("outgoing_bytes", "Bytes to clients.", lambda it: it.outgoing_bytes),
-    _backends("connections_active", "Active connections.", lambda it: it.active),
-    _backends("connections_inactive", "Inactive connections.", lambda it: it.inactive),
-    _backends("weight", "Weight.", lambda it: it.weight),
+    _totals("connections", "Connections of all services.", lambda totals: totals.connections),
+    _totals("incoming_packets", "Packets from clients.", lambda totals: totals.incoming_packets),
+    _totals("outgoing_packets", "Packets to clients.", lambda totals: totals.outgoing_packets),
+    _totals("incoming_bytes", "Bytes from clients.", lambda totals: totals.incoming_bytes),
+    _totals("outgoing_bytes", "Bytes to clients.", lambda totals: totals.outgoing_bytes),
+    _backends("connections_active", "Active connections.", lambda backend: backend.active),
+    _backends("connections_inactive", "Inactive connections.", lambda backend: backend.inactive),
+    _backends("weight", "Weight.", lambda backend: backend.weight),
 )

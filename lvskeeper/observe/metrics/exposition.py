@@ -41,7 +41,8 @@ class _Labels(dict[tuple[str, ...], str]):
 
     def __init__(self, names: tuple[str, ...]) -> None:
         pairs = (
-            f'{name}="{{{at}}}"' for name, at in sorted((it, at) for at, it in enumerate(names))
+            f'{name}="{{{at}}}"'
+            for name, at in sorted((label, at) for at, label in enumerate(names))
         )
         self._form = "{{" + ",".join(pairs) + "}}" if names else ""
 

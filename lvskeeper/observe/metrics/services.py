@@ -25,7 +25,7 @@ def _virtuals(facts: Facts) -> tuple[VirtualView, ...]:
 
 def _virtual(name: str, text: str, value: Callable[[VirtualView], float]) -> Metric:
     def read(facts: Facts) -> Iterable[Sample]:
-        return (((it.name,), float(value(it))) for it in _virtuals(facts))
+        return (((virtual.name,), float(value(virtual))) for virtual in _virtuals(facts))
 
     return Metric(f"lvskeeper_virtual_server_{name}", text, ("virtual_server",), read)
 
@@ -34,7 +34,11 @@ def _of_cookies(
     name: str, text: str, value: Callable[[CookiesView], float], kind: Kind = Kind.GAUGE
 ) -> Metric:
     def read(facts: Facts) -> Iterable[Sample]:
-        return (((it.name,), float(value(it.cookies))) for it in _virtuals(facts) if it.cookies)
+        return (
+            ((virtual.name,), float(value(virtual.cookies)))
+            for virtual in _virtuals(facts)
+            if virtual.cookies
+        )
 
     return Metric(f"lvskeeper_virtual_server_{name}", text, ("virtual_server",), read, kind)
 
@@ -42,8 +46,8 @@ def _of_cookies(
 def _server(name: str, text: str, value: Callable[[ServerView], float]) -> Metric:
     def read(facts: Facts) -> Iterable[Sample]:
         for virtual in _virtuals(facts):
-            for it in virtual.servers:
-                yield (virtual.name, it.name), float(value(it))
+            for server in virtual.servers:
+                yield (virtual.name, server.name), float(value(server))
 
     labels = ("virtual_server", "real_server")
     return Metric(f"lvskeeper_real_server_{name}", text, labels, read)
@@ -54,12 +58,12 @@ def _traffic(name: str, text: str, values: Mapping[str, Callable[[TrafficView], 
 
     def read(facts: Facts) -> Iterable[Sample]:
         for virtual in _virtuals(facts):
-            for it in virtual.servers:
-                if it.traffic is None:
+            for server in virtual.servers:
+                if server.traffic is None:
                     continue
-                names = virtual.name, it.name
+                names = virtual.name, server.name
                 for direction, value in values.items():
-                    yield (*names, direction) if direction else names, float(value(it.traffic))
+                    yield (*names, direction) if direction else names, float(value(server.traffic))
 
     labels = ("virtual_server", "real_server", *(("direction",) if "" not in values else ()))
     return Metric(f"lvskeeper_real_server_{name}_total", text, labels, read, Kind.COUNTER)
@@ -68,11 +72,11 @@ def _traffic(name: str, text: str, values: Mapping[str, Callable[[TrafficView], 
 def _failing(facts: Facts) -> Iterable[Sample]:
     for virtual in _virtuals(facts):
         for server in virtual.servers:
-            for it in server.failing:
+            for check in server.failing:
                 # Only the failed step: with the full error text, each different error would be a
                 # new series.
-                phase = it.phase if it.ok is False else "no result"
-                yield (virtual.name, server.name, it.name, phase), 1.0
+                phase = check.phase if check.ok is False else "no result"
+                yield (virtual.name, server.name, check.name, phase), 1.0
 
 
 def _addresses(facts: Facts) -> Iterable[Sample]:
@@ -85,9 +89,9 @@ def _check(name: str, text: str, value: Callable[[CheckView], float | None]) -> 
     def read(facts: Facts) -> Iterable[Sample]:
         for virtual in _virtuals(facts):
             for server in virtual.servers:
-                for it in server.checks:
-                    if (found := value(it)) is not None:
-                        yield (virtual.name, server.name, it.name), float(found)
+                for check in server.checks:
+                    if (found := value(check)) is not None:
+                        yield (virtual.name, server.name, check.name), float(found)
 
     labels = ("virtual_server", "real_server", "check")
     return Metric(f"lvskeeper_check_{name}", text, labels, read)
@@ -96,7 +100,7 @@ def _check(name: str, text: str, value: Callable[[CheckView], float | None]) -> 
 def _pool(name: str, text: str, value: Callable[[PoolView], float]) -> Metric:
     def read(facts: Facts) -> Iterable[Sample]:
         director = facts.snapshot.director
-        return (((it.name,), float(value(it))) for it in (director.pools if director else ()))
+        return (((pool.name,), float(value(pool))) for pool in (director.pools if director else ()))
 
     return Metric(f"lvskeeper_local_addresses_{name}", text, ("group",), read)
 
@@ -122,18 +126,27 @@ def _states(facts: Facts) -> Iterable[Sample]:
 
 
 def _refused(facts: Facts) -> Iterable[Sample]:
-    return (((it.name,), float(len(it.refused))) for it in _virtuals(facts))
+    return (((virtual.name,), float(len(virtual.refused))) for virtual in _virtuals(facts))
 
 
 def _connections(facts: Facts) -> Iterable[Sample]:
-    names = {service: one.name for one in _virtuals(facts) for service in one.services}
-    for it in facts.traffic.backends if facts.traffic else ():
-        service = f"fwmark {int(it.mark, 16)}" if it.mark else _endpoint(it.address, it.port)
-        labels = (it.protocol.lower(), service, _endpoint(it.server, it.server_port))
-        of_mark = service + " inet6" * (":" in it.server)
-        name = names.get(of_mark if it.mark else f"{labels[0]} {service}", "")
-        yield (*labels, "active", name), float(it.active)
-        yield (*labels, "inactive", name), float(it.inactive)
+    names = {service: virtual.name for virtual in _virtuals(facts) for service in virtual.services}
+    if facts.traffic:
+        for backend in facts.traffic.backends:
+            service = (
+                f"fwmark {int(backend.mark, 16)}"
+                if backend.mark
+                else _endpoint(backend.address, backend.port)
+            )
+            labels = (
+                backend.protocol.lower(),
+                service,
+                _endpoint(backend.server, backend.server_port),
+            )
+            of_mark = service + " inet6" * (":" in backend.server)
+            name = names.get(of_mark if backend.mark else f"{labels[0]} {service}", "")
+            yield (*labels, "active", name), float(backend.active)
+            yield (*labels, "inactive", name), float(backend.inactive)
 
 
 def _endpoint(address: str, port: int) -> str:
@@ -141,17 +154,19 @@ def _endpoint(address: str, port: int) -> str:
 
 
 def _probes(facts: Facts) -> Iterable[Sample]:
-    for it in facts.snapshot.director.probes if facts.snapshot.director else ():
-        yield (it.kind, "good"), float(it.good)
-        yield (it.kind, "bad"), float(it.bad)
-        yield (it.kind, "broken"), float(it.broken)
-        if it.silent:
-            yield (it.kind, "silent"), float(it.silent)
+    if facts.snapshot.director:
+        for probes in facts.snapshot.director.probes:
+            yield (probes.kind, "good"), float(probes.good)
+            yield (probes.kind, "bad"), float(probes.bad)
+            yield (probes.kind, "broken"), float(probes.broken)
+            if probes.silent:
+                yield (probes.kind, "silent"), float(probes.silent)
 
 
 def _lengths(facts: Facts) -> Iterable[Sample]:
-    for it in facts.snapshot.director.probes if facts.snapshot.director else ():
-        yield (it.kind,), Histogram(it.lengths, it.seconds)
+    if facts.snapshot.director:
+        for probes in facts.snapshot.director.probes:
+            yield (probes.kind,), Histogram(probes.lengths, probes.seconds)
 
 
 def _counters(field: str, facts: Facts) -> Iterable[Sample]:
@@ -169,9 +184,9 @@ def _number(field: str, facts: Facts) -> Iterable[Sample]:
 
 def _starting(facts: Facts) -> Iterable[Sample]:
     for virtual in _virtuals(facts):
-        for it in virtual.servers:
-            if it.starting < 100:
-                yield (virtual.name, it.name), it.starting / 100
+        for server in virtual.servers:
+            if server.starting < 100:
+                yield (virtual.name, server.name), server.starting / 100
 
 
 SERVICE_METRICS: Final = (
@@ -185,20 +200,30 @@ SERVICE_METRICS: Final = (
     _virtual(
         "silent",
         "1 if no client gets a reply, although packets of clients are forwarded; otherwise 0.",
-        lambda it: it.silent,
+        lambda virtual: virtual.silent,
     ),
-    _virtual("quorum", "1 if the quorum is reached, otherwise 0.", lambda it: it.quorum),
-    _virtual("backups_serve", "1 if its backup servers serve.", lambda it: it.backups_serve),
-    _virtual("live_weight", "Total weight of the real servers that are up.", lambda it: it.live),
+    _virtual("quorum", "1 if the quorum is reached, otherwise 0.", lambda virtual: virtual.quorum),
     _virtual(
-        "quorum_gained_at", "Live weight at which the quorum is reached.", lambda it: it.gain_at
+        "backups_serve", "1 if its backup servers serve.", lambda virtual: virtual.backups_serve
     ),
     _virtual(
-        "quorum_lost_below", "Live weight below which the quorum is lost.", lambda it: it.lose_below
+        "live_weight", "Total weight of the real servers that are up.", lambda virtual: virtual.live
     ),
-    _virtual("real_servers", "Configured real servers.", lambda it: len(it.servers)),
     _virtual(
-        "real_servers_up", "Real servers that are up.", lambda it: sum(s.up for s in it.servers)
+        "quorum_gained_at",
+        "Live weight at which the quorum is reached.",
+        lambda virtual: virtual.gain_at,
+    ),
+    _virtual(
+        "quorum_lost_below",
+        "Live weight below which the quorum is lost.",
+        lambda virtual: virtual.lose_below,
+    ),
+    _virtual("real_servers", "Configured real servers.", lambda virtual: len(virtual.servers)),
+    _virtual(
+        "real_servers_up",
+        "Real servers that are up.",
+        lambda virtual: sum(s.up for s in virtual.servers),
     ),
     Metric(
         "lvskeeper_virtual_server_refused",
@@ -215,19 +240,19 @@ SERVICE_METRICS: Final = (
     _server(
         "up",
         "1 if the real server passes all its checks and the kernel accepts it, otherwise 0.",
-        lambda it: it.up,
+        lambda server: server.up,
     ),
     _server(
         "serving",
         "1 if the real server receives new connections, otherwise 0.",
-        lambda it: it.serving,
+        lambda server: server.serving,
     ),
     _server(
         "silent",
         "1 if clients of the real server get no reply although it is up, otherwise 0.",
-        lambda it: bool(it.silent),
+        lambda server: bool(server.silent),
     ),
-    _server("weight", "Weight in the kernel's IPVS table.", lambda it: it.weight),
+    _server("weight", "Weight in the kernel's IPVS table.", lambda server: server.weight),
     Metric(
         "lvskeeper_real_server_slow_start_ratio",
         "Part of its share that the real server gets (0 to 1); only during its `slow_start`.",
@@ -237,7 +262,7 @@ SERVICE_METRICS: Final = (
     _server(
         "state_age_seconds",
         "Seconds since the real server went up or down.",
-        lambda it: it.for_seconds,
+        lambda server: server.for_seconds,
     ),
     Metric(
         "lvskeeper_real_server_connections",
@@ -249,17 +274,17 @@ SERVICE_METRICS: Final = (
     _traffic(
         "new_connections",
         "Connections that the kernel forwarded to the real server.",
-        {"": lambda it: it.connections},
+        {"": lambda traffic: traffic.connections},
     ),
     _traffic(
         "packets",
         "Packets to the real server (in) and from it (out). With DR and TUN, out is always 0.",
-        {"in": lambda it: it.packets_in, "out": lambda it: it.packets_out},
+        {"in": lambda traffic: traffic.packets_in, "out": lambda traffic: traffic.packets_out},
     ),
     _traffic(
         "bytes",
         "Bytes to the real server (in) and from it (out). With DR and TUN, out is always 0.",
-        {"in": lambda it: it.bytes_in, "out": lambda it: it.bytes_out},
+        {"in": lambda traffic: traffic.bytes_in, "out": lambda traffic: traffic.bytes_out},
     ),
     Metric(
         "lvskeeper_check_failing",
@@ -268,12 +293,12 @@ SERVICE_METRICS: Final = (
         ("virtual_server", "real_server", "check", "phase"),
         _failing,
     ),
-    _check("up", "1 if the check considers its server up, otherwise 0.", lambda it: it.up),
-    _check("age_seconds", "Seconds since the last probe ended.", lambda it: it.age),
+    _check("up", "1 if the check considers its server up, otherwise 0.", lambda check: check.up),
+    _check("age_seconds", "Seconds since the last probe ended.", lambda check: check.age),
     _check(
         "duration_seconds",
         "Duration of the last probe in seconds.",
-        lambda it: it.took if it.age is not None else None,
+        lambda check: check.took if check.age is not None else None,
     ),
     Metric(
         "lvskeeper_probes_total",
@@ -314,12 +339,12 @@ SERVICE_METRICS: Final = (
     _pool(
         "connections",
         "Open connections through the local-address group.",
-        lambda it: it.connections,
+        lambda pool: pool.connections,
     ),
     _pool(
         "used_ratio",
         "Highest share of used ports of a local address toward one real server (0 to 1).",
-        lambda it: it.share,
+        lambda pool: pool.share,
     ),
     Metric(
         "lvskeeper_conntrack_entries",
@@ -334,15 +359,20 @@ SERVICE_METRICS: Final = (
         partial(_number, "conntrack_limit"),
     ),
     _of_cookies(
-        "syn_cookies", "1 if its clients get SYN cookies now, otherwise 0.", lambda it: it.on
+        "syn_cookies",
+        "1 if its clients get SYN cookies now, otherwise 0.",
+        lambda cookies: cookies.on,
     ),
     _of_cookies(
         "syn_cookies_age_seconds",
         "Seconds since its SYN cookies were switched on or off.",
-        lambda it: it.for_seconds,
+        lambda cookies: cookies.for_seconds,
     ),
     _of_cookies(
-        "syns_answered_total", "SYNs that got a cookie.", lambda it: it.answered, Kind.COUNTER
+        "syns_answered_total",
+        "SYNs that got a cookie.",
+        lambda cookies: cookies.answered,
+        Kind.COUNTER,
     ),
     Metric(
         "lvskeeper_syn_cookies_total",
@@ -375,23 +405,23 @@ SERVICE_METRICS: Final = (
         partial(_counters, "fast_path"),
         Kind.COUNTER,
     ),
-    _sync("keeps", "1 if a fail-over now would keep connections.", lambda it: it.keeps),
-    _sync("peer_up", "1 if the peer's conntrackd responds.", lambda it: it.peer),
-    _sync("running", "1 if the local conntrackd responds.", lambda it: it.running),
-    _sync("behind", "Sent messages that the peer has not acknowledged.", lambda it: it.behind),
-    _sync("own_connections", "Connections sent to the peer.", lambda it: it.own),
-    _sync("peer_connections", "Connections received from the peer.", lambda it: it.from_peer),
+    _sync("keeps", "1 if a fail-over now would keep connections.", lambda sync: sync.keeps),
+    _sync("peer_up", "1 if the peer's conntrackd responds.", lambda sync: sync.peer),
+    _sync("running", "1 if the local conntrackd responds.", lambda sync: sync.running),
+    _sync("behind", "Sent messages that the peer has not acknowledged.", lambda sync: sync.behind),
+    _sync("own_connections", "Connections sent to the peer.", lambda sync: sync.own),
+    _sync("peer_connections", "Connections received from the peer.", lambda sync: sync.from_peer),
     _sync(
         "refused_total",
         "Received connections that the kernel refused.",
-        lambda it: it.refused,
+        lambda sync: sync.refused,
         Kind.COUNTER,
     ),
-    _sync("errors_total", "Send and receive errors.", lambda it: it.errors, Kind.COUNTER),
+    _sync("errors_total", "Send and receive errors.", lambda sync: sync.errors, Kind.COUNTER),
     _sync(
         "overruns_total",
         "Times that the kernel's events came too fast for conntrackd.",
-        lambda it: it.overruns,
+        lambda sync: sync.overruns,
         Kind.COUNTER,
     ),
 )

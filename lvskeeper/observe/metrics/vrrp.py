@@ -33,14 +33,24 @@ def _states(facts: Facts) -> Iterable[Sample]:
 
 
 def _group_states(facts: Facts) -> Iterable[Sample]:
-    for group in facts.snapshot.router.groups if facts.snapshot.router else ():
-        for state in STATES:
-            yield (group.name, state), float(group.state == state)
+    if facts.snapshot.router:
+        for group in facts.snapshot.router.groups:
+            for state in STATES:
+                yield (group.name, state), float(group.state == state)
 
 
 def _info(facts: Facts) -> Iterable[Sample]:
-    for it in _instances(facts):
-        yield (it.name, it.interface, str(it.vrid), str(it.family), it.group), 1.0
+    for instance in _instances(facts):
+        yield (
+            (
+                instance.name,
+                instance.interface,
+                str(instance.vrid),
+                str(instance.family),
+                instance.group,
+            ),
+            1.0,
+        )
 
 
 def _peer_ages(facts: Facts) -> Iterable[Sample]:
@@ -116,39 +126,45 @@ VRRP_METRICS: Final = (
         ("vrrp_instance", "address", "device"),
         _addresses,
     ),
-    _gauge("state_age_seconds", "Seconds in the current state.", lambda it: it.for_seconds),
-    _gauge("priority", "Effective priority.", lambda it: it.priority),
-    _gauge("base_priority", "Configured priority.", lambda it: it.base),
-    _gauge("faults", "Number of reasons why the instance is in FAULT.", lambda it: len(it.faults)),
+    _gauge(
+        "state_age_seconds", "Seconds in the current state.", lambda instance: instance.for_seconds
+    ),
+    _gauge("priority", "Effective priority.", lambda instance: instance.priority),
+    _gauge("base_priority", "Configured priority.", lambda instance: instance.base),
+    _gauge(
+        "faults",
+        "Number of reasons why the instance is in FAULT.",
+        lambda instance: len(instance.faults),
+    ),
     _gauge(
         "impairments",
         "Number of faults with which the instance serves only while no healthy director does.",
-        lambda it: len(it.impairments),
+        lambda instance: len(instance.impairments),
     ),
     _gauge(
         "master_age_seconds",
         "Seconds since a backup received the last advert of its master.",
-        lambda it: it.master_age,
+        lambda instance: instance.master_age,
     ),
     _gauge(
         "master_priority",
         "Priority of the master that a backup follows.",
-        lambda it: it.master_priority if it.master else None,
+        lambda instance: instance.master_priority if instance.master else None,
     ),
     _gauge(
         "contention_seconds",
         "Seconds for which two masters have advertised at the same time; 0 if only one does.",
-        lambda it: it.contention_for or 0.0,
+        lambda instance: instance.contention_for or 0.0,
     ),
     _gauge(
         "fast_failover",
         "Backups with `fast_failover`: 1 if BFD watches the master, 0 if they rely on adverts.",
-        lambda it: it.fast,
+        lambda instance: instance.fast,
     ),
     _gauge(
         "announced_age_seconds",
         "Seconds since a master last announced one of its addresses (gratuitous ARP).",
-        lambda it: it.announced,
+        lambda instance: instance.announced,
     ),
     Metric(
         "lvskeeper_vrrp_peer_age_seconds",
@@ -175,8 +191,8 @@ VRRP_METRICS: Final = (
         ("vrrp_instance", "track"),
         _tracks,
     ),
-    _counter("adverts_sent", "Adverts sent.", lambda it: it.counters.sent),
-    _counter("adverts_received", "Accepted adverts.", lambda it: it.counters.received),
+    _counter("adverts_sent", "Adverts sent.", lambda instance: instance.counters.sent),
+    _counter("adverts_received", "Accepted adverts.", lambda instance: instance.counters.received),
     Metric(
         "lvskeeper_vrrp_adverts_rejected_total",
         "Rejected adverts, by reason.",
@@ -184,26 +200,32 @@ VRRP_METRICS: Final = (
         _rejected,
         Kind.COUNTER,
     ),
-    _counter("priority_zero_sent", "Sent adverts of priority 0.", lambda it: it.counters.zero_sent),
+    _counter(
+        "priority_zero_sent",
+        "Sent adverts of priority 0.",
+        lambda instance: instance.counters.zero_sent,
+    ),
     _counter(
         "priority_zero_received",
         "Received adverts of priority 0.",
-        lambda it: it.counters.zero_received,
+        lambda instance: instance.counters.zero_received,
     ),
-    _counter("became_master", "Transitions to MASTER.", lambda it: it.counters.became_master),
+    _counter(
+        "became_master", "Transitions to MASTER.", lambda instance: instance.counters.became_master
+    ),
     _counter(
         "released_master",
         "Transitions from MASTER.",
-        lambda it: it.counters.released_master,
+        lambda instance: instance.counters.released_master,
     ),
     _counter(
         "late",
         "Timers that fired late, because the machine or the process was paused or overloaded.",
-        lambda it: it.counters.late,
+        lambda instance: instance.counters.late,
     ),
     _counter(
         "holdings_lost",
         "Addresses, routes and rules that another program removed and lvskeeper restored.",
-        lambda it: it.counters.lost,
+        lambda instance: instance.counters.lost,
     ),
 )

@@ -41,7 +41,7 @@ def last_drop(values: Sequence[float]) -> Drop | None:
     found = None
     for index in range(STEADY, len(known)):
         slot, value = known[index]
-        normal = min(one for _, one in known[index - STEADY : index])
+        normal = min(sample for _, sample in known[index - STEADY : index])
         # A fall that takes two slots is one drop.
         same = found is not None and slot - found.slot <= STEADY
         if normal >= LEAST and value < normal * DROP and not same:
@@ -56,16 +56,16 @@ def graph(
 
     The labels *times* are spread evenly from its first to its last value.
     """
-    top = max(one for one in (*values, now or 0.0) if not isnan(one))
+    top = max(value for value in (*values, now or 0.0) if not isnan(value))
     peak = f"peak {number(top, unit)}"
     picture = tag(
-        "svg", tag("path", d=_path(values, lambda one: HEIGHT * (1 - one / (top or 1)))),
+        "svg", tag("path", d=_path(values, lambda value: HEIGHT * (1 - value / (top or 1)))),
         viewBox=f"0 -1 {len(values)} {HEIGHT + 2}", preserveAspectRatio="none", role="img",
         aria_label=f"{title}, {peak}",
     )  # fmt: skip
     shown = tag("b", "unknown" if now is None else number(now, unit))
     word = None if "B" in unit else f" {title}"  # that unit says enough
-    axis = tag("small", *(tag("time", one) for one in times), kind="axis")
+    axis = tag("small", *(tag("time", moment) for moment in times), kind="axis")
     return tag("span", tag("span", shown, word), picture, tag("small", peak), axis, kind="graph")
 
 

@@ -98,7 +98,7 @@ class History:
 
     def add(self, readings: Mapping[str, Reading], now: float) -> None:
         """Take the counters of all services by their names; others are forgotten."""
-        self._rings = {name: one for name, one in self._rings.items() if name in readings}
+        self._rings = {name: rings for name, rings in self._rings.items() if name in readings}
         for name, new in readings.items():
             old = self._readings.get(name)
             # The counters fall when they are zeroed.
@@ -120,6 +120,6 @@ class History:
         for slot in range(last - span.slots + 1, last + 1):
             values = [*zip(*(ring.at(slot) for ring in rings), strict=True)] or [()] * _VALUES
             for column, parts in zip(found, values, strict=True):
-                known = [one for one in parts if not isnan(one)]
+                known = [part for part in parts if not isnan(part)]
                 column.append(sum(known) if known else nan)
         return found

@@ -9,7 +9,7 @@ from xml.etree.ElementTree import Element
 from lvskeeper.observe.page.markup import state, tag
 from lvskeeper.observe.status.causes import causes, late_checks
 from lvskeeper.observe.status.nodes import ClusterSummary
-from lvskeeper.observe.status.router_views import InstanceView
+from lvskeeper.observe.status.router_views import InstanceView, RouterView
 from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.state_age import virtual_age
 from lvskeeper.observe.status.text import why_down, why_instance
@@ -48,8 +48,8 @@ def verdict(snapshot: Snapshot) -> tuple[str, str]:
     if snapshot.problems:
         return "A part of the daemon does not answer", "bad"
     virtuals = snapshot.director.virtual_servers if snapshot.director else ()
-    servers = [server.up for one in virtuals for server in one.servers]
-    lost = sum(not is_served(one) for one in virtuals)
+    servers = [server.up for virtual in virtuals for server in virtual.servers]
+    lost = sum(not is_served(virtual) for virtual in virtuals)
     of_servers = f"{sum(servers)} of {count(len(servers), 'real server')} up"
     if lost:
         return f"{lost} of {count(len(virtuals), 'service')} not served; {of_servers}", "bad"
@@ -66,10 +66,10 @@ def directors(snapshot: Snapshot) -> Element:
     instances = snapshot.router.instances if snapshot.router else ()
     roles: dict[str, list[InstanceView]] = {}
     masters: dict[str, list[InstanceView]] = {}
-    for one in instances:
-        roles.setdefault(one.state, []).append(one)
-        if one.master:
-            masters.setdefault(one.master, []).append(one)
+    for instance in instances:
+        roles.setdefault(instance.state, []).append(instance)
+        if instance.master:
+            masters.setdefault(instance.master, []).append(instance)
     own = [_role(name, group, since=True) for name, group in roles.items()]
     alone = "role unknown" if snapshot.problem_of("router") else "no VRRP"
     cluster = snapshot.cluster or ClusterSummary({}, ())
@@ -90,10 +90,12 @@ def _card(name: str, lines: list[Element]) -> Element:
 
 
 def _role(role: str, instances: list[InstanceView], *, since: bool = False) -> Element:
-    text = f" of {in_words([one.name for one in instances])}"
-    if since and (ages := [one.for_seconds for one in instances if one.for_seconds is not None]):
+    text = f" of {in_words([instance.name for instance in instances])}"
+    if since and (
+        ages := [instance.for_seconds for instance in instances if instance.for_seconds is not None]
+    ):
         text += f" for {format_age(min(ages))}"
-    addresses = [address for one in instances for address in one.addresses]
+    addresses = [address for instance in instances for address in instance.addresses]
     if role == "MASTER" and addresses:
         text += f": serves {in_words(addresses, shown=2)}"
     return tag("p", state(role), text)
@@ -102,18 +104,18 @@ def _role(role: str, instances: list[InstanceView], *, since: bool = False) -> E
 def problems(snapshot: Snapshot) -> Element:
     """Return the list of problems, the worst first."""
     found = troubles(snapshot)
-    items = [_item(one) for one in islice(found, MAX_PROBLEMS)]
+    items = [_item(problem) for problem in islice(found, MAX_PROBLEMS)]
     if more := sum(1 for _ in found):
         items.append(tag("li", f"and {more} more: see the services below"))
     listed = [tag("h2", "Problems"), tag("ul", *items)] if items else []
     return tag("section", *listed, id="problems")
 
 
-def _item(one: Trouble) -> Element:
+def _item(problem: Trouble) -> Element:
     """Return what is wrong and since when, then its cause, then its remedy."""
-    lasted = None if one.lasted is None else tag("small", f" for {format_age(one.lasted)}")
-    lines = (_with_code(text) for text in (one.cause, one.remedy) if text)
-    return tag("li", tag("b", one.subject), f" {one.text}", lasted, *lines)
+    lasted = None if problem.lasted is None else tag("small", f" for {format_age(problem.lasted)}")
+    lines = (_with_code(text) for text in (problem.cause, problem.remedy) if text)
+    return tag("li", tag("b", problem.subject), f" {problem.text}", lasted, *lines)
 
 
 def _with_code(text: str) -> Element:
@@ -123,19 +125,18 @@ def _with_code(text: str) -> Element:
 
 def troubles(snapshot: Snapshot) -> Iterator[Trouble]:
     """Yield all that is wrong."""
-    yield from (Trouble("daemon:", one.message) for one in snapshot.problems)
+    yield from (Trouble("daemon:", problem.message) for problem in snapshot.problems)
     here = f"On {snapshot.daemon.host}"
     yield from _of_kernel(snapshot, here)
-    for one in snapshot.router.instances if snapshot.router else ():
-        if one.faults or one.impairments or one.contention:
-            lasted = one.contention_for if one.contention else one.for_seconds
-            yield Trouble(one.name, f"is {one.state}", lasted, why_instance(one))
+    if snapshot.router:
+        yield from _of_router(snapshot.router)
     if snapshot.director:
         yield from _of_director(snapshot.director)
-    for session in snapshot.bfd.sessions if snapshot.bfd else ():
-        if session.purpose == "configured" and session.state != "UP":
-            name = f"BFD session {session.name}"
-            yield Trouble(name, "is down", session.for_seconds, session.reason)
+    if snapshot.bfd:
+        for session in snapshot.bfd.sessions:
+            if session.purpose == "configured" and session.state != "UP":
+                name = f"BFD session {session.name}"
+                yield Trouble(name, "is down", session.for_seconds, session.reason)
     for lack in snapshot.refusals:
         yield Trouble(lack.heading, lack.text, remedy=lack.hint and f"{here}: {lack.hint}")
     for line in cluster_lines(snapshot.cluster):
@@ -155,6 +156,13 @@ def _of_kernel(snapshot: Snapshot, here: str) -> Iterator[Trouble]:
             yield Trouble("kernel:", text)
 
 
+def _of_router(router: RouterView) -> Iterator[Trouble]:
+    for instance in router.instances:
+        if instance.faults or instance.impairments or instance.contention:
+            lasted = instance.contention_for if instance.contention else instance.for_seconds
+            yield Trouble(instance.name, f"is {instance.state}", lasted, why_instance(instance))
+
+
 def _of_director(director: DirectorView) -> Iterator[Trouble]:
     virtuals = director.virtual_servers
     for virtual in virtuals:
@@ -164,13 +172,15 @@ def _of_director(director: DirectorView) -> Iterator[Trouble]:
             cause = f"More than {cookies.above} SYNs arrive a second, so all clients get cookies."
             yield Trouble(virtual.name, "is in a SYN flood", cookies.for_seconds, cause)
         yield from (Trouble(f"{virtual.name}:", cause) for cause in causes(virtual))
-    down = [(virtual, one) for virtual in virtuals for one in virtual.servers if not one.up]
+    down = [
+        (virtual, server) for virtual in virtuals for server in virtual.servers if not server.up
+    ]
     # A server that fails in many services for one reason is one problem.
-    services = Counter((one.name, why_down(one)) for _, one in down)
-    for virtual, one in sorted(down, key=lambda pair: pair[1].for_seconds):
-        if number := services.pop((one.name, why_down(one)), 0):
+    services = Counter((server.name, why_down(server)) for _, server in down)
+    for virtual, server in sorted(down, key=lambda pair: pair[1].for_seconds):
+        if number := services.pop((server.name, why_down(server)), 0):
             where = virtual.name + (f" and {number - 1} more" if number > 1 else "")
-            yield Trouble(one.name, f"is down in {where}", one.for_seconds, *_why(one))
+            yield Trouble(server.name, f"is down in {where}", server.for_seconds, *_why(server))
     yield from (Trouble("checks", text) for text in late_checks(director))
     for pool in director.pools:
         if pool.state != "roomy":
@@ -184,5 +194,7 @@ def _why(server: ServerView) -> tuple[str, str]:
     if server.refused:
         return why_down(server), ""
     failing = list(server.failing)
-    reasons = (f"{one.name} fails: {one.cause or one.reason or 'no result'}" for one in failing)
-    return "; ".join(reasons), next((one.remedy for one in failing if one.remedy), "")
+    reasons = (
+        f"{check.name} fails: {check.cause or check.reason or 'no result'}" for check in failing
+    )
+    return "; ".join(reasons), next((check.remedy for check in failing if check.remedy), "")

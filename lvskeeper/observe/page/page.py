@@ -37,8 +37,8 @@ def render_page(snapshot: Snapshot, history: History, choice: Choice) -> bytes:
         directors(snapshot),
         problems(snapshot),
         services(virtuals, daemon, history, choice) if virtuals else None,
-        *(_section(one) for one in _tables(snapshot) if one.rows),
-        *(_counters(one) for one in text.program_sections(snapshot, daemon.taken)),
+        *(_section(section) for section in _tables(snapshot) if section.rows),
+        *(_counters(section) for section in text.program_sections(snapshot, daemon.taken)),
     )
 
 
@@ -60,7 +60,9 @@ def _page(name: str, line: str, color: str, *parts: Element | None) -> bytes:
     main = tag(
         "main", tag("h1", name), tag("p", line, id="verdict", role="status", kind=color), *parts
     )
-    links = (tag("a", one, href=one) for one in ("status.json", "metrics", "healthz", "readyz"))
+    links = (
+        tag("a", route, href=route) for route in ("status.json", "metrics", "healthz", "readyz")
+    )
     footer = tag("footer", "This page is read only. For programs:", *links)
     return document(tag("html", head, tag("body", main, footer), lang="en"))
 
@@ -70,7 +72,8 @@ def _tables(snapshot: Snapshot) -> Iterator[Section]:
     vrrp = text.vrrp_section(snapshot, now)
     instances = snapshot.router.instances if snapshot.router else ()
     rows: Rows = [
-        [*row, text.why_instance(one)] for row, one in zip(vrrp.rows, instances, strict=True)
+        [*row, text.why_instance(instance)]
+        for row, instance in zip(vrrp.rows, instances, strict=True)
     ]
     yield Section(vrrp.title, (*vrrp.head, "WHY"), rows, vrrp.age)
     yield from (make(snapshot, now) for make in (bfd_section, text.override_section))

@@ -39,15 +39,15 @@ def services(
     """Return the services that match *choice*; those with problems come first."""
     text = choice.text.strip().lower()
     found = [
-        (one, servers)
-        for one in virtuals
-        if (servers := _matching(one, text)) or text in one.name.lower()
+        (virtual, servers)
+        for virtual in virtuals
+        if (servers := _matching(virtual, text)) or text in virtual.name.lower()
     ]
-    found.sort(key=lambda pair: (is_served(pair[0]), all(one.up for one in pair[0].servers)))
+    found.sort(key=lambda pair: (is_served(pair[0]), all(server.up for server in pair[0].servers)))
     few = sum(len(servers) for _, servers in found) <= FEW or len(found) == 1
     items = [
-        _service(one, servers, daemon, history, choice.span, opened=few)
-        for one, servers in found[:MAX_SHOWN]
+        _service(virtual, servers, daemon, history, choice.span, opened=few)
+        for virtual, servers in found[:MAX_SHOWN]
     ]
     shown = f"{len(items)} of " if len(items) < len(virtuals) else ""
     note = f"{shown}{count(len(virtuals), 'service')}"
@@ -58,13 +58,15 @@ def services(
 def _matching(virtual: VirtualView, text: str) -> Sequence[ServerView]:
     if any(text in name.lower() for name in (virtual.name, *virtual.services)):
         return virtual.servers
-    return [one for one in virtual.servers if text in one.name]
+    return [server for server in virtual.servers if text in server.name]
 
 
 def _form(choice: Choice) -> Element:
     options = (
-        tag("option", f"last {one.name}", value=one.name, **_flag("selected", one is choice.span))
-        for one in (HOUR, DAY)
+        tag(
+            "option", f"last {span.name}", value=span.name, **_flag("selected", span is choice.span)
+        )
+        for span in (HOUR, DAY)
     )
     return tag(
         "form",
@@ -89,29 +91,32 @@ def _service(
     opened: bool,
 ) -> Element:
     def total(value: Callable[[TrafficView], int]) -> float | None:
-        known = [value(one.traffic) for one in virtual.servers if one.traffic]
+        known = [value(server.traffic) for server in virtual.servers if server.traffic]
         return sum(known) if known else None
 
     series = history.series(virtual.services, span, daemon.taken)
-    up = sum(one.up for one in virtual.servers)
+    up = sum(server.up for server in virtual.servers)
     age = format_age(virtual_age(virtual))
     facts = f"{age and f' for {age}'}, {up} of {len(virtual.servers)} servers up"
-    if drained := sum(one.up and not one.serving for one in virtual.servers):
+    if drained := sum(server.up and not server.serving for server in virtual.servers):
         facts += f", {drained} of them without new clients"
     times = [_clock(daemon.time - span.step * span.slots * part) for part in (1, 0.5, 0)]
     title = tag(
         "span", tag("b", virtual.name), tag("span", state(virtual_state_text(virtual)), facts),
         _drop(series.size, daemon, span), kind="title",
     )  # fmt: skip
-    traffic = total(lambda it: it.byte_rate_in + it.byte_rate_out)
+    traffic = total(lambda traffic: traffic.byte_rate_in + traffic.byte_rate_out)
     summary = tag(
         "summary",
         title,
-        graph("open", series.connections, total(lambda it: it.active), "", times),
-        graph("new", series.new, total(lambda it: it.connection_rate), "/s", times),
+        graph("open", series.connections, total(lambda traffic: traffic.active), "", times),
+        graph("new", series.new, total(lambda traffic: traffic.connection_rate), "/s", times),
         graph("traffic", series.size, traffic, "B/s", times),
     )
-    rows = [_row(one, virtual) for one in sorted(servers, key=lambda it: it.up)[:MAX_SHOWN]]
+    rows = [
+        _row(server, virtual)
+        for server in sorted(servers, key=lambda server: server.up)[:MAX_SHOWN]
+    ]
     more = len(servers) - len(rows)
     return tag(
         "details", summary, table(f"Real servers of {virtual.name}", _HEAD, rows),
@@ -135,9 +140,9 @@ def _drop(values: list[float], daemon: DaemonView, span: Span) -> Element | None
 
 def _row(server: ServerView, virtual: VirtualView) -> list[str]:
     numbers = [""] * 4
-    if it := server.traffic:
-        numbers = [number(it.active), number(it.connection_rate, "/s")]
-        numbers += [number(it.byte_rate_in, "B/s"), number(it.byte_rate_out, "B/s")]
+    if traffic := server.traffic:
+        numbers = [number(traffic.active), number(traffic.connection_rate, "/s")]
+        numbers += [number(traffic.byte_rate_in, "B/s"), number(traffic.byte_rate_out, "B/s")]
     notes = [server_notes(server, virtual, 0.0), server.override and in_words(server.override)]
     return [
         server.name, server_state(server), format_age(server_age(server)), str(server.weight),

@@ -59,7 +59,7 @@ def _is_cut_off(server: ServerView) -> bool:
 
 def _is_full(server: ServerView, services: int) -> bool:
     """Return whether *server* has reached its connection limit in all of its *services*."""
-    it = server.traffic
-    if it is None or not server.upper:
+    traffic = server.traffic
+    if traffic is None or not server.upper:
         return False
-    return it.active + it.inactive >= server.upper * services
+    return traffic.active + traffic.inactive >= server.upper * services

@@ -74,7 +74,7 @@ def explain_virtual(
         how = "is down: this director keeps clients from its real servers"
     because = [_quorum(virtual, delay), *_servers(virtual, delay)]
     because += _firewalls(virtual, director)
-    because += [Reason(f"{one.heading} {one}") for one in _lacking(virtual, director)]
+    because += [Reason(f"{problem.heading} {problem}") for problem in _lacking(virtual, director)]
     because += _addresses(virtual, director)
     because += _holders(virtual, router)
     because += _pool(virtual, director)
@@ -86,14 +86,15 @@ def explain_virtual(
 
 
 def _cookies(virtual: VirtualView, delay: float) -> Iterable[Reason]:
-    if (it := virtual.cookies) is None:
+    if (cookies := virtual.cookies) is None:
         return
-    since = format_age(it.for_seconds + delay)
-    state = f"it has sent SYN cookies for {since}" if it.on else "it sends no SYN cookies"
-    if it.above:
-        state += f", because {'more' if it.on else 'fewer'} than {it.above} SYNs a second arrive"
-    how = "; XDP answers most of them" if it.xdp else ""
-    yield Reason(f"{state}{how}; {count(it.answered, 'SYN')} got one so far")
+    since = format_age(cookies.for_seconds + delay)
+    state = f"it has sent SYN cookies for {since}" if cookies.on else "it sends no SYN cookies"
+    if cookies.above:
+        relation = "more" if cookies.on else "fewer"
+        state += f", because {relation} than {cookies.above} SYNs a second arrive"
+    how = "; XDP answers most of them" if cookies.xdp else ""
+    yield Reason(f"{state}{how}; {count(cookies.answered, 'SYN')} got one so far")
 
 
 def _firewalls(virtual: VirtualView, director: DirectorView) -> list[Reason]:
@@ -106,7 +107,7 @@ def _firewalls(virtual: VirtualView, director: DirectorView) -> list[Reason]:
 
 def _lacking(virtual: VirtualView, director: DirectorView) -> Iterable[ProblemView]:
     parts = {"", virtual.pool, *virtual.addresses}
-    return (one for one in director.refusals if one.part in parts)
+    return (problem for problem in director.refusals if problem.part in parts)
 
 
 def _quorum(virtual: VirtualView, delay: float) -> Reason:
@@ -308,10 +309,10 @@ def _of_clients(server: ServerView, delay: float) -> Iterable[Reason]:
         yield Reason(f"its clients {when} (`on_server_down`)")
 
 
-def _traffic(it: TrafficView) -> str:
+def _traffic(traffic: TrafficView) -> str:
     return (
-        f"connections: {it.active} active, {it.inactive} inactive, {it.connection_rate} new per "
-        f"second, {it.connections} in total"
+        f"connections: {traffic.active} active, {traffic.inactive} inactive, "
+        f"{traffic.connection_rate} new per second, {traffic.connections} in total"
     )
 
 

@@ -65,9 +65,9 @@ def explain_instance(instance: InstanceView, router: RouterView, delay: float = 
     # A virtual device that the kernel refuses belongs to no instance; the fault names it.
     devices = [f" {fault.partition('(')[2].rstrip(')')} on " for fault in instance.faults]
     refused = (
-        one
-        for one in router.refusals
-        if one.part == instance.name or any(device in one.text for device in devices)
+        problem
+        for problem in router.refusals
+        if problem.part == instance.name or any(device in problem.text for device in devices)
     )
     because = (
         *because,
@@ -81,7 +81,7 @@ def explain_instance(instance: InstanceView, router: RouterView, delay: float = 
             )
             for name in instance.ended_sessions
         ),
-        *(Reason(f"{one.heading} {one}") for one in refused),
+        *(Reason(f"{problem.heading} {problem}") for problem in refused),
     )
     return Explanation(Reason(f"{how}.", because), tuple(changes))
 
@@ -168,9 +168,11 @@ def _backup(instance: InstanceView, router: RouterView, delay: float) -> Iterabl
     if instance.restrained:
         yield Reason(f"it does not take over, because {instance.restrained}")
     if not instance.master:
-        weaker = [one for one in instance.peers if one.priority and one.age <= instance.master_down]
-        for one in weaker:
-            yield Reason(f"{one.address} is master with the lower priority {one.priority}")
+        weaker = [
+            peer for peer in instance.peers if peer.priority and peer.age <= instance.master_down
+        ]
+        for peer in weaker:
+            yield Reason(f"{peer.address} is master with the lower priority {peer.priority}")
         if not weaker:
             yield Reason("no master advertises")
         yield Reason(priority)

@@ -50,10 +50,10 @@ def with_kernel(snapshot: Snapshot, kernel: KernelState) -> Snapshot:
     """Return *snapshot* with the addresses and traffic of the *kernel* added."""
     director, router = snapshot.director, snapshot.router
     if director is not None:
-        virtual_servers = tuple(_virtual(one, kernel) for one in director.virtual_servers)
+        virtual_servers = tuple(_virtual(virtual, kernel) for virtual in director.virtual_servers)
         director = replace(director, virtual_servers=virtual_servers)
     if router is not None:
-        instances = tuple(_instance(one, kernel) for one in router.instances)
+        instances = tuple(_instance(instance, kernel) for instance in router.instances)
         router = replace(router, instances=instances)
     made = replace(snapshot, director=director, router=router)
     return replace(made, mismatches=tuple(_mismatches(made)))
@@ -62,7 +62,7 @@ def with_kernel(snapshot: Snapshot, kernel: KernelState) -> Snapshot:
 def _devices(addresses: tuple[str, ...], known: Mapping[str, str] | None) -> dict[str, str] | None:
     if known is None:
         return None
-    return {one: known[one] for one in addresses if one in known}
+    return {address: known[address] for address in addresses if address in known}
 
 
 def _instance(instance: InstanceView, kernel: KernelState) -> InstanceView:
@@ -76,7 +76,7 @@ def _virtual(virtual: VirtualView, kernel: KernelState) -> VirtualView:
     servers = virtual.servers
     if kernel.traffic is not None:
         tables = [kernel.traffic[name] for name in virtual.services if name in kernel.traffic]
-        servers = tuple(replace(one, traffic=_traffic(one, tables)) for one in servers)
+        servers = tuple(replace(server, traffic=_traffic(server, tables)) for server in servers)
     return replace(virtual, servers=servers, devices=_devices(virtual.addresses, kernel.devices))
 
 
@@ -90,28 +90,34 @@ def _traffic(server: ServerView, tables: list[Mapping[str, TrafficView]]) -> Tra
 
 def misplaced_vips(snapshot: Snapshot) -> Iterator[str]:
     """Yield a sentence for each VRRP instance that lacks addresses, or has them as a backup."""
-    for instance in snapshot.router.instances if snapshot.router else ():
-        if instance.devices is not None and (instance.for_seconds or 0.0) >= SETTLED:
-            yield from _of_instance(instance, instance.devices)
+    if snapshot.router:
+        for instance in snapshot.router.instances:
+            if instance.devices is not None and (instance.for_seconds or 0.0) >= SETTLED:
+                yield from _of_instance(instance, instance.devices)
 
 
 def _mismatches(snapshot: Snapshot) -> Iterator[str]:
     yield from misplaced_vips(snapshot)
-    for rule in snapshot.director.blocking if snapshot.director else ():
-        yield f"{rule}: {rule.advice}"
+    if snapshot.director:
+        for rule in snapshot.director.blocking:
+            yield f"{rule}: {rule.advice}"
     instances = snapshot.router.instances if snapshot.router else ()
     managed = {address for instance in instances for address in instance.addresses}
     away: dict[str, tuple[str, ...]] = {}
     director = snapshot.director
-    for virtual in director.virtual_servers if director else ():
-        if virtual.announce and director and director.handover:
-            continue
-        others = tuple(one for one in missing_addresses(virtual) if one not in managed)
-        # Without its quorum, vip_bind_dev removes the address; with ha_suspend a peer may have it.
-        if others and virtual.quorum and not virtual.suspends:
-            away[virtual.name] = others
+    if director:
+        for virtual in director.virtual_servers:
+            if virtual.announce and director.handover:
+                continue
+            others = tuple(
+                address for address in missing_addresses(virtual) if address not in managed
+            )
+            # Without a quorum, vip_bind_dev removes the address. With ha_suspend, a peer may
+            # have it.
+            if others and virtual.quorum and not virtual.suspends:
+                away[virtual.name] = others
     if away:
-        addresses = dict.fromkeys(one for others in away.values() for one in others)
+        addresses = dict.fromkeys(address for others in away.values() for address in others)
         yield (
             f"clients cannot reach {in_words(list(away))}: this machine does not have "
             f"{in_words(list(addresses))}, and no VRRP instance adds it"

@@ -4,11 +4,11 @@ from lvskeeper.observe.status.text_table import format_age
 from lvskeeper.observe.status.views import OverrideView
 
 
-def state_of(it: OverrideView) -> str:
+def state_of(override: OverrideView) -> str:
     """Return the state that an override causes: ``draining``, ``weight 5`` or ``disabled``."""
-    match it.kind, it.state:
+    match override.kind, override.state:
         case "weight", _:
-            return f"weight {it.weight}"
+            return f"weight {override.weight}"
         case "disable", "drained":
             return "disabled, drained"
         case "disable", _:
@@ -17,17 +17,21 @@ def state_of(it: OverrideView) -> str:
             return state
 
 
-def in_words(it: OverrideView) -> str:
+def in_words(override: OverrideView) -> str:
     """Return the override with its progress, limits, author and reason."""
-    text = state_of(it)
-    if it.state == "draining" and it.connections is not None:
-        text += f", {it.connections} connections left"
-    if it.deadline_in is not None:
-        text += f", {format_age(it.deadline_in)} at most"
-    if it.expires_in is not None:
-        text += f", ends in {format_age(it.expires_in)}"
-    if it.by:
-        text += f"; by {it.by}" if it.age < 1 else f"; by {it.by} {format_age(it.age)} ago"
-    if it.reason:
-        text += f": {it.reason}"
-    return f"{text} ({it.note})" if it.note else text
+    text = state_of(override)
+    if override.state == "draining" and override.connections is not None:
+        text += f", {override.connections} connections left"
+    if override.deadline_in is not None:
+        text += f", {format_age(override.deadline_in)} at most"
+    if override.expires_in is not None:
+        text += f", ends in {format_age(override.expires_in)}"
+    if override.by:
+        text += (
+            f"; by {override.by}"
+            if override.age < 1
+            else f"; by {override.by} {format_age(override.age)} ago"
+        )
+    if override.reason:
+        text += f": {override.reason}"
+    return f"{text} ({override.note})" if override.note else text

@@ -59,55 +59,60 @@ def served_instances(view: RouterView) -> list[Served]:
     """Return the VRRP instances of *view*."""
     return [
         Served(
-            name=it.name,
-            state=it.state,
-            provides=it.addresses,
-            here=it.state == "MASTER",
-            available=it.state == "MASTER" or (it.state == "BACKUP" and bool(it.master)),
-            why=_why_not_master(it),
-            decided=_is_decided(it),
+            name=instance.name,
+            state=instance.state,
+            provides=instance.addresses,
+            here=instance.state == "MASTER",
+            available=instance.state == "MASTER"
+            or (instance.state == "BACKUP" and bool(instance.master)),
+            why=_why_not_master(instance),
+            decided=_is_decided(instance),
             # The first result of a script can take much longer than an election
-            limit=inf if it.pending else it.master_down + MARGIN,
-            priority=it.priority,
-            age=it.for_seconds,
+            limit=inf if instance.pending else instance.master_down + MARGIN,
+            priority=instance.priority,
+            age=instance.for_seconds,
         )
-        for it in view.instances
+        for instance in view.instances
     ]
 
 
-def _is_decided(it: InstanceView) -> bool:
-    if it.pending:
+def _is_decided(instance: InstanceView) -> bool:
+    if instance.pending:
         return False
-    if it.state == "BACKUP":
-        takes_over = it.preempt and it.preempt_left is None and it.priority > it.master_priority
-        return bool(it.restrained) or (bool(it.master) and not takes_over)
-    return it.state in {"MASTER", "FAULT"}
+    if instance.state == "BACKUP":
+        takes_over = (
+            instance.preempt
+            and instance.preempt_left is None
+            and instance.priority > instance.master_priority
+        )
+        return bool(instance.restrained) or (bool(instance.master) and not takes_over)
+    return instance.state in {"MASTER", "FAULT"}
 
 
-def _why_not_master(it: InstanceView) -> str:
-    if it.state == "MASTER":
-        return ", ".join(it.impairments)
-    if it.faults:
-        return ", ".join(it.faults)
-    if it.pending:
-        return f"waits for the first result of {', '.join(it.pending)}"
-    if it.master:
-        return f"{it.master} is master with priority {it.master_priority}"
+def _why_not_master(instance: InstanceView) -> str:
+    if instance.state == "MASTER":
+        return ", ".join(instance.impairments)
+    if instance.faults:
+        return ", ".join(instance.faults)
+    if instance.pending:
+        return f"waits for the first result of {', '.join(instance.pending)}"
+    if instance.master:
+        return f"{instance.master} is master with priority {instance.master_priority}"
     return "no master advertises"
 
 
 def time_to_decide(before: Sequence[Served], after: Sequence[Served], waited: float) -> float:
     """Return the seconds to wait after a reload, of which *waited* have passed until *after*."""
-    was = {one.name: one for one in before}
+    was = {served.name: served for served in before}
     longest = 0.0
-    for one in after:
-        old = was.get(one.name)
+    for served in after:
+        old = was.get(served.name)
         # With a lower priority than before, it may lose an election now.
-        contested = old is not None and old.here and one.here and one.priority < old.priority
-        undecided = not one.decided and (old is None or old.decided or old.state != one.state)
+        contested = old is not None and old.here and served.here and served.priority < old.priority
+        undecided = not served.decided and (old is None or old.decided or old.state != served.state)
         if contested or undecided:
-            began = 0.0 if one.age is None else max(0.0, waited - one.age)
-            longest = max(longest, began + one.limit)
+            began = 0.0 if served.age is None else max(0.0, waited - served.age)
+            longest = max(longest, began + served.limit)
     return longest
 
 
@@ -118,9 +123,9 @@ def served_changes(
 
     Unchanged ones are omitted, unless no director serves them.
     """
-    was = {one.name: one for one in before}
-    provided = {item for one in before if one.here for item in one.provides}
-    configured = {item for one in after for item in one.provides}
+    was = {served.name: served for served in before}
+    provided = {item for served in before if served.here for item in served.provides}
+    configured = {item for served in after for item in served.provides}
     for new in after:
         old = was.pop(new.name, None)
         gone = () if new.available else tuple(item for item in new.provides if item in provided)

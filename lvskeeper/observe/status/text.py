@@ -54,7 +54,7 @@ def render_status(
         access_section(snapshot, now, wide=wide),
         denial_section(snapshot, now, most=MAX_DOWN),
     )
-    parts += (str(one) for one in access if one.rows)
+    parts += (str(section) for section in access if section.rows)
     if director is not None and director.pools:
         parts.append(str(pool_section(snapshot, now, wide=wide)))
     parts += map(str, program_sections(snapshot, now))
@@ -94,7 +94,7 @@ def render_daemon(snapshot: Snapshot, now: float) -> str:
     lines += director_lines(snapshot.cluster)
     lines += [f"PROBLEM: {problem.message}" for problem in snapshot.problems]
     lines += [f"PROBLEM: {text}" for text in snapshot.mismatches]
-    lines += [f"PROBLEM: {one.heading} {one}" for one in snapshot.refusals]
+    lines += [f"PROBLEM: {problem.heading} {problem}" for problem in snapshot.refusals]
     lines += [f"PROBLEM: checks {text}" for text in late_checks(snapshot.director)]
     lines += cluster_lines(snapshot.cluster)
     return "\n".join(lines) + "\n"
@@ -133,7 +133,7 @@ def vrrp_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Secti
     if router is None and snapshot.problem_of("router") is None:
         return Section("VRRP", head, [], 0.0, "the configuration has no VRRP instance")
     instances = router.instances if router else ()
-    rows = [_instance_row(one, age or 0.0, wide=wide) for one in instances]
+    rows = [_instance_row(instance, age or 0.0, wide=wide) for instance in instances]
     return Section("VRRP", head, rows, age)
 
 
@@ -173,7 +173,7 @@ def why_instance(instance: InstanceView) -> str:
     """Return a short reason for the state of *instance*."""
     if instance.faults or instance.pending or instance.impairments:
         waits = [f"waits for {name}" for name in instance.pending]
-        impaired = [f"impaired: {one}" for one in instance.impairments]
+        impaired = [f"impaired: {impairment}" for impairment in instance.impairments]
         return "; ".join([*instance.faults, *impaired, *waits])
     if instance.contention:
         return f"contention: {instance.contention}"
@@ -194,7 +194,7 @@ def virtual_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Se
     if wide:
         head += ("QUORUM AT", "LOST BELOW", "SORRY SERVER", "POOL", "COOKIES", "SERVICES")
     age = _age(snapshot.director, now)
-    rows = [_virtual_row(one, age or 0.0, wide=wide) for one in _virtuals(snapshot)]
+    rows = [_virtual_row(virtual, age or 0.0, wide=wide) for virtual in _virtuals(snapshot)]
     return Section("Virtual servers", head, rows, age)
 
 
@@ -216,10 +216,10 @@ def _virtual_row(virtual: VirtualView, delay: float, *, wide: bool) -> list[str]
 
 
 def _cookies_of(virtual: VirtualView, delay: float) -> str:
-    if (it := virtual.cookies) is None:
+    if (cookies := virtual.cookies) is None:
         return "yes" if virtual.syn_proxy else ""
-    since = format_age(it.for_seconds + delay)
-    return f"{'yes' if it.on else 'no'} for {since}, {it.answered} SYNs"
+    since = format_age(cookies.for_seconds + delay)
+    return f"{'yes' if cookies.on else 'no'} for {since}, {cookies.answered} SYNs"
 
 
 def virtual_state_text(virtual: VirtualView) -> str:
@@ -268,7 +268,7 @@ def down_section(snapshot: Snapshot, now: float) -> Section:
 
 def trouble_section(snapshot: Snapshot, now: float) -> Section:
     """Return why virtual servers may not respond to clients although real servers are up."""
-    rows = [[one.name, cause] for one in _virtuals(snapshot) for cause in causes(one)]
+    rows = [[virtual.name, cause] for virtual in _virtuals(snapshot) for cause in causes(virtual)]
     title = "Virtual servers that may not respond to clients"
     if len(rows) > MAX_DOWN:
         title += f", the first {MAX_DOWN} of {len(rows)} causes"
@@ -358,11 +358,22 @@ def server_notes(server: ServerView, virtual: VirtualView, delay: float) -> str:
 def _traffic_cells(traffic: TrafficView | None, *, wide: bool) -> list[str]:
     if traffic is None:
         return [""] * (12 if wide else 3)
-    it = traffic
-    numbers = [it.active, it.inactive, it.connection_rate]
+    rates = traffic
+    numbers = [rates.active, rates.inactive, rates.connection_rate]
     if wide:
-        numbers += [it.connections, it.packets_in, it.packets_out, it.bytes_in, it.bytes_out]
-        numbers += [it.packet_rate_in, it.packet_rate_out, it.byte_rate_in, it.byte_rate_out]
+        numbers += [
+            rates.connections,
+            rates.packets_in,
+            rates.packets_out,
+            rates.bytes_in,
+            rates.bytes_out,
+        ]
+        numbers += [
+            rates.packet_rate_in,
+            rates.packet_rate_out,
+            rates.byte_rate_in,
+            rates.byte_rate_out,
+        ]
     return list(map(str, numbers))
 
 
@@ -374,9 +385,11 @@ def why_down(server: ServerView) -> str:
         return server.silent
     return "; ".join(
         ". ".join(
-            filter(None, (f"{one.name}: {one.cause or one.detail or 'no result'}", one.remedy))
+            filter(
+                None, (f"{check.name}: {check.cause or check.detail or 'no result'}", check.remedy)
+            )
         )
-        for one in server.failing
+        for check in server.failing
     )
 
 
@@ -421,11 +434,12 @@ def pool_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Secti
         head += ("SHARE OF FULLEST LIP",)
     director = snapshot.director
     rows: list[list[str]] = []
-    for pool in director.pools if director else ():
-        state = "ok" if pool.state == "roomy" else pool.state
-        row = [pool.name, state, str(pool.connections), pool.place, str(pool.used)]
-        row.append(str(pool.capacity))
-        rows.append([*row, f"{pool.share:.1%}"] if wide else row)
+    if director:
+        for pool in director.pools:
+            state = "ok" if pool.state == "roomy" else pool.state
+            row = [pool.name, state, str(pool.connections), pool.place, str(pool.used)]
+            row.append(str(pool.capacity))
+            rows.append([*row, f"{pool.share:.1%}"] if wide else row)
     empty = "no virtual server uses local addresses, or they have not been measured yet"
     return Section("Local addresses", head, rows, _age(director, now), empty)
 
@@ -529,7 +543,7 @@ def is_master(snapshot: Snapshot, name: str) -> bool | None:
     router = snapshot.router
     if router is None:
         return None
-    states = [one.state for one in router.instances if one.name == name]
+    states = [instance.state for instance in router.instances if instance.name == name]
     states += [group.state for group in router.groups if group.name == name]
     return all(state == "MASTER" for state in states) if states else None
 
@@ -546,7 +560,7 @@ def is_serving(snapshot: Snapshot, name: str) -> bool | None:
 
 def summary(snapshot: Snapshot) -> str:
     """Return a summary of the daemon in one line."""
-    states = [one.state for one in snapshot.router.instances] if snapshot.router else []
+    states = [instance.state for instance in snapshot.router.instances] if snapshot.router else []
     up = [server.up for virtual in _virtuals(snapshot) for server in virtual.servers]
     masters = states.count("MASTER")
     return format_summary(masters, len(states), sum(up), len(up), len(snapshot.problems))

@@ -8,7 +8,7 @@ from lvskeeper.observe.status.text_table import Section, count, format_age
 
 def busiest_text(busiest: Mapping[str, int], shown: int = 3) -> str:
     """Return the first addresses with their numbers of packets."""
-    return ", ".join(f"{one} ({number})" for one, number in list(busiest.items())[:shown])
+    return ", ".join(f"{client} ({number})" for client, number in list(busiest.items())[:shown])
 
 
 def causes_text(view: RefusedView) -> str:
@@ -20,10 +20,22 @@ def refused_table(view: AccessView | None, age: float | None, *, wide: bool = Fa
     """Return the table of the virtual servers with access rules."""
     head = ("VIRTUAL SERVER", "REFUSED", "LAST", "CAUSES", "BUSIEST", *(("RULES",) * wide))
     rows = []
-    for one in view.refused if view else ():
-        last = "" if one.last_age is None else f"{format_age(one.last_age + (age or 0.0))} ago"
-        row = [one.virtual_server, str(sum(one.packets.values())), last, causes_text(one)]
-        rows.append([*row, busiest_text(one.busiest, 5 if wide else 2), *([one.rules] * wide)])
+    if view:
+        for refusal in view.refused:
+            last = (
+                ""
+                if refusal.last_age is None
+                else f"{format_age(refusal.last_age + (age or 0.0))} ago"
+            )
+            row = [
+                refusal.virtual_server,
+                str(sum(refusal.packets.values())),
+                last,
+                causes_text(refusal),
+            ]
+            rows.append(
+                [*row, busiest_text(refusal.busiest, 5 if wide else 2), *([refusal.rules] * wide)]
+            )
     return Section("Refused packets", head, rows, age, "no virtual server has access rules")
 
 
@@ -34,15 +46,21 @@ def denial_table(view: AccessView | None, age: float | None, most: int | None = 
     if most is not None and len(denials) > most:
         title, denials = f"{title}, the last {most} of {len(denials)}", denials[-most:]
     rows = [
-        [one.network, format_age(one.age + delay), ends_text(one, delay), one.by, one.reason]
-        for one in denials
+        [
+            denial.network,
+            format_age(denial.age + delay),
+            ends_text(denial, delay),
+            denial.by,
+            denial.reason,
+        ]
+        for denial in denials
     ]
     return Section(title, ("NETWORK", "FOR", "ENDS", "BY", "WHY"), rows, age)
 
 
-def ends_text(one: DenialView, delay: float = 0.0) -> str:
+def ends_text(denial: DenialView, delay: float = 0.0) -> str:
     """Return when an order ends."""
-    left = one.seconds_left
+    left = denial.seconds_left
     return "with undeny" if left is None else f"in {format_age(max(0.0, left - delay))}"
 
 
@@ -51,14 +69,16 @@ def explain_access(view: AccessView | None, name: str, delay: float) -> list[str
     if view is None:
         return []
     lines = []
-    for one in (one for one in view.refused if one.virtual_server == name):
-        lines.append(f"it has access rules: {one.rules}")
-        total = sum(one.packets.values())
-        causes = f" ({causes_text(one)})" if total else ""
+    for refusal in (refusal for refusal in view.refused if refusal.virtual_server == name):
+        lines.append(f"it has access rules: {refusal.rules}")
+        total = sum(refusal.packets.values())
+        causes = f" ({causes_text(refusal)})" if total else ""
         text = f"they have refused {count(total, 'packet')}{causes}"
-        if one.last_age is not None:
-            text += f", the last {format_age(one.last_age + delay)} ago"
-        lines.append(f"{text}; most from {busiest_text(one.busiest)}" if one.busiest else text)
+        if refusal.last_age is not None:
+            text += f", the last {format_age(refusal.last_age + delay)} ago"
+        lines.append(
+            f"{text}; most from {busiest_text(refusal.busiest)}" if refusal.busiest else text
+        )
     if view.denials:
         denied = count(len(view.denials), "network")
         lines.append(f"`lvskeeper deny` refuses {denied}: see `lvskeeper status denials`")

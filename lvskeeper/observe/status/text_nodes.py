@@ -38,13 +38,13 @@ def render_cluster(cluster: ClusterView, *, wide: bool = False) -> str:
         for node in cluster.nodes
         if (problem := node.problem or (node.view.problem if node.view else ""))
     ]
-    parts += [f"PROBLEM: {describe(one)}\n" for one in cluster.differences]
+    parts += [f"PROBLEM: {describe(difference)}\n" for difference in cluster.differences]
     parts += [f"{line}\n" for line in order_lines(cluster.order_differences())]
-    names = _in_order(cluster, lambda one: one.virtual_servers)
+    names = _in_order(cluster, lambda director: director.virtual_servers)
     if names:
         table = _side_by_side(cluster, "VIRTUAL SERVER", names, _health)
         parts.append(f"\nVirtual servers\n{table}")
-    addresses = _in_order(cluster, lambda one: one.announced)
+    addresses = _in_order(cluster, lambda director: director.announced)
     if addresses:
         table = _side_by_side(cluster, "ADDRESS", addresses, _announces)
         parts.append(f"\nAnnounced addresses\n{table}")
@@ -60,7 +60,7 @@ def cluster_lines(cluster: ClusterSummary | None) -> Iterator[str]:
         return
     if silent := [name for name, answers in cluster.answers.items() if not answers]:
         yield f"PROBLEM: no answer from {in_words(silent)}; see `lvskeeper status --cluster`"
-    yield from (f"PROBLEM: {describe(one)}" for one in cluster.differences)
+    yield from (f"PROBLEM: {describe(difference)}" for difference in cluster.differences)
 
 
 def director_lines(cluster: ClusterSummary | None) -> Iterator[str]:
@@ -117,13 +117,17 @@ def _node_row(node: NodeAnswer, own: str) -> Sequence[str]:
     director = view.director
     if director is None:
         return (*row, *[UNKNOWN if view.problem else ""] * 2, view.version)
-    up = [one for virtual in director.virtual_servers.values() for one in virtual.servers.values()]
+    up = [
+        is_up for virtual in director.virtual_servers.values() for is_up in virtual.servers.values()
+    ]
     return (*row, f"{sum(up)} of {len(up)}", str(len(director.announced)), view.version)
 
 
 def _in_order(cluster: ClusterView, names: Callable[[DirectorHealth], Iterable[str]]) -> list[str]:
     """Return the names that any node has, in the order of the first node that has them."""
-    found = (name for one in _directors(cluster) if one is not None for name in names(one))
+    found = (
+        name for director in _directors(cluster) if director is not None for name in names(director)
+    )
     return list(dict.fromkeys(found))
 
 
@@ -139,7 +143,13 @@ def _side_by_side(
 ) -> str:
     """Return a table with a column for each node."""
     rows = [
-        [name, *(UNKNOWN if one is None else cell(one, name) for one in _directors(cluster))]
+        [
+            name,
+            *(
+                UNKNOWN if director is None else cell(director, name)
+                for director in _directors(cluster)
+            ),
+        ]
         for name in names
     ]
     return render_table([title, *(node.name for node in cluster.nodes)], rows)
@@ -161,8 +171,9 @@ def _down(cluster: ClusterView) -> list[Sequence[str]]:
     """Return each real server that is down on a node, with the names of these nodes."""
     found: dict[tuple[str, str], list[str]] = {}
     for node, director in zip(cluster.nodes, _directors(cluster), strict=True):
-        for name, virtual in director.virtual_servers.items() if director else ():
-            for server, up in virtual.servers.items():
-                if not up:
-                    found.setdefault((name, server), []).append(node.name)
+        if director:
+            for name, virtual in director.virtual_servers.items():
+                for server, up in virtual.servers.items():
+                    if not up:
+                        found.setdefault((name, server), []).append(node.name)
     return [(*key, ", ".join(nodes)) for key, nodes in found.items()]

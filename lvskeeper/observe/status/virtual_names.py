@@ -12,10 +12,10 @@ def names_of(
     their first word, and each of its addresses.
     """
     full = {name, *services}
-    short = {one.partition(" ")[2] for one in full} - {""}
+    short = {candidate.partition(" ")[2] for candidate in full} - {""}
     return frozenset(full | short | {*addresses})
 
 
 def first_unknown(wanted: Iterable[str], known: Collection[frozenset[str]]) -> str:
     """Return the first of *wanted* that is a name in none of *known*; empty if there is none."""
-    return next((one for one in wanted if not any(one in names for names in known)), "")
+    return next((name for name in wanted if not any(name in names for names in known)), "")
