@@ -193,8 +193,9 @@ class ProbeRunner(Generic[Id]):
         return self._marked[spec]
 
     def _stream(self, probe_id: Id, spec: CheckSpec, steps: list[Step]) -> Flow:
-        for step in steps if spec.proxy_header else ():
-            step.header = step.port == spec.port
+        if spec.proxy_header:
+            for step in steps:
+                step.header = step.port == spec.port
         return StreamFlow(self._engine, probe_id, steps, self._tools, spec.check_timeout)
 
     def _on_end(self, flow: Flow) -> None:
