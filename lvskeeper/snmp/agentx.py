@@ -137,16 +137,19 @@ class _UnreadableError(Exception):
 def _search(request: Message, trees: Trees) -> list[Binding]:
     order = ">" if request.flags & BIG_ENDIAN else "<"
     if request.kind == GET_NEXT:
-        return [_after(trees, *one) for one in _ranges(request.body, order)]
+        return [_after(trees, *search_range) for search_range in _ranges(request.body, order)]
     if request.kind == GET:
         return [_get(trees, oid) for oid, _, _ in _ranges(request.body, order)]
     if request.kind != GET_BULK or not request.body:
         raise InvalidMessageError(f"a message of type {request.kind} is no request")
     single, repetitions = struct.unpack_from(f"{order}HH", request.body)
     ranges = _ranges(request.body[4:], order)
-    found, ranges = [_after(trees, *one) for one in ranges[:single]], ranges[single:]
+    found, ranges = (
+        [_after(trees, *search_range) for search_range in ranges[:single]],
+        ranges[single:],
+    )
     for _ in range(repetitions):
-        row = [_after(trees, *one) for one in ranges]
+        row = [_after(trees, *search_range) for search_range in ranges]
         found += row
         if len(found) >= MOST_BINDINGS or all(value == END_OF_VIEW for _, value in row):
             break
