@@ -40,7 +40,7 @@ def next_hop(target: Address) -> str:
 def ways(path: Path) -> str:
     """Return the command that shows the routes to the server and to the client."""
     ends = [path.server or path.service, path.client]
-    return "; ".join(f"ip route get {format_address(one.address)}" for one in ends)
+    return "; ".join(f"ip route get {format_address(service.address)}" for service in ends)
 
 
 def mtu(device: str, length: int) -> str:
@@ -96,6 +96,6 @@ def firewall(
 
 def _zone(verdict: Verdict) -> str:
     """Return the zone of firewalld that the packet came to, empty for other programs."""
-    zones = (one for one in reversed(verdict.passed) if f"{one}_allow" in verdict.chains)
-    names = (one.removeprefix(_ZONE) for one in zones if one.startswith(_ZONE))
-    return next((one for one in names if not one.startswith("policy_")), "")
+    zones = (name for name in reversed(verdict.passed) if f"{name}_allow" in verdict.chains)
+    names = (zone.removeprefix(_ZONE) for zone in zones if zone.startswith(_ZONE))
+    return next((name for name in names if not name.startswith("policy_")), "")

@@ -44,7 +44,7 @@ def filtered(path: Path, verdict: Verdict, machine: Machine) -> Finding:
     home = path.comes_back(verdict.source, verdict.target)
     ends = verdict.source, verdict.target
     before = (
-        one for one in path.steps if (one.source, one.target) == ends and one.at <= verdict.at
+        step for step in path.steps if (step.source, step.target) == ends and step.at <= verdict.at
     )
     what = "the reply" if home else f"the client's {name(next(before, None))}"
     text = f"{what} was dropped by {by}"
@@ -91,7 +91,7 @@ def _on_its_way(path: Path, lost: Step, what: str, target: Address) -> Finding |
             f" {lost.device} does not answer {protocol}",
             advice.next_hop(target),
         )
-    errors = [one.error for one in (*path.refusals, *path.rebukes)]
+    errors = [step.error for step in (*path.refusals, *path.rebukes)]
     if lost.reason == "PKT_TOO_BIG" or any(map(is_too_big, errors)):
         return too_big(path, what, lost)
     if lost.reason in _NO_ROUTE or lost.function.startswith(_NO_ROUTE_FUNCTIONS):

@@ -70,7 +70,7 @@ def _find(path: Path, machine: Machine) -> Finding:
 
 def _wrong_source(path: Path, machine: Machine) -> Finding | None:
     """Find replies that left with the real server's address."""
-    wrong = next((one for one in path.translated if one.source != path.service), None)
+    wrong = next((step for step in path.translated if step.source != path.service), None)
     if wrong is None:
         return None
     text = f"the reply left {wrong.device} with the source {wrong.source} instead of {path.service}"
@@ -90,12 +90,12 @@ def _dropped(path: Path, machine: Machine) -> Finding | None:
     """Find a packet that was dropped, and after which nothing got through."""
     if path.has_data and path.connection.closed:
         return None
-    lost = [one for one in path.dropped if one.at > path.success and not one.flags & Flag.RST]
-    rules = [one for one in path.connection.verdicts if one.at > path.success]
+    lost = [step for step in path.dropped if step.at > path.success and not step.flags & Flag.RST]
+    rules = [verdict for verdict in path.connection.verdicts if verdict.at > path.success]
     if path.cookie and path.forwarded:
         # synproxy itself drops what the client repeats until the server has answered.
-        lost = [one for one in lost if path.comes_back(one.source, one.target)]
-        rules = [one for one in rules if path.comes_back(one.source, one.target)]
+        lost = [step for step in lost if path.comes_back(step.source, step.target)]
+        rules = [verdict for verdict in rules if path.comes_back(verdict.source, verdict.target)]
     if rules:
         return drops.filtered(path, rules[0], machine)
     return drops.dropped(path, lost[0], machine) if lost else None
@@ -173,11 +173,11 @@ def _answered(path: Path) -> Finding | None:
         return Finding(Cause.WORKS, "the client got an answer: this works")
     if path.has_data:
         return Finding(Cause.WORKS, "the client got data: this connection works")
-    if any(one.flags & (Flag.FIN | Flag.RST) for one in path.replies):
+    if any(step.flags & (Flag.FIN | Flag.RST) for step in path.replies):
         return Finding(
             Cause.WORKS, f"{_server(path)} accepted the connection and closed it without data"
         )
-    if not any(one.payload for one in path.arrived):
+    if not any(step.payload for step in path.arrived):
         return Finding(
             Cause.UNFINISHED,
             "the connection is open, and no side has sent data",
