@@ -136,14 +136,14 @@ class Claims:
     def rivals(self) -> dict[Place, Rival]:
         """Return the rivals that claim addresses; one ends with the answer to its last claim."""
         return {
-            place: one.suspect
-            for place, one in self._defences.items()
-            if one.proven and one.suspect is not None
+            place: defence.suspect
+            for place, defence in self._defences.items()
+            if defence.proven and defence.suspect is not None
         }
 
     def deadline(self) -> float:
         """Return when :meth:`on_timer` has an address to announce; infinite for never."""
-        return min((one.due for one in self._defences.values()), default=inf)
+        return min((defence.due for defence in self._defences.values()), default=inf)
 
     def on_timer(self, now: float) -> list[Place]:
         """Return the places to announce again now: they were claimed after the last answer."""

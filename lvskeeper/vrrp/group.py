@@ -66,7 +66,9 @@ class SyncGroup:
         self._fault = Fault(FaultKind.GROUP, spec.name)
         self._impairment = Fault(FaultKind.GROUP_IMPAIRED, spec.name)
         self._state = state
-        self._condition_of = {key: self._condition(one) for key, one in self._members.items()}
+        self._condition_of = {
+            key: self._condition(instance) for key, instance in self._members.items()
+        }
         self._conditions = Counter(self._condition_of.values())
         self._settled = False
         """Whether the rules have seen the present conditions."""
@@ -154,20 +156,20 @@ class SyncGroup:
                 del self._conditions[old]
         return effects
 
-    def _condition(self, one: Instance) -> Condition:
+    def _condition(self, instance: Instance) -> Condition:
         plain = Condition(
-            one.state,
-            one.joining,
-            one.waits_for_group,
-            one.installing,
-            one.installed,
-            one.offer_ends,
+            instance.state,
+            instance.joining,
+            instance.waits_for_group,
+            instance.installing,
+            instance.installed,
+            instance.offer_ends,
         )
-        if not (faults := one.faults):
+        if not (faults := instance.faults):
             return plain
-        impairments = one.impairments
+        impairments = instance.impairments
         return plain._replace(
-            faulty=one.state is State.FAULT and bool(one.blocking - {self._fault}),
+            faulty=instance.state is State.FAULT and bool(instance.blocking - {self._fault}),
             impaired=bool(impairments - {self._impairment}),
             refused=any(fault.kind is FaultKind.REFUSED for fault in impairments),
             shared=faults & {self._fault, self._impairment},
@@ -175,7 +177,7 @@ class SyncGroup:
 
     def _echo(self, key: InstanceKey, effects: list[fx.Effect], now: float) -> list[fx.Effect]:
         """Announce the other members' addresses too if one member had to defend its own."""
-        if now == self._echoed or not any(isinstance(one, fx.LowerHeard) for one in effects):
+        if now == self._echoed or not any(isinstance(effect, fx.LowerHeard) for effect in effects):
             return []
         self._echoed = now  # the adverts of a whole group arrive together
         due = ev.AnnouncementDue(Occasion.LOWER_PRIORITY)
@@ -183,8 +185,8 @@ class SyncGroup:
         return [effect for other in others for effect in self._apply(other, due, now)]
 
     def _common_state(self) -> State:
-        settled = [one for one in self._conditions if not one.joining]
-        states = {one.state for one in settled or self._conditions}
+        settled = [condition for condition in self._conditions if not condition.joining]
+        states = {condition.state for condition in settled or self._conditions}
         order = (State.FAULT, State.INIT, State.BACKUP, State.MASTER)
         return next(state for state in order if state in states)
 
@@ -195,47 +197,51 @@ def _shared_faults(group: SyncGroup) -> Iterator[tuple[Condition, Fault, bool]]:
     A member serves without addresses of its own, unless no member has any.
     """
     conditions = group.conditions
-    faulty = sum(count for one, count in conditions.items() if one.faulty)
-    impaired = sum(count for one, count in conditions.items() if one.impaired)
-    idle = all(one.refused for one in conditions)
-    for one in conditions:
-        yield one, group.fault, idle or faulty > one.faulty
-        yield one, group.impairment, impaired > one.impaired
+    faulty = sum(count for condition, count in conditions.items() if condition.faulty)
+    impaired = sum(count for condition, count in conditions.items() if condition.impaired)
+    idle = all(condition.refused for condition in conditions)
+    for condition in conditions:
+        yield condition, group.fault, idle or faulty > condition.faulty
+        yield condition, group.impairment, impaired > condition.impaired
 
 
 def _faults_spread(group: SyncGroup) -> Moves:
     return [
-        (one, ev.Faulted(fault))
-        for one, fault, due in _shared_faults(group)
-        if due and fault not in one.shared
+        (condition, ev.Faulted(fault))
+        for condition, fault, due in _shared_faults(group)
+        if due and fault not in condition.shared
     ]
 
 
 def _faults_heal(group: SyncGroup) -> Moves:
     return [
-        (one, ev.Healed(fault))
-        for one, fault, due in _shared_faults(group)
-        if not due and fault in one.shared
+        (condition, ev.Healed(fault))
+        for condition, fault, due in _shared_faults(group)
+        if not due and fault in condition.shared
     ]
 
 
 def _masters_offer_together(group: SyncGroup) -> Moves:
     """Let all members offer their role at once, because other groups take over as a whole."""
-    masters = [one for one in group.conditions if one.state is State.MASTER]
-    until = max((one.offer_ends for one in masters), default=-inf)
-    return [(one, ev.Offered(until)) for one in masters if one.offer_ends < until]
+    masters = [condition for condition in group.conditions if condition.state is State.MASTER]
+    until = max((condition.offer_ends for condition in masters), default=-inf)
+    return [(condition, ev.Offered(until)) for condition in masters if condition.offer_ends < until]
 
 
 def _masters_stand_back_together(group: SyncGroup) -> Moves:
-    if all(one.state is State.MASTER or one.joining for one in group.conditions):
+    if all(condition.state is State.MASTER or condition.joining for condition in group.conditions):
         return []
-    return [(one, ev.StandBack()) for one in group.conditions if one.state is State.MASTER]
+    return [
+        (condition, ev.StandBack())
+        for condition in group.conditions
+        if condition.state is State.MASTER
+    ]
 
 
 def _take_overs_end_together(group: SyncGroup) -> Moves:
-    if all(one.waits_for_group for one in group.conditions):
+    if all(condition.waits_for_group for condition in group.conditions):
         return []
-    return [(one, ev.StandBack()) for one in group.conditions if one.installing]
+    return [(condition, ev.StandBack()) for condition in group.conditions if condition.installing]
 
 
 def _masters_take_over_together(group: SyncGroup) -> Moves:
@@ -243,17 +249,17 @@ def _masters_take_over_together(group: SyncGroup) -> Moves:
 
     The first round installs their addresses, the second makes them masters.
     """
-    takers = [one for one in group.conditions if one.state is State.BACKUP]
-    others = [one for one in group.conditions if one.state is State.MASTER]
+    takers = [condition for condition in group.conditions if condition.state is State.BACKUP]
+    others = [condition for condition in group.conditions if condition.state is State.MASTER]
     if len(takers) + len(others) < len(group.conditions) or not all(
-        one.waits_for_group for one in takers
+        condition.waits_for_group for condition in takers
     ):
         return []
-    if others and not all(one.joining for one in takers):
+    if others and not all(condition.joining for condition in takers):
         return []
-    if not all(one.installed for one in takers):
-        takers = [one for one in takers if not one.installing]
-    return [(one, ev.TakeOver()) for one in takers]
+    if not all(condition.installed for condition in takers):
+        takers = [condition for condition in takers if not condition.installing]
+    return [(condition, ev.TakeOver()) for condition in takers]
 
 
 RULES: Final[tuple[Rule, ...]] = (

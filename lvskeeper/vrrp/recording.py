@@ -215,8 +215,8 @@ class Tape:
     def changed(self, change: StateChanged, now: float) -> None:
         """Store a transition."""
         if self._segments:
-            it = Change(now, change.key, change.old, change.new, change.cause)
-            self._segments[-1].changes.append(it)
+            transition = Change(now, change.key, change.old, change.new, change.cause)
+            self._segments[-1].changes.append(transition)
 
     def segments(self) -> tuple[Segment, ...]:
         """Return the stored segments as values, the older one first."""
@@ -261,25 +261,25 @@ _PLAIN: Final = {
 }
 
 
-def event_of(it: Input) -> ev.Event:  # noqa: PLR0911 - one case an event
+def event_of(recorded: Input) -> ev.Event:  # noqa: PLR0911 - one case an event
     """Return the event of an input; raise ``ValueError`` if there is no such event."""
-    match it.event:
-        case "Faulted" if it.fault is not None:
-            return ev.Faulted(it.fault)
-        case "Healed" if it.fault is not None:
-            return ev.Healed(it.fault)
+    match recorded.event:
+        case "Faulted" if recorded.fault is not None:
+            return ev.Faulted(recorded.fault)
+        case "Healed" if recorded.fault is not None:
+            return ev.Healed(recorded.fault)
         case "SourceChanged":
-            return ev.SourceChanged(it.source)
+            return ev.SourceChanged(recorded.source)
         case "MasterLost":
-            return ev.MasterLost(it.source, it.at)
+            return ev.MasterLost(recorded.source, recorded.at)
         case "AddressesElsewhere":
-            return ev.AddressesElsewhere(it.at)
+            return ev.AddressesElsewhere(recorded.at)
         case "Postponed":
-            return ev.Postponed(it.at)
-        case "AnnouncementDue" if it.occasion is not None:
-            return ev.AnnouncementDue(it.occasion)
+            return ev.Postponed(recorded.at)
+        case "AnnouncementDue" if recorded.occasion is not None:
+            return ev.AnnouncementDue(recorded.occasion)
         case "LoopStalled":
-            return ev.LoopStalled(it.by)
+            return ev.LoopStalled(recorded.by)
         case name if name in _PLAIN:
             return _PLAIN[name]()
         case name:

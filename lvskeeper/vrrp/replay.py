@@ -34,38 +34,40 @@ def replay(segment: Segment) -> list[Step]:
     """
     router = Router.resume(segment.start)
     steps = []
-    for at, one in segment.inputs:
-        effects = _apply(router, one, at)
+    for at, recorded in segment.inputs:
+        effects = _apply(router, recorded, at)
         if not segment.answered:
             effects += _take_over(router, at)
-        steps.append(Step(at, one, tuple(effects)))
+        steps.append(Step(at, recorded, tuple(effects)))
     return steps
 
 
 def _take_over(router: Router, now: float) -> Effects:
     """Complete take-overs as if the kernel had refused nothing: old recordings lack its answer."""
     effects: Effects = []
-    while any(one.installing and one.deadline() <= now for one in router.instances.values()):
+    while any(
+        instance.installing and instance.deadline() <= now for instance in router.instances.values()
+    ):
         effects += router.on_timer(now)
     return effects
 
 
-def _apply(router: Router, one: Input, now: float) -> Effects:
-    match one.kind:
-        case Kind.ADVERT if one.key is not None and one.advert is not None:
-            return router.on_advert(one.key, one.advert, one.source, now)
+def _apply(router: Router, recorded: Input, now: float) -> Effects:
+    match recorded.kind:
+        case Kind.ADVERT if recorded.key is not None and recorded.advert is not None:
+            return router.on_advert(recorded.key, recorded.advert, recorded.source, now)
         case Kind.TIMER:
             return router.on_timer(now)
-        case Kind.EVENT if one.key is not None:
-            return router.on(one.key, event_of(one), now)
+        case Kind.EVENT if recorded.key is not None:
+            return router.on(recorded.key, event_of(recorded), now)
         case Kind.ALL:
-            return router.on_all(event_of(one), now)
-        case Kind.STATUS if one.track is not None and one.status is not None:
-            return router.on_status(one.track, one.status, now)
+            return router.on_all(event_of(recorded), now)
+        case Kind.STATUS if recorded.track is not None and recorded.status is not None:
+            return router.on_status(recorded.track, recorded.status, now)
         case Kind.ADVERT | Kind.EVENT | Kind.STATUS:
-            raise ValueError(f"an input of kind {one.kind.value} lacks a part")
+            raise ValueError(f"an input of kind {recorded.kind.value} lacks a part")
         case _:
-            assert_never(one.kind)
+            assert_never(recorded.kind)
 
 
 def differences(segment: Segment, steps: list[Step]) -> list[str]:

@@ -158,10 +158,12 @@ class Router:
     def resume(cls, start: Start) -> "Router":
         """Return a router restored from *start*."""
         groups = [group for group, _ in start.groups]
-        made = cls([one.spec for one in start.instances], groups, dict(start.statuses))
-        for one in start.instances:
-            verdict = made._instances[one.spec.key].verdict
-            made._instances[one.spec.key] = Instance.resume(one, verdict)
+        made = cls(
+            [checkpoint.spec for checkpoint in start.instances], groups, dict(start.statuses)
+        )
+        for checkpoint in start.instances:
+            verdict = made._instances[checkpoint.spec.key].verdict
+            made._instances[checkpoint.spec.key] = Instance.resume(checkpoint, verdict)
         made._couple(_groups_by_member(groups))
         for group, state in start.groups:
             if group.name in made._groups:

@@ -68,8 +68,8 @@ def encode(report: Report, rules: Rules, wall: float) -> bytes:
     first, count = rules.version << 4 | KIND, len(report.entries)
     head = _HEADER.pack(first, NO_VRID, rules.vrid, count, int(wall) & _NEVER, report.sender)
     body = head + b"".join(
-        _ENTRY.pack(one.number, one.served, _millis(one.changed), _millis(one.checked))
-        for one in report.entries
+        _ENTRY.pack(entry.number, entry.served, _millis(entry.changed), _millis(entry.checked))
+        for entry in report.entries
     )
     keys = rules.hmac
     key = keys.secret(keys.active) if keys is not None and keys.signs else rules.auth.secret

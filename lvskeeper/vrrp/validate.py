@@ -368,7 +368,9 @@ def other_cluster(accepted: Accepted, rules: Rules, own: AbstractSet[Address]) -
     A password proves nothing, because most files have the one of their tutorial.
     """
     listed = accepted.advert.addresses
-    is_peer = accepted.key is not None or any(one.address == accepted.source for one in rules.peers)
+    is_peer = accepted.key is not None or any(
+        peer.address == accepted.source for peer in rules.peers
+    )
     if is_peer or not listed or not rules.addresses or not own.isdisjoint(listed):
         return None
     detail = f"it has {_names(set(listed))}, not {_names(set(rules.addresses))}"
