@@ -17,9 +17,9 @@ from msgspec.structs import replace
 from lvskeeper.access.spec import Networks
 from lvskeeper.units import escape_controls
 
-MOST: Final = 10_000
+MAX_ORDERS: Final = 10_000
 """Orders in force, and as many ended ones."""
-KEPT: Final = 30 * 86_400.0
+ENDED_ORDER_TIMEOUT: Final = 30 * 86_400.0
 """Seconds for which an ended order is kept."""
 MAX_REASON: Final = 200
 """Characters."""
@@ -107,11 +107,16 @@ class Denials(Struct, frozen=True):
                 )
         holding = [denial for denial in found.values() if denial.holds(now)]
         # The clock alone must not decide: it may be far ahead after a boot.
-        oldest = min(now, max((denial.given for denial in found.values()), default=now)) - KEPT
+        oldest = (
+            min(now, max((denial.given for denial in found.values()), default=now))
+            - ENDED_ORDER_TIMEOUT
+        )
         ended = [
             denial for denial in found.values() if not denial.holds(now) and denial.end > oldest
         ]
-        kept = holding + nlargest(MOST, ended, key=lambda denial: (denial.end, denial.network))
+        kept = holding + nlargest(
+            MAX_ORDERS, ended, key=lambda denial: (denial.end, denial.network)
+        )
         return Denials({denial.network: denial for denial in kept})
 
 

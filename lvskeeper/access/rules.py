@@ -25,11 +25,11 @@ TABLE: Final = "lvskeeper_access"
 PRIORITY: Final = 15
 """After firewalls (0 to 10), and before SYN cookies (20) and IPVS (98)."""
 
-MOST_REFUSED: Final = 1024
+MAX_REFUSED: Final = 1024
 """Refused addresses that a virtual server remembers, each for a minute after its last packet."""
-MOST_OPEN: Final = 262_144
+MAX_OPEN: Final = 262_144
 """Connections of a virtual server that the rules remember without conntrack."""
-FULL_TIME: Final = 60
+AT_LIMIT_TIMEOUT: Final = 60
 """Seconds for which a client stays at its limit unless the daemon counts again."""
 
 _Map: TypeAlias = tuple[str, list[str]]
@@ -174,7 +174,7 @@ class Table:
     def _open(self, gate: Gate, family: Family) -> tuple[str, str]:
         """Return the set of the open connections of *gate*, and how a packet names its own."""
         kind = f"{family.kind} . inet_service . {family.kind} . inet_service"
-        options = f"size {MOST_OPEN}; flags dynamic,timeout"
+        options = f"size {MAX_OPEN}; flags dynamic,timeout"
         key = f"{family.word} saddr . th sport . {family.word} daddr . th dport"
         return self._set(gate.named("open", family), kind, options), key
 
@@ -214,9 +214,9 @@ class Table:
         if gate.polled:
             full = self._set(gate.full(family), family.kind, "flags timeout")
             yield f"{client} {full} {refusing}"
-        elif most := access.connections:
-            counts = self._set(gate.named(f"count_{most}_", family), family.kind, "flags dynamic")
-            yield f"ct state new add {counts} {{ {client} ct count over {most} }} {refusing}"
+        elif limit := access.connections:
+            counts = self._set(gate.named(f"count_{limit}_", family), family.kind, "flags dynamic")
+            yield f"ct state new add {counts} {{ {client} ct count over {limit} }} {refusing}"
         if _remembers(gate):
             known, key = self._open(gate, family)
             # A saved ruleset does not load if an element has more time left than it was added with
@@ -231,7 +231,7 @@ class Table:
         self._counters.append(name)
         rules = self._listed(gate, gate.access.no_track, "accept") if cause is Cause.COMMAND else []
         for family in gate.families:
-            options = f"size {MOST_REFUSED}; flags dynamic,timeout; timeout 1m"
+            options = f"size {MAX_REFUSED}; flags dynamic,timeout; timeout 1m"
             refused = self._set(gate.named("refused", family), family.kind, options)
             rules.append(f"update {refused} {{ {family.client} counter }}")
         # The counter stands in the last rule, so that `lvskeeper trace` can name the cause.
@@ -277,9 +277,9 @@ class Table:
         for size, family in FAMILIES.items():
             vips = Networks.of((key.address, 8 * size) for key in keys if size_of(key) == size)
             for virtual in self._matches([vips], [family]):
-                asked = f"ct original {virtual.replace('saddr', 'daddr')}"
+                to_service = f"ct original {virtual.replace('saddr', 'daddr')}"
                 denied = self._matches([policy.denied], [family])
-                rules += [f"{match} ct status dnat {asked} goto adopted" for match in denied]
+                rules += [f"{match} ct status dnat {to_service} goto adopted" for match in denied]
         spared = [
             policy.trusted,
             *(self._named[n] for g in policy.gates for n in g.access.no_track),
@@ -299,7 +299,7 @@ def full_clients(gate: Gate, clients: Iterable[Address]) -> str:
     """Return the transaction after which only *clients* are at the limit of a polled *gate*."""
     sets: dict[int, list[str]] = {family.size: [] for family in gate.families}
     for client in clients:
-        sets[len(client)].append(f"{format_address(client)} timeout {FULL_TIME}s")
+        sets[len(client)].append(f"{format_address(client)} timeout {AT_LIMIT_TIMEOUT}s")
     text = ""
     for size, elements in sets.items():
         place = f"inet {numbered(TABLE)} {gate.full(FAMILIES[size])}"

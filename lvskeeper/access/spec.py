@@ -10,7 +10,7 @@ from msgspec import Struct
 from lvskeeper.units import Address
 
 FEW_LENGTHS: Final = 8
-MOST_PIECES: Final = 8192
+MAX_PIECES: Final = 8192
 """Most networks into which the networks of one prefix length are split."""
 
 Network: TypeAlias = tuple[bytes, int]
@@ -73,8 +73,8 @@ class Networks(Struct, frozen=True):
         parts = [self.parts[0]]
         for part in self.parts[1:]:
             last = parts[-1]
-            pieces = 1 << part.length - last.length if last.size == part.size else MOST_PIECES + 1
-            if pieces * len(last.packed) // last.size > MOST_PIECES:
+            pieces = 1 << part.length - last.length if last.size == part.size else MAX_PIECES + 1
+            if pieces * len(last.packed) // last.size > MAX_PIECES:
                 parts.append(part)
                 continue
             step = 1 << 8 * part.size - part.length

@@ -3,10 +3,10 @@
 from collections import deque
 from typing import Final, NamedTuple, final
 
-LEAST: Final = 10
-WINDOW: Final = 10.0
-"""A wave begins with :data:`LEAST` refused packets within so many seconds."""
-CALM: Final = 30.0
+MIN_PACKETS: Final = 10
+COUNTING_INTERVAL: Final = 10.0
+"""A wave begins with :data:`MIN_PACKETS` refused packets within so many seconds."""
+WAVE_END_DELAY: Final = 30.0
 """Seconds with fewer, after which it has ended."""
 
 
@@ -38,16 +38,16 @@ class Waves:
         """Note that *packets* more were refused, perhaps none; return the change, if any."""
         if packets:
             self._recent.append((now, packets))
-        while self._recent and self._recent[0][0] <= now - WINDOW:
+        while self._recent and self._recent[0][0] <= now - COUNTING_INTERVAL:
             self._recent.popleft()
         recent = sum(number for _, number in self._recent)
         self._packets += packets
-        if packets and recent >= LEAST:
+        if packets and recent >= MIN_PACKETS:
             self._last = now
             if self.since is None:
                 self.since, self._packets = now, recent
                 return Began(recent)
-        elif self.since is not None and now - self._last >= CALM:
+        elif self.since is not None and now - self._last >= WAVE_END_DELAY:
             began, self.since = self.since, None
             return Ended(self._packets, self._last - began)
         return None

@@ -4,7 +4,7 @@ from itertools import permutations
 
 import pytest
 
-from lvskeeper.access.denials import KEPT, MOST, Denial, Denials, network_name
+from lvskeeper.access.denials import ENDED_ORDER_TIMEOUT, MAX_ORDERS, Denial, Denials, network_name
 
 A = "203.0.113.7"
 
@@ -51,14 +51,22 @@ def test_an_order_for_another_reason_does_not_end_a_longer_one(until, reason, li
 
 def test_a_node_that_was_away_does_not_bring_a_lifted_order_back():
     old, lifted = Denial(A, 1, None), Denial(A, 2, 2)
-    assert Denials().merged([lifted], KEPT).merged([old], KEPT).holding(KEPT) == []
-    later = Denial("192.0.2.99", KEPT + 3, None)
-    assert list(Denials().merged([lifted, later], KEPT + 3).orders.values()) == [later]
+    assert (
+        Denials()
+        .merged([lifted], ENDED_ORDER_TIMEOUT)
+        .merged([old], ENDED_ORDER_TIMEOUT)
+        .holding(ENDED_ORDER_TIMEOUT)
+        == []
+    )
+    later = Denial("192.0.2.99", ENDED_ORDER_TIMEOUT + 3, None)
+    assert list(Denials().merged([lifted, later], ENDED_ORDER_TIMEOUT + 3).orders.values()) == [
+        later
+    ]
 
 
 def test_a_clock_that_is_far_ahead_forgets_no_order():
     order = Denial(A, 1, 3600)
-    assert Denials().merged([order], 100 * KEPT).holding(10) == [order]
+    assert Denials().merged([order], 100 * ENDED_ORDER_TIMEOUT).holding(10) == [order]
 
 
 def test_an_order_replaces_that_of_a_clock_that_is_ahead():
@@ -78,8 +86,8 @@ def test_invalid_orders_of_another_node_are_left_out():
 
 
 def test_the_number_of_ended_orders_is_bounded():
-    ended = [Denial(f"10.0.{n // 256}.{n % 256}", n, n) for n in range(MOST + 5)]
+    ended = [Denial(f"10.0.{n // 256}.{n % 256}", n, n) for n in range(MAX_ORDERS + 5)]
     assert (
-        sorted(Denials().merged(ended, 2 * MOST).orders.values(), key=lambda one: one.given)
+        sorted(Denials().merged(ended, 2 * MAX_ORDERS).orders.values(), key=lambda one: one.given)
         == ended[5:]
     )

@@ -12,7 +12,7 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from lvskeeper.access.denials import MOST, Denial, Denials, network_name, networks_of
+from lvskeeper.access.denials import MAX_ORDERS, Denial, Denials, network_name, networks_of
 from lvskeeper.access.policy import Policy
 from lvskeeper.daemon.director.access.access_table import (
     MAX_PAUSE,
@@ -142,9 +142,9 @@ class ClientAccess(Component):
                 await self._adopt(asked.denials, now)
                 return ()
             names = dict.fromkeys(self._checked(text, asked) for text in asked.networks)
-            if not asked.lift and len(self._holding.keys() | names) > MOST:
+            if not asked.lift and len(self._holding.keys() | names) > MAX_ORDERS:
                 hint = "Put long lists into a file, and name it with `deny file`."
-                raise RequestError("refused", f"at most {MOST} networks can be denied", hint)
+                raise RequestError("refused", f"at most {MAX_ORDERS} networks can be denied", hint)
             seconds = 0.0 if asked.lift else asked.for_seconds
             until, node = None if seconds is None else now + seconds, os.uname().nodename
             orders = [

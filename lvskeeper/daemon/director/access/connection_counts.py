@@ -9,13 +9,13 @@ from collections import Counter
 from typing import Final, final
 
 from lvskeeper.access.policy import Gate
-from lvskeeper.access.rules import FULL_TIME, TABLE, full_clients
+from lvskeeper.access.rules import AT_LIMIT_TIMEOUT, TABLE, full_clients
 from lvskeeper.daemon.director.access.access_table import AccessTable
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel_names import numbered
 from lvskeeper.units import Address
 
-RENEWAL: Final = FULL_TIME / 3
+RENEWAL: Final = AT_LIMIT_TIMEOUT / 3
 """Seconds after which the rules get the same clients again."""
 
 

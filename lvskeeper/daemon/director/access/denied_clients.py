@@ -7,7 +7,7 @@ from typing import Final, final
 
 from lvskeeper.access.policy import Gate
 from lvskeeper.access.rules import TABLE
-from lvskeeper.access.waves import WINDOW, Began, Ended, Waves
+from lvskeeper.access.waves import COUNTING_INTERVAL, Began, Ended, Waves
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events import access as events
@@ -90,7 +90,7 @@ class DeniedClients:
         news = packets - tally.packets if packets and self._started else Counter()
         tally.packets = packets or Counter()
         if news:
-            calm = tally.waves.since is None and now - (tally.last or now) > WINDOW
+            calm = tally.waves.since is None and now - (tally.last or now) > COUNTING_INTERVAL
             tally.in_wave = news if calm else tally.in_wave + news
             tally.last = now
         return tally.waves.add(now, news.total())

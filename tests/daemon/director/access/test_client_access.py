@@ -299,7 +299,7 @@ async def test_the_rules_return_after_a_flush(clients, tmp_path, damage):
 
 
 async def test_a_wave_has_two_events_and_names_the_busiest(clients, tmp_path, monkeypatch):
-    monkeypatch.setattr("lvskeeper.access.waves.CALM", 1.0)
+    monkeypatch.setattr("lvskeeper.access.waves.WAVE_END_DELAY", 1.0)
     async with director(tmp_path) as here:
         await here.applied(service(f"deny {A}\nallow {A} {C}"))
         for who in [A] * 30 + [B] * 2:
