@@ -24,7 +24,7 @@ from lvskeeper.units import format_duration
 
 IDLE_INTERVAL: Final = 1.0
 """Seconds. A session that is not up sends no faster than this."""
-CLOSE_LIMIT: Final = 1.0
+CLOSE_TIMEOUT: Final = 1.0
 """Seconds. How long a closing session informs a neighbour that does not answer."""
 CLOSE_INTERVAL: Final = 0.05
 """Seconds between two packets of a closing session."""
@@ -69,7 +69,7 @@ class Session:
         """The TTL or hop limit of the neighbour's last packet."""
         self.detection = 0.0
         """Seconds without a packet after which the session goes down; 0 before it is known."""
-        self._patience = inf
+        self._current_timeout = inf
         """The same at this moment: it is longer while the session is not up."""
         self.interval = inf
         """Seconds between two sent packets, before the jitter; infinite if none is due."""
@@ -140,7 +140,7 @@ class Session:
             return self._send_periodic(now)
         effects: list[Effect] = []
         if now >= self._expires:
-            self._expires = self.last_received + self._patience
+            self._expires = self.last_received + self._current_timeout
             if self._spared == self.last_received:
                 self._expires = max(self._expires, self._spared_until)
             if now >= self._expires:
@@ -155,9 +155,9 @@ class Session:
         Its packets may still wait in this machine, or it stood still too, on the same host. This
         happens once in a silence, so that a busy machine still notices a failure.
         """
-        if self.remote is None or now < self.last_received + self._patience:
+        if self.remote is None or now < self.last_received + self._current_timeout:
             return
-        interval = self._patience / self.remote.multiplier
+        interval = self._current_timeout / self.remote.multiplier
         if length >= interval and self._spared != self.last_received:
             self._spared, self._spared_until = self.last_received, now + interval
 
@@ -178,7 +178,7 @@ class Session:
         self.state, self.diagnostic = State.ADMIN_DOWN, Diagnostic.ADMIN_DOWN
         self._periodic, self._polling, self.repeated = None, False, None
         self._expires = inf
-        self._closes = now + CLOSE_LIMIT if self.remote else now
+        self._closes = now + CLOSE_TIMEOUT if self.remote else now
         self._schedule(now, at_once=True)
 
     # -- states
@@ -248,10 +248,10 @@ class Session:
         if self.state is not State.UP:
             # keepalived announces its fast interval before it sends that fast.
             expected = max(expected, IDLE_INTERVAL)
-        self._patience = self.remote.multiplier * expected
+        self._current_timeout = self.remote.multiplier * expected
         if self.state is self.remote.state is State.UP:
-            self.detection = self._patience
-        self._expires = self.last_received + self._patience
+            self.detection = self._current_timeout
+        self._expires = self.last_received + self._current_timeout
         if self._next_interval() != self.interval:
             self._schedule(now)
 
