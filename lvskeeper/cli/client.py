@@ -16,10 +16,10 @@ from lvskeeper.cli.running_daemons import further_daemons
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.observe.status.snapshot import API_VERSION, SOCKET_NAME, Failure, Problem, Snapshot
 
-LIMIT: Final = 60.0
+REQUEST_TIMEOUT: Final = 60.0
 """Seconds for a request; the first one after a start also waits for an import."""
 
-FULL_PAUSE: Final = 0.05
+CONNECT_RETRY_DELAY: Final = 0.05
 """Seconds until the next attempt to connect to a socket whose queue is full."""
 
 STATUSES: Final = {
@@ -78,7 +78,7 @@ class Client:
         return _decode(body, kind)
 
     def post(
-        self, path: str, fields: dict[str, object], kind: type[View], limit: float = LIMIT
+        self, path: str, fields: dict[str, object], kind: type[View], limit: float = REQUEST_TIMEOUT
     ) -> View:
         """Send *fields* to *path*; return the answer."""
         request = msgspec.json.encode({name: _as_text(value) for name, value in fields.items()})
@@ -88,7 +88,7 @@ class Client:
         return _decode(body, kind)
 
     def exchange(
-        self, method: str, path: str, body: bytes = b"", limit: float = LIMIT
+        self, method: str, path: str, body: bytes = b"", limit: float = REQUEST_TIMEOUT
     ) -> tuple[int, bytes]:
         """Return status and body of one request below ``/v1``."""
         # With HTTP/1.0, the daemon sends the body in one piece and then closes the connection.
@@ -149,7 +149,7 @@ def _connect(connection: socket.socket, path: Path, limit: float) -> None:
             # The queue of the socket is full; a unix socket reports that at once.
             if time.monotonic() > deadline:
                 raise TimeoutError from None
-            time.sleep(FULL_PAUSE)
+            time.sleep(CONNECT_RETRY_DELAY)
 
 
 def _parse(answer: bytes) -> tuple[int, bytes]:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from lvskeeper.daemon.compile.service import Service
     from lvskeeper.doctor.findings import Finding, Needs
 
-LISTEN: Final = 3.0
+ADVERT_TIMEOUT: Final = 3.0
 """Seconds to wait for adverts: most masters send one every second."""
 
 
@@ -36,7 +36,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="runtime directory of the daemon (default: %(default)s)",
     )  # fmt: skip
     parser.add_argument(
-        "--listen", type=float, default=LISTEN, metavar="SECONDS",
+        "--listen", type=float, default=ADVERT_TIMEOUT, metavar="SECONDS",
         help="how long to wait for adverts of other virtual routers; 0: not at all "
         "(default: %(default)s)",
     )  # fmt: skip

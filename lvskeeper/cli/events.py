@@ -22,9 +22,9 @@ if TYPE_CHECKING:
 
 LEVELS: Final = ("error", "warning", "notice", "info", "debug")
 LAST: Final = 20
-WAIT: Final = 10.0
+EVENT_TIMEOUT: Final = 10.0
 """Seconds that one request waits for the next event."""
-PAUSE: Final = 1.0
+POLL_INTERVAL: Final = 1.0
 """Seconds between two requests if the daemon answers at once."""
 
 
@@ -151,9 +151,9 @@ def _note(text: str) -> None:
 def _follow(client: Client, view: "EventsView", args: argparse.Namespace) -> None:
     pid, last, gone = view.pid, view.last, False
     while True:
-        asked = time.monotonic()
+        requested_at = time.monotonic()
         try:
-            view = _read(client, after=last, wait=WAIT)
+            view = _read(client, after=last, wait=EVENT_TIMEOUT)
             if view.pid != pid:
                 _note("another daemon runs now")
                 pid, last, gone = view.pid, 0, False
@@ -162,15 +162,15 @@ def _follow(client: Client, view: "EventsView", args: argparse.Namespace) -> Non
             if not gone:
                 _note(f"{error.message}; waiting for it")
             gone = True
-            time.sleep(PAUSE)
+            time.sleep(POLL_INTERVAL)
             continue
         gone = False
         if view.missed:
             _note(f"{view.missed} events were not read in time")
         _print(_wanted(view.entries, args), args)
         last = view.last
-        if not view.entries and time.monotonic() - asked < PAUSE:
-            time.sleep(PAUSE)  # too many wait already
+        if not view.entries and time.monotonic() - requested_at < POLL_INTERVAL:
+            time.sleep(POLL_INTERVAL)  # too many wait already
 
 
 def _read(client: Client, **fields: float) -> "EventsView":

@@ -13,10 +13,10 @@ from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.observe.status.views import HandoverProgressView
 from lvskeeper.units import format_count, format_duration
 
-LOOK: Final = 1.0
+POLL_INTERVAL: Final = 1.0
 """Seconds between two requests for the progress."""
 
-QUIET: Final = 5.0
+IDLE_TIMEOUT: Final = 5.0
 """Seconds without a packet of a client or to one after which no client uses this director."""
 
 
@@ -59,7 +59,7 @@ def run(args: argparse.Namespace) -> int:
     if not text:
         print_json({"ready": ready, "progress": now})
     elif ready:
-        print(f"nothing forwarded for {QUIET:g} s: this machine can be rebooted")
+        print(f"nothing forwarded for {IDLE_TIMEOUT:g} s: this machine can be rebooted")
         print("to announce the addresses again without a reboot: lvskeeper handover --cancel")
     if not ready:
         reason = (
@@ -75,13 +75,13 @@ def run(args: argparse.Namespace) -> int:
 def _wait(
     client: Client, now: HandoverProgressView, limit: float, *, text: bool
 ) -> tuple[bool, HandoverProgressView]:
-    """Wait until nothing was forwarded for :data:`QUIET`; return whether that came true."""
+    """Wait until nothing was forwarded for :data:`IDLE_TIMEOUT`; return whether that came true."""
     began = quiet_since = now.taken
     shown = -1
-    while now.addresses or now.taken - quiet_since < QUIET:
+    while now.addresses or now.taken - quiet_since < IDLE_TIMEOUT:
         if now.taken - began >= limit:
             return False, now
-        time.sleep(LOOK)
+        time.sleep(POLL_INTERVAL)
         before, now = now, client.get("/handover", HandoverProgressView)
         packets = max(0, now.packets - before.packets)
         if packets:

@@ -41,7 +41,7 @@ class Resolver:
         except OSError:
             pass
         if text not in self._addresses:
-            self._addresses[text] = _look_up(text)
+            self._addresses[text] = _resolve(text)
         return self._addresses[text]
 
     def address6(self, text: str) -> bytes | None:
@@ -76,7 +76,7 @@ class Resolver:
         return f"{host}:{service}" if len(address) == 4 else f"[{host}]:{service}"
 
 
-def _look_up(name: str) -> bytes | None:
+def _resolve(name: str) -> bytes | None:
     if not name:
         return None
     try:

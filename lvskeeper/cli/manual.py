@@ -82,13 +82,13 @@ def file_page() -> str:
         brace = " { }" if keyword.block else ""
         args = f" {keyword.args}" if keyword.args else ""
         yield f"\\fB{_plain(keyword.name)}\\fR{_plain(args + brace)}"
-        told = [keyword.doc]
+        paragraphs = [keyword.doc]
         if keyword.default:
-            told.append(f"Default: {keyword.default}.")
+            paragraphs.append(f"Default: {keyword.default}.")
         if keyword.status is not Status.SERVED:
             what = "Not supported" if keyword.status is Status.REFUSED else "Ignored with a warning"
-            told.append(f"{what}: {keyword.reason}." if keyword.reason else f"{what}.")
-        yield from _text(" ".join(filter(None, told)))
+            paragraphs.append(f"{what}: {keyword.reason}." if keyword.reason else f"{what}.")
+        yield from _text(" ".join(filter(None, paragraphs)))
 
     page = render().replace(CONTENTS, "", 1)
     prose, _, rest = page.partition("\n## Keywords\n")

@@ -20,13 +20,15 @@ from lvskeeper.units import format_count
 
 T = TypeVar("T")
 
-LOOK: Final = 0.5
+POLL_INTERVAL: Final = 0.5
 """Seconds between two requests of ``drain --wait``."""
 
-PATIENCE: Final = 60.0
+RESTART_TIMEOUT: Final = 60.0
 """Seconds that ``--wait`` waits for a daemon or director that restarts."""
 
-_PASSING: Final = frozenset({ExitStatus.NO_DAEMON, ExitStatus.TIMED_OUT, ExitStatus.PERMISSION})
+_TRANSIENT_ERRORS: Final = frozenset(
+    {ExitStatus.NO_DAEMON, ExitStatus.TIMED_OUT, ExitStatus.PERMISSION}
+)
 """Errors during a start: until the file is loaded, only the daemon's user may connect."""
 
 _LIFTED: Final = {"drain": "undrained", "disable": "enabled"}
@@ -259,7 +261,7 @@ def wait(client: Client, given: Sequence[OrderView], *, quiet: bool = False) -> 
     shown: dict[tuple[str, str], str] = {}
     lifted = False
     while subjects:
-        now = _ask_patiently(client, "/overrides", OverridesView)
+        now = _get_with_retry(client, "/overrides", OverridesView)
         held = {(order.virtual_server, order.real_server): order for order in now.orders}
         for subject in sorted(subjects):
             order = held.get(subject)
@@ -276,7 +278,7 @@ def wait(client: Client, given: Sequence[OrderView], *, quiet: bool = False) -> 
                 print(describe(order), flush=True)
             subjects.discard(subject)
         if subjects:
-            time.sleep(LOOK)
+            time.sleep(POLL_INTERVAL)
     if lifted:
         print("lifted before it was drained", file=sys.stderr)
     return ExitStatus.REFUSED if lifted else ExitStatus.OK
@@ -285,13 +287,13 @@ def wait(client: Client, given: Sequence[OrderView], *, quiet: bool = False) -> 
 def wait_for_nodes(client: Client, given: Sequence[OrderView], *, quiet: bool = False) -> int:
     """Wait until the other nodes have drained *given* too; return the exit status.
 
-    A node that does not report these very orders has :data:`PATIENCE` to do so.
+    A node that does not report these very orders has :data:`RESTART_TIMEOUT` to do so.
     """
     subjects = {(order.virtual_server, order.real_server) for order in given}
     shown: dict[str, str] = {}
-    until = time.monotonic() + PATIENCE
+    until = time.monotonic() + RESTART_TIMEOUT
     while True:
-        view = _ask_patiently(client, "/cluster", ClusterView)
+        view = _get_with_retry(client, "/cluster", ClusterView)
         others = [node.name for node in view.nodes if node.name != view.own]
         own = view.directors.get(view.own)
         drains = _drains(own, subjects) if own else []
@@ -312,14 +314,12 @@ def wait_for_nodes(client: Client, given: Sequence[OrderView], *, quiet: bool = 
                 print(f"on {name}: {state}", flush=True)
             shown[name] = state
         if not unknown:
-            until = time.monotonic() + PATIENCE
+            until = time.monotonic() + RESTART_TIMEOUT
         if not draining and (not unknown or time.monotonic() > until):
             break
-        time.sleep(LOOK)
+        time.sleep(POLL_INTERVAL)
     if unknown:
-        message = (
-            f"drained here, but {', '.join(unknown)} has not reported the order for {PATIENCE:g} s"
-        )
+        message = f"drained here, but {', '.join(unknown)} has not reported the order for {RESTART_TIMEOUT:g} s"
         hint = "If it is down, it has no connections. See `lvskeeper status --cluster`."
         raise OperatorError(message, status=ExitStatus.TIMED_OUT, hint=hint)
     return ExitStatus.OK
@@ -342,23 +342,23 @@ def _copies(orders: Sequence[SharedOrder], director: DirectorHealth) -> list[Ove
     return None if None in found else list(filter(None, found))
 
 
-def _ask_patiently(client: Client, path: str, kind: type[T]) -> T:
-    """Return the answer, also from a restarted daemon; raise after :data:`PATIENCE`."""
-    until = time.monotonic() + PATIENCE
+def _get_with_retry(client: Client, path: str, kind: type[T]) -> T:
+    """Return the answer, also from a restarted daemon; raise after :data:`RESTART_TIMEOUT`."""
+    until = time.monotonic() + RESTART_TIMEOUT
     reported = False
     while True:
         try:
             return client.get(path, kind)
         except OperatorError as error:
-            if error.status not in _PASSING:
+            if error.status not in _TRANSIENT_ERRORS:
                 raise
             if time.monotonic() > until:
                 raise OperatorError(
-                    f"{error.message}; given up after {PATIENCE:g} s",
+                    f"{error.message}; given up after {RESTART_TIMEOUT:g} s",
                     status=error.status,
                     hint="The drain is kept, and goes on with the daemon: lvskeeper status drains.",
                 ) from error
             if not reported:
                 print(f"{error.message}; waiting for it", file=sys.stderr, flush=True)
                 reported = True
-        time.sleep(LOOK)
+        time.sleep(POLL_INTERVAL)

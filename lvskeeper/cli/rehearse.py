@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from lvskeeper.daemon.rehearsal.files import NodeFile
     from lvskeeper.daemon.rehearsal.rehearsal import Rehearsal
 
-PROGRESS: Final = 2.0
+PROGRESS_INTERVAL: Final = 2.0
 """Seconds between two lines about the progress."""
 UNKNOWN_PEER: Final = (
     "the file describes one node only. Name the peer's file too; name the same file twice if both "
@@ -159,13 +159,13 @@ def _print(rehearsal: "Rehearsal", args: argparse.Namespace) -> None:
 
 def _progress() -> Callable[[], None]:
     """Return a function that counts failures, and reports the count now and then."""
-    count, due = 0, time.monotonic() + PROGRESS
+    count, due = 0, time.monotonic() + PROGRESS_INTERVAL
 
     def played() -> None:
         nonlocal count, due
         count += 1
         if time.monotonic() >= due and sys.stderr.isatty():
-            due += PROGRESS
+            due += PROGRESS_INTERVAL
             print(f"{count} failures played so far", file=sys.stderr)
 
     return played

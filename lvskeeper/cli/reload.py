@@ -15,7 +15,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.observe.status.snapshot import MAX_LINES, ReloadView
 from lvskeeper.units import format_count, format_duration
 
-LIMIT: Final = 320.0
+RELOAD_TIMEOUT: Final = 320.0
 """Seconds to wait; the daemon gives up earlier."""
 SHOWN: Final = 20
 """Changes that are listed; losses come first."""
@@ -59,7 +59,7 @@ def run(args: argparse.Namespace) -> int:
     if args.allow_empty:
         fields["allow_empty"] = True
     client = Client(args.run_dir)
-    status, body = client.exchange("POST", "/reload", json.dumps(fields).encode(), LIMIT)
+    status, body = client.exchange("POST", "/reload", json.dumps(fields).encode(), RELOAD_TIMEOUT)
     if b'"applied"' not in body[:32]:
         raise problem_of(body)
     view = msgspec.json.decode(body, type=ReloadView)

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from lvskeeper.daemon.specs.role_name import RoleName
     from lvskeeper.observe.logs.setup import Log, LogSettings
 
-LOG_PATIENCE: Final = 1.0
+LOG_TIMEOUT: Final = 1.0
 """Seconds to write the last lines at the end, if the reader of the log is slow."""
 
 
@@ -139,7 +139,7 @@ def _state_dir(args: argparse.Namespace) -> Path | None:
     return None
 
 
-def _serve(args: argparse.Namespace, writer: int, log_trouble: OperatorError | None) -> int:
+def _serve(args: argparse.Namespace, writer: int, log_error: OperatorError | None) -> int:
     from lvskeeper.daemon.runtime.gc_pause import GC
 
     with GC.paused():  # modules stay
@@ -201,8 +201,8 @@ def _serve(args: argparse.Namespace, writer: int, log_trouble: OperatorError | N
         no_bfd=args.no_bfd or args.dry_run,  # a daemon beside it may use the ports
     )
     log = Log("supervisor", settings)
-    if log_trouble is not None:
-        log.emit(UpkeepFailed(log_trouble.message, log_trouble.hint))
+    if log_error is not None:
+        log.emit(UpkeepFailed(log_error.message, log_error.hint))
     if args.run_dir != args.named_run_dir:
         message = f"{args.run_dir} stands in for {args.named_run_dir}, which was read-only"
         log.emit(UpkeepFailed(message, "Make that writable. The next boot ends this."))
@@ -232,7 +232,7 @@ def _serve(args: argparse.Namespace, writer: int, log_trouble: OperatorError | N
     try:
         return asyncio.run(supervisor.run())
     finally:
-        log.finish(LOG_PATIENCE)
+        log.finish(LOG_TIMEOUT)
 
 
 def _play(
@@ -249,7 +249,7 @@ def _play(
         return work(log)
     finally:
         remove_pid_file(pid_file)
-        log.finish(LOG_PATIENCE)
+        log.finish(LOG_TIMEOUT)
 
 
 def dry_run_dir(run_dir: Path) -> Path:

@@ -19,7 +19,7 @@ PARTS: Final = (
 )  # fmt: skip
 CLEAR: Final = "\x1b[H\x1b[2J"
 """Clears a terminal."""
-PERIOD: Final = 2.0
+WATCH_INTERVAL: Final = 2.0
 """Seconds between two updates of ``--watch``."""
 
 
@@ -35,8 +35,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="table (default), a table with more columns, or JSON with all values",
     )  # fmt: skip
     parser.add_argument(
-        "--watch", nargs="?", type=float, const=PERIOD, metavar="SECONDS",
-        help=f"repeat it every {PERIOD:g} seconds, or as often as given",
+        "--watch", nargs="?", type=float, const=WATCH_INTERVAL, metavar="SECONDS",
+        help=f"repeat it every {WATCH_INTERVAL:g} seconds, or as often as given",
     )  # fmt: skip
     parser.add_argument(
         "--cluster", action="store_true",
@@ -83,7 +83,7 @@ def _answer(snapshot: "Snapshot", instance: str | None, virtual: str | None) -> 
     from lvskeeper.observe.status.text import is_master, is_serving
 
     yes = True
-    for name, ask, role, view in (
+    for name, fetch, role, view in (
         (instance, is_master, "router", snapshot.router),
         (virtual, is_serving, "director", snapshot.director),
     ):
@@ -91,7 +91,7 @@ def _answer(snapshot: "Snapshot", instance: str | None, virtual: str | None) -> 
             continue
         if view is None and (problem := snapshot.problem_of(role)):
             raise OperatorError(problem.message, status=ExitStatus.TIMED_OUT, hint=problem.hint)
-        answer = ask(snapshot, name)
+        answer = fetch(snapshot, name)
         if answer is None:
             thing = "virtual server" if role == "director" else "VRRP instance or sync group"
             raise OperatorError(f"there is no {thing} '{name}'", status=ExitStatus.NOT_FOUND)

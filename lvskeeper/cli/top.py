@@ -7,14 +7,14 @@ from pathlib import Path
 from lvskeeper.cli.client import Client, add_run_dir
 from lvskeeper.errors import ExitStatus, OperatorError
 
-PERIOD = 2.0
+UPDATE_INTERVAL = 2.0
 """Seconds between two updates."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declare the options of ``top``."""
     parser.add_argument(
-        "-d", "--delay", type=float, default=PERIOD, metavar="SECONDS",
+        "-d", "--delay", type=float, default=UPDATE_INTERVAL, metavar="SECONDS",
         help="time between two updates (default: %(default)g)",
     )  # fmt: skip
     add_run_dir(parser)

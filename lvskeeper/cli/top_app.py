@@ -37,7 +37,7 @@ IMPORTANT: Final = frozenset({"notice", "warning", "error"})
 """Their levels."""
 NARROW: Final = 120
 """On screens with fewer columns, the reason stands next to the state."""
-LEAST_WHY: Final = 15
+MIN_REASON_WIDTH: Final = 15
 """Columns that a reason has at least, even if they are not all on the screen."""
 HELP: Final = """\
 1 to 8       choose a table
@@ -139,15 +139,15 @@ class TopApp(App[None]):
 
     def on_mount(self) -> None:
         """Begin to look."""
-        self.set_interval(self._period, self.look)
-        self.look()
+        self.set_interval(self._period, self.poll)
+        self.poll()
 
     def on_tabbed_content_tab_activated(self) -> None:
         """Fill the table that is seen now."""
         self._fill()
 
     @work(thread=True, exclusive=True)
-    def look(self) -> None:
+    def poll(self) -> None:
         """Ask the daemon, beside the screen."""
         try:
             snapshot = self._daemon.snapshot()
@@ -275,7 +275,7 @@ def _wrap_reasons(head: Sequence[str], lines: list[list[str]], width: int) -> No
     """Break the reasons in *lines*, so that they end within *width* columns of the screen."""
     why, padding = head.index("WHY"), 2
     before = sum(max(len(line[index]) for line in (head, *lines)) + padding for index in range(why))
-    room = max(LEAST_WHY, width - before - padding)
+    room = max(MIN_REASON_WIDTH, width - before - padding)
     for line in lines:
         line[why] = textwrap.fill(line[why], room)
 

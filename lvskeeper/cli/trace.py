@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from lvskeeper.trace.findings import Explanation
     from lvskeeper.trace.steps import Endpoint
 
-SECONDS: Final = 60.0
+DEFAULT_TIMEOUT: Final = 60.0
 CONNECTIONS: Final = 1
 
 
@@ -36,7 +36,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="end after so many connections (default: %(default)s)",
     )  # fmt: skip
     parser.add_argument(
-        "-t", "--time", type=float, default=SECONDS, metavar="SECONDS",
+        "-t", "--time", type=float, default=DEFAULT_TIMEOUT, metavar="SECONDS",
         help="end after this time at the latest (default: %(default)g)",
     )  # fmt: skip
     parser.add_argument(

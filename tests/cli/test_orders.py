@@ -257,7 +257,7 @@ def drains(folder: Path) -> int:
 async def test_a_wait_goes_on_in_the_next_life_of_director_and_daemon(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(orders, "LOOK", 0.05)
+    monkeypatch.setattr(orders, "POLL_INTERVAL", 0.05)
     monkeypatch.setattr(upkeep, "OVERRIDE_INTERVAL", 0.2)
     busy(tmp_path).touch()
     text, place = configuration(*PORTS), ["--run-dir", str(tmp_path)]
@@ -284,7 +284,7 @@ async def test_a_wait_goes_on_in_the_next_life_of_director_and_daemon(
 async def test_a_wait_for_a_daemon_that_does_not_come_back_has_an_end(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(orders, "PATIENCE", 0.2)
+    monkeypatch.setattr(orders, "RESTART_TIMEOUT", 0.2)
     busy(tmp_path).touch()
     async with listening(*PORTS):
         async with running(tmp_path, configuration(*PORTS), director(tmp_path)) as daemon:
@@ -324,7 +324,7 @@ async def test_a_handover_keeps_the_addresses_away_until_it_is_cancelled(
     await asyncio.to_thread(wait_until, lambda: vip in run("ip address show dev lo"))
     assert (await command("handover", "--cancel"))[0] == ExitStatus.NOT_FOUND
 
-    monkeypatch.setattr(handover, "QUIET", 3600.0)
+    monkeypatch.setattr(handover, "IDLE_TIMEOUT", 3600.0)
     status, out, err = await command("handover", "--limit", "0", "--reason", "new kernel")
     assert (status, out) == (ExitStatus.TIMED_OUT, f"withdrew {vip}\n")
     assert "clients still use this director after 0" in err
@@ -338,7 +338,7 @@ async def test_a_handover_keeps_the_addresses_away_until_it_is_cancelled(
     # The next director does not announce them either.
     os.kill(await asyncio.to_thread(pid_of_director, daemon.file.parent), signal.SIGKILL)
     await daemon.until("role_revived")
-    monkeypatch.setattr(handover, "QUIET", 0.0)
+    monkeypatch.setattr(handover, "IDLE_TIMEOUT", 0.0)
     status, out, _ = await command("handover", "-o", "json")
     assert (status, json.loads(out)["ready"]) == (ExitStatus.OK, True)
     assert vip not in run("ip address show dev lo")

@@ -110,7 +110,7 @@ async def test_a_daemon_that_dies_has_no_state_until_it_answers_again() -> None:
     daemon = await incident()
     async with driven(daemon) as (app, pilot):
         daemon.dead = True
-        app.look()
+        app.poll()
         await settle(app, pilot)
         assert head(app).startswith("NO ANSWER: no daemon answers; it last answered ")
         assert rows(app, "rs") == []
@@ -118,7 +118,7 @@ async def test_a_daemon_that_dies_has_no_state_until_it_answers_again() -> None:
         await pilot.pause()
         assert len(app.screen_stack) == 1
         daemon.dead = False
-        app.look()
+        app.poll()
         await settle(app, pilot)
         assert rows(app, "rs")[0][2] == "DOWN"
 
@@ -126,7 +126,7 @@ async def test_a_daemon_that_dies_has_no_state_until_it_answers_again() -> None:
 async def test_events_are_asked_for_once_and_then_from_the_last_on() -> None:
     daemon = await incident()
     async with driven(daemon) as (app, pilot):
-        app.look()
+        app.poll()
         await settle(app, pilot)
         last = daemon.it.diary.last
         assert daemon.asked == ["/events?last=200", f"/events?after={last}"]
