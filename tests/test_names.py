@@ -19,7 +19,7 @@ from support.incidents import Incident
 from support.memfiles import MemoryFiles
 
 from lvskeeper.config.convert import convert, form_of, verify
-from lvskeeper.config.load import judge
+from lvskeeper.config.load import build_and_check
 from lvskeeper.config.model.config import Config
 from lvskeeper.config.syntax.tree import parse_file
 from lvskeeper.daemon.compile.director import compile_director
@@ -111,7 +111,7 @@ async def _snapshot() -> Snapshot:
 def test_a_name_arrives_whole_or_is_refused(name: str) -> None:
     text = site(name)
     files = MemoryFiles({"a.yaml": text})
-    loaded = judge("a.yaml", parse_file("a.yaml", files), files)
+    loaded = build_and_check("a.yaml", parse_file("a.yaml", files), files)
     if loaded.config is None:
         assert any(CAUSES.search(one.message) for one in loaded.errors), loaded.errors
         return
@@ -180,6 +180,6 @@ def structure(ruleset: str) -> str:
 @cache
 def plain_ruleset() -> str:
     files = MemoryFiles({"a.yaml": site("plain")})
-    config = judge("a.yaml", parse_file("a.yaml", files), files).config
+    config = build_and_check("a.yaml", parse_file("a.yaml", files), files).config
     assert config is not None
     return render(ruleset_of(compile_director(config)))

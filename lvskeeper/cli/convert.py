@@ -43,7 +43,7 @@ def run(args: argparse.Namespace) -> int:
     from lvskeeper.config.builder.secrets import without_secrets
     from lvskeeper.config.convert import Snapshot, convert, form_of, verify
     from lvskeeper.config.diagnostics.diagnostic import render_text
-    from lvskeeper.config.load import judge
+    from lvskeeper.config.load import build_and_check
     from lvskeeper.config.syntax.tree import parse_file
     from lvskeeper.config.syntax.write_text import WriteError
     from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
@@ -53,7 +53,7 @@ def run(args: argparse.Namespace) -> int:
     files = LocalFiles()
     tree = parse_file(args.file, files, local_surroundings(args.config_id))
     snapshot = Snapshot(tree.directives)
-    loaded = judge(
+    loaded = build_and_check(
         args.file, tree, files, allow_empty=True, off=args.off, compat=bool(args.compat),
         compile_regex=compiled,
     )  # fmt: skip

@@ -13,9 +13,9 @@ from lvskeeper.config.builder.builder import Built, build
 from lvskeeper.config.builder.compat import (
     LeftOut,
     all_logged,
-    asked_for,
     for_switch,
     ignored_lines,
+    is_requested,
     leave_out,
     relax,
     without_repeats,
@@ -135,7 +135,7 @@ def load(
     gc.disable()
     try:
         tree = parse_file(path, files, surroundings)
-        return judge(
+        return build_and_check(
             path, tree, files, allow_empty=allow_empty, off=off, compat=compat, host=host,
             compile_regex=compile_regex, last_load=last_load, starting=starting,
             switching=switching,
@@ -145,7 +145,7 @@ def load(
             gc.enable()
 
 
-def judge(
+def build_and_check(
     path: str,
     tree: Tree,
     files: Files,
@@ -160,7 +160,7 @@ def judge(
     last_load: LastLoad | None = None,
 ) -> Loaded:
     """Build and check the *tree* that was read from *path*; see :func:`load`."""
-    compat = compat or asked_for(tree)
+    compat = compat or is_requested(tree)
     earlier = list(tree.diagnostics)
     rest, left_out = ROUNDS, list[LeftOut]()
     while True:

@@ -61,7 +61,7 @@ class BlockReader(FindingCollector):
                 continue
             # Shortcut for the normal case: fits() takes three times as long.
             usual = (
-                keyword.least <= len(words) <= keyword.most
+                keyword.least <= len(words) <= keyword.max_words
                 and keyword.block is (directive.inner is not None)
                 and keyword.status is served
                 and not keyword.instead
@@ -118,7 +118,7 @@ class BlockReader(FindingCollector):
         if keyword.block is not (directive.children is not None):
             self.shape(directive, keyword, block)
             return False
-        if count > keyword.most:
+        if count > keyword.max_words:
             self.surplus(directive, keyword, block)
         if keyword.status is Status.NOTED and not (keyword.as_keepalived and self.as_keepalived):
             self.note(directive, keyword)

@@ -226,14 +226,14 @@ class Builder(BlockReader):
     def entries(self, directive: Directive, kind: str) -> tuple[object, ...]:
         """Read the entries of a group."""
         read = ENTRY_BLOCKS[kind]
-        most = 3 if kind == "virtual_server_group" else 2
+        max_words = 3 if kind == "virtual_server_group" else 2
         found: list[object] = []
         for entry in directive.children or ():
             if entry.children is not None:
                 message = f"an entry of '{kind}' does not accept a block"
                 self.error(Code.BLOCK, entry, 0, message)
                 continue
-            if len(entry.words) > (most if entry.words[0] == "fwmark" else 2):
+            if len(entry.words) > (max_words if entry.words[0] == "fwmark" else 2):
                 self.warn(Code.EXTRA, entry, 2, f"'{entry.words[2]}' is ignored")
             try:
                 found.append(read(entry.words))

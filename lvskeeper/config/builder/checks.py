@@ -145,7 +145,7 @@ def _tls(builder: "BlockReader", directive: Directive, values: dict[str, object]
 
 
 def _udp(builder: "BlockReader", directive: Directive, values: dict[str, object]) -> None:
-    least, most = values.get("min_reply_length", 0), values.get("max_reply_length")
+    least, limit = values.get("min_reply_length", 0), values.get("max_reply_length")
     for name in ("min_reply_length", "max_reply_length"):
         if name in values and "require_reply" not in values:
             message = f"{name} has no effect without require_reply"
@@ -154,6 +154,6 @@ def _udp(builder: "BlockReader", directive: Directive, values: dict[str, object]
     wanted = values.get("require_reply", "")
     if isinstance(wanted, str) and isinstance(least, int):
         least = max(least, len(wanted) // 2)
-        if isinstance(most, int) and least > most:
-            message = f"the minimum reply length {least} is above the maximum {most}"
+        if isinstance(limit, int) and least > limit:
+            message = f"the minimum reply length {least} is above the maximum {limit}"
             builder.error(Code.BAD_VALUE, _place(directive, "max_reply_length"), 1, message)

@@ -66,7 +66,7 @@ OPTIONAL: Final = {
 """Keywords that keepalived ignores if their value is missing; with other keywords it exits."""
 
 
-def asked_for(tree: Tree) -> bool:
+def is_requested(tree: Tree) -> bool:
     """Return whether the file has ``compat keepalived`` in its ``global_defs``."""
     return any(
         line.words[:2] == ["compat", KEEPALIVED]
@@ -176,12 +176,12 @@ def without_repeats(found: Sequence[Diagnostic], left: Collection[LeftOut]) -> l
         return [*found]
     made: list[Diagnostic] = []
     for diagnostic in found:
-        asked = _ASKS.match(diagnostic.hint)
+        suggested = _ASKS.match(diagnostic.hint)
         order, line, _ = diagnostic.span.sort_key
-        if asked:
+        if suggested:
             for name, place, last, first in left:
                 here = place.source.order == order and first <= line <= last
-                if here and name == asked[1] and place.line != line:
+                if here and name == suggested[1] and place.line != line:
                     diagnostic = replace(diagnostic, hint=f"Correct '{name}' in line {place.line}.")  # noqa: PLW2901 - the rest counts
         made.append(diagnostic)
     return made

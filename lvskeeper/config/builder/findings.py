@@ -243,15 +243,15 @@ class FindingCollector:
 
     def surplus(self, directive: Directive, keyword: Keyword, block: str) -> None:
         """Report additional words, which keepalived ignores silently."""
-        words = " ".join(directive.words[keyword.most :])
+        words = " ".join(directive.words[keyword.max_words :])
         form = f"{keyword.name} {keyword.args}".rstrip()
         hint = of_value(directive.words[1]) or f"Write `{form}`."
-        if directive.words[keyword.most] in BLOCKS[block]:
+        if directive.words[keyword.max_words] in BLOCKS[block]:
             hint = "Write each keyword on its own line."
         elif any(word.startswith("'") for word in directive.words):
             hint = 'Put a value with spaces in double quotes: "a b".'
         message = f"'{words}' is ignored"
-        self.warn(Code.EXTRA, directive, keyword.most, message, hint)
+        self.warn(Code.EXTRA, directive, keyword.max_words, message, hint)
 
     def shape(self, directive: Directive, keyword: Keyword, block: str) -> None:
         """Report a missing block, or a block that the keyword does not support."""

@@ -176,5 +176,5 @@ def _expansion(span: Span) -> dict[str, object]:
     return {"read_as": _short(expansion.text), "definitions": names}
 
 
-def _short(text: str, most: int = MAX_SHOWN) -> str:
-    return text if len(text) <= most else f"{text[:most]}..."
+def _short(text: str, limit: int = MAX_SHOWN) -> str:
+    return text if len(text) <= limit else f"{text[:limit]}..."

@@ -22,7 +22,7 @@ def _group(name: str, users: str) -> Keyword:
 
 def _clients(name: str, doc: str) -> Keyword:
     args = "GROUP|NETWORK ... | file PATH"
-    return Keyword(name, args, doc, "L", a.clients, least=2, most=99, many=True)
+    return Keyword(name, args, doc, "L", a.clients, least=2, max_words=99, many=True)
 
 
 ROOT_BLOCKS: Final = (
@@ -49,7 +49,7 @@ VIRTUAL: Final = (
     ),
     k.value(
         "client_connections", "N", "Most open connections of one client: an IPv4 address, or an "
-        "IPv6 /64.", v.integer(1, a.MOST), default="no limit", origin="L",
+        "IPv6 /64.", v.integer(1, a.MAX_PER_CLIENT), default="no limit", origin="L",
     ),
     k.value(
         "client_rate", "N/s|N/m", "Most new connections of one client in a second or a minute. It "

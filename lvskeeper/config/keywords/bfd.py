@@ -17,7 +17,7 @@ _RTTIME: Final = k.value(
 
 ROOT_BLOCK: Final = k.block(
     "bfd_instance", "NAME", "A BFD session to a neighbour, for `track_bfd` and `BFD_CHECK`.",
-    read=b.name, least=2, most=2, key="bfd_instances",
+    read=b.name, least=2, max_words=2, key="bfd_instances",
 )  # fmt: skip
 
 PROCESS: Final = (
@@ -26,7 +26,7 @@ PROCESS: Final = (
     k.value("bfd_rt_priority", "N", "Real-time priority of the BFD process (SCHED_RR).",
             v.integer(1, 99), default="50 with fast_failover, otherwise off"),
     Keyword("bfd_cpu_affinity", "CPU ...", "CPUs for the BFD process.", "K", w.cpus,
-            least=2, most=99, default="all"),
+            least=2, max_words=99, default="all"),
     _RTTIME,
     k.old(_RTTIME, "bfd_rlimit_rtime"),
 )  # fmt: skip
@@ -34,14 +34,14 @@ PROCESS: Final = (
 TRACK: Final = Keyword(
     "track_bfd", "",
     "BFD sessions to track; `NAME [weight N|impaired [reverse|noreverse]]` per line.", "K",
-    most=1, block=True, entries=w.track(w.MAX_WEIGHT),
+    max_words=1, block=True, entries=w.track(w.MAX_WEIGHT),
 )  # fmt: skip
 
 FAST_FAILOVER: Final = Keyword(
     "fast_failover", "[BOOL | MILLISECONDS [MULTIPLIER]]",
     "Watch the master by BFD, and take over soon after MULTIPLIER packets are missing. "
     "MILLISECONDS is the interval between packets. Set it on all routers of the VRID.",
-    "L", b.fast_failover, most=3, default="off; 20 3 without a value",
+    "L", b.fast_failover, max_words=3, default="off; 20 3 without a value",
 )  # fmt: skip
 
 CHECK: Final = (
@@ -71,7 +71,7 @@ _INSTANCE: Final = (
             "any.", w.signed(-1, 255), default="0; -1 with `multihop`"),
     k.flag("multihop", "The neighbour is behind routers: use UDP port 4784 instead of 3784."),
     Keyword("weight", "N|impaired [reverse]", f"Change of the priority, -253 to 253. {w.IMPAIRS}",
-            "K", w.weight(w.MAX_WEIGHT), least=2, most=3, default="0: a failure causes FAULT"),
+            "K", w.weight(w.MAX_WEIGHT), least=2, max_words=3, default="0: a failure causes FAULT"),
     k.bare("vrrp", "Only VRRP instances use the session, unless `checker` is set too."),
     k.bare("checker", "Only checks use the session, unless `vrrp` is set too."),
 )  # fmt: skip

@@ -54,7 +54,7 @@ _TIMES: Final = (
 _DAMPING: Final = Keyword(
     "flap_damping", "COUNT SECONDS", "If a check takes its server down COUNT times within SECONDS, "
     "it must succeed for SECONDS before the server serves again.", "L", c.damping,
-    least=3, most=3, default="off",
+    least=3, max_words=3, default="off",
 )  # fmt: skip
 TIMING: Final = (_TIMEOUT, *_TIMES, _DAMPING)
 _START: Final = (
@@ -92,7 +92,7 @@ _HEADER: Final = Keyword(
 _REGEX: Final = (
     Keyword(
         "regex_options", "OPTION ...", "PCRE2 options in lower case, for example `caseless`, "
-        "`multiline`, `dotall` or `utf`.", "K", c.regex_options, least=2, most=99,
+        "`multiline`, `dotall` or `utf`.", "K", c.regex_options, least=2, max_words=99,
     ),
     k.flag("regex_no_match", "The pattern must not match."),
 )  # fmt: skip
@@ -180,7 +180,7 @@ _TLS: Final = (
 _URL: Final = (
     k.text("path", "PATH", "Path to request.", v.path),
     Keyword("status_code", "N[-M] ...", "Accepted status codes.", "K", v.status_codes, least=2,
-            most=99, default="200-299"),
+            max_words=99, default="200-299"),
     k.value("digest", "MD5", "Required MD5 sum of the body.", v.digest, default="any body"),
     k.text("virtualhost", "NAME", "`Host` header of this request.", v.header,
            default="the check's"),
@@ -202,13 +202,13 @@ _URL: Final = (
 
 _MISC: Final = (
     Keyword("misc_path", '"CMD ARGS"', "Command to run, without a shell; required.", "K", w.script,
-            least=2, most=99, whole=True),
+            least=2, max_words=99, whole=True),
     k.value("misc_timeout", "SECONDS", "Time limit of a run. Then its process group gets SIGTERM, "
             "and SIGKILL 2 s later.", _SECONDS, default="delay_loop"),
     k.bare("misc_dynamic", "An exit status N from 2 to 255 also means success, and sets the "
            "weight to "
            "N - 2."),
-    Keyword("user", "USER [GROUP]", "User that runs it.", "K", v.user, least=2, most=3,
+    Keyword("user", "USER [GROUP]", "User that runs it.", "K", v.user, least=2, max_words=3,
             default="script_user"),
     *_TIMES,
     _DAMPING,
@@ -217,13 +217,13 @@ _MISC: Final = (
 
 _UDP: Final = (
     *_CHECK,
-    Keyword("payload", "HEX ...", "Data to send.", "K", c.payload, least=2, most=999,
+    Keyword("payload", "HEX ...", "Data to send.", "K", c.payload, least=2, max_words=999,
             default="a text"),
     Keyword(
         "require_reply", "[HEX ...]", "Require a response; with HEX, it must begin with these "
         "bytes, and "
         "`x` stands for any digit. Without this option, a server that sends nothing is pinged "
-        "instead, and an ICMP error is a failure.", "K", c.reply, most=999, default="no",
+        "instead, and an ICMP error is a failure.", "K", c.reply, max_words=999, default="no",
     ),
     k.value("min_reply_length", "N", "Minimum length of a required response, in bytes.",
             v.integer(0, 65_535),
@@ -242,7 +242,7 @@ _DNS: Final = (
         "require_answer", "[VALUE ...]", "Require a record of this type in the response. With "
         "VALUEs, "
         'each must be present, written as in zone files: `192.0.2.1`, `"10 mail.example."`. '
-        "Without this option, the records are not checked.", "L", c.dns_answer, most=99,
+        "Without this option, the records are not checked.", "L", c.dns_answer, max_words=99,
         default="no",
     ),
 )  # fmt: skip
@@ -288,7 +288,7 @@ _FILE: Final = (
     Keyword(
         "weight", "N [reverse|noreverse]", "The number in the file, multiplied by N, is added to "
         "the server's weight. A sum of -2147483647 or less takes it down. If N is 0, any number "
-        "except 0 takes it down, or with `reverse` only 0.", "K", c.file_weight, least=2, most=3,
+        "except 0 takes it down, or with `reverse` only 0.", "K", c.file_weight, least=2, max_words=3,
         default="the track_file's",
     ),
     *_TIMES,

@@ -55,7 +55,7 @@ VIRTUAL: Final = (
         "FULLNAT kernels have `synproxy_*` in `ipvs_sysctls` for all virtual servers. For IPv6, "
         "the network card must verify checksums completely. Most cards do; mlx5 needs "
         "`ethtool --set-priv-flags DEVICE rx_no_csum_complete on`.", "TD",
-        v.flag_or_rate(MAX_SYN_RATE), most=3, default="no", bare=True,
+        v.flag_or_rate(MAX_SYN_RATE), max_words=3, default="no", bare=True,
     ),
     *_shared(""),
     Keyword(

@@ -33,7 +33,7 @@ class Keyword(Struct, frozen=True):
     read: v.Reader | None = None
     least: int = 1
     """Minimum number of words, including the keyword."""
-    most: int = 2
+    max_words: int = 2
     default: str = ""
     key: str = ""
     """Field of the model; default: the name of the keyword."""
@@ -115,21 +115,21 @@ def text(name: str, args: str, doc: str, read: v.Reader, *, default: str = "") -
 def command(name: str, doc: str) -> Keyword:
     """Return a keyword with a command and its user."""
     return Keyword(
-        name, '"CMD ARGS" [USER [GROUP]]', doc, "K", v.command, least=2, most=99, whole=True
+        name, '"CMD ARGS" [USER [GROUP]]', doc, "K", v.command, least=2, max_words=99, whole=True
     )
 
 
 def block(
     name: str, args: str, doc: str, origin: str = "K", *, read: v.Reader | None = None,
-    least: int = 1, most: int = 1, key: str = "",
+    least: int = 1, max_words: int = 1, key: str = "",
 ) -> Keyword:  # fmt: skip
     """Return a keyword that opens a block."""
     return Keyword(
-        name, args, doc, origin, read, least=least, most=most, block=True,
+        name, args, doc, origin, read, least=least, max_words=max_words, block=True,
         key=key,
     )  # fmt: skip
 
 
 def refused(name: str, doc: str, reason: str, origin: str = "K") -> Keyword:
     """Return an unsupported keyword; *reason* says what to do."""
-    return Keyword(name, "", doc, origin, most=99, status=Status.REFUSED, reason=reason)
+    return Keyword(name, "", doc, origin, max_words=99, status=Status.REFUSED, reason=reason)

@@ -41,7 +41,7 @@ def _link(name: str) -> Keyword:
 
 
 def _several(name: str, args: str, doc: str, read: v.Reader) -> Keyword:
-    return Keyword(name, args, doc, "K", read, least=2, most=99)
+    return Keyword(name, args, doc, "K", read, least=2, max_words=99)
 
 
 _ROOT: Final = (
@@ -51,7 +51,7 @@ _ROOT: Final = (
           "lvskeeper has a fixed time limit for each process"),
     noted(_link("linkbeat_use_polling"), _LINKS),
     noted(Keyword("linkbeat_interfaces", "", "Links to poll; `INTERFACE [MII|ETHTOOL|IOCTL]` per "
-                  "line.", "K", most=1, block=True, entries=u.polled_link), _LINKS),
+                  "line.", "K", max_words=1, block=True, entries=u.polled_link), _LINKS),
     *_DPVS_ROOT,
 )  # fmt: skip
 
@@ -86,7 +86,7 @@ _PRIORITIES: Final = (
             k.value("checker_rt_priority", "N", "Real-time priority of the process of checks.",
                     _REAL_TIME),
             Keyword("checker_cpu_affinity", "CPU ...", "CPUs for the process of checks.", "K",
-                    w.cpus, least=2, most=99),
+                    w.cpus, least=2, max_words=99),
             k.value("checker_rlimit_rttime", "MICROSECONDS",
                     "Limit of uninterrupted real-time CPU time.",
                     _MICROSECONDS, default="10000"),
@@ -98,9 +98,9 @@ _PRIORITIES: Final = (
 
 _FIREWALL: Final = (
     noted(Keyword("vrrp_iptables", "[IN [OUT]]", "Chains of iptables for `no_accept`.", "K",
-                  u.names, least=1, most=3), _TABLES),
+                  u.names, least=1, max_words=3), _TABLES),
     noted(Keyword("vrrp_ipsets", "[NAME ...]", "Names of ipsets for `no_accept`.", "K", u.names,
-                  most=99), _TABLES),
+                  max_words=99), _TABLES),
     noted(k.value("nftables_priority", "N", "Priority of the chains of VRRP.", w.signed(-400, 400),
                   default="-1"), _TABLES),
     noted(k.bare("nftables_ifindex", "Identify interfaces by number in rules."), _TABLES),
@@ -152,7 +152,7 @@ _FILES: Final = (
     noted(k.value("json_version", "1|2", "Format of the JSON dump.", v.choice("1", "2"),
                   default="1"), "lvskeeper always writes version 1"),
     noted(Keyword("umask", "MASK|BIT ...", "The umask of scripts and dumps.", "K", u.umask,
-                  least=2, most=99, default="0177", as_keepalived=True),
+                  least=2, max_words=99, default="0177", as_keepalived=True),
           "it counts only under the name keepalived"),
     noted(k.value("iproute_usr_dir", "FOLDER", "Folder with the names of iproute2.", w.file_path),
           "lvskeeper accepts the kernel's names and numbers"),
@@ -199,7 +199,7 @@ _VIRTUAL: Final = (
     noted(k.bare("hashed", "An internal flag of the kernel."),
           "the kernel sets this flag itself"),
     refuse(k.block("failover_pool", "N", "Real servers that serve while the others lack their "
-                   "quorum.", most=2),
+                   "quorum.", max_words=2),
            "write its real servers as backup_real_server"),
     noted(k.bare("flag-3", "Third flag of the scheduler."), "no scheduler uses this flag"),
     noted(k.value("nat_mask", "NETMASK", "Netmask of NAT in IPVS of Linux 2.2.", v.granularity,

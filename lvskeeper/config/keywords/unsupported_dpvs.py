@@ -24,7 +24,7 @@ def _value(name: str, args: str, doc: str, read: v.Reader) -> Keyword:
 
 
 ROOT: Final = (
-    refuse(k.block("tunnel_group", "NAME", "Tunnel devices.", "D", read=v.text, least=2, most=2),
+    refuse(k.block("tunnel_group", "NAME", "Tunnel devices.", "D", read=v.text, least=2, max_words=2),
            _TUNNELS),
 )  # fmt: skip
 
@@ -49,7 +49,7 @@ VIRTUAL: Final = (
 TABLES: Final[dict[str, tuple[Keyword, ...]]] = {
     "tunnel_group": (
         refuse(k.block("tunnel_entry", "DEVICE", "A tunnel device.", "D", read=c.device, least=2,
-                       most=2), _TUNNELS),
+                       max_words=2), _TUNNELS),
     ),
     "tunnel_entry": (
         refuse(_value("kind", "ipip|gre", "Type of the tunnel.", v.choice("ipip", "gre")),

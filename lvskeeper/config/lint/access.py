@@ -11,7 +11,7 @@ from lvskeeper.config.lint.host import Host
 from lvskeeper.config.values.access import list_name
 from lvskeeper.units import Address, format_address
 
-MOST_RULED: Final = 2000
+MAX_SERVERS_WITH_RULES: Final = 2000
 """Virtual servers with access rules. The time to load them grows with the square."""
 
 
@@ -53,16 +53,16 @@ def _too_many(sites: Sequence[Site]) -> Iterator[Diagnostic]:
             or server.client_rate
             or server.client_connections
         ]
-        if len(sites) > MOST_RULED
+        if len(sites) > MAX_SERVERS_WITH_RULES
         else []
     )
-    if len(ruled) > MOST_RULED:
+    if len(ruled) > MAX_SERVERS_WITH_RULES:
         message = (
-            f"{len(ruled):,} virtual servers have access rules; above {MOST_RULED:,}, the kernel "
+            f"{len(ruled):,} virtual servers have access rules; above {MAX_SERVERS_WITH_RULES:,}, the kernel "
             "needs long to load them, and at about 5,000 the start fails"
         )
         hint = "Join services with the same real servers in a virtual_server_group."
-        yield warning(Code.ACCESS, ruled[MOST_RULED].name, message, hint)
+        yield warning(Code.ACCESS, ruled[MAX_SERVERS_WITH_RULES].name, message, hint)
 
 
 def _names(words: Sequence[str], name: str) -> bool:

@@ -43,12 +43,12 @@ def check_rules(site: Site, servers: Iterable[Placed]) -> Iterator[Diagnostic]:
     for real, at in servers:
         for check in real.settings.checks:
             if isinstance(check, Connected):
-                asked = check.asked if isinstance(check, SmtpCheck) else (check,)
-                ports = (host.connect_port for host in asked)
+                endpoints = check.endpoints if isinstance(check, SmtpCheck) else (check,)
+                ports = (host.connect_port for host in endpoints)
                 portless = isinstance(check, PingCheck)
                 if zero and not real.port and not portless and not all(ports):
                     yield _no_port(at, check.kind)
-                for host in asked:
+                for host in endpoints:
                     yield from _families(real, check, host, at)
             yield from _mysql(site, real, check, at)
             yield from _shares(server, real, check, at)
@@ -135,7 +135,7 @@ def _requests(check: AnyCheck) -> int:
         case HttpGet() | SslGet():
             return len(check.urls)
         case SmtpCheck():
-            return len(check.asked)
+            return len(check.endpoints)
         case _:
             return 1
 

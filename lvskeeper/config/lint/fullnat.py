@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 ETHERNET_MSS: Final = {4: 1460, 16: 1440}
 """Largest segment in an Ethernet frame of 1,500 bytes, by address length."""
 FTP: Final = 21
-LEAST_MSS6: Final = 1220
+MIN_MSS6: Final = 1220
 """Largest segment that every IPv6 path can carry (RFC 8200, section 5)."""
 
 _OPTIONS: Final = (
@@ -194,9 +194,9 @@ class _Lint:
             message = f"segments of {mss} bytes are too long for Ethernet"
             hint = f"Set {limit} at most for {family}, or use jumbo frames on the whole path."
             yield warning(Code.SYN_PROXY_PROMISE, at, message, hint)
-        elif family == "IPv6" and mss < LEAST_MSS6:
+        elif family == "IPv6" and mss < MIN_MSS6:
             message = f"segments of {mss} bytes are shorter than IPv6 requires"
-            hint = f"Set {LEAST_MSS6} or more."
+            hint = f"Set {MIN_MSS6} or more."
             yield warning(Code.SYN_PROXY_PROMISE, at, message, hint)
 
     def defences(self, site: Site) -> Iterator[Diagnostic]:

@@ -11,7 +11,7 @@ from lvskeeper.config.lint.context import known_names, place, place_of
 from lvskeeper.config.model.config import Config
 from lvskeeper.config.model.vrrp_config import VrrpConfig, VrrpGlobals
 
-BEATS: Final = 3.0
+MAX_HEARTBEAT_INTERVAL: Final = 3.0
 """Seconds. A busy director may send no heartbeat for this long; normal is one per second."""
 
 
@@ -33,9 +33,9 @@ def _globals(settings: VrrpGlobals, origin: VrrpOrigin, *, served: bool) -> Iter
         if not served:
             message = "vrrp_director_timeout has no effect without a virtual server"
             yield warning(Code.DIRECTOR_TIMEOUT, at, message, "Remove the line.")
-        elif 0 < timeout < BEATS:
-            message = f"this is too short: a busy director may not respond for {BEATS:g} s"
-            hint = f"Set {BEATS:g} or more, or 0 to turn it off."
+        elif 0 < timeout < MAX_HEARTBEAT_INTERVAL:
+            message = f"this is too short: a busy director may not respond for {MAX_HEARTBEAT_INTERVAL:g} s"
+            hint = f"Set {MAX_HEARTBEAT_INTERVAL:g} or more, or 0 to turn it off."
             yield error(Code.DIRECTOR_TIMEOUT, at, message, hint)
     for fifo in ("notify_fifo", "vrrp_notify_fifo", "lvs_notify_fifo"):
         if getattr(settings, f"{fifo}_script") and not getattr(settings, fifo):

@@ -207,8 +207,8 @@ def _bound(check: AnyCheck) -> Sequence[Address]:
     """Return the addresses that *check* binds to."""
     if not isinstance(check, Connected):
         return ()
-    asked = check.asked if isinstance(check, SmtpCheck) else (check,)
-    return [connected.bindto for connected in asked if connected.bindto is not None]
+    endpoints = check.endpoints if isinstance(check, SmtpCheck) else (check,)
+    return [connected.bindto for connected in endpoints if connected.bindto is not None]
 
 
 def _made(built: Built) -> frozenset[str]:

@@ -5,13 +5,13 @@ from typing import Final
 from lvskeeper.config.model.config import Config, SynRate
 from lvskeeper.units import format_count
 
-LIFETIME: Final = 120
+SYN_SENT_TIMEOUT: Final = 120
 """Seconds that conntrack keeps a forged SYN at most (``nf_conntrack_tcp_timeout_syn_sent``)."""
 
 
 def entries_for(rate: int) -> int:
     """Return the size of conntrack's table that *rate* forged SYNs a second fill to one half."""
-    return 2 * rate * LIFETIME
+    return 2 * rate * SYN_SENT_TIMEOUT
 
 
 def syn_rate_advice(config: Config, table_size: int) -> str:

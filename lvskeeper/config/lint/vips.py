@@ -16,7 +16,7 @@ from lvskeeper.units import Address, format_address
 
 SHORTEST: Final = {4: 8, 16: 16}
 """The shortest prefix length of a real network, by the length of its addresses."""
-MAX_ASKED: Final = 1000
+MAX_LOOKUPS: Final = 1000
 """Highest number of addresses that are looked for on the machine."""
 
 
@@ -71,7 +71,7 @@ def absent_vips(built: Built, host: Host) -> Iterator[Diagnostic]:
             away.setdefault(address, at)
     missing = [
         (address, at)
-        for address, at in islice(away.items(), MAX_ASKED)
+        for address, at in islice(away.items(), MAX_LOOKUPS)
         if not host.has_address(address)
     ]
     if not missing:

@@ -14,9 +14,9 @@ from lvskeeper.vrrp.timers import OWNER
 
 MAX_ADVERTS: Final = 2_550.0
 """Adverts per second that a router sent without problems in tests: 255 instances at 0.1 s."""
-LONG: Final = 5.0
+MAX_ANNOUNCE_DELAY: Final = 5.0
 """Seconds. Announcing the addresses should not take longer."""
-MOST: Final = 254
+MAX_PRIORITY: Final = 254
 """Highest priority of a router that does not own the addresses."""
 
 
@@ -115,9 +115,9 @@ def _cut_weights(site: VrrpSite, vrrp: VrrpConfig) -> Iterator[Diagnostic]:
     )
     gain += sum(max(0, entry.weight or 0) for entry in instance.track_interface)
     gain += sum(max(0, entry.weight or 0) for entry in instance.track_process)
-    if site.resolved.priority + gain > MOST:
+    if site.resolved.priority + gain > MAX_PRIORITY:
         message = f"priority {site.resolved.priority} plus weights of {gain} is more than "
-        message += f"{MOST}, the maximum"
+        message += f"{MAX_PRIORITY}, the maximum"
         hint = (
             "Lower the priority or the weights: if two routers reach 254, only their addresses "
             "decide."
@@ -131,7 +131,7 @@ def _slow_announcing(site: VrrpSite, vrrp: VrrpConfig) -> Iterator[Diagnostic]:
     spacing = garp if site.resolved.family == 4 else gna
     count = len(site.resolved.addresses) + len(site.resolved.excluded)
     took = count * announcing.repeat * spacing
-    if took > LONG:
+    if took > MAX_ANNOUNCE_DELAY:
         message = f"announcing {count} VIPs {announcing.repeat} times takes {took:.0f} s, with "
         message += f"a pause of {spacing:g} s after each"
         hint = "Set a shorter interval or fewer repetitions."

@@ -164,7 +164,7 @@ class SmtpCheck(Connected, frozen=True):
     proxy_protocol: bool | None = None
 
     @property
-    def asked(self) -> tuple[Connected, ...]:
+    def endpoints(self) -> tuple[Connected, ...]:
         """What it connects to: its hosts, and itself if it has no host or any of these settings."""
         own = (
             self.connect_ip, self.connect_port, self.connect_timeout, self.bindto, self.bind_port,

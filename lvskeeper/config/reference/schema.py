@@ -169,7 +169,7 @@ def _value(keyword: Keyword) -> Schema:
     forms = _forms(keyword)
     if keyword.least == 1:
         forms.append(dict(_NULL))
-    if keyword.most > 2:
+    if keyword.max_words > 2:
         forms.append(dict(_WORDS))
     if keyword.many:
         forms.append({"type": "array", "items": dict(_WORDS)})
@@ -183,7 +183,7 @@ def _forms(keyword: Keyword) -> list[Schema]:
         return [{"$ref": "#/$defs/word"}]
     match kind.kind:
         case Kind.FLAG:
-            several: list[Schema] = [{"type": "string", "pattern": " "}] * (keyword.most > 2)
+            several: list[Schema] = [{"type": "string", "pattern": " "}] * (keyword.max_words > 2)
             return [{"enum": [True, False, *sorted(TRUE | FALSE), *kind.choices]}, *several]
         case Kind.CHOICE:
             return [{"enum": _choices(keyword, kind)}]

@@ -8,13 +8,13 @@ from typing import Final
 from lvskeeper.config.diagnostics.source import Surroundings
 from lvskeeper.config.values.pattern import pattern
 
-MOST_WORDS: Final = {
+MAX_WORDS: Final = {
     "_PWD": 0, "_INSTANCE": 0, "_NODE": 0, "_HASH": 0, "_BANG": 0, "_ENV": 1, "_RANDOM": 2,
 }  # fmt: skip
 """The built-in definitions, with the maximum number of words after the name."""
 
 _NUMBER: Final = pattern(r"-?\d{1,9}", re.ASCII)
-_RANDOM_MAX: Final = 32_767
+_MAX_RANDOM: Final = 32_767
 
 
 def standard(
@@ -26,10 +26,12 @@ def standard(
 
     Raises ``ValueError`` with the reason if *words* are invalid.
     """
-    most = MOST_WORDS[name]
-    if len(words) > most:
+    max_words = MAX_WORDS[name]
+    if len(words) > max_words:
         raise ValueError(
-            f"{name} accepts at most {most} values" if most else f"{name} accepts no values"
+            f"{name} accepts at most {max_words} values"
+            if max_words
+            else f"{name} accepts no values"
         )
     match name:
         case "_PWD":
@@ -66,7 +68,7 @@ def _variable(words: list[str], surroundings: Surroundings) -> str:
 def _random(words: list[str], surroundings: Surroundings) -> str:
     if not all(_NUMBER.fullmatch(word) for word in words):
         raise ValueError("the limits must be whole numbers")
-    low, high = (*map(int, words), *(0, _RANDOM_MAX)[len(words) :])
+    low, high = (*map(int, words), *(0, _MAX_RANDOM)[len(words) :])
     if low > high:
         raise ValueError("the lower limit is above the upper one")
     return str(surroundings.random(low, high))

@@ -88,7 +88,7 @@ def remarks_of(directives: "Sequence[Directive]") -> Remarks:
     _gather(directives, places)
     found = Remarks()
     for order in sorted(places):
-        places[order].settle_all(found, first=order == 0)
+        places[order].assign_all(found, first=order == 0)
     return found
 
 
@@ -121,7 +121,7 @@ class _Places:
         if directive.closed:
             self.closing[directive.closed] = directive
 
-    def settle_all(self, found: Remarks, *, first: bool) -> None:
+    def assign_all(self, found: Remarks, *, first: bool) -> None:
         """Assign each comment of the file to a directive."""
         self.lines, self.ends = sorted(self.first), sorted(self.closing)
         before = self.source.lines[: self.lines[0] - 1] if first else []
@@ -134,13 +134,13 @@ class _Places:
             if comment.alone and comment.line < top:
                 found.head.append(comment.text)
             elif preceding is None:
-                self.settle(comment, found)
+                self.assign(comment, found)
             elif id(preceding) in found.beside:
                 found.beside[id(preceding)] += f";{comment.text}"
             else:
                 found.beside[id(preceding)] = comment.text
 
-    def settle(self, comment: Comment, found: Remarks) -> None:
+    def assign(self, comment: Comment, found: Remarks) -> None:
         """Assign a comment to the next directive, or to the end of its block or file."""
         at = bisect_right(self.lines, comment.line)
         following = self.lines[at] if at < len(self.lines) else 0

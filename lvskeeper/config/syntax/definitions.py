@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, LimitError, error, warning
 from lvskeeper.config.diagnostics.source import Expansion, Source, Span, Surroundings
-from lvskeeper.config.syntax.builtin_definitions import MOST_WORDS, standard
+from lvskeeper.config.syntax.builtin_definitions import MAX_WORDS, standard
 from lvskeeper.config.syntax.definition import Definition
 from lvskeeper.config.syntax.expanded_line import Line
 from lvskeeper.config.syntax.sequences import SequenceError, parse_list, parse_sequence
@@ -205,7 +205,7 @@ class Expander:
         words = (match["words"] or "").split()
         if not words and (known := self.known.get(name)) is not None:
             return known
-        if name not in MOST_WORDS:
+        if name not in MAX_WORDS:
             return None
         try:
             nodes = self.nodes() if name == "_NODE" else {}

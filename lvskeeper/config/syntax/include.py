@@ -95,7 +95,7 @@ def _place(source: Source, at: int) -> Span:
     return Span(source, line + 1, at - source.text.rfind("\n", 0, at))
 
 
-def asked(keyword: str, checks: frozenset[str]) -> frozenset[str]:
+def checks_for(keyword: str, checks: frozenset[str]) -> frozenset[str]:
     """Return the checks for the pattern of an include; *checks* come from ``include_check``."""
     if keyword == "include":
         return checks

@@ -45,7 +45,7 @@ def _name(word: str) -> str:
     return word
 
 
-def parse_sequence(head: str, most: int) -> Rounds:
+def parse_sequence(head: str, limit: int) -> Rounds:
     """Read ``~SEQ(var, start, step, end)``.
 
     Raises :class:`SequenceError` if it is invalid or has more than *most* values.
@@ -63,8 +63,8 @@ def parse_sequence(head: str, most: int) -> Rounds:
         raise SequenceError(f"steps of {step} from {start} never reach {end}", _SEQUENCE_FORM)
     if match["hex"] and min(start, end) < 0:
         raise SequenceError("~SEQx does not support negative numbers", _SEQUENCE_FORM)
-    if (end - start) // step >= most:
-        raise SequenceError(f"it produces more than {most} lines")
+    if (end - start) // step >= limit:
+        raise SequenceError(f"it produces more than {limit} lines")
     form = "x" if match["hex"] else "d"
     stop = end + (1 if step > 0 else -1)
     return (name,), ((format(value, form),) for value in range(start, stop, step))
@@ -94,14 +94,14 @@ def _plain(word: str) -> str:
     return word
 
 
-def parse_list(head: str, most: int) -> Rounds:
+def parse_list(head: str, limit: int) -> Rounds:
     """Read ``~LST(v, a, b)`` or ``~LST({v, w}, {a, b})``; missing values are empty.
 
     Raises :class:`SequenceError` if it is invalid or has more than *most* values.
     """
     match = _LIST.fullmatch(head)
     items = _items(match["words"]) if match else []
-    if len(items) < 2 or len(items) > most:
+    if len(items) < 2 or len(items) > limit:
         raise SequenceError("the form is invalid", _LIST_FORM)
     first, *rest = items
     names = tuple(_name(word) for word in (first if isinstance(first, list) else [first]))

@@ -14,7 +14,7 @@ from lvskeeper.config.diagnostics.source import NOWHERE, Files, Source, Span, Su
 from lvskeeper.config.keywords.table import ROOT
 from lvskeeper.config.syntax.definitions import Expander
 from lvskeeper.config.syntax.directive import Directive, Tree
-from lvskeeper.config.syntax.include import MAX_FILES, asked, open_source, resolve_include
+from lvskeeper.config.syntax.include import MAX_FILES, checks_for, open_source, resolve_include
 from lvskeeper.config.syntax.text_source import read_text
 from lvskeeper.config.values.include_check import checks_of
 from lvskeeper.config.values.value_error import BadValueError
@@ -91,7 +91,7 @@ class Parser:
         """Append the files of an include directive."""
         span = directive.span(1)
         keyword = directive.words[0]
-        found, checks = self.tree.diagnostics, asked(keyword, self.include_checks())
+        found, checks = self.tree.diagnostics, checks_for(keyword, self.include_checks())
         for path in resolve_include(checks, pattern, span, self.files, found):
             if self.order < MAX_FILES:
                 self.read(path, (keyword, span), into, block)

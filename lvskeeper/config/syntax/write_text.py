@@ -8,7 +8,7 @@ from typing import Final, final
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error
 from lvskeeper.config.keywords.table import COMMANDS
-from lvskeeper.config.syntax.builtin_definitions import MOST_WORDS
+from lvskeeper.config.syntax.builtin_definitions import MAX_WORDS
 from lvskeeper.config.syntax.commands import write_command
 from lvskeeper.config.syntax.comments import Remarks, lines_of
 from lvskeeper.config.syntax.definitions import MAX_LINE
@@ -20,7 +20,7 @@ INDENT: Final = "    "
 _PLAIN: Final = re.compile(r"(?:[^\s\"{}#!]|\$\{[^{}\"]*\}|\{\{[^{}\"]*\}\})+")
 _FIRST: Final = frozenset("@~$")
 """First characters of lines with a special meaning."""
-_STANDARD: Final = re.compile(rf"\$\{{?(?:{'|'.join(MOST_WORDS)})\b")
+_STANDARD: Final = re.compile(rf"\$\{{?(?:{'|'.join(MAX_WORDS)})\b")
 _QUOTING: Final = re.compile(r"""["'\\]""")
 _BREAKS: Final = re.compile(r"[\n\r\0]")
 

@@ -49,7 +49,10 @@ HEADS: Final[dict[str, tuple[str, ...]]] = {
     **{
         name: ("name",)
         for name, keyword in BLOCKS[ROOT].items()
-        if keyword.block and keyword.least == 2 and keyword.most == 2 and name not in ENTRY_BLOCKS
+        if keyword.block
+        and keyword.least == 2
+        and keyword.max_words == 2
+        and name not in ENTRY_BLOCKS
     },
 }
 """Keys of a list item that are on the first line of the block in keepalived.conf."""
@@ -188,7 +191,7 @@ class _Walk:
         self.parser = parser
         self.source = source
         self.nodes = 0
-        self.most = min(MAX_NODES, FREE_NODES + len(source.text))
+        self.max_nodes = min(MAX_NODES, FREE_NODES + len(source.text))
         self.inside: set[int] = set()
 
     def report(self, bad: _ShapeError) -> None:
@@ -212,9 +215,9 @@ class _Walk:
     def count(self, node: yaml.Node) -> None:
         """Count another node, check the limit, and reject tags."""
         self.nodes += 1
-        if self.nodes > self.most:
+        if self.nodes > self.max_nodes:
             line, column, length = self.mark(node)
-            message = f"aliases expand this file to more than {self.most} values"
+            message = f"aliases expand this file to more than {self.max_nodes} values"
             raise LimitError(Span(self.source, line, column, length), message)
         _no_tag(node)
 

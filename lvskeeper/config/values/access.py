@@ -12,7 +12,7 @@ from lvskeeper.config.values.value_type import Kind, typed
 from lvskeeper.config.values.vrrp import file_path
 from lvskeeper.units import Address, format_address
 
-MOST: Final = 1_000_000
+MAX_PER_CLIENT: Final = 1_000_000
 """Highest limit per client."""
 
 DPVS_NAMES: Final = {
@@ -147,4 +147,4 @@ def rate(words: Sequence[str]) -> tuple[int, str]:
     if unit not in _UNITS:
         hint = "Write for example 50/s for a second, or 600/m for a minute."
         raise BadValueError(1, f"'{words[1]}' is not a rate", hint)
-    return to_int(number, 1, 1, MOST), _UNITS[unit]
+    return to_int(number, 1, 1, MAX_PER_CLIENT), _UNITS[unit]

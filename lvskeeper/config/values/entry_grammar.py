@@ -239,14 +239,14 @@ def prefix(word: str, index: int) -> tuple[Address, int | None]:
     there = to_address(head, index)
     if not slash:
         return there, None
-    most = len(there) * 8
+    max_prefix = len(there) * 8
     if length.count(".") == 3:
         hint = "Write a prefix length such as /24 instead of a netmask."
         raise BadValueError(index, f"'{length}' is not a prefix length", hint)
     value = to_int(length, index, 0, MAX_U32, "a prefix length")
-    if value > most:
+    if value > max_prefix:
         message = f"/{length} is too long for IPv{family(there)}"
-        raise BadValueError(index, message, f"Write a prefix length from 0 to {most}.")
+        raise BadValueError(index, message, f"Write a prefix length from 0 to {max_prefix}.")
     return there, value
 
 

@@ -13,7 +13,7 @@ from lvskeeper.config.values.command_line import unquoted
 
 OPERATORS: Final = (";", "|", "&", ">", "<")
 """First characters of the operators of a shell."""
-LONGEST: Final = 400
+MAX_HINT_LENGTH: Final = 400
 """Highest number of characters of a command that a hint repeats."""
 
 _SYNTAX: Final = re.compile(
@@ -92,6 +92,6 @@ def with_shell(command_line: str) -> str:
     """Return a hint with the form of *command_line* that works; empty if there is none."""
     if command_line.lstrip().startswith(OPERATORS):
         return ""
-    if len(command_line) > LONGEST or any(char in command_line for char in "'\"\\`"):
+    if len(command_line) > MAX_HINT_LENGTH or any(char in command_line for char in "'\"\\`"):
         return "Put the commands into a script, and write its path here."
     return f"Write `\"/bin/sh -c '{command_line.strip()}'\"`."

@@ -81,8 +81,10 @@ def ipvlan(words: Sequence[str]) -> dict[str, object]:
         elif "/" in word or ":" in word or re.fullmatch(r"[0-9.]+\.[0-9.]+", word):
             head, slash, length = word.partition("/")
             values["address"] = address = to_address(head, index)
-            most = len(address) * 8
-            values["prefix"] = to_int(length, index, 1, most, "a prefix length") if slash else most
+            max_prefix = len(address) * 8
+            values["prefix"] = (
+                to_int(length, index, 1, max_prefix, "a prefix length") if slash else max_prefix
+            )
         else:
             index = _device_name(words, index, values)
         index += 1

@@ -259,7 +259,7 @@ def _smtp(check: SmtpCheck, default: health.Host) -> health.Smtp:
             first(host.connect_timeout, default=default.connect_timeout),
             _source(host),
         )
-        for host in check.asked
+        for host in check.endpoints
     ]
     helo = first(check.helo_name, default=health.Smtp().helo)
     return health.Smtp(helo, tuple(dict.fromkeys(hosts)) if check.hosts else ())

@@ -58,7 +58,7 @@ def _moved(check: AnyCheck, origin: RealServer) -> AnyCheck:
             missing["virtualhost"] = given.virtualhost
         case SmtpCheck():
             missing["hosts"] = tuple(replace(host, **_aim(host, origin)) for host in check.hosts)
-            if check.asked == check.hosts:
+            if check.endpoints == check.hosts:
                 return replace(check, **missing)
         case _:
             pass

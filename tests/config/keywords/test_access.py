@@ -149,7 +149,7 @@ def test_convert_changes_between_the_names(read, tmp_path, capsys):
 
 
 def test_very_many_services_with_rules_get_a_warning(read, monkeypatch):
-    monkeypatch.setattr("lvskeeper.config.lint.access.MOST_RULED", 2)
+    monkeypatch.setattr("lvskeeper.config.lint.access.MAX_SERVERS_WITH_RULES", 2)
     ruled = [service("client_rate 5/s", f"192.0.2.{number}") for number in (1, 2, 3)]
     assert not read("".join(ruled[:2]) + service("")).warnings
     (found,) = read("".join(ruled)).warnings
