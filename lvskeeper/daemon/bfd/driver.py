@@ -30,13 +30,13 @@ from lvskeeper.observe.events import bfd as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_address, format_duration
 
-FIRST_RESULT: Final = 5.0
+FIRST_RESULT_TIMEOUT: Final = 5.0
 """Seconds until a new session that does not come up counts as down."""
-FORGET_AFTER: Final = 60.0
+NEIGHBOUR_TIMEOUT: Final = 60.0
 """Seconds without a packet after which a neighbour that watched this machine is forgotten."""
-STALL: Final = 0.005
+STALL_DELAY: Final = 0.005
 """Seconds. A longer delay of this process may be a stall of the machine."""
-LATE_EVERY: Final = 60.0
+LATE_REPORT_INTERVAL: Final = 60.0
 """Seconds between two reports that this process runs late."""
 ROUNDS: Final = 10
 """How often in the shortest interval a busy process looks for packets."""
@@ -211,18 +211,18 @@ class BfdDriver:
         now = self._loop.time()
         for name in self._configured.keys() - self._statuses.keys():
             session = self.node.sessions[name]
-            if now - session.created > FIRST_RESULT:
+            if now - session.created > FIRST_RESULT_TIMEOUT:
                 self._report_configured(session, SessionStatus.DOWN)
         forgotten = [
             name
             for name, session in self.node.sessions.items()
-            if now - max(session.last_received, session.created) > FORGET_AFTER
+            if now - max(session.last_received, session.created) > NEIGHBOUR_TIMEOUT
             and self.vrrp.forget(name)
         ]
         self._unsent -= {key for key, sender in self._senders.items() if not sender.dropped}
         if forgotten or self._failed:
             self._replace()
-        if now >= self._late_reported + LATE_EVERY:
+        if now >= self._late_reported + LATE_REPORT_INTERVAL:
             shortest = min((session.interval for session in self.node.by_key.values()), default=inf)
             if self._late > shortest:
                 self.events.emit(events.BfdLate(format_duration(self._late)))
@@ -258,7 +258,7 @@ class BfdDriver:
             for received in receiver.drain():
                 if effects := receive(received, now):
                     self._apply(effects, now)
-        if late > STALL:
+        if late > STALL_DELAY:
             self.node.note_stall(late, now)
             self._late = max(self._late, late)
         if effects := self.node.on_timer(now):

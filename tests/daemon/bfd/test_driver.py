@@ -21,7 +21,7 @@ ONE, TWO = map(parse_address, ("127.0.0.2", "127.0.0.3"))
 
 
 def test_a_session_to_another_address_has_no_status_at_first(monkeypatch):
-    monkeypatch.setattr(driver_module, "FIRST_RESULT", 0.0)
+    monkeypatch.setattr(driver_module, "FIRST_RESULT_TIMEOUT", 0.0)
     reported = []
 
     async def main():
