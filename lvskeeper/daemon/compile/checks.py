@@ -42,7 +42,7 @@ _RETRY: Final = {"MISC_CHECK": 0, "FILE_CHECK": 0, "DNS_CHECK": 3}
 _OTHERS_RETRY: Final = 1
 _DELAY_BEFORE_RETRY: Final = {"HTTP_GET": 3.0, "SSL_GET": 3.0}
 _OTHERS_DELAY: Final = 1.0
-_FIRST_STATUS: Final = 10.0
+_FIRST_STATUS_TIMEOUT: Final = 10.0
 """Seconds. The bfd role reports the status of a new session earlier than this."""
 _NOWHERE_GIVEN: Final = (None, None, None, None)
 _TUNNELS: Final = {"ipip": health.Tunnel.IPIP, "gue": health.Tunnel.GUE, "gre": health.Tunnel.GRE}
@@ -92,7 +92,7 @@ def compile_check(
         case FileCheck():
             pass
         case BfdCheck():
-            limit = _FIRST_STATUS
+            limit = _FIRST_STATUS_TIMEOUT
         case _:
             to = first(check.connect_ip, default=to)
             port = first(check.connect_port, default=port)

@@ -67,7 +67,7 @@ from lvskeeper.ipvs.types import (
 )
 from lvskeeper.units import NO_ADDRESS
 
-PERSISTENCE: Final = 360
+PERSISTENCE_TIMEOUT: Final = 360
 """Seconds. Persistence timeout if the configuration sets a granularity but no timeout."""
 
 FORWARD: Final = {
@@ -321,7 +321,7 @@ def _virtual_server(
     forwards = {FORWARD[server.lb_kind.method], *(real.forward for real in real_servers)}
     if sorry is not None:
         forwards.add(sorry.forward)
-    timeout = server.persistence_timeout or PERSISTENCE
+    timeout = server.persistence_timeout or PERSISTENCE_TIMEOUT
     device = server.vip_bind_dev or (ANNOUNCE_DEVICE if server.announce else "")
     return VirtualServerSpec(
         name="",

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from lvskeeper.daemon.compile.director import LastCompilation
     from lvskeeper.daemon.compile.local_host import LocalHost
 
-LARGEST_REQUEST: Final = 256
+MAX_REQUEST_SIZE: Final = 256
 """Bytes. A request to the loader is a small message."""
 
 
@@ -173,7 +173,7 @@ def loader_main(
         from lvskeeper.daemon.compile.local_host import LocalHost
 
         last = None if running is None else LastCompilation()  # a start has no next load
-        while message := sock.recv(LARGEST_REQUEST):
+        while message := sock.recv(MAX_REQUEST_SIZE):
             request = msgspec.json.decode(message[HEAD:], type=LoadFile)
             gc.freeze()
             host = None if running is None else LocalHost(running)

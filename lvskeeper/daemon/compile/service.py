@@ -22,7 +22,7 @@ DROP_IN: Final = PACKAGED / f"{KEEPALIVED_UNIT}.d/lvskeeper.conf"
 """It exists while the package lvskeeper-keepalived is installed."""
 LOCAL: Final = Path("/usr/local/lib/systemd/system")
 """Where ``lvskeeper setup`` puts the units."""
-PATIENCE: Final = 10.0
+SYSTEMCTL_TIMEOUT: Final = 10.0
 """Seconds. Time limit for systemctl."""
 HIDDEN: Final = {
     "ProtectHome": ("/home", "/root", "/run/user"),
@@ -222,7 +222,7 @@ def _show(unit: str) -> str:
     try:
         return subprocess.run(  # noqa: S603 - fixed arguments
             ["systemctl", "show", f"--property={','.join(_PROPERTIES)}", unit],  # noqa: S607 - as users call it
-            check=False, capture_output=True, text=True, errors="replace", timeout=PATIENCE,
+            check=False, capture_output=True, text=True, errors="replace", timeout=SYSTEMCTL_TIMEOUT,
         ).stdout  # fmt: skip
     except (OSError, subprocess.SubprocessError):
         return ""
