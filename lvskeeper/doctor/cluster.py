@@ -49,6 +49,6 @@ async def _ask(spec: ClusterSpec, credentials: NodeCredentials) -> list[NodeAnsw
     client = NodeClient(spec, credentials)
     try:
         others = [node for node in spec.nodes if node.name != spec.own]
-        return await asyncio.gather(*map(client.ask, others))
+        return await asyncio.gather(*map(client.query, others))
     finally:
         await client.close()

@@ -208,7 +208,7 @@ class Cluster:
         """
         deadline = time.monotonic() + ROUTE_LIMIT
         while True:
-            peers = self.router.ask("show bfd peers json")
+            peers = self.router.query("show bfd peers json")
             if sum(peer["status"] == "up" for peer in peers) == len(self.numbers):
                 return
             if time.monotonic() > deadline:

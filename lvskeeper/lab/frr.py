@@ -94,7 +94,7 @@ class Frr:
 
     def next_hops(self, address: str) -> frozenset[str]:
         """Return the gateways to which the kernel sends packets to *address*."""
-        routes: dict[str, list[dict[str, Any]]] = self.ask("show ip route json")
+        routes: dict[str, list[dict[str, Any]]] = self.query("show ip route json")
         return frozenset(
             hop["ip"]
             for route in routes.get(f"{address}/32", ())

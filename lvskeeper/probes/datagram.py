@@ -153,7 +153,7 @@ class DatagramFlow(Flow):
 
     def _ask(self, sock: socket.SocketType) -> None:
         try:
-            sock.send(self._question.ask())
+            sock.send(self._question.query())
         except OSError as error:
             self._engine.first_packets += error.errno in {errno.EPERM, errno.ENOBUFS, errno.EINVAL}
             raise

@@ -73,7 +73,7 @@ class DnsTalk:
 
     def start(self) -> bytes:
         """Return the query, after its length."""
-        query = self._question.ask()
+        query = self._question.query()
         return len(query).to_bytes(LENGTH) + query
 
     def receive(self, data: bytes) -> bytes:

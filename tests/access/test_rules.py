@@ -26,7 +26,7 @@ def test_an_order_ends_a_connection_of_the_peer(vip, client):
         run("nft -f -", data=STAND_IN)
         connection = network.connect(vip)
         deny(parse_address(client)[:-1] + b"\xee")
-        assert connection.ask() == client
+        assert connection.query() == client
         deny(parse_address(client))
         with pytest.raises(ConnectionResetError):
-            connection.ask()
+            connection.query()

@@ -64,9 +64,9 @@ def deny() -> None:
     def cost(program: str) -> float:
         with daemon(program, services(SERVICES, 1, lines=LIMITED)) as running:
             running.wait_until_ready()
-            running.ask("/healthz")
+            running.query("/healthz")
             orders = ({"networks": [f"203.0.113.{2 * number}"]} for number in range(3))
-            return median(running.cost(partial(running.ask, "/v1/denials", it)) for it in orders)
+            return median(running.cost(partial(running.query, "/v1/denials", it)) for it in orders)
 
     show(
         Row("S4", "deny, 1,000 services with limits", cost(OWN), RELEASE, cost(RELEASE), 0.1, 0.05)
@@ -77,7 +77,7 @@ def questions() -> None:
     def costs(count: int) -> tuple[float, float]:
         with daemon(OWN, services(count)) as running:
             running.wait_until_ready()
-            ready = partial(running.ask, "/readyz")
+            ready = partial(running.query, "/readyz")
             serving = partial(running.command, "status", "--is-serving", "198.18.0.1")
             # The least, because the drift watch works at other times
             return tuple(min(running.cost(ask) for _ in range(9)) for ask in (ready, serving))
@@ -91,7 +91,7 @@ def metrics() -> None:
     def cost(program: str) -> float:
         with daemon(program, services(SERVICES)) as running:
             running.wait_until_ready()
-            return min(running.cost(lambda: running.ask("/metrics")) for _ in range(2))
+            return min(running.cost(lambda: running.query("/metrics")) for _ in range(2))
 
     show(Row("S6", "/metrics", cost(OWN), RELEASE, cost(RELEASE), 0.333, 0.25))
 

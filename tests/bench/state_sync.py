@@ -106,25 +106,25 @@ class Rig:
     def start(self, side: str) -> None:
         self.pair.start(side, config(self.mode, side, self.pair.folder))
 
-    async def ask(self, side: str, option: str) -> float:
+    async def query(self, side: str, option: str) -> float:
         """Ask, off the loop, and return the seconds that it took."""
         started = time.monotonic()
-        await asyncio.to_thread(self.pair.ask, side, option)
+        await asyncio.to_thread(self.pair.query, side, option)
         return time.monotonic() - started
 
     def known(self, side: str) -> int:
         """Return how many connections that the other side serves *side* could take over now."""
         if self.inject:
             return self.pair.entries(side)
-        return sum(VIP in line for line in self.pair.ask(side, "-e").splitlines())
+        return sum(VIP in line for line in self.pair.query(side, "-e").splitlines())
 
     async def take_over(self, side: str) -> float:
         """Do what a take-over needs before traffic comes; return the seconds of the commit."""
-        seconds = 0.0 if self.inject else await self.ask(side, "-c")
+        seconds = 0.0 if self.inject else await self.query(side, "-c")
         self.pair.serve_by(side)
         if not self.inject:
-            await self.ask(side, "-f external")
-        await self.ask(side, "-R")
+            await self.query(side, "-f external")
+        await self.query(side, "-R")
         return seconds
 
     async def settled(self, count: Callable[[], int], wanted: int, patience: float = 5) -> int:
@@ -181,7 +181,7 @@ async def measure_survivors(rig: Rig, report: Callable[[str, str], None]) -> Non
     steps = [f"start {await rig.settled(lambda: rig.known('a'), total, 1.5)}"]
     for side, option in (("a", "-n"), ("b", "-R"), ("b", "-B")):
         if rig.known("a") < total:
-            await rig.ask(side, option)
+            await rig.query(side, option)
             now = await rig.settled(lambda: rig.known("a"), total, 2)
             steps.append(f"{'its' if side == 'a' else 'the peer'} {option} {now}")
     report("entries of the peer made anew after", ", ".join(steps))
@@ -203,7 +203,7 @@ async def measure_restart(rig: Rig, report: Callable[[str, str], None]) -> None:
     rig.start("b")
     steps = [f"start {await rig.settled(lambda: rig.known('b'), EACH, 1.5)}"]
     if rig.known("b") < EACH:
-        await rig.ask("b", "-n")
+        await rig.query("b", "-n")
         steps.append(f"-n {await rig.settled(lambda: rig.known('b'), EACH, 2)}")
     report(f"entries of {EACH} after a restart of the backup's", ", ".join(steps))
     pair.kill("a")
@@ -215,7 +215,7 @@ async def measure_restart(rig: Rig, report: Callable[[str, str], None]) -> None:
     steps = [f"start {await rig.settled(lambda: rig.known('b'), total, 1.5)}"]
     for side, option in (("b", "-n"), ("a", "-B"), ("a", "-R")):
         if rig.known("b") < total:
-            await rig.ask(side, option)
+            await rig.query(side, option)
             now = await rig.settled(lambda: rig.known("b"), total, 2)
             steps.append(f"{'its' if side == 'b' else 'the peer'} {option} {now}")
     report(f"of {total}, {EACH} opened while the active one's was down", ", ".join(steps))
@@ -253,7 +253,7 @@ async def measure_load(rig: Rig, report: Callable[[str, str], None], *, loss: bo
         if rig.inject:
             there = pair.entries("b", open_ones)
         else:
-            lines = pair.ask("b", "-e").splitlines()
+            lines = pair.query("b", "-e").splitlines()
             there = sum("ESTABLISHED" in line for line in lines)
         report("of 500 open ones known with 1 % loss", str(there))
     else:
@@ -291,7 +291,7 @@ async def measure_big(rig: Rig, report: Callable[[str, str], None]) -> None:
     report("CPU an entry, active / backup, us", f"{costs[0]:.0f} / {costs[1]:.0f}")
     active = pair.daemons["a"].pid
     early = cpu_seconds(active), cpu_seconds(pair.daemons["b"].pid)
-    seconds = await rig.ask("a", "-R") + await rig.ask("a", "-B")
+    seconds = await rig.query("a", "-R") + await rig.query("a", "-B")
     await asyncio.sleep(5)
     late = cpu_seconds(active), cpu_seconds(pair.daemons["b"].pid)
     report(
@@ -300,7 +300,7 @@ async def measure_big(rig: Rig, report: Callable[[str, str], None]) -> None:
     )
     if not rig.inject:
         pair.cut("a")
-        report("commit of the big table, s", f"{await rig.ask('b', '-c'):.2f}")
+        report("commit of the big table, s", f"{await rig.query('b', '-c'):.2f}")
         report("in the kernel after it", str(pair.entries("b")))
 
 
@@ -320,12 +320,12 @@ async def measure_refresh(rig: Rig, report: Callable[[str, str], None]) -> None:
             for flow in flows:
                 assert await flow.alive()
             for option in options:
-                await rig.ask("a", option)
+                await rig.query("a", option)
             await asyncio.sleep(1)
         if rig.inject:
             listing = pair.run("b", f"conntrack -L -d {VIP} 2>/dev/null")
         else:
-            listing = pair.ask("b", "-e")
+            listing = pair.query("b", "-e")
         return " ".join(sorted(set(re.findall(r"^(tcp|udp)", listing, re.MULTILINE)))) or "none"
 
     report("known after 2 timeouts of traffic", await chat())

@@ -213,9 +213,9 @@ class Daemon:
             self.process.send_signal(signal.SIGHUP)
             self._wait_until_idle()
         else:
-            self.ask("/v1/reload", {})
+            self.query("/v1/reload", {})
 
-    def ask(self, path: str, fields: dict | None = None) -> bytes:
+    def query(self, path: str, fields: dict | None = None) -> bytes:
         """Return the answer of the control socket; with *fields* to a POST."""
         method, body = ("GET", "") if fields is None else ("POST", json.dumps(fields))
         with socket.socket(socket.AF_UNIX) as connection:

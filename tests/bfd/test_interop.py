@@ -62,14 +62,14 @@ def test_bfdd(tmp_path):
         assert len(role.changes("peer")) == 1, "new intervals do not end the session"
 
         for peer in peers:
-            bfdd.ask("configure", "bfd", peer, "shutdown")
+            bfdd.query("configure", "bfd", peer, "shutdown")
         role.wait_for("admin_down", "the neighbour ended the session", **both)
         for peer in peers:
-            bfdd.ask("configure", "bfd", peer, "no shutdown")
+            bfdd.query("configure", "bfd", peer, "no shutdown")
         role.wait_for("up", **both)
 
         for peer in peers:
-            bfdd.ask("configure", "bfd", peer, "transmit-interval 500")
+            bfdd.query("configure", "bfd", peer, "transmit-interval 500")
         wait_until(
             lambda: {one["detection"] for one in role.view()["sessions"]} == {2.0},
             lambda: f"not four times 500 ms: {role.view()}",

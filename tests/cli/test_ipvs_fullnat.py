@@ -74,10 +74,10 @@ def ipvs(network):
 def test_servers_see_the_local_addresses_and_all_of_it_is_restored(network, ipvs):
     ipvs("-R", lines=RULES.replace("-A -u", "-L --timeout\n-A -u"))  # in two steps
     assert ipvs("-Sn") == RULES
-    seen = {network.connect(VIP4).ask() for _ in range(20)}
+    seen = {network.connect(VIP4).query() for _ in range(20)}
     assert seen == set(LIPS4[:2])
-    assert network.connect(VIP4, udp=True).ask() == LIPS4[2]
-    assert network.connect(VIP6).ask() == LIPS6[0]
+    assert network.connect(VIP4, udp=True).query() == LIPS4[2]
+    assert network.connect(VIP6).query() == LIPS6[0]
     listed = ipvs("-Ln")
     assert f"TCP  {VIP4}:{VPORT} rr synproxy\n" in listed
     assert listed.count("FullNat 1 ") == 3
@@ -89,14 +89,14 @@ def test_each_service_is_changed_alone(network, ipvs):
     tcp = "-t", f"{VIP4}:{VPORT}"
     ipvs("-Q", *tcp, "-z", LIPS4[0])
     ipvs("-E", *tcp, "-s", "rr", "-j", "disable")
-    assert {network.connect(VIP4).ask() for _ in range(20)} == {LIPS4[1]}
+    assert {network.connect(VIP4).query() for _ in range(20)} == {LIPS4[1]}
     assert "synproxy" not in ipvs("-Ln")
     assert ipvs("-Q", *tcp, "-z", LIPS4[0], status=255) == "No such local address\n"
     assert ipvs("-P", *tcp, "-z", LIPS4[1], status=255) == "Local address already exists\n"
     other = "-t", f"{VIP4_OTHER}:{VPORT}"
     assert ipvs("-P", *other, "-z", LIPS4[1], status=255) == "Service not defined\n"
     ipvs("-D", *tcp)
-    assert network.connect(VIP6).ask() == LIPS6[0]
+    assert network.connect(VIP6).query() == LIPS6[0]
     assert ipvs("-Sn").count("\n-P ") == 2
     ipvs("-C")
     with network.inside(DIRECTOR):

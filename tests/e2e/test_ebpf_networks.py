@@ -53,7 +53,7 @@ class Site:
         states = {word: found[f"tcp {vip_of(number)}:{port}"] for word, port in PORTS.items()}
         return states | {"lacked": found[f"tcp {vip_of(LACKED + number)}:443"]}
 
-    def ask(self, name, keyword):
+    def query(self, name, keyword):
         """Return what went wrong for a client; empty if the server saw its address."""
         service = Service(name, vip_of(NUMBERS[name]), PORTS[keyword])
         try:
@@ -80,7 +80,7 @@ class Site:
         good = dict.fromkeys(PORTS, "up") | {"lacked": "down"}
         wait_until(lambda: self.states(name) == good, lambda: str(self.states(name)), pause=POLL)
         for keyword in ("proxy_protocol", "toa", "check_vip"):
-            assert {self.ask(name, keyword) for _ in range(CLIENTS)} == {""}, keyword
+            assert {self.query(name, keyword) for _ in range(CLIENTS)} == {""}, keyword
         wait_until(lambda: self.is_fast(name), "no packet takes the fast path", pause=POLL)
         view = self.view()
         assert view.toa["forged"] == 0
@@ -90,8 +90,8 @@ class Site:
         """Clients get no header, and all places say so; *toa* is what happens to its clients."""
 
         def is_known():
-            assert self.ask(name, "toa") == toa
-            assert self.ask(name, "proxy_protocol") == "timed out", "it must not reach the server"
+            assert self.query(name, "toa") == toa
+            assert self.query(name, "proxy_protocol") == "timed out", "it must not reach the server"
             named = {problem.keyword for problem in self.view().refusals if cause in problem.text}
             return named >= {"proxy_protocol", *["toa"] * bool(toa)}
 
@@ -107,7 +107,7 @@ class Site:
         assert " 503 " in answer
         assert service in answer
         self.is_fast(name)
-        assert self.ask(name, "check_vip") == ""
+        assert self.query(name, "check_vip") == ""
         assert self.states(name)["check_vip"] == "up"
 
     def tc(self, words):
@@ -148,7 +148,7 @@ def test_all_keywords_work_beside_a_flower_filter(site, name):
     if name == "changed_route":
         ip(site.director, "route replace 10.N.0.0/25 via 10.N.3.2", NUMBERS[name])
         ip(site.hosts[name], "route replace default via 10.N.3.1", NUMBERS[name])
-        assert site.ask(name, "proxy_protocol") == ""
+        assert site.query(name, "proxy_protocol") == ""
     site.all_work(name)
 
 
@@ -186,7 +186,7 @@ def test_a_device_has_its_programs_when_it_comes_up_again(site):
     ip(site.director, "link set aN down", number)
     wait_until(lambda: site.states("container")["check_vip"] == "down", pause=POLL)
     ip(site.director, "link set aN up", number)
-    assert site.ask("container", "toa") == ""
+    assert site.query("container", "toa") == ""
     site.all_work("container")
 
 
@@ -204,7 +204,7 @@ def test_an_unforeseen_way_is_found_by_its_clients(site):
     ip(site.hosts[name], "route delete 10.N.0.200", number)
 
     def has_recovered():
-        assert site.ask(name, "proxy_protocol") == site.ask(name, "toa") == ""
+        assert site.query(name, "proxy_protocol") == site.query(name, "toa") == ""
         return "other devices" not in str(site.view().refusals)
 
     wait_until(has_recovered, pause=POLL)
@@ -220,7 +220,7 @@ def test_a_server_may_answer_checks_through_a_device_that_no_route_to_it_names(s
     try:
         before = site.view().probes[0].good
         wait_until(lambda: site.view().probes[0].good > before + 6 * len(NETWORKS), pause=POLL)
-        assert site.ask(name, "check_vip") == ""
+        assert site.query(name, "check_vip") == ""
         assert not site.daemon.events("real_server_down", since=since)
     finally:
         ip(site.hosts[name], f"rule delete {rule}", number)
@@ -276,9 +276,9 @@ def test_the_qdisc_ingress_is_named_and_takes_only_its_own_servers_down(site):
     site.daemon.thaw(frozen)
     try:
         wait_until(lambda: "a1 has the qdisc `ingress`" in str(site.view().refusals), pause=POLL)
-        assert site.ask("plain", "proxy_protocol") == "timed out"
+        assert site.query("plain", "proxy_protocol") == "timed out"
         wait_until(lambda: site.states("plain")["proxy_protocol"] == "down", pause=POLL)
-        assert site.ask("plain", "check_vip") == site.ask("container", "proxy_protocol") == ""
+        assert site.query("plain", "check_vip") == site.query("container", "proxy_protocol") == ""
         assert site.states("plain")["check_vip"] == "up"
         assert site.states("container")["proxy_protocol"] == "up"
     finally:

@@ -146,7 +146,7 @@ class Idle:
         self.sockets.append(sock)
         self.seen.append(question(sock))
 
-    def ask(self) -> list[tuple[str, int]]:
+    def query(self) -> list[tuple[str, int]]:
         """Ask on each once more, and return what the servers see; raises where one is lost."""
         return [question(sock) for sock in self.sockets]
 
@@ -204,7 +204,7 @@ def test_a_flushed_ruleset_is_reported_with_its_cause_and_no_connection_is_lost(
     event = site.daemon.wait_for("ruleset_repaired", since=mark)
     assert "the table is missing" in event.fields["difference"]
     assert event.fields["by"].startswith("nft[")
-    assert idle.ask() == idle.seen
+    assert idle.query() == idle.seen
     site.new_connections_work()
 
 
@@ -217,7 +217,7 @@ def test_connections_find_their_lip_again_after_conntrack_was_flushed(
     site.lab.director.run(["conntrack", "-F"])
     event = site.daemon.wait_for("conntrack_lost", since=mark)
     assert event.fields["connections"] >= LOST_LEAST
-    assert idle.ask() == idle.seen, "the same LIP and port, or the server would reset"
+    assert idle.query() == idle.seen, "the same LIP and port, or the server would reset"
     site.new_connections_work()
 
 
@@ -226,7 +226,7 @@ def test_connections_outlive_a_flush_of_the_ipvs_table(site: Site, idle: Idle) -
     site.lab.director.run(["ipvsadm", "-C"])
     event = site.daemon.wait_for("drift_repaired", since=mark)
     assert event.fields["differences"] == 3 + 3 + 3 + 1, "three services and their servers"
-    assert idle.ask() == idle.seen
+    assert idle.query() == idle.seen
     site.new_connections_work()
 
 
@@ -234,7 +234,7 @@ def test_a_full_conntrack_table_is_reported_and_costs_new_connections_only(
     site: Site, idle: Idle
 ) -> None:
     site.lab.director.run(["conntrack", "-F"])
-    assert idle.ask() == idle.seen
+    assert idle.query() == idle.seen
     usual = CONNTRACK_MAX.read_text()
     there = site.lab.director.run(["cat", COUNT]).stdout.strip()
     mark = time.monotonic()
@@ -242,14 +242,14 @@ def test_a_full_conntrack_table_is_reported_and_costs_new_connections_only(
     try:
         with pytest.raises(TimeoutError):
             ask(site.lab.client, VIPS4[0], 80, timeout=PATIENCE)
-        assert idle.ask() == idle.seen
+        assert idle.query() == idle.seen
         event = site.daemon.wait_for("conntrack_full", since=mark)
     finally:
         CONNTRACK_MAX.write_text(usual)
     assert event.fields["limit"] == int(there)
     assert event.fields["failures"] >= 1
     site.new_connections_work()
-    assert idle.ask() == idle.seen
+    assert idle.query() == idle.seen
     relieved = site.daemon.wait_for("conntrack_relieved", since=event.seen)
     assert relieved.fields["was"] == "full"
 
@@ -263,7 +263,7 @@ def test_the_rules_of_firewalld_and_docker_work_and_stay_beside_the_daemons_tabl
     try:
         theirs = [director.run(["nft", "list", *name.split()]).stdout for name in names]
         site.new_connections_work()
-        assert idle.ask() == idle.seen
+        assert idle.query() == idle.seen
         mark = site.daemon.reload()
         site.daemon.wait_for("reload_applied", since=mark, timeout=90)
         assert [director.run(["nft", "list", *name.split()]).stdout for name in names] == theirs
@@ -271,7 +271,7 @@ def test_the_rules_of_firewalld_and_docker_work_and_stay_beside_the_daemons_tabl
     finally:
         for name in names:
             director.run(["nft", "delete", *name.split()])
-    assert idle.ask() == idle.seen
+    assert idle.query() == idle.seen
     site.new_connections_work()
 
 
@@ -290,7 +290,7 @@ def test_a_pool_warns_before_its_first_failure_and_reports_its_exhaustion(site: 
         event = site.daemon.wait_for("pool_exhausted", since=nearly.seen, pool="narrow")
         assert event.fields["capacity"] == 2 * len(PORTS)
         assert event.fields["failures"] >= 1
-        assert idle.ask() == idle.seen, "those that are there go on"
+        assert idle.query() == idle.seen, "those that are there go on"
     finally:
         idle.reset()
     relieved = site.daemon.wait_for("pool_relieved", since=event.seen, timeout=90, pool="narrow")

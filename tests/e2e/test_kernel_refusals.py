@@ -63,15 +63,15 @@ class Site:
             self.process = subprocess.Popen(arguments, env=environment, stderr=log)
         wait_until(lambda: "daemon_ready" in self.log.read_text(), self.log.read_text)
 
-    def ask(self, *words: str) -> Done:
+    def query(self, *words: str) -> Done:
         return command(*words, "--run-dir", self.run_dir)
 
     def reload(self, text: str) -> Done:
         self.file.write_text(text)
-        return self.ask("reload")
+        return self.query("reload")
 
     def metric(self, name: str) -> float:
-        (line,) = (one for one in self.ask("metrics").out.splitlines() if one.startswith(name))
+        (line,) = (one for one in self.query("metrics").out.splitlines() if one.startswith(name))
         return float(line.rpartition(" ")[2])
 
 
@@ -94,24 +94,24 @@ def test_a_real_server_that_the_kernel_refuses_is_absent_everywhere(site: Site) 
     assert partly.status == ExitStatus.KERNEL, partly
     assert "the kernel refused 1 operation; lvskeeper tries again" in partly.err
     assert f"- add destination 10.0.0.2:80 to {NAME}" in partly.err
-    assert "  1/2  " in site.ask("status", "vs").out
+    assert "  1/2  " in site.query("status", "vs").out
     lost = site.reload(service(3))
     assert lost.status == ExitStatus.LOST, lost
     assert f"{NAME}: up -> down: the kernel refuses: add destination 10.0.0.3:80" in lost.out
-    shown = site.ask("status").out
+    shown = site.query("status").out
     assert "DOWN" in shown
     assert "0/1" in shown
     assert "the kernel rejects the real server" in shown
-    assert "10.0.0.3:80 is absent: the kernel refuses it" in site.ask("explain", "vs", VIP).out
-    assert "is absent: the kernel refuses to add" in site.ask("explain", "rs", "10.0.0.3").out
-    assert site.ask("status", "--is-serving", VIP).status == ExitStatus.ATTENTION
+    assert "10.0.0.3:80 is absent: the kernel refuses it" in site.query("explain", "vs", VIP).out
+    assert "is absent: the kernel refuses to add" in site.query("explain", "rs", "10.0.0.3").out
+    assert site.query("status", "--is-serving", VIP).status == ExitStatus.ATTENTION
     assert site.metric("lvskeeper_real_server_up{") == 0
     assert site.metric("lvskeeper_virtual_server_real_servers_up{") == 0
     assert site.metric("lvskeeper_virtual_server_quorum{") == 0
     assert site.metric("lvskeeper_last_reload_successful{") == 0
     site.kernel.refuses = False
     wait_until(lambda: site.metric("lvskeeper_real_server_up{") == 1, site.log.read_text)
-    assert site.ask("status", "--is-serving", VIP).status == ExitStatus.OK
+    assert site.query("status", "--is-serving", VIP).status == ExitStatus.OK
 
 
 def test_an_address_and_a_sysctl_that_are_missing_are_named(site: Site) -> None:
@@ -122,7 +122,7 @@ def test_an_address_and_a_sysctl_that_are_missing_are_named(site: Site) -> None:
     head += "local_address_group lips {\n  10.9.0.1 back0\n  fd00::9 back0\n}\n"
     done = site.reload(service(1, kind="FNAT", extra="  laddr_group_name lips\n", head=head))
     assert done.status == ExitStatus.KERNEL, done
-    shown, explained = site.ask("status").out, site.ask("explain", "vs", VIP).out
+    shown, explained = site.query("status").out, site.query("explain", "vs", VIP).out
     for text in ("net.ipv4.ip_forward is 0, not 1: ", "local address fd00::9 on back0: "):
         assert f"\n- {text}" in done.err
         assert f"PROBLEM: the kernel refuses: {text}" in shown

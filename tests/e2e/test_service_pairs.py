@@ -51,7 +51,7 @@ class Site:
     def client(self) -> Client:
         return Client(self.daemon.run_dir)
 
-    def ask(self, when: str, only: Callable[[Service], bool] = lambda _: True) -> None:
+    def query(self, when: str, only: Callable[[Service], bool] = lambda _: True) -> None:
         """Ask each service twice, as a new client each time; note all that do not answer."""
 
         def attempt(service: Service) -> str:
@@ -158,15 +158,15 @@ def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
     indirect=True,
 )
 def test_every_pair_of_features_serves_clients(site: Site) -> None:
-    site.ask("after the start")
+    site.query("after the start")
     for service in site.services:
         service.weight = 2
     assert site.reload().result == "applied"
-    site.ask("after a reload")
+    site.query("after a reload")
     if site.thorough:
         for address in (*real_server(2), *SECOND):
             site.order("drain", address)
-        site.ask("while a real server drains")
+        site.query("while a real server drains")
         for address in (*real_server(2), *SECOND):
             site.order("undrain", address)
     site.lab.servers[1].ip("link set eth0 down")
@@ -178,10 +178,10 @@ def test_every_pair_of_features_serves_clients(site: Site) -> None:
         limit=180, pause=0.5,
     )  # fmt: skip
     assert site.down() == checked
-    site.ask("after the failure of a real server", lambda one: one.is_checked)
+    site.query("after the failure of a real server", lambda one: one.is_checked)
     if site.thorough:
         since = time.monotonic()
         site.daemon.end(site.daemon.role("director"))
         site.daemon.wait_for("role_revived", since=since, timeout=120)
-        site.ask("after a restart of the director", lambda one: one.is_checked)
+        site.query("after a restart of the director", lambda one: one.is_checked)
     assert not site.failed, "\n".join(site.failed)

@@ -82,7 +82,7 @@ class Site:
     daemon: Daemon
     place: Place
 
-    def ask(self, vip: str, port: int) -> list[Page]:
+    def query(self, vip: str, port: int) -> list[Page]:
         """Return the answers to some requests, of both servers."""
         pages = [ask(self.lab.client, vip, port) for _ in range(4)]
         assert {page.server for page in pages} == {"rs1", "rs2"}
@@ -140,8 +140,8 @@ def site(
 @pytest.mark.parametrize("vip", [VIPS4[0], VIPS6[0]])
 def test_servers_see_the_client_with_and_without_syn_cookies(site: Site, vip: str) -> None:
     for port in (PLAIN, COOKIES):
-        assert all(page.own for page in site.ask(vip, port)), port
-    assert {page.peer for page in site.ask(vip, WITHOUT)} <= LIPS
+        assert all(page.own for page in site.query(vip, port)), port
+    assert {page.peer for page in site.query(vip, WITHOUT)} <= LIPS
 
 
 @pytest.mark.parametrize("vip", [VIPS4[0], VIPS6[0]])
@@ -150,7 +150,7 @@ def test_servers_that_use_syn_cookies_themselves_see_the_client(site: Site, vip:
         set_sysctls(server.name, {"ipv4/tcp_syncookies": "2"})
     try:
         for port in (PLAIN, COOKIES):
-            assert all(page.own for page in site.ask(vip, port)), port
+            assert all(page.own for page in site.query(vip, port)), port
     finally:
         for server in site.lab.servers:
             set_sysctls(server.name, {"ipv4/tcp_syncookies": "1"})

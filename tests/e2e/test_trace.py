@@ -121,7 +121,7 @@ class Site:
     def server(self) -> Namespace:
         return self.lab.servers[0]
 
-    def ask(self, vip: str, port: int = HTTP, *, udp: bool = False, size: int = 0) -> Sentence:
+    def query(self, vip: str, port: int = HTTP, *, udp: bool = False, size: int = 0) -> Sentence:
         """Connect to a service, and return what the trace says."""
         request = b"GET /" + b"x" * size + b" HTTP/1.0\r\n\r\n"
         with connection(self.lab.client, vip, port, udp=udp, request=request) as own:
@@ -226,7 +226,7 @@ def start_director(lab: Laboratory, folder: Path) -> Iterator[Daemon]:
     "site", ["stand-in", pytest.param("ipvs", marks=pytest.mark.ipvs)], indirect=True
 )
 def test_a_connection_that_works(site: Site, vip: str) -> None:
-    said = site.ask(vip)
+    said = site.query(vip)
     assert f" to {'[' + vip + ']' if ':' in vip else vip}:{HTTP} reached front" in said.text
     assert f":{SERVER_PORT} on back; the client got data: this connection works." in said.text
     assert not said.command
@@ -234,13 +234,13 @@ def test_a_connection_that_works(site: Site, vip: str) -> None:
 
 @both_families
 def test_datagrams_that_are_answered(site: Site, vip: str) -> None:
-    said = site.ask(vip, ECHO, udp=True)
+    said = site.query(vip, ECHO, udp=True)
     assert said.text.startswith("UDP packet from ")
     assert said.text.endswith("the client got an answer: this works.")
 
 
 def test_syn_cookies(site: Site) -> None:
-    said = site.ask(FULLNAT, COOKIES)
+    said = site.query(FULLNAT, COOKIES)
     words = f"was answered with a SYN cookie; was sent to {SERVER} on back; the client got data"
     assert words in said.text
 
@@ -257,7 +257,7 @@ def test_syn_cookies(site: Site) -> None:
     ],
 )
 def test_other_kinds_of_services_that_work(site: Site, vip: str, port: int, words: str) -> None:
-    said = site.ask(vip, port)
+    said = site.query(vip, port)
     assert words in said.text
     assert not said.command
 
@@ -266,7 +266,7 @@ def test_other_kinds_of_services_that_work(site: Site, vip: str, port: int, word
 def test_a_rule_that_drops_the_request(site: Site, vip: str) -> None:
     hook, port = ("input", HTTP) if site.ipvs else ("forward", SERVER_PORT)
     with rules(site.director, hook, f'iifname "front" tcp dport {port} drop'):
-        said = site.ask(vip)
+        said = site.query(vip)
     assert f'SYN was dropped by the rule `iifname "front" tcp dport {port} drop`' in said.text
     assert f"of chain inet firewall {hook} (nftables)" in said.text
     assert said.command.startswith(f"nft insert rule inet firewall {hook} ")
@@ -275,7 +275,7 @@ def test_a_rule_that_drops_the_request(site: Site, vip: str) -> None:
 @both_families
 def test_a_policy_that_drops_the_reply(site: Site, vip: str) -> None:
     with rules(site.director, "forward", 'iifname "front" accept', "drop"):
-        said = site.ask(vip)
+        said = site.query(vip)
     assert "the reply was dropped by policy drop of chain inet firewall forward" in said.text
     assert (
         said.command == "nft insert rule inet firewall forward ct state established,related accept"
@@ -286,7 +286,7 @@ def test_rp_filter(site: Site) -> None:
     space, elsewhere = site.director, f"{CLIENT4}/32 dev back"
     set_sysctls(space.name, {"ipv4/conf/front/rp_filter": "1"})
     with changed(space, [f"route add {elsewhere}"], [f"route del {elsewhere}"]):
-        said = site.ask(FULLNAT)
+        said = site.query(FULLNAT)
         assert "was dropped by rp_filter" in said.text
         space.run(said.command.split())
         set_sysctls(space.name, {"ipv4/conf/front/rp_filter": "0"})
@@ -295,7 +295,7 @@ def test_rp_filter(site: Site) -> None:
 def test_no_route_to_the_client(site: Site) -> None:
     lost = f"unreachable {CLIENT4}/32"
     with changed(site.director, [f"route add {lost}"], [f"route del {lost}"]):
-        said = site.ask(FULLNAT)
+        said = site.query(FULLNAT)
     assert f"the reply was dropped: this machine has no route to {CLIENT4}" in said.text
     assert said.command == f"ip route add {CLIENT4} via GATEWAY"
 
@@ -303,7 +303,7 @@ def test_no_route_to_the_client(site: Site) -> None:
 def test_no_route_to_the_server(site: Site) -> None:
     way = "10.1.0.0/16 via 10.0.0.254"
     with changed(site.director, [f"route del {way}"], [f"route add {way}"]):
-        said = site.ask(FULLNAT)
+        said = site.query(FULLNAT)
     assert "the client's SYN was dropped: this machine has no route to 10.1.1.2" in said.text
 
 
@@ -313,7 +313,7 @@ def test_a_silent_next_hop(site: Site, vip: str) -> None:
     way = ("10.1.0.0/16 via ", "fd01::/16 via ")[":" in vip]
     hop = ("10.0.0.254", "fd00::fe")[":" in vip]
     with changed(site.director, [f"route replace {way}{lost}"], [f"route replace {way}{hop}"]):
-        said = site.ask(vip)
+        said = site.query(vip)
     protocol = "neighbour discovery" if ":" in vip else "ARP"
     assert f"on back does not answer {protocol}" in said.text
 
@@ -323,14 +323,14 @@ def test_the_mtu(site: Site) -> None:
         rules(site.lab.client, "input", "icmp type destination-unreachable drop"),
         changed(site.director, ["link set back mtu 1300"], ["link set back mtu 1500"]),
     ):
-        said = site.ask(FULLNAT, size=3000)
+        said = site.query(FULLNAT, size=3000)
     assert "the client's data has 1500 bytes, more than the MTU of back" in said.text
     assert said.command == "ip link set back mtu 1500"
 
 
 def test_a_silent_server(site: Site) -> None:
     with rules(site.server, "input", "", "drop"):
-        said = site.ask(FULLNAT)
+        said = site.query(FULLNAT)
     assert f"{SERVER} is silent, or its reply takes another way" in said.text
     assert said.command.startswith("on 10.1.1.2: ip route get 10.0.0.1")
 
@@ -338,33 +338,33 @@ def test_a_silent_server(site: Site) -> None:
 @both_families
 def test_a_server_that_refuses(site: Site, vip: str) -> None:
     with rules(site.server, "input", f"tcp dport {SERVER_PORT} reject with tcp reset"):
-        said = site.ask(vip)
+        said = site.query(vip)
     assert said.text.endswith(f":{SERVER_PORT} refused it (RST).")
 
 
 @both_families
 def test_a_port_without_a_service(site: Site, vip: str) -> None:
-    said = site.ask(vip, CLOSED)
+    said = site.query(vip, CLOSED)
     assert "this machine refused it: it has no service" in said.text
 
 
 @with_ipvs
 @pytest.mark.parametrize("vip", [FULLNAT, VIPS6[0]])
 def test_a_service_without_a_server(site: Site, vip: str) -> None:
-    said = site.ask(vip, IDLE)
+    said = site.query(vip, IDLE)
     assert "has no real server that takes new connections" in said.text
 
 
 def test_a_server_that_refuses_behind_syn_cookies(site: Site) -> None:
     with rules(site.server, "input", f"tcp dport {SERVER_PORT} reject with tcp reset"):
-        said = site.ask(FULLNAT, COOKIES)
+        said = site.query(FULLNAT, COOKIES)
     assert "was answered with a SYN cookie" in said.text
     assert said.text.endswith(f"{SERVER} refused it (RST).")
 
 
 def test_a_silent_server_behind_syn_cookies(site: Site) -> None:
     with rules(site.server, "input", "", "drop"):
-        said = site.ask(FULLNAT, COOKIES)
+        said = site.query(FULLNAT, COOKIES)
     assert "was answered with a SYN cookie" in said.text
     assert f"{SERVER} is silent" in said.text
 
@@ -373,7 +373,7 @@ def test_a_silent_server_behind_syn_cookies(site: Site) -> None:
 def test_a_server_of_dr_without_the_virtual_address(site: Site) -> None:
     address = f"{DIRECT_ROUTING}/32 dev lo"
     with changed(site.lab.direct, [f"addr del {address}"], [f"addr add {address}"]):
-        said = site.ask(DIRECT_ROUTING)
+        said = site.query(DIRECT_ROUTING)
     assert "10.0.0.50:80 is silent" in said.text
     assert said.command == f"on 10.0.0.50: ip addr add {address}"
 
@@ -385,7 +385,7 @@ def test_a_firewall_that_drops_what_conntrack_calls_invalid(site: Site) -> None:
     set_sysctls(site.director.name, {"ipv4/vs/conntrack": "0"})
     try:
         with rules(site.director, "forward", "ct state invalid drop"):
-            said = site.ask(NAT)
+            said = site.query(NAT)
     finally:
         set_sysctls(site.director.name, {"ipv4/vs/conntrack": "1"})
         site.daemon.thaw(frozen)
@@ -401,7 +401,7 @@ def test_a_flowtable(site: Site) -> None:
     )
     site.director.run(["nft", "-f", "-"], input_text=text)
     try:
-        said = site.ask(FULLNAT)
+        said = site.query(FULLNAT)
     finally:
         site.director.run(["nft", "delete", "table", "inet", "bypass"])
     assert f"with the source {SERVER} instead of {FULLNAT}:{HTTP}" in said.text
@@ -413,7 +413,7 @@ def test_the_old_iptables(site: Site) -> None:
     command = ["iptables-legacy", "-P", "FORWARD"]
     site.director.run([*command, "DROP"])
     try:
-        said = site.ask(FULLNAT)
+        said = site.query(FULLNAT)
     finally:
         site.director.run([*command, "ACCEPT"])
     assert "the reply was dropped by a rule of iptables-legacy" in said.text
@@ -427,7 +427,7 @@ def test_a_rule_of_lvskeeper(site: Site) -> None:
     )
     site.director.run(["nft", "-f", "-"], input_text=text)
     try:
-        said = site.ask(FULLNAT)
+        said = site.query(FULLNAT)
     finally:
         site.director.run(["nft", "delete", "table", "inet", name])
     assert (
@@ -445,19 +445,19 @@ def blind(site: Site) -> Iterator[Site]:
 
 
 def test_without_ebpf_it_shows_connections_that_work(blind: Site) -> None:
-    assert "the client got data: this connection works" in blind.ask(FULLNAT).text
+    assert "the client got data: this connection works" in blind.query(FULLNAT).text
 
 
 def test_without_ebpf_it_names_rules(blind: Site) -> None:
     with rules(blind.director, "forward", 'iifname "front" accept', "drop"):
-        said = blind.ask(FULLNAT)
+        said = blind.query(FULLNAT)
     assert "the reply was dropped by policy drop of chain inet firewall forward" in said.text
 
 
 def test_without_ebpf_it_says_what_it_does_not_see(blind: Site) -> None:
     way = "10.1.0.0/16 via 10.0.0.254"
     with changed(blind.director, [f"route del {way}"], [f"route add {way}"]):
-        said = blind.ask(FULLNAT)
+        said = blind.query(FULLNAT)
     assert "no packet left this machine, and without eBPF it does not show why" in said.text
 
 
@@ -486,6 +486,6 @@ def test_an_access_rule(site: Site, access: Access, reason: str, silent: bool) -
     table = Table(Policy((Gate(str(key), (key,), replace(access, silent=silent)),), lists=lists))
     site.director.run(["nft", "-f", "-"], input_text=table.transaction(Present()))
     try:
-        assert reason in site.ask(FULLNAT, IDLE).text
+        assert reason in site.query(FULLNAT, IDLE).text
     finally:
         site.director.run(["nft", "-f", "-"], input_text=removal(TABLE))

@@ -70,7 +70,7 @@ def test_firewall_decides(network: Network, name: str, open_: bool, firewall_las
             run("nft -f -", data=text)
     try:
         if open_:
-            assert network.connect(VIP4).ask() in LIPS4
+            assert network.connect(VIP4).query() in LIPS4
         else:
             with pytest.raises(OSError, match=r"timed out|No route"):
                 network.connect(VIP4, patience=0.5)

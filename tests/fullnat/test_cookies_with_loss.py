@@ -52,4 +52,4 @@ def network(request: pytest.FixtureRequest) -> Iterator[Network]:
 
 def test_the_first_ack_of_a_client_gets_lost(network: Network) -> None:
     for _ in range(5):
-        assert network.connect(VIP4).ask() in LIPS4
+        assert network.connect(VIP4).query() in LIPS4

@@ -235,7 +235,7 @@ def test_the_server_sees_no_syn_before_the_handshake_of_the_client(
     assert director.syns() == before
     with network.inside(CLIENT):
         run("nft delete table inet hold")
-    assert network.connect(vip).ask() in lips
+    assert network.connect(vip).query() in lips
     assert director.syns() == before + 1
 
 
@@ -301,15 +301,15 @@ def test_clients_of_a_service_without_server_are_refused_at_once(
 
 def test_live_connections_survive_replacements_and_the_end_of_cookies(director: Director) -> None:
     connections = [director.network.connect(vip) for vip in (VIP4, VIP6)]
-    before = [connection.ask() for connection in connections]
+    before = [connection.query() for connection in connections]
     for _ in range(10):
         director.become(PROXYING)
-        assert [connection.ask() for connection in connections] == before
+        assert [connection.query() for connection in connections] == before
     # No service is behind cookies any more, only the hooks stay.
     director.become(Ruleset(POOLS, SERVICES, Cookies(hooked=True)))
-    assert [connection.ask() for connection in connections] == before
+    assert [connection.query() for connection in connections] == before
     director.become(PROXYING)
-    assert [connection.ask() for connection in connections] == before
+    assert [connection.query() for connection in connections] == before
 
 
 def test_guard_carries_proxied_connections_through_a_flush_by_another_program(
@@ -317,16 +317,16 @@ def test_guard_carries_proxied_connections_through_a_flush_by_another_program(
 ) -> None:
     network = director.network
     connections = [network.connect(vip) for vip in (VIP4, VIP6)]
-    before = [connection.ask() for connection in connections]
+    before = [connection.query() for connection in connections]
     with network.inside(DIRECTOR):
         others = run("nft list table inet standin || true")
         with RulesetGuard() as guard:
             guard.hold(cookies=True)
             run("nft flush ruleset")
-            assert [connection.ask() for connection in connections] == before
+            assert [connection.query() for connection in connections] == before
             run("nft -f -", data=others)
             director.apply(render(PROXYING))
-            assert [connection.ask() for connection in connections] == before
+            assert [connection.query() for connection in connections] == before
 
 
 @RARELY_ON_IPVS
@@ -359,7 +359,7 @@ def test_stray_segments_to_a_defended_service_are_dropped_unanswered(
 ) -> None:
     director.become(Ruleset(POOLS, SERVICES, cookies, STRAYS))
     live = director.network.connect(vip)
-    seen = live.ask()
+    seen = live.query()
     before, syns = director.resets(), director.syns()
     for flags in (ACK, RST, FIN, ACK | FIN, ACK | RST, 0):
         send_stray(director.network, vip, flags)
@@ -370,8 +370,8 @@ def test_stray_segments_to_a_defended_service_are_dropped_unanswered(
     if cookies.used and vip == VIP6:
         dropped.add(0)
     wait_until(lambda: director.counter("dropped_stray") in dropped)
-    assert live.ask() == seen
-    assert director.network.connect(vip).ask() in (*LIPS4, *LIPS6)
+    assert live.query() == seen
+    assert director.network.connect(vip).query() in (*LIPS4, *LIPS6)
     assert director.resets() == before
     assert director.syns() == syns + 1
     # Other ports and addresses answer as ever.
@@ -458,7 +458,7 @@ def test_other_ports_of_a_closed_address_are_silent_and_the_director_still_calls
                 attempt.settimeout(SILENCE)
                 with pytest.raises(TimeoutError):
                     attempt.connect((vip, SSH))
-            assert network.connect(vip).ask() in (*LIPS6, OTHER_LIP4)
+            assert network.connect(vip).query() in (*LIPS6, OTHER_LIP4)
         assert director.counter("dropped_unserved") >= 2
         with network.inside(SERVER):
             run(f"ip route add {VIP4_OTHER} via 10.0.0.1")

@@ -205,10 +205,10 @@ def test_connections_begin_and_go_on_during_a_hold(site: Site, vip: str) -> None
         return [site.network.connect(vip, port=port) for port in (VPORT, BEHIND_COOKIES)]
 
     old = connections()
-    seen = [one.ask() for one in old]
+    seen = [one.query() for one in old]
     site.hold(LONG)
-    assert [one.ask() for one in old] == seen
-    assert all(one.ask() in (*LIPS4, *LIPS6) for one in connections())
+    assert [one.query() for one in old] == seen
+    assert all(one.query() in (*LIPS4, *LIPS6) for one in connections())
     assert site.held() == (0, 0)
     site.end()
 

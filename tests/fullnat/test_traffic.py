@@ -122,10 +122,10 @@ def director(network: Network) -> Iterator[Director]:
 def test_the_same_lip_is_chosen_again_after_reload_and_conntrack_loss(director: Director) -> None:
     # It must be the first test: the others leave connections open, which may take the ports.
     connections = [director.network.connect(VIP4) for _ in range(8)]
-    before = [connection.ask() for connection in connections]
+    before = [connection.query() for connection in connections]
     director.apply(render(RULESET))
     director.run("conntrack -F")
-    assert [connection.ask() for connection in connections] == before
+    assert [connection.query() for connection in connections] == before
     assert len(set(before)) > 1
 
 
@@ -142,7 +142,7 @@ def test_the_same_lip_is_chosen_again_after_reload_and_conntrack_loss(director: 
 def test_server_sees_every_lip_of_the_pool_and_nothing_else(
     director: Director, vip: str, udp: bool, lips: tuple[str, ...]
 ) -> None:
-    seen = [director.network.connect(vip, udp=udp).ask() for _ in range(40)]
+    seen = [director.network.connect(vip, udp=udp).query() for _ in range(40)]
     assert set(seen) == set(lips)
 
 
@@ -150,7 +150,7 @@ def test_server_sees_every_lip_of_the_pool_and_nothing_else(
 def test_services_without_port_and_by_mark(
     director: Director, vip: str, lips: tuple[str, ...]
 ) -> None:
-    seen = [director.network.connect(vip, port=PORT).ask() for _ in range(40)]
+    seen = [director.network.connect(vip, port=PORT).query() for _ in range(40)]
     assert set(seen) == set(lips)
 
 
@@ -161,7 +161,7 @@ def test_a_plain_port_of_a_fullnat_address_keeps_the_client(director: Director) 
     with director.network.inside(SERVER):
         run(f"ip route add {CLIENT4} via 10.0.0.1")
     try:
-        assert director.network.connect(VIP4_ANY, port=PORT).ask() == CLIENT4
+        assert director.network.connect(VIP4_ANY, port=PORT).query() == CLIENT4
     finally:
         with director.network.inside(SERVER):
             run(f"ip route del {CLIENT4}")
@@ -211,15 +211,15 @@ def test_a_server_by_dr_in_a_fullnat_service_sees_the_client(director: Director,
             client = undo.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
         client.sendto(b"who\n", (vip, VPORT))
         assert listening.recvfrom(100)[1][0] == CLIENT4
-        assert network.connect(VIP4).ask() in LIPS4
+        assert network.connect(VIP4).query() in LIPS4
 
 
 def test_connections_survive_ten_replacements_on_the_same_lip(director: Director) -> None:
     connections = [director.network.connect(vip) for vip in (VIP4, VIP4_OTHER, VIP6)]
-    before = [connection.ask() for connection in connections]
+    before = [connection.query() for connection in connections]
     for _ in range(10):
         director.apply(render(RULESET))
-        assert [connection.ask() for connection in connections] == before
+        assert [connection.query() for connection in connections] == before
 
 
 @pytest.fixture
@@ -234,24 +234,24 @@ def flushable(director: Director) -> Iterator[Director]:
 def test_guard_carries_connections_through_a_flush_by_another_program(flushable: Director) -> None:
     director = flushable
     connections = [director.network.connect(vip) for vip in (VIP4, VIP6)]
-    before = [connection.ask() for connection in connections]
+    before = [connection.query() for connection in connections]
     known = director.nft.generation()
     with director.network.inside(DIRECTOR), RulesetGuard() as guard:
         assert guard.held
         director.run("nft flush ruleset")
         assert director.nft.generation() > known
         assert director.drift() == ("the table is missing",)
-        assert [connection.ask() for connection in connections] == before
+        assert [connection.query() for connection in connections] == before
         known = director.apply(render(RULESET))
         assert director.nft.generation() == known
         assert director.drift() == ()
-        assert [connection.ask() for connection in connections] == before
+        assert [connection.query() for connection in connections] == before
 
 
 @pytest.mark.parametrize("network", [pytest.param("ipvs", marks=pytest.mark.ipvs)], indirect=True)
 def test_without_guard_a_flush_stalls_connections_until_the_repair(flushable: Director) -> None:
     live = flushable.network.connect(VIP4)
-    before = live.ask()
+    before = live.query()
     flushable.run("nft flush ruleset")
     assert live.stalls()
     flushable.apply(render(RULESET))
@@ -261,13 +261,13 @@ def test_without_guard_a_flush_stalls_connections_until_the_repair(flushable: Di
 def test_elements_come_and_go_without_a_new_table(director: Director) -> None:
     moved = Ruleset(POOLS, {**RULESET.services, key(VIP4): Source("other")})
     live = director.network.connect(VIP4)
-    before = live.ask()
+    before = live.query()
     text = changes(RULESET, moved)
     assert "table" not in text
     director.apply(text)
     assert director.drift(moved) == ()
-    assert director.network.connect(VIP4).ask() == OTHER_LIP4
-    assert live.ask() == before
+    assert director.network.connect(VIP4).query() == OTHER_LIP4
+    assert live.query() == before
     director.apply(changes(moved, RULESET))
     assert director.drift() == ()
-    assert director.network.connect(VIP4).ask() in LIPS4
+    assert director.network.connect(VIP4).query() in LIPS4

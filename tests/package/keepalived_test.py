@@ -114,7 +114,7 @@ def clients(network):
     def come():
         while not done.wait(0.2):
             try:
-                outcomes.append(network.ask(SERVICE)["server"])
+                outcomes.append(network.query(SERVICE)["server"])
             except OSError as error:
                 outcomes.append(error)
 
@@ -227,7 +227,7 @@ def test_ebpf_works_under_keepalived_s_unit_and_the_manual_moves_on_to_the_servi
     master.run("lvskeeper reload")
     network.wait(lambda: is_master(master), "no master")
     network.serves()
-    seen = network.ask(SERVICE)
+    seen = network.query(SERVICE)
     assert seen["proxy"] == seen["client"], seen
     master.run(f"lvskeeper drain {SERVERS[0]}")
     network.wait(lambda: connections_counted(master), "IPVS adds up its counters every 2 s")

@@ -59,7 +59,7 @@ class Release:
     tree: Path
     """What is in it."""
 
-    def ask(self, *question: str) -> list[str]:
+    def query(self, *question: str) -> list[str]:
         done = subprocess.run(
             [*rpm_command(), "-qp", *question, self.file],
             check=True, capture_output=True, text=True,
@@ -145,8 +145,8 @@ def pythons(machine: Machine) -> list[str]:
 
 
 def test_it_needs_what_it_uses_and_names_no_library_of_its_own(first: Release) -> None:
-    needs = {one for one in first.ask("--requires") if not one.startswith("rpmlib(")}
-    provided = {one.split(" = ")[0] for one in first.ask("--provides")}
+    needs = {one for one in first.query("--requires") if not one.startswith("rpmlib(")}
+    provided = {one.split(" = ")[0] for one in first.query("--provides")}
     # Since version 4.19, rpm knows that the package makes its own account
     account = {"user(lvskeeper)", "group(lvskeeper)"} & provided
     assert needs - account == {
@@ -155,8 +155,8 @@ def test_it_needs_what_it_uses_and_names_no_library_of_its_own(first: Release) -
         f"python(abi) = {sys.version_info.major}.{sys.version_info.minor}",
     }  # fmt: skip
     # The account is made before there are files for it to own
-    assert "pre systemd" in first.ask("--qf", r"[%{REQUIREFLAGS:deptype} %{REQUIRENAME}\n]")
-    assert first.ask("--recommends") == [
+    assert "pre systemd" in first.query("--qf", r"[%{REQUIREFLAGS:deptype} %{REQUIRENAME}\n]")
+    assert first.query("--recommends") == [
         "conntrack-tools", "ipvsadm", "libbpf", "logrotate", "openssl",
     ]  # fmt: skip
     assert {one.split("(")[0] for one in provided - account} == {"config", "lvskeeper"}
@@ -181,9 +181,9 @@ def test_its_files_match_the_debian_package(first: Release, package: Path) -> No
 
 
 def test_configuration_is_marked_so_and_only_the_daemons_own_is_not_roots(first: Release) -> None:
-    assert sorted(first.ask("--configfiles")) == CONFIG_FILES
+    assert sorted(first.query("--configfiles")) == CONFIG_FILES
     form = r"[%{FILENAMES} %{FILEMODES:perms} %{FILEUSERNAME}:%{FILEGROUPNAME}\n]"
-    files = dict(line.split(" ", 1) for line in first.ask("--qf", form))
+    files = dict(line.split(" ", 1) for line in first.query("--qf", form))
     others = {name: words for name, words in files.items() if not words.endswith(" root:root")}
     assert others == OWNED
     open_to_others = {name for name, words in files.items()

@@ -175,7 +175,7 @@ def test_reload_with_confirm_rolls_keywords_back_or_keeps_them(director: Install
     deadline = time.monotonic() + ROLLBACK_SECONDS
     director.vm.run("lvskeeper confirm")
     all_are_on(director)
-    director.wait(lambda: director.ask(PLAIN) and time.monotonic() > deadline, "no deadline")
+    director.wait(lambda: director.query(PLAIN) and time.monotonic() > deadline, "no deadline")
     headers_are_on(director)
     assert director.journal().count("reload_rolled_back") == 1
 
@@ -284,7 +284,7 @@ def steady_clients(director: InstalledDirector) -> Iterator[None]:
     def ask() -> None:
         while not stop.wait(0.2):
             try:
-                served.append((who(connection), director.ask(PLAIN)))
+                served.append((who(connection), director.query(PLAIN)))
             except OSError as error:
                 failures.append(f"{time.strftime('%T')} {error!r}")
 

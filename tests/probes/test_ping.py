@@ -124,7 +124,7 @@ def test_a_range_that_cannot_be_read_or_written_is_a_finding(tmp_path: Path) -> 
 def test_only_the_echo_is_the_answer() -> None:
     for ipv6, reply in ((False, 0), (True, 129)):
         question = PingQuestion(b"token", ipv6=ipv6)
-        asked = question.ask()
+        asked = question.query()
         good = bytes((reply,)) + asked[1:]
         assert question.answer(good)
         for other in (asked, good[:-1], good + b"x", b"", bytes((3,)) + asked[1:]):

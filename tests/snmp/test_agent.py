@@ -68,7 +68,7 @@ def test_traps_wait_while_snmpd_is_away(site):
     snmpd = site.start_snmpd()
     site.until({STATE: MASTER})
     assert "snmpd accepts sub-agents" in doctor(site)
-    assert "notWritable" in site.ask("snmpset", f"{K}.2.3.1.7.1", "i", "90")
+    assert "notWritable" in site.query("snmpset", f"{K}.2.3.1.7.1", "i", "90")
 
     snmpd.kill()
     logged(site, "snmp_failed", 2)
@@ -85,7 +85,7 @@ def test_traps_wait_while_snmpd_is_away(site):
 @needs_snmpd
 def test_times_and_reason_after_a_preemption_and_a_request_with_many_oids(site):
     def read(*oids):
-        return [int(word) for word in site.ask("snmpget", "-Oqv", *oids).split()]
+        return [int(word) for word in site.query("snmpget", "-Oqv", *oids).split()]
 
     def up(state):
         site.until({STATE: state})
@@ -138,8 +138,8 @@ def test_a_reload_starts_and_ends_it_and_a_stuck_router_gives_an_error(site):
     logged(site, "snmp_connected", 2)
 
     os.kill(router := child(daemon, "router"), signal.SIGSTOP)
-    wait_until(lambda: "genError" in site.ask("snmpget", f"{K}.{STATE}"), site.log)
-    assert "lvskeeper" in site.ask("snmpget", f"{K}.1.1.0")
+    wait_until(lambda: "genError" in site.query("snmpget", f"{K}.{STATE}"), site.log)
+    assert "lvskeeper" in site.query("snmpget", f"{K}.1.1.0")
     os.kill(router, signal.SIGKILL)
     site.until({STATE: MASTER})
     assert "snmp_failed" not in site.log()
@@ -163,7 +163,7 @@ def test_serves_after_another_daemon_has_given_up_the_same_oids(site):
     assert f"another agent serves {K[1:]}" in doctor(site)
     other.terminate()
     logged(site, "snmp_connected")
-    assert "eth0" in site.ask("snmpget", f"{K}.2.3.1.10.1")
+    assert "eth0" in site.query("snmpget", f"{K}.2.3.1.10.1")
 
 
 @pytest.mark.root

@@ -133,7 +133,7 @@ class Bfdd:
     def pid(self):
         return self._running[-1].pid
 
-    def ask(self, *commands):
+    def query(self, *commands):
         """Run *commands* in vtysh and return the output."""
         words = [word for command in commands for word in ("-c", command)]
         return self._host.run(
@@ -145,7 +145,7 @@ class Bfdd:
         wanted = {name.replace("_", "-"): value for name, value in fields.items()}
 
         def sessions():
-            return json.loads(self.ask("show bfd peers json") or "[]")
+            return json.loads(self.query("show bfd peers json") or "[]")
 
         wait_until(
             lambda: (found := sessions()) and all(wanted.items() <= one.items() for one in found),

@@ -90,7 +90,7 @@ class Supervisor:
         self.problems: list[str] = []
         self.changes: list[NodesChanged] = []
 
-    async def ask(self, _question: Question, _limit: float, _by: str) -> Response:
+    async def query(self, _question: Question, _limit: float, _by: str) -> Response:
         self.asked += 1
         return Response(1, msgspec.Raw(msgspec.json.encode(self.view)))
 

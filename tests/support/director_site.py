@@ -86,7 +86,7 @@ class Site:
         )
         self.task = asyncio.create_task(self.director.run())
 
-    async def ask(self, message: Apply | Stop) -> Applied | Failed | Stopped:
+    async def query(self, message: Apply | Stop) -> Applied | Failed | Stopped:
         await self.channel.send(message)
         decoder: msgspec.json.Decoder[FromRole] = msgspec.json.Decoder(FromRole)
         async with asyncio.timeout(20):
@@ -117,7 +117,7 @@ class Site:
         loaded = load_file(str(file))
         assert not loaded.errors
         self.generation += 1
-        return await self.ask(Apply(self.generation, loaded.spec, reload))
+        return await self.query(Apply(self.generation, loaded.spec, reload))
 
     async def applied(self, text: str) -> Applied:
         answer = await self.apply(text)

@@ -96,7 +96,7 @@ def headers_are_on(director: InstalledDirector) -> None:
     """With `toa` and `proxy_protocol`, the server learns the client's address and port."""
     director.serves()
     for service, way in ((TOA, "toa"), (PROXY, "proxy")):
-        seen = director.ask(service)
+        seen = director.query(service)
         assert seen["peer"] in {"10.0.0.200", "10.0.0.201"}
         assert seen[way] == seen["client"], seen
 
@@ -109,13 +109,13 @@ def all_are_on(director: InstalledDirector) -> None:
     _fast_path_forwards(director)
     director.wait(lambda: not _has_lacking_server(director), "`check_vip` takes no server out")
     for _ in range(4):
-        assert director.ask(DIRECT)["peer"] == "192.0.2.10"
+        assert director.query(DIRECT)["peer"] == "192.0.2.10"
     assert _RATE in director.vm.run("nft list ruleset")
     with flood(director):
         director.wait(lambda: _has_xdp(director), "XDP does not help in the flood")
         director.wait(lambda: '"xdp":true' in _status(director).replace(" ", ""), "XDP is idle")
         for _ in range(4):
-            director.ask(COOKIES)
+            director.query(COOKIES)
     assert director.director_pid() == pid != ""
 
 
@@ -123,8 +123,8 @@ def all_are_off(director: InstalledDirector) -> None:
     """Clients are served, and no keyword has an effect."""
     director.wait(lambda: not programs(director), "a program stays at a device")
     director.serves()
-    assert director.ask(TOA)["toa"] is None
-    assert director.ask(PROXY)["proxy"] is None
+    assert director.query(TOA)["toa"] is None
+    assert director.query(PROXY)["proxy"] is None
     assert _RATE not in director.vm.run("nft list ruleset")
     director.wait(lambda: _has_lacking_server(director), "the check still uses the VIP")
 

@@ -148,7 +148,7 @@ class Connection:
     def __init__(self, endpoint: socket.socket) -> None:
         self._socket = endpoint
 
-    def ask(self) -> str:
+    def query(self) -> str:
         """Return the address that the server sees."""
         self._socket.sendall(b"who\n")
         return self.answer()
@@ -163,7 +163,7 @@ class Connection:
         """Send a line, and return whether no answer comes for half a second."""
         self._socket.settimeout(0.5)
         try:
-            self.ask()
+            self.query()
         except TimeoutError:
             return True
         finally:

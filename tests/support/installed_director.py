@@ -83,7 +83,7 @@ class InstalledDirector:
             stack.pop_all()
         return made
 
-    def ask(self, service: str, seconds: float = REQUEST_SECONDS) -> dict[str, Any]:
+    def query(self, service: str, seconds: float = REQUEST_SECONDS) -> dict[str, Any]:
         """Return :func:`who` of a new connection."""
         with self.connect(service, seconds) as connection:
             return who(connection)
@@ -97,13 +97,13 @@ class InstalledDirector:
 
         def answers(service: str) -> bool:
             with contextlib.suppress(OSError):
-                return bool(self.ask(service, 2))
+                return bool(self.query(service, 2))
             return False
 
         for service in self._site.services:
             self.wait(lambda one=service: answers(one), f"{service} serves no client")
             for _ in range(4):
-                self.ask(service)
+                self.query(service)
 
     def checks_servers(self) -> None:
         """Wait for a new check of each real server: the kernel would serve without a daemon."""

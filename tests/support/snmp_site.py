@@ -85,7 +85,7 @@ class SnmpSite:
         file = self.folder / name
         return file.read_text(errors="replace") if file.exists() else ""
 
-    def ask(self, tool: str, *words: str) -> str:
+    def query(self, tool: str, *words: str) -> str:
         """Return the output of a tool of net-snmp."""
         command = ["env", "MIBS=", f"SNMP_PERSISTENT_DIR={self.folder}/net-snmp", tool, *ASK]
         done = self.director.run([*command, *words], check=False, timeout=5 * LIMIT)
@@ -93,7 +93,7 @@ class SnmpSite:
 
     def walk(self, *roots: str) -> dict[str, str]:
         """Return all values by their OIDs, which begin with K in the KEEPALIVED-MIB."""
-        text = "".join(self.ask("snmpbulkwalk", "-Cr50", root) for root in roots or ROOTS)
+        text = "".join(self.query("snmpbulkwalk", "-Cr50", root) for root in roots or ROOTS)
         found = re.findall(r"(?ms)^([K.][\d.]+) = (.*?)\s*(?=^[K.][\d.]|\Z)", text)
         return {oid: value for oid, value in found if not value.startswith("No ")}
 
@@ -101,7 +101,7 @@ class SnmpSite:
         """Wait until each OID below K has its number."""
 
         def read() -> str:
-            return self.ask("snmpget", "-Oqv", *(f"{K}.{oid}" for oid in expected))
+            return self.query("snmpget", "-Oqv", *(f"{K}.{oid}" for oid in expected))
 
         wanted = [str(number) for number in expected.values()]
         wait_until(

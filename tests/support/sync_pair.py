@@ -188,7 +188,7 @@ class Pair:
                 break
         raise AssertionError((self.folder / f"{side}.log").read_text())
 
-    def ask(self, side: str, option: str) -> str:
+    def query(self, side: str, option: str) -> str:
         """Ask conntrackd of the director *side*."""
         return self.run(side, f"conntrackd -C {self.folder / side}.conf {option}")
 

@@ -13,7 +13,7 @@ from aiohttp import web
 from msgspec import Struct
 
 from lvskeeper.daemon.control.http_server import BoundedHttpServer
-from lvskeeper.daemon.control.status_page import Looker, Pages
+from lvskeeper.daemon.control.status_page import Pages, SnapshotSource
 from lvskeeper.daemon.ipc.requests import (
     Confirm,
     Deny,
@@ -36,20 +36,20 @@ from lvskeeper.observe.status.snapshot import API_VERSION, CODES, Failure, Probl
 
 MAX_BODY: Final = 512 * 1024
 """Bytes. Longest body of a request: `deny` may have 10,000 IPv6 networks."""
-ANSWER_LIMIT: Final = 10.0
+ANSWER_TIMEOUT: Final = 10.0
 """Seconds. Time limit for a response; the limit for a role's part is shorter."""
-ORDER_LIMIT: Final = 18.0
+ORDER_TIMEOUT: Final = 18.0
 """Seconds. Time limit for an override: the response comes when the kernel has it."""
-RELOAD_LIMIT: Final = 310.0
+RELOAD_TIMEOUT: Final = 310.0
 """Seconds. Time limit for a reload: the response comes when it is in force."""
-EVENTS_LIMIT: Final = 40.0
+EVENTS_TIMEOUT: Final = 40.0
 """Seconds. Time limit for events, because a reader may wait for them."""
-NAME_LIMIT: Final = 1.0
+NAME_TIMEOUT: Final = 1.0
 """Seconds. Time limit for the name of the user: a directory service may hang."""
 MAX_CONNECTIONS: Final = 128
 """Connections at the same time: half of the files that this process may open."""
 
-Asker: TypeAlias = Callable[[Question, float, str], Awaitable[Response]]
+Query: TypeAlias = Callable[[Question, float, str], Awaitable[Response]]
 
 
 @final
@@ -60,19 +60,19 @@ class Route(Struct, frozen=True):
     path: str
     question: type[Question]
     """Its fields are JSON in the body of a POST, or the query of a GET."""
-    limit: float = ANSWER_LIMIT
+    limit: float = ANSWER_TIMEOUT
 
 
 ROUTES: Final = (
     Route("GET", "/snapshot", GetSnapshot),
-    Route("GET", "/events", ReadEvents, EVENTS_LIMIT),
+    Route("GET", "/events", ReadEvents, EVENTS_TIMEOUT),
     Route("POST", "/recordings", WriteRecording),
     Route("GET", "/overrides", ListOverrides),
-    Route("POST", "/overrides", Override, ORDER_LIMIT),
-    Route("POST", "/denials", Deny, ORDER_LIMIT),
-    Route("GET", "/handover", GetHandover, ORDER_LIMIT),
-    Route("POST", "/handover", OrderHandover, ORDER_LIMIT),
-    Route("POST", "/reload", Reload, RELOAD_LIMIT),
+    Route("POST", "/overrides", Override, ORDER_TIMEOUT),
+    Route("POST", "/denials", Deny, ORDER_TIMEOUT),
+    Route("GET", "/handover", GetHandover, ORDER_TIMEOUT),
+    Route("POST", "/handover", OrderHandover, ORDER_TIMEOUT),
+    Route("POST", "/reload", Reload, RELOAD_TIMEOUT),
     Route("POST", "/confirm", Confirm),
     Route("GET", "/files", GetFiles),
 )
@@ -80,8 +80,8 @@ ROUTES: Final = (
 
 async def serve(
     listener: socket.socket,
-    ask: Asker,
-    look: Looker,
+    query: Query,
+    get_snapshot: SnapshotSource,
     view_cluster: Callable[[], Awaitable[ClusterView]],
 ) -> None:
     """Serve the API on *listener* forever.
@@ -93,14 +93,14 @@ async def serve(
         return _answer(200, msgspec.json.encode(await view_cluster()))
 
     app = web.Application(client_max_size=MAX_BODY, middlewares=[_in_json])
-    Pages(look).add_to(app)
+    Pages(get_snapshot).add_to(app)
     for route in ROUTES:
-        app.router.add_route(route.method, f"/v{API_VERSION}{route.path}", _handler(route, ask))
+        app.router.add_route(route.method, f"/v{API_VERSION}{route.path}", _handler(route, query))
     app.router.add_get(f"/v{API_VERSION}/cluster", cluster)
     await BoundedHttpServer(MAX_CONNECTIONS).serve(listener, app)
 
 
-def _handler(route: Route, ask: Asker) -> Callable[[web.Request], Awaitable[web.Response]]:
+def _handler(route: Route, query: Query) -> Callable[[web.Request], Awaitable[web.Response]]:
     async def handle(request: web.Request) -> web.Response:
         try:
             if route.method == "POST":
@@ -110,7 +110,7 @@ def _handler(route: Route, ask: Asker) -> Callable[[web.Request], Awaitable[web.
         except msgspec.DecodeError as error:
             where = "body" if route.method == "POST" else "query"
             raise RequestError("bad_request", f"the {where} of the request: {error}") from None
-        reply = await ask(question, route.limit, await _who(request))
+        reply = await query(question, route.limit, await _who(request))
         if reply.problem is None:
             return _answer(200, bytes(reply.body))
         status = CODES.get(reply.problem.code, 500)
@@ -156,7 +156,7 @@ async def _who(request: web.Request) -> str:
     form = struct.Struct("3i")
     _pid, uid, _gid = form.unpack(sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, form.size))
     try:
-        async with asyncio.timeout(NAME_LIMIT):
+        async with asyncio.timeout(NAME_TIMEOUT):
             return (await look_up(partial(pwd.getpwuid, uid))).pw_name
     except (LookupError, TimeoutError):
         return f"uid {uid}"

@@ -41,17 +41,17 @@ from lvskeeper.observe.status.nodes import (
 )
 from lvskeeper.observe.status.views import OverridesView
 
-OWN_LIMIT: Final = 4.0
+OWN_STATE_TIMEOUT: Final = 4.0
 """Seconds. Time limit for the state of this node; that for its director is shorter."""
-FRESH: Final = 1.0
+REPORT_CACHE_TIMEOUT: Final = 1.0
 """Seconds. How long other nodes get the same report, so that many of them cost no more than one."""
-PERIOD: Final = 10.0
+COMPARE_INTERVAL: Final = 10.0
 """Seconds between two questions to all nodes, and until the next attempt to listen."""
-EARLY: Final = 0.5
+EARLY_COMPARE_INTERVAL: Final = 0.5
 """The same in the first period, until all have answered: this node may soon be master, and needs
 the orders that it has missed by then."""
 
-Asker: TypeAlias = Callable[[Question, float, str], Awaitable[Response]]
+Query: TypeAlias = Callable[[Question, float, str], Awaitable[Response]]
 Complain: TypeAlias = Callable[[str, str], Awaitable[None]]
 """Reports a problem and a hint."""
 Send: TypeAlias = Callable[[NodesChanged | OrdersCompared], Awaitable[None]]
@@ -61,10 +61,10 @@ Send: TypeAlias = Callable[[NodesChanged | OrdersCompared], Awaitable[None]]
 class Cluster:
     """This node among the others of *spec*."""
 
-    def __init__(self, spec: ClusterSpec, ask: Asker, complain: Complain, send: Send) -> None:
+    def __init__(self, spec: ClusterSpec, query: Query, complain: Complain, send: Send) -> None:
         """Make it; *ask*, *complain* and *send* talk to the supervisor."""
         self._spec = spec
-        self._ask = ask
+        self._query = query
         self._complain = complain
         self._send = send
         self._known = ""
@@ -83,7 +83,7 @@ class Cluster:
     async def run(self) -> None:
         """Answer other nodes until cancelled."""
         serving: asyncio.Task[None] | None = None
-        early_until = asyncio.get_running_loop().time() + PERIOD
+        early_until = asyncio.get_running_loop().time() + COMPARE_INTERVAL
         try:
             while True:
                 try:
@@ -99,7 +99,9 @@ class Cluster:
                     await self._note(error.message, error.hint)
                 early = not self._complete and asyncio.get_running_loop().time() < early_until
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(min(EARLY, PERIOD) if early else PERIOD):
+                    async with asyncio.timeout(
+                        min(EARLY_COMPARE_INTERVAL, COMPARE_INTERVAL) if early else COMPARE_INTERVAL
+                    ):
                         await self._soon.wait()
                 self._soon.clear()
         finally:
@@ -117,13 +119,15 @@ class Cluster:
     async def report(self) -> bytes:
         """Return the state of this node as JSON; raise :class:`RequestError`."""
         now = asyncio.get_running_loop().time()
-        if self._report is None or (self._report.done() and now - self._reported > FRESH):
+        if self._report is None or (
+            self._report.done() and now - self._reported > REPORT_CACHE_TIMEOUT
+        ):
             self._reported = now
             self._report = asyncio.create_task(self._own())
         return await asyncio.shield(self._report)
 
     async def _own(self) -> bytes:
-        reply = await self._ask(GetNode(), OWN_LIMIT, "")
+        reply = await self._query(GetNode(), OWN_STATE_TIMEOUT, "")
         if reply.problem is not None:
             raise RequestError(reply.problem.code, reply.problem.message, reply.problem.hint)
         return bytes(reply.body)
@@ -170,7 +174,7 @@ class Cluster:
         self._soon.set()
 
     async def _adopt(self, orders: MergeDenials | MergeOverrides) -> None:
-        reply = await self._ask(orders, OWN_LIMIT, "")
+        reply = await self._query(orders, OWN_STATE_TIMEOUT, "")
         self._report = None
         if reply.problem is not None:
             raise RequestError(reply.problem.code, reply.problem.message, reply.problem.hint)
@@ -212,7 +216,7 @@ class Cluster:
 
     async def _answer(self, node: NodeSpec) -> NodeAnswer:
         if node.name != self._spec.own:
-            return await self._client.ask(node)
+            return await self._client.query(node)
         try:
             return NodeAnswer(*node, msgspec.json.decode(await self._own(), type=NodeView))
         except RequestError as error:

@@ -15,13 +15,13 @@ from typing import Final, TypeAlias, final
 from aiohttp import web
 from aiohttp.http_exceptions import HttpProcessingError
 
-IDLE_LIMIT: Final = 15.0
+IDLE_TIMEOUT: Final = 15.0
 """Seconds until a connection without a request is closed."""
-HANDSHAKE_LIMIT: Final = 5.0
+HANDSHAKE_TIMEOUT: Final = 5.0
 """Seconds until a connection without a complete TLS handshake is closed."""
-ACCEPT_PAUSE: Final = 0.5
+ACCEPT_RETRY_DELAY: Final = 0.5
 """Seconds until the next attempt when the process cannot accept a connection."""
-STOP_LIMIT: Final = 1.0
+STOP_TIMEOUT: Final = 1.0
 BACKLOG: Final = 32
 
 
@@ -55,7 +55,7 @@ class _Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._handler.connection_made(transport)
         loop = asyncio.get_running_loop()
-        self._timers[self._handler] = loop.call_later(IDLE_LIMIT, self._handler.force_close)
+        self._timers[self._handler] = loop.call_later(IDLE_TIMEOUT, self._handler.force_close)
 
     def connection_lost(self, exc: Exception | None) -> None:
         _stop_timer(self._timers, self._handler)
@@ -93,8 +93,8 @@ class _Refused(asyncio.Protocol):
 class BoundedHttpServer:
     """The connections of one listener, with at most *most* at a time."""
 
-    def __init__(self, most: int) -> None:
-        self._most = most
+    def __init__(self, max_connections: int) -> None:
+        self._max_connections = max_connections
         self._timers: Timers = {}
         """Timers that close the connections without a request so far."""
 
@@ -113,8 +113,8 @@ class BoundedHttpServer:
 
         app.middlewares.insert(0, receive)
         runner = web.AppRunner(
-            app, access_log=None, logger=_LOGGER, keepalive_timeout=IDLE_LIMIT,
-            shutdown_timeout=STOP_LIMIT,
+            app, access_log=None, logger=_LOGGER, keepalive_timeout=IDLE_TIMEOUT,
+            shutdown_timeout=STOP_TIMEOUT,
         )  # fmt: skip
         await runner.setup()
         server = runner.server
@@ -123,7 +123,7 @@ class BoundedHttpServer:
 
         def connection() -> asyncio.Protocol:
             # A client that left still counts until its request is done, because the work goes on.
-            if len(server.connections) >= self._most:
+            if len(server.connections) >= self._max_connections:
                 return _Refused()
             if tls is None:
                 return _Connection(server(), self._timers)
@@ -132,7 +132,7 @@ class BoundedHttpServer:
                 loop=loop,
                 access_log=None,  # type: ignore[arg-type]  # as in AppRunner: no log
                 logger=_LOGGER,
-                keepalive_timeout=IDLE_LIMIT,
+                keepalive_timeout=IDLE_TIMEOUT,
             )
             return _Connection(terse, self._timers)
 
@@ -163,9 +163,9 @@ class BoundedHttpServer:
                 sock, _ = listener.accept()
             except OSError:  # the client left, or this process has too many files open
                 loop.remove_reader(listener)
-                loop.call_later(ACCEPT_PAUSE, listen)
+                loop.call_later(ACCEPT_RETRY_DELAY, listen)
                 return
-            if len(shaking) + count() >= self._most:
+            if len(shaking) + count() >= self._max_connections:
                 sock.close()
                 return
             sock.setblocking(False)
@@ -202,7 +202,7 @@ async def _shake_hands(sock: socket.socket, connection: Factory, tls: ssl.SSLCon
     loop = asyncio.get_running_loop()
     with contextlib.suppress(OSError):
         await loop.connect_accepted_socket(
-            connection, sock, ssl=tls, ssl_handshake_timeout=HANDSHAKE_LIMIT
+            connection, sock, ssl=tls, ssl_handshake_timeout=HANDSHAKE_TIMEOUT
         )
 
 

@@ -16,9 +16,9 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.observe.status.nodes import NodeAnswer, NodeView
 from lvskeeper.probes.tls import describe_tls_error
 
-LIMIT: Final = 3.0
+ANSWER_TIMEOUT: Final = 3.0
 """Seconds. Time limit for the answer of a node."""
-LINGER: Final = 10.0
+LATE_REQUEST_TIMEOUT: Final = 10.0
 """Seconds for which a late request goes on, so that the next one finds its connection. With full
 conntrack tables, each of the two nodes drops one SYN."""
 MAX_ANSWER: Final = 16 * 1024 * 1024
@@ -33,7 +33,8 @@ class NodeClient:
         self._spec = spec
         self._credentials = credentials
         self._session = aiohttp.ClientSession(
-            timeout=aiohttp.ClientTimeout(total=LINGER), cookie_jar=aiohttp.DummyCookieJar()
+            timeout=aiohttp.ClientTimeout(total=LATE_REQUEST_TIMEOUT),
+            cookie_jar=aiohttp.DummyCookieJar(),
         )
         self._requests: set[asyncio.Task[tuple[bytes, str]]] = set()
 
@@ -44,8 +45,8 @@ class NodeClient:
         await asyncio.gather(*self._requests, return_exceptions=True)
         await self._session.close()
 
-    async def ask(self, node: NodeSpec) -> NodeAnswer:
-        """Return the state of *node*, or why it is unknown, within :data:`LIMIT` seconds."""
+    async def query(self, node: NodeSpec) -> NodeAnswer:
+        """Return the state of *node*, or why it is unknown, within :data:`ANSWER_TIMEOUT` seconds."""
         body, problem = await self._send(node, "GET", PATH)
         try:
             view = None if problem else msgspec.json.decode(body, type=NodeView)
@@ -64,10 +65,10 @@ class NodeClient:
         request = asyncio.create_task(self._attempt(node, method, path))
         self._requests.add(request)
         request.add_done_callback(self._requests.discard)
-        await asyncio.wait({request}, timeout=LIMIT)
+        await asyncio.wait({request}, timeout=ANSWER_TIMEOUT)
         if request.done() and not request.cancelled():
             return request.result()
-        return b"", f"no answer within {LIMIT:g} s"
+        return b"", f"no answer within {ANSWER_TIMEOUT:g} s"
 
     async def _attempt(self, node: NodeSpec, method: str, path: str) -> tuple[bytes, str]:
         try:

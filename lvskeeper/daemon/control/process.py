@@ -54,7 +54,7 @@ MAX_FILES: Final = 256
 """Files that this process may open: for the connections of both listeners, and some more."""
 BEAT_INTERVAL: Final = 5.0
 """Seconds between two heartbeats to the supervisor."""
-PAGE_LIMIT: Final = 8.0
+PAGE_TIMEOUT: Final = 8.0
 """Seconds. Time limit for the snapshot of a page."""
 NICE: Final = 5
 """Nice value: importing aiohttp takes up to a second of a core, and the roles come first."""
@@ -149,7 +149,7 @@ class ControlServer:
         if spec is not None:
             from lvskeeper.daemon.control.cluster import Cluster
 
-            self._cluster = Cluster(spec, self.ask, self._send_problem, self._send)
+            self._cluster = Cluster(spec, self.query, self._send_problem, self._send)
             self._in_cluster = asyncio.create_task(self._cluster.run())
 
     async def _send_problem(self, problem: str, hint: str) -> None:
@@ -169,7 +169,7 @@ class ControlServer:
             )
         return await self._cluster.view()
 
-    async def ask(self, question: Question, limit: float, by: str) -> Response:
+    async def query(self, question: Question, limit: float, by: str) -> Response:
         """Send *question* to the supervisor and return its response.
 
         A snapshot gets the kernel's data too, and an order reaches the other nodes. Raises
@@ -188,9 +188,9 @@ class ControlServer:
             return msgspec.structs.replace(reply, body=msgspec.Raw(body))
         return reply
 
-    async def look(self, question: GetSnapshot) -> Snapshot:
+    async def get_snapshot(self, question: GetSnapshot) -> Snapshot:
         """Return a snapshot for a page. Raises :class:`RequestError`."""
-        reply = await self._forward(question, PAGE_LIMIT, "")
+        reply = await self._forward(question, PAGE_TIMEOUT, "")
         if reply.problem is not None and reply.body == NOTHING:
             raise RequestError(reply.problem.code, reply.problem.message, reply.problem.hint)
         if question == GetSnapshot():
@@ -222,7 +222,7 @@ class ControlServer:
         await _first_connection(listener)
         from lvskeeper.daemon.control.api import serve
 
-        await serve(listener, self.ask, self.look, self.view_cluster)
+        await serve(listener, self.query, self.get_snapshot, self.view_cluster)
 
     async def _serve_web(self, listener: socket.socket) -> None:
         from lvskeeper.daemon.control.sampler import sample_forever
@@ -234,7 +234,7 @@ class ControlServer:
             await _first_connection(listener)
             from lvskeeper.daemon.control.status_page import serve_web
 
-            await serve_web(listener, self.look, history)
+            await serve_web(listener, self.get_snapshot, history)
 
 
 def listen(path: Path) -> socket.socket:

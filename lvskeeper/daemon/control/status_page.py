@@ -41,7 +41,7 @@ HEADERS: Final = {
 }
 SUITES: Final = {"keepalived": Suite.KEEPALIVED, "node": Suite.NODE}
 
-Looker: TypeAlias = Callable[[GetSnapshot], Awaitable[Snapshot]]
+SnapshotSource: TypeAlias = Callable[[GetSnapshot], Awaitable[Snapshot]]
 """Returns a current snapshot, or raises :class:`RequestError`."""
 Handler: TypeAlias = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -50,8 +50,8 @@ Handler: TypeAlias = Callable[[web.Request], Awaitable[web.StreamResponse]]
 class Pages:
     """The pages; *look* returns the snapshots."""
 
-    def __init__(self, look: Looker) -> None:
-        self._look = look
+    def __init__(self, get_snapshot: SnapshotSource) -> None:
+        self._get_snapshot = get_snapshot
         self._looking: asyncio.Future[Snapshot] | None = None
 
     def add_to(self, app: web.Application, history: "History | None" = None) -> None:
@@ -68,7 +68,7 @@ class Pages:
     async def _snapshot(self) -> Snapshot:
         """Return a whole snapshot; raise :class:`RequestError`."""
         if self._looking is None:
-            self._looking = asyncio.ensure_future(self._look(GetSnapshot()))
+            self._looking = asyncio.ensure_future(self._get_snapshot(GetSnapshot()))
             self._looking.add_done_callback(self._forget)
         return await asyncio.shield(self._looking)
 
@@ -115,7 +115,7 @@ class Pages:
     async def _health(self, _request: web.Request) -> web.Response:
         """Return 200 if the supervisor answers and every running role sends heartbeats."""
         try:
-            snapshot = await self._look(GetSnapshot(roles=False))
+            snapshot = await self._get_snapshot(GetSnapshot(roles=False))
         except RequestError as error:
             return _answer(503, f"{error.problem.message}\n".encode())
         silent = [
@@ -128,7 +128,7 @@ class Pages:
     async def _ready(self, _request: web.Request) -> web.Response:
         """Return 200 if a configuration is applied, every role answers, and nothing is blocked."""
         try:
-            snapshot = await self._look(GetSnapshot(virtual_server=""))
+            snapshot = await self._get_snapshot(GetSnapshot(virtual_server=""))
         except RequestError as error:
             return _answer(503, f"{error.problem.message}\n".encode())
         why = [f"{problem.message}\n" for problem in snapshot.problems]
@@ -139,10 +139,12 @@ class Pages:
         return _answer(503 if why else 200, "".join(why or ["ok\n"]).encode())
 
 
-async def serve_web(listener: socket.socket, look: Looker, history: "History") -> None:
+async def serve_web(
+    listener: socket.socket, get_snapshot: SnapshotSource, history: "History"
+) -> None:
     """Serve the pages on *listener* forever."""
     app = web.Application(client_max_size=0, middlewares=[_guard])
-    Pages(look).add_to(app, history)
+    Pages(get_snapshot).add_to(app, history)
     await BoundedHttpServer(MAX_READERS).serve(listener, app)
 
 

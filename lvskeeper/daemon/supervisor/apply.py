@@ -104,7 +104,7 @@ class ConfigApplier:
                 intact=True,
             )
         try:
-            answer = await role.ask(Apply(self._generation, spec, reload), APPLY_LIMIT)
+            answer = await role.query(Apply(self._generation, spec, reload), APPLY_LIMIT)
         except (ConnectionError, TimeoutError) as error:
             answer = Failed(
                 self._generation,

@@ -91,7 +91,7 @@ class Conntrackd:
     async def figures(self) -> Figures:
         """Return conntrackd's counters. Raises :class:`OperatorError`."""
         wanted = (Request.STATS, Request.STATS_QUEUE, Request.STATS_RUNTIME)
-        return parse_figures("\n".join([await self.ask(request) for request in wanted]))
+        return parse_figures("\n".join([await self.query(request) for request in wanted]))
 
     def process(self) -> int:
         """Return the pid of the process that listens, 0 if there is none; does not block."""

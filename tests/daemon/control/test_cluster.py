@@ -45,7 +45,7 @@ def files(made: Path, tmp_path: Path) -> Path:
 @asynccontextmanager
 async def node(spec: ClusterSpec, supervisor: Supervisor) -> AsyncIterator[Cluster]:
     """Run a node; it is ready when it listens, or has a problem."""
-    cluster = Cluster(spec, supervisor.ask, supervisor.report, supervisor.send)
+    cluster = Cluster(spec, supervisor.query, supervisor.report, supervisor.send)
     running = asyncio.create_task(cluster.run())
     address = next(one.address for one in spec.nodes if one.name == spec.own)
     try:
@@ -118,7 +118,7 @@ async def test_many_questions_at_once_are_one_for_the_supervisor(files: Path) ->
 async def test_a_node_that_does_not_run_or_hangs_is_shown_quickly(
     files: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(node_client, "LIMIT", 0.5)
+    monkeypatch.setattr(node_client, "ANSWER_TIMEOUT", 0.5)
     port = free_port()
     with socket.create_server(("127.0.0.3", port)):  # accepts, and says nothing
         async with node(spec_of(files, "one", port, *NAMES), Supervisor()) as cluster:
@@ -241,7 +241,7 @@ async def test_connections_without_a_handshake_are_counted_and_closed(
     files: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("lvskeeper.daemon.control.node_listener.MAX_CONNECTIONS", 3)
-    monkeypatch.setattr("lvskeeper.daemon.control.http_server.HANDSHAKE_LIMIT", 3600.0)
+    monkeypatch.setattr("lvskeeper.daemon.control.http_server.HANDSHAKE_TIMEOUT", 3600.0)
     spec = spec_of(files, "one", free_port(), "one")
 
     async def silent() -> bytes:
@@ -259,7 +259,7 @@ async def test_connections_without_a_handshake_are_counted_and_closed(
         for task in open_now:
             task.cancel()
         await asyncio.wait(open_now)
-        monkeypatch.setattr("lvskeeper.daemon.control.http_server.HANDSHAKE_LIMIT", 0.1)
+        monkeypatch.setattr("lvskeeper.daemon.control.http_server.HANDSHAKE_TIMEOUT", 0.1)
         async with asyncio.timeout(LIMIT):
             assert await silent() == b"", "it has a time limit, too"
 
@@ -267,7 +267,7 @@ async def test_connections_without_a_handshake_are_counted_and_closed(
 async def test_renewed_files_are_used_without_a_restart(
     files: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.control.cluster.PERIOD", 0.05)
+    monkeypatch.setattr("lvskeeper.daemon.control.cluster.COMPARE_INTERVAL", 0.05)
     port = free_port()
     async with AsyncExitStack() as stack:
         one, two = [

@@ -23,7 +23,7 @@ ORDER = Denial("203.0.113.7", 1.0, None, "root", "one")
 class Node(Supervisor):
     denials = Denials()
 
-    async def ask(self, question, _limit, _by):
+    async def query(self, question, _limit, _by):
         if isinstance(question, MergeDenials):
             self.denials = self.denials.merged(question.denials, 2.0)
         view = state(director=DirectorHealth({}, (), tuple(self.denials.orders.values())))
@@ -36,7 +36,7 @@ async def test_an_order_reaches_all_nodes(tmp_path):
 
     async def start(name):
         node = nodes[name]
-        cluster = Cluster(spec_of(tmp_path, name, port, *NAMES), node.ask, node.report, node.send)
+        cluster = Cluster(spec_of(tmp_path, name, port, *NAMES), node.query, node.report, node.send)
         task = asyncio.create_task(cluster.run())
         stack.push_async_callback(asyncio.wait, {task})
         stack.callback(task.cancel)

@@ -67,7 +67,7 @@ async def test_status_shows_all_nodes_side_by_side(
 
     supervisor = Supervisor()
     spec = spec_of(tmp_path, "two", port, OWN, "two")
-    other = Cluster(spec, supervisor.ask, supervisor.report, supervisor.send)
+    other = Cluster(spec, supervisor.query, supervisor.report, supervisor.send)
     async with running(tmp_path, text_of(tmp_path, port), director) as daemon:
         await daemon.until("daemon_ready")
         await until((tmp_path / "control.sock").exists)
@@ -106,12 +106,12 @@ async def test_a_lasting_difference_is_an_event_a_metric_and_a_line_of_status(
 ) -> None:
     # The control process is a child of this one.
     monkeypatch.setattr("lvskeeper.health.agreement.LASTING", 0.0)
-    monkeypatch.setattr("lvskeeper.daemon.control.cluster.PERIOD", 0.05)
+    monkeypatch.setattr("lvskeeper.daemon.control.cluster.COMPARE_INTERVAL", 0.05)
     make_files(tmp_path, OWN, "two")
     port = free_port()
     supervisor = Supervisor(state("bbbb", health(rs1=True, rs2=True)))
     spec = spec_of(tmp_path, "two", port, OWN, "two")
-    other = Cluster(spec, supervisor.ask, supervisor.report, supervisor.send)
+    other = Cluster(spec, supervisor.query, supervisor.report, supervisor.send)
     beside = asyncio.create_task(other.run())
 
     async def shown(*words: str) -> str:
@@ -155,7 +155,7 @@ async def test_a_reload_changes_the_cluster(tmp_path: Path) -> None:
         """Wait until the daemon answers another node at *port*, or does so no longer."""
         supervisor = Supervisor()
         spec = spec_of(tmp_path, "two", port, OWN, "two")
-        other = Cluster(spec, supervisor.ask, supervisor.report, supervisor.send)
+        other = Cluster(spec, supervisor.query, supervisor.report, supervisor.send)
         asking = asyncio.create_task(other.run())
         try:
             async with asyncio.timeout(LIMIT):

@@ -43,7 +43,7 @@ def timers() -> int:
 async def test_a_connection_above_the_limit_and_one_without_a_request_are_closed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.control.http_server.IDLE_LIMIT", 0.5)
+    monkeypatch.setattr("lvskeeper.daemon.control.http_server.IDLE_TIMEOUT", 0.5)
     writers: list[asyncio.StreamWriter] = []
 
     async with serving(2) as where:

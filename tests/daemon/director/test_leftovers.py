@@ -57,7 +57,7 @@ def test_a_stop_removes_them(tmp_path: Path) -> None:
     async def serve_and_stop() -> None:
         async with listening(PORTS[0]), site(FakeIpvs(MAINLINE), tmp_path) as here:
             await here.applied(configuration(PORTS[0]))
-            assert await here.ask(Stop(remove=True)) == Stopped()
+            assert await here.query(Stop(remove=True)) == Stopped()
 
     asyncio.run(serve_and_stop())
     only_others_are_left()

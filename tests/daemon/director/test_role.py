@@ -233,7 +233,7 @@ async def test_a_stop_removes_only_owned_entries(kernel: FakeIpvs, tmp_path: Pat
         (entry,) = kernel.table.values()
         unowned = replace(entry.service, key=replace(entry.service.key, port=81))
         kernel.apply([AddService(unowned)])
-        assert await here.ask(Stop(remove=True)) == Stopped(kept=False)
+        assert await here.query(Stop(remove=True)) == Stopped(kept=False)
     assert [str(key) for key in kernel.table] == ["tcp 198.51.100.1:81"]
     assert StateFile(tmp_path).load().services == ()
 
@@ -243,7 +243,7 @@ async def test_keep_on_stop_keeps(kernel: FakeIpvs, tmp_path: Path) -> None:
     head = "global_defs {\n  lvs_keep_on_stop yes\n}"
     async with site(kernel, tmp_path) as here:
         await here.applied(configuration(*PORTS, head=head))
-        assert await here.ask(Stop(remove=True)) == Stopped(kept=True)
+        assert await here.query(Stop(remove=True)) == Stopped(kept=True)
     assert len(kernel.table) == 1
     assert len(StateFile(tmp_path).load().services) == 1
 
@@ -283,7 +283,7 @@ async def test_a_stop_without_a_kernel_says_what_is_left(
     monkeypatch.setattr(absent, "socket", nothing)
     async with site(absent, tmp_path) as second:
         assert isinstance(await second.apply(configuration(*PORTS)), Failed)
-        stopped = await second.ask(Stop(remove=True))
+        stopped = await second.query(Stop(remove=True))
     assert isinstance(stopped, Stopped)
     assert stopped.left
     assert len(StateFile(tmp_path).load().services) == 1, "it is still ours"
@@ -299,7 +299,7 @@ async def test_local_addresses_and_sysctls_are_brought_back(
         run("ip address flush dev back0; sysctl -qw net.ipv4.ip_forward=0")
         await here.until(lambda: _lips() == 2)
         await here.until(lambda: len(here.named("sysctl_set")) >= 2)
-        assert await here.ask(Stop(remove=True)) == Stopped(kept=False)
+        assert await here.query(Stop(remove=True)) == Stopped(kept=False)
     assert _lips() == 0
     assert "lvskeeper" not in run("nft list tables")
 
@@ -378,7 +378,7 @@ async def test_a_local_address_that_a_reload_drops_leaves_also_after_a_restart(
         await here.applied(FULLNAT.replace("10.9.0.1-2", "10.9.0.1"))
         await here.until(lambda: _lips() == 1)
         await here.until(lambda: len(StateFile(tmp_path).load().addresses) == 1)
-        await here.ask(Stop(remove=True))
+        await here.query(Stop(remove=True))
     assert _lips() == 0
 
 
@@ -543,7 +543,7 @@ async def test_scripts_follow_transitions(kernel: FakeIpvs, tmp_path: Path) -> N
         async with listening(PORTS[0]):
             await here.until(lambda: here.named("quorum_gained"))
             await here.until(lambda: len(here.named("script_done")) == 5)
-            await here.ask(Stop(remove=True))
+            await here.query(Stop(remove=True))
     rip = f"127.0.0.1:{PORTS[0]}"
     reported = log.read_text().splitlines()
     # The lines of one subject are in order.

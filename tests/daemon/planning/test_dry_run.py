@@ -91,7 +91,7 @@ async def test_it_reports_what_a_daemon_would_do_and_does_none_of_it(
         refused = await here.question(Override("drain", f"127.0.0.1:{PORTS[1]}"))
         assert refused.problem is not None
         assert "dry run" in refused.problem.message
-        assert await here.ask(Stop(remove=True)) == Stopped(kept=True)
+        assert await here.query(Stop(remove=True)) == Stopped(kept=True)
     assert (kernel.writes, kernel.table) == ([], {})
     assert here.mails == []
     assert not (tmp_path / "notified").exists()

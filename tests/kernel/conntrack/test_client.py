@@ -59,10 +59,10 @@ def test_connections_are_counted_by_their_local_address(
     net: Network, conntrack: ConntrackClient
 ) -> None:
     for _ in range(3):
-        net.connect(VIP4).ask()
-    net.connect(VIP4, udp=True).ask()
-    net.connect(VIP6).ask()
-    net.connect(VIP6, udp=True).ask()
+        net.connect(VIP4).query()
+    net.connect(VIP4, udp=True).query()
+    net.connect(VIP6).query()
+    net.connect(VIP6, udp=True).query()
 
     found = {
         lip: conntrack.count(parse_address(lip), LIMIT) for lip in (*LIPS4[:3], *LIPS6, VIP4, VIP6)
@@ -78,7 +78,7 @@ def test_counting_ends_at_the_limit_and_the_next_count_is_right(
     net: Network, conntrack: ConntrackClient
 ) -> None:
     for _ in range(3):
-        net.connect(VIP4).ask()
+        net.connect(VIP4).query()
     lip = parse_address(LIPS4[0])
 
     with net.inside(DIRECTOR):  # a dump that was given up needs another socket
@@ -89,7 +89,7 @@ def test_a_local_address_without_a_free_port_shows_in_the_counters(
     net: Network, conntrack: ConntrackClient
 ) -> None:
     for _ in range(PORTS):
-        net.connect(VIP4).ask()
+        net.connect(VIP4).query()
     before = conntrack.stats()
 
     with pytest.raises(TimeoutError):
@@ -106,8 +106,8 @@ def test_only_the_flows_of_one_server_behind_one_service_are_forgotten(
     net: Network, conntrack: ConntrackClient
 ) -> None:
     for vip in (VIP4, VIP4_OTHER, VIP6):
-        net.connect(vip, udp=True).ask()
-    net.connect(VIP4).ask()
+        net.connect(vip, udp=True).query()
+    net.connect(VIP4).query()
     server = DestKey(parse_address(SERVER4), PORT)
     service = DestKey(parse_address(VIP4), VPORT)
     with net.inside(DIRECTOR):

@@ -26,10 +26,10 @@ async def test_a_walk_through_a_table_may_take_longer_than_any_other_answer(
     async with await asyncio.start_unix_server(answer, path):
         control = Conntrackd(path)
         walks = (Request.SEND_BULK, Request.FLUSH_OWN, Request.RESYNC)
-        walking = [asyncio.create_task(control.ask(request)) for request in walks]
+        walking = [asyncio.create_task(control.query(request)) for request in walks]
         for request in (Request.STATS, Request.ASK_PEER):
             with pytest.raises(OperatorError, match="it does not answer"):
-                await control.ask(request)
+                await control.query(request)
         # They have waited for longer than the others.
         assert not any(walk.done() for walk in walking)
         ready.set()

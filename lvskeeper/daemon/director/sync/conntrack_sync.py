@@ -324,7 +324,7 @@ class ConntrackSync(Component):
         self._received += self._figures.injected + self._figures.updated
         await self._register_own()
         # Request what the peer sent while this conntrackd was not running.
-        await self._process.control.ask(Request.ASK_PEER)
+        await self._process.control.query(Request.ASK_PEER)
 
     async def _follow_part(self, spec: StateSyncSpec, now: float) -> None:
         part = self._part(spec)
@@ -342,7 +342,7 @@ class ConntrackSync(Component):
             self._sentinel.remove()
         elif self._sentinel.was_flushed():
             self._outlook.on_refill(now, flushed=True)
-            await self._process.control.ask(Request.ASK_PEER)
+            await self._process.control.query(Request.ASK_PEER)
 
     async def _register_own(self) -> None:
         """Make conntrackd take the right connections for its own, and send them to the peer."""
@@ -350,15 +350,15 @@ class ConntrackSync(Component):
         part, control = self._process.part, self._process.control
         if self._active is not None or part is Part.BACKUP:
             # conntrackd registers the kernel's whole table as own when it starts.
-            await control.ask(Request.FLUSH_OWN)
+            await control.query(Request.FLUSH_OWN)
         if part is Part.MASTER:
-            await control.ask(Request.RESYNC)
+            await control.query(Request.RESYNC)
         await self._send_own()
 
     async def _send_own(self) -> None:
         part = self._process.part
         if part is Part.MASTER or (part is Part.NODE and self._active is None):
-            await self._process.control.ask(Request.SEND_BULK)
+            await self._process.control.query(Request.SEND_BULK)
 
     async def _take_figures(self, now: float) -> None:
         before, figures = self._figures, await self._process.control.figures()
@@ -375,7 +375,7 @@ class ConntrackSync(Component):
             if self._process.part is Part.BACKUP:
                 self._outlook.on_refill(now)
                 if was_silent:  # the request at the start was lost
-                    await self._process.control.ask(Request.ASK_PEER)
+                    await self._process.control.query(Request.ASK_PEER)
         elif news is False:
             self._emit(events.StateSyncPeerLost(format_duration(PEER_PATIENCE), figures.own))
         self._report_errors(figures, now)

@@ -206,7 +206,7 @@ class ConntrackdProcess:
         if not self._own.process():
             return
         with contextlib.suppress(OperatorError):
-            await self._own.ask(Request.KILL)
+            await self._own.query(Request.KILL)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(END_TIME):
                 while self._child or self._own.process():  # it may not be a child

@@ -264,7 +264,7 @@ async def test_the_rules_stay_without_a_daemon_and_go_at_a_stop(clients, tmp_pat
     async with director(tmp_path) as here:
         await here.applied(text)
         assert [clients.connect(who) for who in (A, B)] == [REFUSED, REFUSED]
-        await here.ask(Stop(remove=True))
+        await here.query(Stop(remove=True))
     assert TABLE not in tables()
 
 
@@ -335,7 +335,7 @@ async def test_an_order_survives_a_stop_and_ends_in_time(clients, tmp_path):
     async with director(tmp_path) as here:
         await here.applied(service(""))
         await here.question(Deny(("192.0.2.64/26",), reason="scans"))
-        await here.ask(Stop(remove=True))
+        await here.query(Stop(remove=True))
     async with director(tmp_path) as here:
         await here.applied(service(""))
         await here.question(Deny((A,), for_seconds=1.5))

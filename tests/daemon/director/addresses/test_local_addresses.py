@@ -107,7 +107,7 @@ def leaving(lip: str, connections: str, limit: str = "60 min 0 s") -> Event:
 def test_a_lip_that_leaves_stays_until_its_last_connection_has_ended(site: Site) -> None:
     site.have(pool(LIP))
     connection = site.net.connect(VIP4)
-    assert connection.ask() == LIP
+    assert connection.query() == LIP
 
     site.have(pool(SPARE))
     site.look()
@@ -115,7 +115,7 @@ def test_a_lip_that_leaves_stays_until_its_last_connection_has_ended(site: Site)
 
     assert site.reported() == [added(LIP), added(SPARE), leaving(LIP, "1")]
     run(f"ip -n {site.net.name('server')} neigh flush all")  # it has to ask for the LIP again
-    assert connection.ask() == LIP
+    assert connection.query() == LIP
     connection.close()
     while site.has(LIP):
         site.look()
@@ -140,7 +140,7 @@ def test_a_lip_that_waited_too_long_is_removed_with_a_warning(
 ) -> None:
     monkeypatch.setattr(addresses, "LEAVING_LIMIT", 0.0)
     site.have(pool(LIP))
-    site.net.connect(VIP4).ask()
+    site.net.connect(VIP4).query()
 
     site.have([])
     site.look()
@@ -155,7 +155,7 @@ def test_a_lip_that_waited_too_long_is_removed_with_a_warning(
 def test_a_lip_that_is_wanted_again_stays(site: Site) -> None:
     site.have(pool(LIP))
     connection = site.net.connect(VIP4)
-    connection.ask()
+    connection.query()
 
     site.have([])
     site.look()
@@ -169,7 +169,7 @@ def test_a_lip_that_is_wanted_again_stays(site: Site) -> None:
 
 def test_a_lip_goes_on_leaving_after_a_restart(site: Site) -> None:
     site.have(pool(LIP))
-    site.net.connect(VIP4).ask()
+    site.net.connect(VIP4).query()
     site.have([])
     site.look()
     site.reported()
@@ -185,7 +185,7 @@ def test_a_lip_goes_on_leaving_after_a_restart(site: Site) -> None:
 def test_many_leave_in_turns_of_some(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(addresses, "LOOKS", 1)
     site.have(pool(LIP, SPARE))
-    site.net.connect(VIP4).ask()
+    site.net.connect(VIP4).query()
 
     site.have([])
     site.look()  # the first one stays, and is the last from now on
@@ -245,7 +245,7 @@ def test_a_lip_that_a_pool_has_without_its_device_now_stays(site: Site) -> None:
 
 def test_a_stop_removes_all_at_once(site: Site) -> None:
     site.have(pool(LIP, SPARE))
-    site.net.connect(VIP4).ask()
+    site.net.connect(VIP4).query()
     site.have(pool(SPARE))
     site.look()
 

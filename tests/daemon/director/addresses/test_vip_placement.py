@@ -116,7 +116,7 @@ async def test_before_a_stop_the_address_goes_and_the_service_stays(
         servers[PORTS[0]].close()
         await here.until(lambda: here.destinations() == [PORTS[1]])
         assert placed("lo") == []
-        await here.ask(Stop(remove=True))
+        await here.query(Stop(remove=True))
     assert "local" not in run(f"ip route get {VIP} 2>&1 || true")
 
 
@@ -171,7 +171,7 @@ async def test_what_others_remove_comes_back_and_what_others_put_there_stays(
         run("ip address flush dev back0")
         await here.until(lambda: placed() == [f"{VIP}/32"])
         await here.until(lambda: changes(here)[-1] == "restored")
-        await here.ask(Stop(remove=True))
+        await here.query(Stop(remove=True))
     assert placed() == []
 
 
@@ -255,7 +255,7 @@ async def test_a_stop_that_keeps_keeps_it(kernel: FakeIpvs, tmp_path: Path) -> N
     async with site(kernel, tmp_path) as here, listening(PORTS[0]):
         await here.applied(configuration(PORTS[0], head=head, extra=BOUND))
         await here.until(lambda: placed() == [f"{VIP}/32"])
-        await here.ask(Stop(remove=True))
+        await here.query(Stop(remove=True))
     assert placed() == [f"{VIP}/32"]
 
 

@@ -84,7 +84,7 @@ async def test_programs_come_and_go_with_the_keyword_and_outlive_the_director(
             await here.applied(text("toa no"))
             assert not filters()
             await here.applied(text())
-            assert await here.ask(Stop(remove=True)) == Stopped()
+            assert await here.query(Stop(remove=True)) == Stopped()
         assert not filters()
         assert "clsact" not in run("tc qdisc show dev lo")
 

@@ -51,7 +51,7 @@ async def test_a_server_that_clients_cannot_use_is_down_with_the_reason(
         with namespace(place(BARE)):
             run(f"ip addr add {VIP[family]} dev lo {'nodad' if family == 6 else ''}")
         await here.until(lambda: len(here.destinations()) == 2)
-        assert await here.ask(Stop(remove=True)) == Stopped()
+        assert await here.query(Stop(remove=True)) == Stopped()
     assert "lvskeeper" not in run("tc filter show dev br0 ingress; tc filter show dev br0 egress")
 
 

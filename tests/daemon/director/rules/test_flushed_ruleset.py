@@ -37,7 +37,7 @@ async def test_its_repeated_syn_gets_a_local_address(tmp_path, vip, server, lip)
         async with site(FakeIpvs(MAINLINE), tmp_path) as here:
             await here.applied(text)
             earlier = network.connect(vip)
-            assert earlier.ask() == lip
+            assert earlier.query() == lip
             run("nft delete table inet lvskeeper")
             with network.inside(CLIENT):
                 client = socket.socket(socket.AF_INET6 if ":" in vip else socket.AF_INET)
@@ -47,4 +47,4 @@ async def test_its_repeated_syn_gets_a_local_address(tmp_path, vip, server, lip)
                 client.settimeout(LIMIT)
                 await asyncio.to_thread(client.sendall, b"who\n")
                 assert client.recv(100).split()[0] == lip.encode()
-            assert earlier.ask() == lip
+            assert earlier.query() == lip

@@ -82,7 +82,7 @@ async def test_lines_of_a_pipe_match_keepalived(
         await here.until(lambda: pipe.lines() == first)
         async with listening(PORT):
             await here.until(lambda: len(pipe.lines()) == 5)
-            await here.ask(Stop(remove=True))
+            await here.query(Stop(remove=True))
     assert pipe.lines()[3:] == [
         f"RS {RS} {VS} UP",
         f"VS {VS} UP",
@@ -160,7 +160,7 @@ async def test_what_a_reload_takes_out_is_down_without_omega_too(
         await here.applied(configuration(PORT, head=head(pipe), vip="198.51.100.2"))
         left = ["VS [198.51.100.2]:tcp:80 UP", f"RS {RS} {VS} DOWN", f"VS {VS} DOWN"]
         await here.until(lambda: pipe.lines()[2:] == left)
-        await here.ask(Stop(remove=True))
+        await here.query(Stop(remove=True))
     assert len(pipe.lines()) == 5
 
 
@@ -174,7 +174,7 @@ async def test_mails_match_keepalived(kernel: FakeIpvs, tmp_path: Path) -> None:
         async with listening(PORT):
             await here.until(lambda: here.named("quorum_gained"))
             assert len(await mails(here, 5)) == 5
-            await here.ask(Stop(remove=True))
+            await here.query(Stop(remove=True))
         sent = [(mail.subject, mail.body) for mail in here.mails]
     server, virtual = f"[d1] Realserver {RS} of virtual server {VS}", f"[d1] Virtualserver {VS}"
     assert sent == [
@@ -209,7 +209,7 @@ async def test_who_gets_a_mail(  # noqa: PLR0917 - a table of cases
     async with site(kernel, tmp_path) as here:
         await here.applied(text)
         await here.until(lambda: here.named("quorum_lost"))
-        await here.ask(Stop(remove=True))
+        await here.query(Stop(remove=True))
         assert [mail.subject.split()[1] for mail in here.mails] == expected
 
 

@@ -354,7 +354,7 @@ def test_nothing_on_a_backup_changes_the_masters_connections(pair: Pair, fault: 
             elif fault == "updates":
                 pair.run("b", "conntrack -U -p tcp -s 10.99.0.1 -t 5 >/dev/null")
             elif fault == "resync":  # as after an overrun, with the default settings
-                await Conntrackd(backup.folder / "conntrackd.ctl").ask(kernel.Request.RESYNC)
+                await Conntrackd(backup.folder / "conntrackd.ctl").query(kernel.Request.RESYNC)
             deletion = "-F" if fault == "flush" else "-D -s 10.99.0.0/24"
             pair.run("b", f"conntrack {deletion} >/dev/null 2>&1")
             received = master.view.received
@@ -401,7 +401,7 @@ def test_a_backup_counts_as_the_peers_what_conntrackd_takes_for_its_own(
             sides["b"].keeper.follow_role(active=False)
             await until(lambda: sides["b"].view.from_peer == 1)
             # As by itself after it has missed events
-            await Conntrackd(sides["b"].folder / "conntrackd.ctl").ask(kernel.Request.RESYNC)
+            await Conntrackd(sides["b"].folder / "conntrackd.ctl").query(kernel.Request.RESYNC)
             await until(lambda: sides["b"].view.own == 1)
             assert sides["b"].view.from_peer == 1
             await flow.close()
