@@ -90,7 +90,7 @@ async def measure() -> list[tuple[str, list[float]]]:
     async def load(configuration: DirectorSpec) -> None:
         await keeper.prepare(configuration)
         gc.freeze()  # as the director does after each
-        await keeper.settle(configuration, served)
+        await keeper.prune(configuration, served)
         gc.freeze()
 
     found = [("start", await waits(load(few)))]

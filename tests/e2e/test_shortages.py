@@ -132,7 +132,7 @@ class Checks:
         got = await done
         if got.phase in {Phase.DONE, Phase.SILENT}:
             return got, got
-        return got, self.shortages.judge(spec, got, time.monotonic())
+        return got, self.shortages.classify(spec, got, time.monotonic())
 
     async def counts(self, spec):
         """Return whether a failure counts against the server; the first ones may not."""
@@ -239,8 +239,8 @@ async def test_a_full_conntrack_table_excuses_no_open_connection_and_no_local_sc
             await others
             session = CheckSpec(CheckKind.BFD, parse_address(ADDRESSES[4]), 0)
             down, now = ProbeResult(Phase.CONNECT), time.monotonic()
-            assert checks.shortages.judge(session, down, now).shortage
-            assert not checks.shortages.judge(session, down, now + LIMIT).shortage
+            assert checks.shortages.classify(session, down, now).shortage
+            assert not checks.shortages.classify(session, down, now + LIMIT).shortage
 
 
 async def test_a_full_neighbour_table_excuses_no_server_that_has_its_entry(lab):

@@ -69,7 +69,7 @@ from lvskeeper.observe.status.views import ProblemView
 from lvskeeper.probes.dns import load_reader
 from lvskeeper.units import format_duration
 
-SCRIPT_PATIENCE: Final = 5.0
+SCRIPT_TIMEOUT: Final = 5.0
 """Seconds that scripts have to end at a stop."""
 
 
@@ -312,7 +312,7 @@ class Reconciler:
         """Let the new services attract clients, and remove what only the old ones needed."""
         self._notifier.release()
         self.vips.hold(self.virtual_servers, table.unserved(keys))
-        await self.retrying.guarded("virtual addresses", self.vips.settle)
+        await self.retrying.guarded("virtual addresses", self.vips.reconcile)
         for warning in config_warnings(spec, table.traits.dialect, online_cpus()):
             self.emit(warning)
 
@@ -320,7 +320,7 @@ class Reconciler:
             self.nft_ruleset.measured = self.server_tcp_options.measured(spec)
             # Servers that came up meanwhile follow with the next results, after the table.
             ready = (ready & await served(self.virtual_servers)) - table.unserved(keys)
-            await self.nft_ruleset.settle(spec, ready)
+            await self.nft_ruleset.prune(spec, ready)
         await self._run_after_table(spec)
         await self.addresses.release_others(spec.pools, countable=not table.traits.native_fullnat)
 
@@ -425,7 +425,7 @@ class Reconciler:
         outcome = await table.sync(keys)
 
         self.vips.hold(changed, table.unserved(keys))
-        await self.retrying.guarded("virtual addresses", self.vips.settle)
+        await self.retrying.guarded("virtual addresses", self.vips.reconcile)
         ready = (ready & await served(changed)) - table.unserved(keys)
         await self.retrying.guarded("SYN cookies", partial(self.nft_ruleset.admit, ready))
         if outcome.operations:
@@ -507,7 +507,7 @@ class Reconciler:
             await self.retrying.guarded(component.close, component.close)
         await self.health.close()
         self.host.close()
-        await self._notifier.close(SCRIPT_PATIENCE)
+        await self._notifier.close(SCRIPT_TIMEOUT)
         self.nft_ruleset.close()
         self.overrides.close()
 

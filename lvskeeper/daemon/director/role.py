@@ -85,7 +85,7 @@ BEAT_INTERVAL: Final = 1.0
 SERVICE_INTERVAL: Final = 0.2
 """Seconds between two messages about the virtual servers that VRRP tracks."""
 
-ORDER_PATIENCE: Final = 10.0
+ORDER_TIMEOUT: Final = 10.0
 """Seconds that an operator's order waits for a reload to end."""
 
 
@@ -168,12 +168,12 @@ class DirectorRole:
             del message  # a configuration has megabytes, and the next message may take long
         await _drop(applying)
 
-    async def _reply(self, asked: Request) -> None:
+    async def _reply(self, request: Request) -> None:
         """Answer a request for the current state, or execute an operator's order."""
         problem = None
         view: msgspec.Struct | int | None = None
         try:
-            view = await self._view(asked)
+            view = await self._view(request)
         except RequestError as error:
             problem = error.problem
         except (OperatorError, OSError) as failure:
@@ -183,23 +183,23 @@ class DirectorRole:
             body = await encode_view(view)
         else:
             body = msgspec.Raw(msgspec.json.encode(view))
-        await self._send(Response(asked.number, body, problem))
+        await self._send(Response(request.number, body, problem))
 
-    async def _view(self, asked: Request) -> msgspec.Struct | int:  # noqa: C901 - a case each
+    async def _view(self, request: Request) -> msgspec.Struct | int:  # noqa: C901 - a case each
         """Return the answer to a request; raise :class:`RequestError` if it is refused."""
         reconciler, now = self._reconciler, asyncio.get_running_loop().time()
         view: msgspec.Struct | int
-        match asked.question:
+        match request.question:
             case GetRecording():
                 view = await reconciler.health.flight()
             case ListOverrides():
                 view = await reconciler.overrides.view(None, reconciler.virtual_servers, now)
             case Override():
-                view = await self._override(asked.question, asked.by)
+                view = await self._override(request.question, request.by)
             case MergeOverrides():
-                view = await self._adopt_overrides(asked.question)
+                view = await self._adopt_overrides(request.question)
             case Deny() | MergeDenials():
-                denials = await reconciler.access.execute(asked.question, asked.by)
+                denials = await reconciler.access.execute(request.question, request.by)
                 view = DenyResult(denials, not_stored=reconciler.access.not_stored)
             case GetNode():
                 view = await self._describe_node(now)
@@ -210,7 +210,7 @@ class DirectorRole:
             case GetHandover():
                 view = await reconciler.handover.progress()
             case OrderHandover():
-                view = await self._hand_over(asked.question, asked.by)
+                view = await self._hand_over(request.question, request.by)
             case Withdraw():
                 view = len(reconciler.vips.here)
                 await reconciler.retrying.guarded("virtual addresses", reconciler.handover.withdraw)
@@ -250,27 +250,27 @@ class DirectorRole:
             await reconciler.retrying.guarded(component.describe, partial(add, component))
         return replace(view, refusals=reconciler.problems(), checks_late=reconciler.health.late)
 
-    async def _hand_over(self, asked: OrderHandover, by: str) -> HandoverProgressView:
+    async def _hand_over(self, request: OrderHandover, by: str) -> HandoverProgressView:
         """Execute *asked*; return when the kernel has it. Raises :class:`RequestError`."""
         handover = self._reconciler.handover
-        await (handover.cancel(by) if asked.cancel else handover.begin(by, asked.reason))
+        await (handover.cancel(by) if request.cancel else handover.begin(by, request.reason))
         return await handover.progress()
 
-    async def _override(self, asked: Override, by: str) -> OverridesView:
+    async def _override(self, request: Override, by: str) -> OverridesView:
         """Execute *asked*; return when the kernel has it. Raises :class:`RequestError`."""
         overrides, virtual_servers = self._reconciler.overrides, self._reconciler.virtual_servers
         async with self._changing_orders() as changed:
             now = asyncio.get_running_loop().time()
-            subjects = overrides.order(asked, list(virtual_servers), now, by)
+            subjects = overrides.order(request, list(virtual_servers), now, by)
             changed.update(subject.virtual for subject in subjects)
         return await overrides.view(subjects, virtual_servers, now)
 
-    async def _adopt_overrides(self, asked: MergeOverrides) -> int:
+    async def _adopt_overrides(self, request: MergeOverrides) -> int:
         """Return how many virtual servers have changed. Raises :class:`RequestError`."""
         reconciler = self._reconciler
         async with self._changing_orders() as changed:
             now = asyncio.get_running_loop().time()
-            changed.update(reconciler.overrides.adopt(asked.orders, now))
+            changed.update(reconciler.overrides.adopt(request.orders, now))
             if changed and reconciler.virtual_servers:  # else the first configuration does it
                 reconciler.overrides.follow(reconciler.spec, now)
         return len(changed)
@@ -280,7 +280,7 @@ class DirectorRole:
         """Let the block change orders and name their virtual servers; then store and apply them."""
         reconciler = self._reconciler
         try:
-            async with asyncio.timeout(ORDER_PATIENCE):
+            async with asyncio.timeout(ORDER_TIMEOUT):
                 await reconciler.changing.acquire()
         except TimeoutError:
             hint = "Try again when it has finished."

@@ -32,7 +32,7 @@ from lvskeeper.observe.status.views import (
 )
 from lvskeeper.units import format_address
 
-FIRST_RESULTS: Final = 10.0
+FIRST_RESULTS_TIMEOUT: Final = 10.0
 """Seconds that new checks have for their first results; most need one or two."""
 
 
@@ -149,7 +149,7 @@ def _served(
         else _why_down(virtual, table),
         # One healthy server is enough to decide. That all have failed needs the results of all.
         decided=not (undecided.issuperset(serving) if serving else undecided),
-        limit=FIRST_RESULTS,
+        limit=FIRST_RESULTS_TIMEOUT,
         servers=tuple(pool.servers),
         unchecked=tuple(unchecked),
         failing=tuple(failing),

@@ -12,7 +12,7 @@ from lvskeeper.daemon.director.services.overrides import OVERRIDE_INTERVAL
 from lvskeeper.daemon.runtime.time_slice import in_step
 from lvskeeper.kernel.nft.watch import RulesetWatch
 
-RULESET_PAUSE: Final = 0.01
+RULESET_CHECK_INTERVAL: Final = 0.01
 """Seconds between two checks of a ruleset that changes constantly."""
 DRIFT_INTERVAL: Final = 0.4
 """Seconds between two checks of the kernel's tables; so a repair takes less than one second."""
@@ -20,14 +20,14 @@ DRIFT_INTERVAL: Final = 0.4
 DRIFT_SHARE: Final = 0.2
 """Largest share of one core for these checks; a big table is checked less often."""
 
-DRIFT_MOST: Final = 10.0
+MAX_DRIFT_INTERVAL: Final = 10.0
 """Seconds. Longest pause between two checks.
 
 A check that took longer was stalled, or waited for a reload. And the watchdog would take a longer
 pause for a stuck director.
 """
 
-SLOW_TURN: Final = 2.0
+SLOW_TURN_INTERVAL: Final = 2.0
 """Seconds between two checks of addresses and sysctls, and two attempts at what has failed."""
 
 DRAIN_SHARE: Final = 0.5
@@ -76,39 +76,45 @@ class Upkeep:
         reconciler = self._reconciler
         ruleset, is_steady = reconciler.nft_ruleset, reconciler.is_steady
         yield Job("health", self._apply_verdicts, wait=self._wait_for_health)
-        yield Job("table", self._check_table, DRIFT_INTERVAL, share=DRIFT_SHARE, longest=DRIFT_MOST)
         yield Job(
-            "replies",
-            reconciler.replies.judge_servers,
+            "table",
+            self._check_table,
             DRIFT_INTERVAL,
             share=DRIFT_SHARE,
-            longest=DRIFT_MOST,
+            longest=MAX_DRIFT_INTERVAL,
+        )
+        yield Job(
+            "replies",
+            reconciler.replies.find_silent_servers,
+            DRIFT_INTERVAL,
+            share=DRIFT_SHARE,
+            longest=MAX_DRIFT_INTERVAL,
             when=is_steady,
         )
         changed = partial(ruleset.changed, DRIFT_INTERVAL)
-        yield Job("ruleset", ruleset.check_drift, RULESET_PAUSE, wait=changed)
+        yield Job("ruleset", ruleset.check_drift, RULESET_CHECK_INTERVAL, wait=changed)
         yield Job(
             "other tables",
             self._check_other_tables,
-            RULESET_PAUSE,
+            RULESET_CHECK_INTERVAL,
             share=DRIFT_SHARE,
-            longest=SLOW_TURN,
+            longest=SLOW_TURN_INTERVAL,
             wait=self._wait_for_ruleset,
             when=lambda: is_steady() and not self._tables_checked,
         )
         yield Job("flows without LIP", ruleset.forget_untranslated, wait=ruleset.gap_ended.wait)
         yield Job("addresses", self._follow_network, wait=reconciler.host.changed)
-        yield Job("slow start", self._raise_weights, STEP_INTERVAL, STEP_SHARE, SLOW_TURN)
+        yield Job("slow start", self._raise_weights, STEP_INTERVAL, STEP_SHARE, SLOW_TURN_INTERVAL)
         yield Job(
             "drains",
             self._poll_overrides,
             OVERRIDE_INTERVAL,
             share=DRAIN_SHARE,
-            longest=DRIFT_MOST,
+            longest=MAX_DRIFT_INTERVAL,
             when=is_steady,
         )
-        yield Job("failed steps", self._repeat_steps, SLOW_TURN)
-        yield Job("unused LIPs", self._remove_unused_lips, SLOW_TURN)
+        yield Job("failed steps", self._repeat_steps, SLOW_TURN_INTERVAL)
+        yield Job("unused LIPs", self._remove_unused_lips, SLOW_TURN_INTERVAL)
         for name, work in (
             ("guard", ruleset.guard),
             ("sysctls", self._check_sysctls),
@@ -117,7 +123,7 @@ class Upkeep:
             ("TCP options", self._offer_tcp_options),
             ("state file", self._save_changes),
         ):
-            yield Job(name, work, SLOW_TURN, when=is_steady)
+            yield Job(name, work, SLOW_TURN_INTERVAL, when=is_steady)
         for component in reconciler.components:
             yield from component.jobs()
 
@@ -148,7 +154,9 @@ class Upkeep:
             self.rounds += 1
 
     async def _wait_for_ruleset(self) -> None:
-        if await self._ruleset_watch.changed(SLOW_TURN if self._tables_checked else DRIFT_INTERVAL):
+        if await self._ruleset_watch.changed(
+            SLOW_TURN_INTERVAL if self._tables_checked else DRIFT_INTERVAL
+        ):
             self._tables_checked = False
 
     async def _check_other_tables(self) -> None:
@@ -186,7 +194,7 @@ class Upkeep:
         if options.changed and not reconciler.client.traits.native_fullnat:
             async with reconciler.changing:
                 ruleset.measured = options.measured(reconciler.spec)
-                await ruleset.settle(reconciler.spec, frozenset())
+                await ruleset.prune(reconciler.spec, frozenset())
 
     async def _save_changes(self) -> None:
         reconciler = self._reconciler

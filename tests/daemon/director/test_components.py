@@ -49,7 +49,7 @@ BROKEN = OperatorError("it broke", status=ExitStatus.KERNEL)
 
 @pytest.fixture(autouse=True)
 def namespace(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    monkeypatch.setattr(upkeep, "SLOW_TURN", 0.05)
+    monkeypatch.setattr(upkeep, "SLOW_TURN_INTERVAL", 0.05)
     with network():
         yield
 

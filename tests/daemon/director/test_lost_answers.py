@@ -117,7 +117,7 @@ async def test_a_lost_answer_changes_nothing_in_the_end(
 ) -> None:
     monkeypatch.setattr("lvskeeper.daemon.director.upkeep.OVERRIDE_INTERVAL", 0.1)
     monkeypatch.setattr("lvskeeper.daemon.director.upkeep.DRIFT_INTERVAL", 0.1)
-    monkeypatch.setattr("lvskeeper.daemon.director.upkeep.SLOW_TURN", 0.3)
+    monkeypatch.setattr("lvskeeper.daemon.director.upkeep.SLOW_TURN_INTERVAL", 0.3)
     answers = LostAnswers(monkeypatch)
     async with site(FakeIpvs(MAINLINE), tmp_path) as here, operation(here) as steps:
         expected, needed = [state(here)], []

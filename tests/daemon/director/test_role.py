@@ -215,7 +215,7 @@ class Stalling(FakeIpvs):
 async def test_a_look_that_stood_still_does_not_put_the_next_one_off_for_long(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.director.upkeep.DRIFT_MOST", 0.5)
+    monkeypatch.setattr("lvskeeper.daemon.director.upkeep.MAX_DRIFT_INTERVAL", 0.5)
     kernel = Stalling(MAINLINE)
     async with listening(*PORTS), site(kernel, tmp_path) as here:
         await here.applied(configuration(*PORTS))
@@ -322,7 +322,7 @@ async def test_a_flush_of_the_ruleset_by_another_program_is_repaired_on_its_noti
 async def test_a_guard_that_was_refused_is_tried_again_and_reported_once(
     kernel: FakeIpvs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.director.upkeep.SLOW_TURN", 0.05)
+    monkeypatch.setattr("lvskeeper.daemon.director.upkeep.SLOW_TURN_INTERVAL", 0.05)
     tries: list[RulesetGuard] = []
     hold = RulesetGuard.hold
 
@@ -431,7 +431,7 @@ async def test_a_refused_first_configuration_forgets_no_owned_entry(
     async with site(kernel, tmp_path) as first:
         await first.applied(configuration(*PORTS))
     saved = StateFile(tmp_path).load()
-    monkeypatch.setattr("lvskeeper.daemon.director.upkeep.SLOW_TURN", 0.05)
+    monkeypatch.setattr("lvskeeper.daemon.director.upkeep.SLOW_TURN_INTERVAL", 0.05)
     with monkeypatch.context() as patch:
         patch.setenv("PATH", "/nowhere")
         patch.setattr("lvskeeper.kernel.system.programs.SEARCH_PATH", "/nowhere")

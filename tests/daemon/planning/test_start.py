@@ -59,7 +59,7 @@ def program(spec: DirectorSpec) -> None:
     async def serve() -> None:
         keeper = NftRuleset(lambda _event: None)
         await keeper.prepare(spec)
-        await keeper.settle(spec, {WEB})
+        await keeper.prune(spec, {WEB})
         keeper.close()
 
     asyncio.run(serve())

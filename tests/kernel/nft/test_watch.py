@@ -127,7 +127,7 @@ class Life:
 async def living(spec: DirectorSpec) -> AsyncIterator[Life]:
     life = Life()
     await life.keeper.prepare(spec)
-    await life.keeper.settle(spec, frozenset())
+    await life.keeper.prune(spec, frozenset())
     await life.keeper.check_drift()
     task = asyncio.create_task(life.look())
     await asyncio.sleep(0)

@@ -28,11 +28,11 @@ from lvskeeper.units import Address, format_duration
 
 WATCH_INTERVAL: Final = 1.0
 """Seconds between two checks of the table while the kernel reports no change."""
-LEAST_PAUSE: Final = 0.01
+MIN_CHECK_INTERVAL: Final = 0.01
 """Seconds between two checks while other programs change their tables constantly."""
 SHARE: Final = 0.1
 """Largest share of time for each kind of reading; many rules or connections are read less often."""
-MAX_PAUSE: Final = 20.0
+MAX_CHECK_INTERVAL: Final = 20.0
 """Seconds."""
 
 
@@ -118,7 +118,7 @@ class AccessTable:
 
     async def changed(self) -> None:
         """Wait until the table may have been changed."""
-        await asyncio.sleep(LEAST_PAUSE)
+        await asyncio.sleep(MIN_CHECK_INTERVAL)
         await self._watch.changed(WATCH_INTERVAL)
 
     async def check_drift(self) -> None:
@@ -133,7 +133,9 @@ class AccessTable:
             if started < self._next_count and not replaced:
                 return
             found = await asyncio.to_thread(_count_rules)
-            self._next_count = started + min((time.monotonic() - started) / SHARE, MAX_PAUSE)
+            self._next_count = started + min(
+                (time.monotonic() - started) / SHARE, MAX_CHECK_INTERVAL
+            )
             if found == self._loaded.rules and not replaced:
                 self._generation = generation
             elif replaced or self._nft.generation() == generation:  # else the dump may lack some

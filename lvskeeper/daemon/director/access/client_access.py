@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from lvskeeper.access.denials import MAX_ORDERS, Denial, Denials, network_name, networks_of
 from lvskeeper.access.policy import Policy
 from lvskeeper.daemon.director.access.access_table import (
-    MAX_PAUSE,
+    MAX_CHECK_INTERVAL,
     SHARE,
     AccessTable,
     during_change,
@@ -89,7 +89,7 @@ class ClientAccess(Component):
             self._count_connections,
             COUNT_INTERVAL,
             share=SHARE,
-            longest=MAX_PAUSE,
+            longest=MAX_CHECK_INTERVAL,
             wait=self._pause_while_unused,
         )
 
@@ -134,21 +134,23 @@ class ClientAccess(Component):
     async def close(self) -> None:
         self._table.close()
 
-    async def execute(self, asked: Deny | MergeDenials, by: str) -> tuple[DenialView, ...]:
+    async def execute(self, request: Deny | MergeDenials, by: str) -> tuple[DenialView, ...]:
         """Execute *asked*, and return the orders that it gives. Raises :class:`RequestError`."""
         async with self._lock:
             now = time.time()
-            if isinstance(asked, MergeDenials):
-                await self._adopt(asked.denials, now)
+            if isinstance(request, MergeDenials):
+                await self._adopt(request.denials, now)
                 return ()
-            names = dict.fromkeys(self._checked(text, asked) for text in asked.networks)
-            if not asked.lift and len(self._holding.keys() | names) > MAX_ORDERS:
+            names = dict.fromkeys(self._checked(text, request) for text in request.networks)
+            if not request.lift and len(self._holding.keys() | names) > MAX_ORDERS:
                 hint = "Put long lists into a file, and name it with `deny file`."
                 raise RequestError("refused", f"at most {MAX_ORDERS} networks can be denied", hint)
-            seconds = 0.0 if asked.lift else asked.for_seconds
+            seconds = 0.0 if request.lift else request.for_seconds
             until, node = None if seconds is None else now + seconds, os.uname().nodename
             orders = [
-                self.denials.latest(Denial(name, now, until, by, node, asked.reason, asked.lift))
+                self.denials.latest(
+                    Denial(name, now, until, by, node, request.reason, request.lift)
+                )
                 for name in names
             ]
             await self._adopt(
@@ -164,16 +166,16 @@ class ClientAccess(Component):
         orders = tuple(_view(order, time.time()) for order in self._holding.values())
         return replace(view, access=AccessView(denied, orders) if denied or orders else None)
 
-    def _checked(self, text: str, asked: Deny) -> str:
+    def _checked(self, text: str, request: Deny) -> str:
         try:
             name = network_name(text)
         except ValueError as error:
             raise RequestError("bad_request", str(error)) from None
         network = ip_network(name)
-        if asked.lift and not asked.reason and name not in self._holding:
+        if request.lift and not request.reason and name not in self._holding:
             hint = "`lvskeeper status denials` lists the orders; name one as it stands there."
             raise RequestError("not_found", f"no order denies {name}", hint)
-        if not (asked.lift or asked.force) and network.prefixlen < WIDEST[network.version]:
+        if not (request.lift or request.force) and network.prefixlen < WIDEST[network.version]:
             hint = "Add --force if you mean it."
             raise RequestError("refused", f"{name} is a large part of the internet", hint)
         return name

@@ -18,7 +18,7 @@ from lvskeeper.units import Address, format_address, format_duration
 
 BUSIEST: Final = 5
 """Addresses that are shown."""
-MOST_READ: Final = 20
+MAX_SERVERS_PER_READ: Final = 20
 """Virtual servers whose denied addresses are read at a time; the others follow later."""
 
 
@@ -60,7 +60,9 @@ class DeniedClients:
         ]  # fmt: skip
         unread.sort(key=lambda gate: tallies[gate.name].read)
         if unread:
-            for name, busiest in (await asyncio.to_thread(_busiest, unread[:MOST_READ])).items():
+            for name, busiest in (
+                await asyncio.to_thread(_busiest, unread[:MAX_SERVERS_PER_READ])
+            ).items():
                 tallies[name].busiest, tallies[name].read = busiest, now
         # The wave of a virtual server that has lost its rules must end, too.
         waving = {

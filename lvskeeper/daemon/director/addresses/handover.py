@@ -99,7 +99,7 @@ class Handover(Component):
         self._save(None)
         self._vips.withheld = False
         self._emit(events.HandoverEnded(by))
-        await self._vips.settle()
+        await self._vips.reconcile()
 
     async def progress(self) -> HandoverProgressView:
         """Return what the virtual servers with announced addresses still forward."""

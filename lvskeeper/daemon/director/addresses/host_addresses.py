@@ -24,7 +24,7 @@ from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import Address, format_address
 
-NEWS_PAUSE: Final = 0.1
+REREAD_DELAY: Final = 0.1
 """Seconds. Pause between a change of addresses and the next read: changes come in groups."""
 
 AddressChange: TypeAlias = Literal["added", "restored", "removed"]
@@ -77,7 +77,7 @@ class HostAddresses:
     async def changed(self) -> None:
         """Wait for a change, and then a moment for the changes that follow it."""
         await self._changed.wait()
-        await asyncio.sleep(NEWS_PAUSE)
+        await asyncio.sleep(REREAD_DELAY)
         self._changed.clear()
 
     def has(self, address: Address) -> bool:

@@ -46,7 +46,7 @@ class LipUsageMonitor(Component):
 
     def __init__(self, director: Director) -> None:
         super().__init__(director)
-        self._judge = Judge()
+        self._exhaustion = Judge()
         self._conntrack = ConntrackClient()
         self._spec: DirectorSpec | None = None
         self._places: Places = {}
@@ -57,7 +57,7 @@ class LipUsageMonitor(Component):
 
     @override
     async def describe(self, view: DirectorView) -> DirectorView:
-        return with_capacity(view, self._judge.snapshot)
+        return with_capacity(view, self._exhaustion.snapshot)
 
     async def poll(self) -> None:
         """Poll once, without blocking the event loop for long.
@@ -71,7 +71,7 @@ class LipUsageMonitor(Component):
             self._places = await asyncio.to_thread(places_of, spec, native=native)
             self._spec = spec
         places = self._places
-        if not places and self._judge.snapshot == Snapshot():
+        if not places and self._exhaustion.snapshot == Snapshot():
             return
         connections = dict.fromkeys(chain.from_iterable(map(dict.values, places.values())), 0)
         counted: dict[str, dict[Address, int]] = {}
@@ -91,7 +91,7 @@ class LipUsageMonitor(Component):
         ]
         found = self._stats() if places and not native else None
         synced = found is not None and _receives_sync(client)
-        turns = self._judge.on_look(loads, found, conflicts if native else None, synced=synced)
+        turns = self._exhaustion.on_look(loads, found, conflicts if native else None, synced=synced)
         for turn in turns:
             self._emit(event_of(turn))
 

@@ -25,19 +25,19 @@ from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.views import ProblemView
 from lvskeeper.units import Address, format_address, format_duration
 
-LEAVING_LIMIT: Final = 3600.0
+DRAIN_TIMEOUT: Final = 3600.0
 """Seconds. Longest time that a LIP waits for its connections to end.
 
 IPVS forgets a connection 900 s after its last packet, so what is left after this hour is in use.
 """
 
-LEAVING_BLINDLY: Final = 900.0
+UNCOUNTED_DRAIN_TIMEOUT: Final = 900.0
 """Seconds. The same if connections cannot be counted: FULLNAT kernels hide a deleted LIP.
 
 Those kernels have a timeout of 90 s; this value is also enough for the longer timeout of others.
 """
 
-LOOKS: Final = 16
+MAX_COUNTS_PER_TURN: Final = 16
 """LIPs per turn whose connections are counted; for each, the kernel walks its table."""
 
 COUNTED: Final = 1000
@@ -115,7 +115,7 @@ class LocalAddresses:
 
         Call it every few seconds. Threads count the connections.
         """
-        for item in list(islice(self._leaving, LOOKS)):
+        for item in list(islice(self._leaving, MAX_COUNTS_PER_TURN)):
             due = self._leaving.get(item)
             left = await self._connections(item[0], COUNTED if due is None else 1)
             async with self._lock:
@@ -131,7 +131,7 @@ class LocalAddresses:
                 self._emit(events.LocalAddressCut(address, device))
             await self._remove({item})
             return
-        limit = LEAVING_BLINDLY if left is None else LEAVING_LIMIT
+        limit = UNCOUNTED_DRAIN_TIMEOUT if left is None else DRAIN_TIMEOUT
         if due is None:
             connections, longest = _amount(left), format_duration(limit)
             self._emit(events.LocalAddressLeaving(address, device, connections, longest))

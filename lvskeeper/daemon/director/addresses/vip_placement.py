@@ -115,7 +115,7 @@ class VipPlacement:
             else:
                 self._held.pop(item.spec.name, None)
 
-    async def settle(self) -> None:
+    async def reconcile(self) -> None:
         """Remove addresses that are not needed any more, and add missing ones.
 
         Raises :class:`OperatorError` if the kernel does not answer.
@@ -127,7 +127,7 @@ class VipPlacement:
         await self.withdraw()  # a handover may have begun meanwhile
 
     async def withdraw(self) -> None:
-        """Only remove addresses. Raises as :meth:`settle` does.
+        """Only remove addresses. Raises as :meth:`reconcile` does.
 
         While addresses are withheld, the services still work. So packets that routers send until
         they know of the withdrawal are served.
@@ -151,17 +151,17 @@ class VipPlacement:
         return tuple(dict.fromkeys(format_address(vip.address) for vip in self._owned.owned))
 
     async def release(self) -> None:
-        """Remove all that a director added. Raises as :meth:`settle` does."""
+        """Remove all that a director added. Raises as :meth:`reconcile` does."""
         self._held.clear()
         await self.withdraw()
         self._refuse_late_traffic()
 
     async def check(self) -> None:
-        """Pause or resume checks depending on the addresses on this host, and :meth:`settle`."""
+        """Pause or resume checks depending on the addresses on this host, and :meth:`reconcile`."""
         if self._suspending:
             await self._awaited.refresh()
             self._pause_checks()
-        await self.settle()
+        await self.reconcile()
 
     def _needed(self) -> frozenset[PlacedAddress]:
         if self.withheld:

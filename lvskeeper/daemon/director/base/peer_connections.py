@@ -36,9 +36,9 @@ def count_tracked(
                     entries[server.address] = _tally(conntrack.served_by(server.address), silent)
                 found[Subject(virtual.name, server)] = sum(
                     number
-                    for (protocol, asked, port), number in entries[server.address].items()
-                    if port == (server.port or asked.port)
-                    and any(_belongs_to(key, protocol, asked) for key in virtual.keys)
+                    for (protocol, requested, port), number in entries[server.address].items()
+                    if port == (server.port or requested.port)
+                    and any(_belongs_to(key, protocol, requested) for key in virtual.keys)
                 )
     return found
 
@@ -52,7 +52,10 @@ def _tally(entries: Iterable[Tracked], silent: range) -> Counter[tuple[int, Dest
     )
 
 
-def _belongs_to(key: ServiceKey, protocol: int, asked: DestKey) -> bool:
+def _belongs_to(key: ServiceKey, protocol: int, requested: DestKey) -> bool:
     if key.fwmark:
         return True  # the entry does not show the mark of its packets
-    return (key.protocol, key.address) == (protocol, asked.address) and key.port in {0, asked.port}
+    return (key.protocol, key.address) == (protocol, requested.address) and key.port in {
+        0,
+        requested.port,
+    }

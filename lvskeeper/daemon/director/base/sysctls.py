@@ -60,7 +60,7 @@ UDP_TIMEOUT: Final = 300
 
 DNS: Final = 53
 
-ASKED_FOR: Final = "it differs from `ipvs_sysctls`"
+DIFFERS_FROM_FILE: Final = "it differs from `ipvs_sysctls`"
 
 
 @final
@@ -153,16 +153,16 @@ class ManagedSysctls:
             self._report_once(PING_RANGE, ping.state, ping.event)
         # Sysctls that a service requires have priority over `ipvs_sysctls`.
         taken = {item.name for item in needed}
-        asked = [item for item in _asked(spec) if item.name not in taken]
-        if self.firewalled and VISIBLE.name not in {*taken, *(item.name for item in asked)}:
+        configured = [item for item in _configured(spec) if item.name not in taken]
+        if self.firewalled and VISIBLE.name not in {*taken, *(item.name for item in configured)}:
             self._report_all(self._ensure((VISIBLE,), set_allowed=spec.manage_sysctls))
-        found = self._ensure(asked, set_allowed=may_write)
+        found = self._ensure(configured, set_allowed=may_write)
         for finding in found:
             missing = finding.state is State.MISSING
             unknown = fullnat_events.SysctlUnknown(finding.requirement.dotted)
             self._report(finding, unknown if missing else sysctl_event(finding))
         if spec.virtual_servers:
-            taken |= {item.name for item in asked}
+            taken |= {item.name for item in configured}
             self._report_policies(item for item in POLICIES if item.name not in taken)
         return any(finding.state is State.SET for finding in found)
 
@@ -223,8 +223,10 @@ class ManagedSysctls:
             self._emit(new)
 
 
-def _asked(spec: DirectorSpec) -> Iterator[Requirement]:
-    return (Requirement(f"{BELOW}/{name}", value, ASKED_FOR) for name, value in spec.sysctls)
+def _configured(spec: DirectorSpec) -> Iterator[Requirement]:
+    return (
+        Requirement(f"{BELOW}/{name}", value, DIFFERS_FROM_FILE) for name, value in spec.sysctls
+    )
 
 
 def _needs_of(spec: DirectorSpec, traits: Traits) -> _Needs:
@@ -284,10 +286,10 @@ def required_by_fast_path(spec: DirectorSpec) -> tuple[Requirement, ...]:
         return needed
     # The sync daemon usually waits for a number of packets, which IPVS may never see.
     late = "`fast_path` stays off, because connections would reach the peer late"
-    asked = {item.name for item in _asked(spec)}
+    configured = {item.name for item in _configured(spec)}
     return (
         *needed,
-        *(replace(sysctl, consequence=late) for sysctl in SYNCED if sysctl.name not in asked),
+        *(replace(sysctl, consequence=late) for sysctl in SYNCED if sysctl.name not in configured),
     )
 
 

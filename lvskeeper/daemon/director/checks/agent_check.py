@@ -30,7 +30,7 @@ async def probe_agent(states: dict[str, AgentState], spec: CheckSpec) -> ProbeRe
     started, phase, detail, number = time.monotonic(), Phase.SILENT, "", 0
     try:
         async with asyncio.timeout(spec.connect_timeout):
-            answer = await _ask(spec, spec.agent.send)
+            answer = await _query(spec, spec.agent.send)
     except TimeoutError:
         detail = timeout_detail("asking the agent", spec.connect_timeout)
     except ProbeError as error:
@@ -55,7 +55,7 @@ async def probe_agent(states: dict[str, AgentState], spec: CheckSpec) -> ProbeRe
     )
 
 
-async def _ask(spec: CheckSpec, question: bytes) -> bytes:
+async def _query(spec: CheckSpec, question: bytes) -> bytes:
     """Return the first line that the agent sends. Raises ``OSError`` and :class:`ProbeError`."""
     loop = asyncio.get_running_loop()
     opened = open_socket(spec.address, spec.source, socket.SOCK_STREAM)

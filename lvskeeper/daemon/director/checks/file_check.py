@@ -48,7 +48,7 @@ class FileProber:
         status = self._tracks.statuses().get(TrackId(TrackKind.FILE, spec.file.path))
         if status is None:
             return ProbeResult(Phase.INTERNAL, "the file is not watched")
-        return judge(spec.file, status.value)
+        return result_for(spec.file, status.value)
 
     def _on_status(self, track: TrackId, _: Status) -> None:
         self._on_change(track.name)
@@ -64,7 +64,7 @@ class FileProber:
         self._emit(vrrp_events.TrackTroubled("a file of FILE_CHECK", detail))
 
 
-def judge(file: FileNumber, number: int) -> ProbeResult:
+def result_for(file: FileNumber, number: int) -> ProbeResult:
     """Return the result for *number*, as in keepalived.
 
     The number times the factor is added to the server's weight; at -(2^31 - 1) or below, the server

@@ -46,23 +46,23 @@ if TYPE_CHECKING:
 
 MAX_STARTS: Final = 64
 """Most probes that wait for a turn of the event loop; the others stay due until there is room."""
-LATE: Final = 2.0
+MAX_START_DELAY: Final = 2.0
 """Seconds. If probes start later than that, there are too many."""
 PIECE: Final = 16
 """Probes that start between two readings of the clock."""
-TURN: Final = 0.004
+TURN_TIMEOUT: Final = 0.004
 """Seconds after which a turn starts no more probes."""
-LOOK_INTERVAL: Final = 0.5
+SILENCE_SCAN_INTERVAL: Final = 0.5
 """Seconds between two searches for checks without results."""
 OTHER_FILES: Final = 256 + MAX_CLOSING
 """Open files that the director needs apart from its running probes."""
-MAX_LOOKS: Final = 1000
+MAX_CHECKS_PER_SCAN: Final = 1000
 """Checks per search, in turn."""
 STEPS: Final = 64
 """Checks that a reload handles between two readings of the clock."""
 CONNECTING: Final = frozenset({CheckKind.TCP, CheckKind.HTTP, CheckKind.SSL, CheckKind.SMTP})
 """Kinds of checks that notice whether a server refuses connections."""
-REFUSAL_PAUSE: Final = 1.0
+REFUSAL_CHECK_INTERVAL: Final = 1.0
 """Seconds between two checks of a server because of refused clients."""
 MAX_NOTED: Final = 4000
 """Probes that the flight recorder remembers, and as many failed ones."""
@@ -170,7 +170,7 @@ class HealthLoop:
         self.late = 0.0
         """Seconds by which probes start too late, while they cannot keep up; otherwise 0."""
         self._unlooked: Iterator[Member] = iter(())
-        self._looking = self._loop.call_later(LOOK_INTERVAL, self._look)
+        self._looking = self._loop.call_later(SILENCE_SCAN_INTERVAL, self._scan_for_silence)
 
     @asynccontextmanager
     async def hold(self) -> AsyncIterator[None]:
@@ -383,14 +383,14 @@ class HealthLoop:
 
     def _on_timer(self) -> None:
         now = monotonic()
-        most = MAX_STARTS - self._runner.backlog
+        max_starts = MAX_STARTS - self._runner.backlog
         # A loop timer may fire a clock tick early: its probes count as due in any case.
         due = max(now, self._timer_at)
-        while most > 0 and (targets := self._wheel.pop_due(due, min(most, PIECE))):
+        while max_starts > 0 and (targets := self._wheel.pop_due(due, min(max_starts, PIECE))):
             for target in targets:
                 self._start(target, now)
-            most -= len(targets)
-            if monotonic() - now > TURN:
+            max_starts -= len(targets)
+            if monotonic() - now > TURN_TIMEOUT:
                 break
         self._timer, self._timer_at = None, inf
         self._last_tick = now
@@ -424,13 +424,13 @@ class HealthLoop:
         target = probe.target
         target.probe = None
         if result.phase not in GOOD:
-            result = self.shortages.judge(target.spec, result, now)
+            result = self.shortages.classify(target.spec, result, now)
         self.tally.note(target.spec.kind, result)
         note = (now, target.spec, result)
         self._latest.append(note)
         if result.phase not in GOOD:
             self._bad.append(note)
-        reported = self._tell_members(probe, result, now)
+        reported = self._distribute(probe, result, now)
         if probe.age == self._age or self._targets.get(target.spec) is target:
             due = self._arrange(target)
             if target in self._again:
@@ -442,7 +442,7 @@ class HealthLoop:
         for name, effects in reported:
             self._on_effects(name, effects)
 
-    def _tell_members(
+    def _distribute(
         self, probe: Probe, result: ProbeResult, now: float
     ) -> list[tuple[str, list[PoolEffect[DestKey]]]]:
         """Give *result* to all checks of *probe*; return the effects by virtual server."""
@@ -506,7 +506,7 @@ class HealthLoop:
                 if target.spec.kind in CONNECTING:
                     self._by_address.setdefault(target.spec.address, []).append(target)
         now = monotonic()
-        recent = now - self._hurried.get(address, -inf) < REFUSAL_PAUSE
+        recent = now - self._hurried.get(address, -inf) < REFUSAL_CHECK_INTERVAL
         if recent or address not in self._by_address:
             return
         self._hurried[address] = now
@@ -533,11 +533,11 @@ class HealthLoop:
                 self._again.add(target)  # it is running, and may have read the old state
         self._arm()
 
-    def _look(self) -> None:
+    def _scan_for_silence(self) -> None:
         """Report checks that have had no result for long; a limited number per call."""
         now = monotonic()
         self._note_lateness(now)
-        looked = list(islice(self._unlooked, MAX_LOOKS))
+        looked = list(islice(self._unlooked, MAX_CHECKS_PER_SCAN))
         if not looked:
             targets = list(self._targets.values())
             self._unlooked = chain.from_iterable(target.members for target in targets)
@@ -550,18 +550,20 @@ class HealthLoop:
                 continue
             if effects := member.pool.on_silence(member.key, member.checker, now):
                 self._on_effects(member.name, effects)
-        self._looking = self._loop.call_later(in_step(LOOK_INTERVAL, now), self._look)
+        self._looking = self._loop.call_later(
+            in_step(SILENCE_SCAN_INTERVAL, now), self._scan_for_silence
+        )
 
     def _note_lateness(self, now: float) -> None:
         """Report that probes cannot keep up; after a single stall they soon do."""
         late = 0.0 if self._postponed else now - self._wheel.next_due()
-        if late < (LATE / 2 if self.late else LATE):
+        if late < (MAX_START_DELAY / 2 if self.late else MAX_START_DELAY):
             if self.late:
                 self._emit(ChecksOnTime())
             self.late, self._late_since = 0.0, inf
             return
         self._late_since = min(self._late_since, now)
-        if now - self._late_since > LATE:
+        if now - self._late_since > MAX_START_DELAY:
             if not self.late:
                 self._emit(ChecksLate(format_duration(late)))
             self.late = late

@@ -18,7 +18,7 @@ from lvskeeper.probes.errors import one_line, timeout_detail
 
 MAX_RUNNING: Final = 64
 """Scripts that run at a time."""
-TURN_WAIT: Final = 10.0
+QUEUE_TIMEOUT: Final = 10.0
 """Seconds that a script waits for others to end."""
 OUTPUT_SHOWN: Final = 80
 """Characters of the output's last line that a failure report includes."""
@@ -41,11 +41,11 @@ class ScriptProber:
         """Run the script of *spec* once, for ``connect_timeout`` at most."""
         assert spec.script is not None
         try:
-            async with asyncio.timeout(TURN_WAIT):
+            async with asyncio.timeout(QUEUE_TIMEOUT):
                 await self._turns.acquire()
         except TimeoutError:
             return ProbeResult(
-                Phase.INTERNAL, f"{MAX_RUNNING} scripts are already running", TURN_WAIT
+                Phase.INTERNAL, f"{MAX_RUNNING} scripts are already running", QUEUE_TIMEOUT
             )
         given = spec.script
         script = Script(given.argv, given.user, given.group, given.rules)
@@ -56,7 +56,7 @@ class ScriptProber:
             )
         finally:
             self._turns.release()
-        phase, detail, weight = _judge(end, given, spec.connect_timeout)
+        phase, detail, weight = _interpret(end, given, spec.connect_timeout)
         elapsed = asyncio.get_running_loop().time() - begin
         killed = end.code == -signal.SIGKILL and not end.timed_out  # perhaps for lack of memory
         return ProbeResult(
@@ -64,7 +64,7 @@ class ScriptProber:
         )
 
 
-def _judge(end: ScriptResult, script: ScriptRun, limit: float) -> tuple[Phase, str, int | None]:
+def _interpret(end: ScriptResult, script: ScriptRun, limit: float) -> tuple[Phase, str, int | None]:
     """Return the phase, detail and weight for the result of a script."""
     if end.timed_out:
         return Phase.TIMEOUT, timeout_detail("running the script", limit), None

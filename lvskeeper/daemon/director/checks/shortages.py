@@ -37,13 +37,13 @@ NEIGHBOURS_FULL: Final = {
 """By the length of an address."""
 NO_MEMORY: Final = "the kernel has killed the script, because memory has run out"
 
-FRESH: Final = 0.05
+COUNTER_CACHE_TIMEOUT: Final = 0.05
 """Seconds for which one reading of the counters serves all failed probes."""
-MOMENT: Final = 0.002
+SHORT_CACHE_TIMEOUT: Final = 0.002
 """The same for probes that fail at once, and find no cause in the last reading."""
-MEMORY: Final = 15.0
+SHORTAGE_END_DELAY: Final = 15.0
 """Seconds after the last sign of a shortage at which it is over."""
-BFD_GAP: Final = 10.0
+BFD_RECOVERY_TIMEOUT: Final = 10.0
 """Seconds in which a full table may end BFD sessions. By then their packets have entries."""
 
 _BY_CONNTRACK: Final = frozenset({errno.ETIMEDOUT, errno.EPERM})
@@ -77,11 +77,13 @@ class Shortages:
     def current(self, now: float) -> str:
         """Return what has lately stopped a probe; empty if nothing has."""
         detail, found_at = self._last
-        return detail if now - found_at < MEMORY else ""
+        return detail if now - found_at < SHORTAGE_END_DELAY else ""
 
     async def run_script(self, run: Prober, spec: CheckSpec) -> ProbeResult:
         """Return the result of *run*, with ``ETIMEDOUT`` if the script may have lost a packet."""
-        overflowed = time.monotonic() - max(self._grown_at.values(), default=-inf) < MEMORY
+        overflowed = (
+            time.monotonic() - max(self._grown_at.values(), default=-inf) < SHORTAGE_END_DELAY
+        )
         before = self._others_packets() if overflowed else None
         result = await run(spec)
         if result.phase not in {Phase.STATUS, Phase.TIMEOUT} or result.errno:
@@ -89,7 +91,7 @@ class Shortages:
         is_local = before is not None and before == self._others_packets()
         return result if is_local else replace(result, errno=errno.ETIMEDOUT)
 
-    def judge(self, spec: CheckSpec, result: ProbeResult, now: float) -> ProbeResult:
+    def classify(self, spec: CheckSpec, result: ProbeResult, now: float) -> ProbeResult:
         """Return the failure *result*, or the director's shortage if that may have caused it."""
         detail = self._full_table(spec, result, now) or self._exhausted(spec, result, now)
         if not detail:
@@ -103,9 +105,12 @@ class Shortages:
         if not (waited or of_session or number in _BY_CONNTRACK | _BY_NEIGHBOURS):
             return ""
         neighbours = NEIGHBOURS_FULL.get(len(spec.address), "")
-        began = now - result.elapsed - (FRESH if number == errno.ETIMEDOUT else 1.0)
+        began = now - result.elapsed - (COUNTER_CACHE_TIMEOUT if number == errno.ETIMEDOUT else 1.0)
         unexplained = not waited and max(self._grown_at.values(), default=-inf) < began
-        if now - self._read_at >= (MOMENT if unexplained else FRESH) or number == errno.EINVAL:
+        if (
+            now - self._read_at >= (SHORT_CACHE_TIMEOUT if unexplained else COUNTER_CACHE_TIMEOUT)
+            or number == errno.EINVAL
+        ):
             self._read_counters(now)
         full = [
             table
@@ -113,7 +118,9 @@ class Shortages:
             if self._grown_at.get(table, -inf) >= began
         ]
         if of_session:
-            return next((table for table in full if now - self._began_at[table] < BFD_GAP), "")
+            return next(
+                (table for table in full if now - self._began_at[table] < BFD_RECOVERY_TIMEOUT), ""
+            )
         if number in _BY_CONNTRACK and CONNTRACK_FULL in full:
             return CONNTRACK_FULL
         # An open connection keeps its conntrack entry, but may lose its neighbour
@@ -151,7 +158,9 @@ class Shortages:
 
     def _try_connection(self, now: float) -> OSError | None:
         """Return what has run out if no connection can begin; nothing listens at port 0."""
-        if now - self._tried_at >= (FRESH if self._refusal else MOMENT):
+        if now - self._tried_at >= (
+            COUNTER_CACHE_TIMEOUT if self._refusal else SHORT_CACHE_TIMEOUT
+        ):
             self._tried_at, self._refusal = now, None
             try:
                 with outside_ipvs(), socket.socket() as trial:
@@ -183,7 +192,7 @@ class Shortages:
         self._was_nearly_full = nearly_full
         for table, number in found.items():
             if number > self._overflows.get(table, 0):
-                if now > self._grown_at.get(table, -inf) + MEMORY:
+                if now > self._grown_at.get(table, -inf) + SHORTAGE_END_DELAY:
                     self._began_at[table] = now
                     self._resolved.clear()
                 self._grown_at[table] = now

@@ -46,7 +46,7 @@ DEVICES_INTERVAL: Final = 1.0
 ROUTES_INTERVAL: Final = 10.0
 """Seconds between two checks of the routes to the real servers, if the kernel reports nothing."""
 
-REPORT_PAUSE: Final = 0.1
+REACTION_INTERVAL: Final = 0.1
 """Seconds between two reactions to reports of the kernel."""
 
 SHARE: Final = 0.05
@@ -160,7 +160,7 @@ class AttachedPrograms(Component, Generic[P]):
                     self._due = 0.0
                 monitor.discard()
                 await self.check_devices()
-                await asyncio.sleep(REPORT_PAUSE)
+                await asyncio.sleep(REACTION_INTERVAL)
                 await monitor.wait()
 
     @override

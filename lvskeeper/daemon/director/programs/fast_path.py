@@ -33,10 +33,10 @@ COUNT_INTERVAL: Final = 2.0
 """Seconds between two readings of the counters, as in IPVS's estimator."""
 COUNT_SHARE: Final = 0.02
 """Largest share of time for these readings."""
-PERMIT: Final = 5.0
+PERMIT_TIMEOUT: Final = 5.0
 """Seconds for which the programs work on without a sign of life from the director."""
 PERMIT_INTERVAL: Final = 1.0
-NOTICE_PAUSE: Final = 0.25
+REACTION_INTERVAL: Final = 0.25
 """Seconds between two reactions to changes: BGP or a busy ARP table would stop the fast path."""
 
 
@@ -86,13 +86,13 @@ class FastPath(AttachedPrograms[FastPathPrograms]):
         yield Job("permit", self._extend_permit, PERMIT_INTERVAL, wait=self._wanted.wait)
         for monitor in (NftMonitor, PathMonitor):
             watch = partial(self._watch, monitor)
-            yield Job(monitor.__name__, watch, NOTICE_PAUSE, wait=self._wanted.wait)
+            yield Job(monitor.__name__, watch, REACTION_INTERVAL, wait=self._wanted.wait)
         yield Job(
             "traffic of the fast path",
             self._publish_traffic,
             COUNT_INTERVAL,
             share=COUNT_SHARE,
-            longest=PERMIT,
+            longest=PERMIT_TIMEOUT,
             when=self._director.is_open,
         )
 
@@ -152,7 +152,7 @@ class FastPath(AttachedPrograms[FastPathPrograms]):
 
         def permit(programs: FastPathPrograms) -> None:
             found = ensure(self._required, set_allowed=False)
-            programs.permit(PERMIT if all(sysctl.ok for sysctl in found) else 0)
+            programs.permit(PERMIT_TIMEOUT if all(sysctl.ok for sysctl in found) else 0)
 
         self._use("permit", permit)
 
@@ -163,4 +163,4 @@ class FastPath(AttachedPrograms[FastPathPrograms]):
                 await monitor.wait()
                 monitor.discard()
                 self.invalidate()
-                await asyncio.sleep(NOTICE_PAUSE)
+                await asyncio.sleep(REACTION_INTERVAL)

@@ -19,7 +19,7 @@ from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 
 POLL_INTERVAL: Final = 1.0
-LONGEST_PAUSE: Final = 2.0
+MAX_POLL_INTERVAL: Final = 2.0
 """Seconds between two polls, if thousands of servers make them slow."""
 _OTHER_WAY: Final = ProblemView(
     "their packets use other devices than the route to the server names",
@@ -47,7 +47,7 @@ class ProvenPrograms(AttachedPrograms[P]):
         yield from super().jobs()
         name = f"handshakes of {self._object.keyword}"
         yield Job(
-            name, self._poll, POLL_INTERVAL, SHARE, LONGEST_PAUSE, when=self._director.is_steady
+            name, self._poll, POLL_INTERVAL, SHARE, MAX_POLL_INTERVAL, when=self._director.is_steady
         )
 
     @override
@@ -88,9 +88,9 @@ class ProvenPrograms(AttachedPrograms[P]):
     async def _poll(self) -> None:
         if self._counted:
             self._bypasses.on_counts(*await asyncio.to_thread(self._read), time.monotonic())
-        self._judge()
+        self._evaluate()
 
-    def _judge(self) -> None:
+    def _evaluate(self) -> None:
         before = set(self._failures())
         self._failing = {key: self._cause(key) for key in self._bypasses.servers} | self._foreseen()
         for failure in set(self._failures()) - before:

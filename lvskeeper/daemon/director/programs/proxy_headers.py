@@ -27,7 +27,7 @@ from lvskeeper.observe.status.views import DirectorView, ProblemView
 from lvskeeper.probes.proxy_mismatch import Mismatch, misses_header, refuses_header
 from lvskeeper.typing_compat import override
 
-MOST_QUESTIONS: Final = 32
+MAX_CONCURRENT_PROBES: Final = 32
 """Servers that are examined at a time."""
 
 ON_DIRECTOR: Final = ProblemView(
@@ -71,7 +71,7 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
         self._blocked = blocked
         self._servers: dict[DestKey, bool] = {}
         self._questions: dict[DestKey, Question] = {}
-        self._asked = asyncio.Event()
+        self._probe_wanted = asyncio.Event()
         self._mismatches: dict[DestKey, Mismatch] = {}
 
     @override
@@ -85,12 +85,14 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
         await super().after_table(spec)
         if (wanted := header_servers(spec)) != self._servers:
             await self._send_to(wanted, spec)
-        self._judge()
+        self._evaluate()
 
     @override
     def jobs(self) -> Iterator[Job]:
         yield from super().jobs()
-        yield Job("servers that expect no header", self._examine_servers, wait=self._asked.wait)
+        yield Job(
+            "servers that expect no header", self._examine_servers, wait=self._probe_wanted.wait
+        )
 
     @override
     async def describe(self, view: DirectorView) -> DirectorView:
@@ -114,7 +116,7 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
         await self._count(servers | spared)
         for key, expects in servers.items():
             if expects and key.port and not before.get(key):
-                self._ask(key, partial(refuses_header, key))
+                self._probe(key, partial(refuses_header, key))
 
     @override
     def _foreseen(self) -> dict[DestKey, ProblemView]:
@@ -128,8 +130,8 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
         }
 
     @override
-    def _judge(self) -> None:
-        super()._judge()
+    def _evaluate(self) -> None:
+        super()._evaluate()
         self._blocked.clear()
         whole = {DestKey(key.address, 0): cause for key, cause in self._failing.items()}
         if self._failing:
@@ -151,19 +153,19 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
                 key = DestKey(effect.check.address, effect.check.port)
                 # During a reload, the check knows better than the list of servers.
                 if effect.check.proxy_header:
-                    self._ask(key, partial(refuses_header, key))
+                    self._probe(key, partial(refuses_header, key))
                 elif isinstance(effect, ServerDown):
                     own = effect.key in {key, key._replace(port=0)} and not self._servers.get(key)
-                    self._ask(key, partial(misses_header, effect.check, of_clients=own))
+                    self._probe(key, partial(misses_header, effect.check, of_clients=own))
 
-    def _ask(self, server: DestKey, question: Question) -> None:
+    def _probe(self, server: DestKey, question: Question) -> None:
         self._questions[server] = question
-        self._asked.set()
+        self._probe_wanted.set()
 
     async def _examine_servers(self) -> None:
         """Report each server that disagrees once, until it agrees."""
-        self._asked.clear()
-        while group := list(self._questions)[:MOST_QUESTIONS]:
+        self._probe_wanted.clear()
+        while group := list(self._questions)[:MAX_CONCURRENT_PROBES]:
             try:
                 found = await asyncio.gather(*(self._questions.pop(key)() for key in group))
             except OSError:

@@ -27,7 +27,7 @@ from lvskeeper.observe.status.views import ProblemView
 from lvskeeper.probes.ask import ask
 from lvskeeper.typing_compat import override
 
-MOST_QUESTIONS: Final = 32
+MAX_CONCURRENT_PROBES: Final = 32
 """Servers that are examined at a time; after a common fault, the others wait."""
 TRIAL_INTERVAL: Final = 2.0
 """Seconds between two attempts behind another program's filter."""
@@ -76,7 +76,7 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
     def jobs(self) -> Iterator[Job]:
         yield from super().jobs()
         yield Job("causes of failed checks", self._explain_failures)
-        yield Job("way of checks", self._try_way, TRIAL_INTERVAL, when=self._director.is_steady)
+        yield Job("way of checks", self._probe_path, TRIAL_INTERVAL, when=self._director.is_steady)
 
     @override
     def problems(self) -> Iterator[ProblemView]:
@@ -89,7 +89,7 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
         # A server may route what it sends from the virtual address through another network
         return receiving_devices()
 
-    def _doubtful(self) -> list[Obstacle]:
+    def _unverified_filters(self) -> list[Obstacle]:
         """Return what may hide replies from the programs, so that healthy servers would fail."""
         return [
             obstacle
@@ -100,12 +100,12 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
     @override
     def _on_way_changed(self) -> None:
         self._proven = tuple(obstacle for obstacle in self._proven if obstacle in self._obstacles)
-        self._use_marks({} if self._doubtful() else self._marks)
+        self._use_marks({} if self._unverified_filters() else self._marks)
 
-    async def _try_way(self) -> None:
+    async def _probe_path(self) -> None:
         """Use the virtual address again when a server behind each obstacle has answered there."""
         hidden = None
-        for obstacle in self._doubtful():
+        for obstacle in self._unverified_filters():
             checks = (
                 check
                 for virtual in self._director.spec.virtual_servers
@@ -113,7 +113,7 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
                 for check in server.checks
                 if check.way is not None and obstacle.device in self._ways.get(check.address, ())
             )
-            results = await ask(list(islice(checks, MOST_QUESTIONS)), self._marks)
+            results = await ask(list(islice(checks, MAX_CONCURRENT_PROBES)), self._marks)
             if any(result.phase is Phase.DONE for result in results):
                 self._proven += (obstacle,)
                 self._on_way_changed()
@@ -133,7 +133,7 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
         self, name: str, pool: Pool[DestKey], effects: Sequence[PoolEffect[DestKey]]
     ) -> None:
         """Have the cause found for each server of the virtual server *name* that went down."""
-        if self._problem or self._doubtful():
+        if self._problem or self._unverified_filters():
             return
         for effect in effects:
             match effect:
@@ -150,7 +150,7 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
     async def _explain_failures(self) -> None:
         """Wait for failures, and find their causes; the checks go on meanwhile."""
         group = [await self._failed.get()]
-        while len(group) < MOST_QUESTIONS and not self._failed.empty():
+        while len(group) < MAX_CONCURRENT_PROBES and not self._failed.empty():
             group.append(self._failed.get_nowait())
         with contextlib.suppress(OSError):  # the failure is reported, only its cause is not
             await asyncio.gather(*(self._explain(*failure) for failure in group))

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 FIREWALL_INTERVAL: Final = 1.0
 """Seconds between two polls of the generation of nftables."""
 
-MOST_STEPS: Final = 4
+MAX_POLLS_BEFORE_READ: Final = 4
 """After so many polls the rules are read although they still change.
 
 Firewalls load their rules in several steps, and between these they may drop everything.
@@ -36,7 +36,7 @@ Firewalls load their rules in several steps, and between these they may drop eve
 SHARE: Final = 0.05
 """Largest share of time for reading the rules, which may have very many addresses."""
 
-CREDIT: Final = 600.0
+CREDIT_INTERVAL: Final = 600.0
 """Seconds without a reading that count for this share. Only constant changes wait for their turn: a
 single new rule is read at once, even if that takes long."""
 
@@ -58,7 +58,7 @@ class Firewalls(Component):
         self._read = self._seen = -1
         """The generations of the rules that were read, and at the last poll."""
         self._steps = 0
-        self._next_reading = -CREDIT
+        self._next_reading = -CREDIT_INTERVAL
         self._spec: DirectorSpec | None = None
         """The configuration that was examined, with ``_tracked``."""
         self._tracked = False
@@ -86,7 +86,7 @@ class Firewalls(Component):
             self._nftables = None
 
     @property
-    def _may_judge_ipvs(self) -> bool:
+    def _may_filter_ipvs(self) -> bool:
         """Whether there are rules of other programs, and connection tracking knows IPVS."""
         native = self._director.client.traits.native_fullnat
         return self._tracked and bool(self._tables) and not native
@@ -94,14 +94,14 @@ class Firewalls(Component):
     async def _poll(self) -> None:
         if self._director.spec.virtual_servers:
             await self._examine_changes(self._director.spec)
-        if self._ruleset.tracked is not self._may_judge_ipvs:
+        if self._ruleset.tracked is not self._may_filter_ipvs:
             async with self._director.changing:
                 await self._inform_ruleset(self._director.spec)
 
     async def _inform_ruleset(self, spec: DirectorSpec) -> None:
         """Let connection tracking skip DR and TUN services while firewalls may judge by it."""
-        if self._ruleset.tracked is not self._may_judge_ipvs:
-            await self._ruleset.follow_firewalls(spec, tracked=self._may_judge_ipvs)
+        if self._ruleset.tracked is not self._may_filter_ipvs:
+            await self._ruleset.follow_firewalls(spec, tracked=self._may_filter_ipvs)
 
     async def _examine_changes(self, spec: DirectorSpec, *, at_once: bool = False) -> None:
         """Examine the rules if they or *spec* have changed; unless *at_once*, when they settle."""
@@ -132,7 +132,7 @@ class Firewalls(Component):
             return False  # this kernel has no nftables
         self._steps = 0 if generation == self._seen else self._steps + 1
         self._seen = generation
-        settled = at_once or not self._steps or self._steps >= MOST_STEPS
+        settled = at_once or not self._steps or self._steps >= MAX_POLLS_BEFORE_READ
         return generation != self._read and settled and time.monotonic() >= self._next_reading
 
     async def _read_rules(self) -> None:
@@ -145,7 +145,7 @@ class Firewalls(Component):
             tables = ()  # `doctor` reports that nft is missing
         finally:
             now = time.monotonic()
-            earliest = max(self._next_reading, now - CREDIT)
+            earliest = max(self._next_reading, now - CREDIT_INTERVAL)
             self._next_reading = earliest + (now - started) / SHARE
         self._read = generation
         if tables != self._tables:

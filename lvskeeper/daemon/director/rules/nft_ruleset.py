@@ -49,7 +49,7 @@ from lvskeeper.units import Address, format_duration
 LISTING_SHARE: Final = 0.2
 """Largest share of time for listing the table when only other programs' tables change."""
 
-LISTING_PATIENCE: Final = 10.0
+LISTING_TIMEOUT: Final = 10.0
 """Seconds. Time limit of a listing, which cannot end while other programs make transactions.
 
 Some programs restore thousands of addresses with one transaction each.
@@ -66,7 +66,7 @@ class NftRuleset:
     def __init__(self, emit: Emit) -> None:
         self._emit = emit
         self.measured: Measured = {}
-        """TCP options of the real servers; the next :meth:`settle` makes the cookies offer them."""
+        """TCP options of the real servers; the next :meth:`prune` makes the cookies offer them."""
         self.tracked = False
         """Whether firewalls may judge packets of IPVS by connection tracking."""
         self.own: frozenset[Address] = frozenset()
@@ -136,7 +136,7 @@ class NftRuleset:
     async def prepare(self, spec: DirectorSpec) -> None:
         """Prepare the table for the services of *spec*, before they are in the IPVS table.
 
-        New services get SYN cookies later, from :meth:`settle`, because they may have no server
+        New services get SYN cookies later, from :meth:`prune`, because they may have no server
         yet. Raises :class:`OperatorError` if this kernel or its nft lacks a feature; nothing has
         changed then.
         """
@@ -153,7 +153,7 @@ class NftRuleset:
                 await self._become(self._nft, between)
                 self._hold_guard()
 
-    async def settle(self, spec: DirectorSpec, serving: AbstractSet[ServiceKey]) -> None:
+    async def prune(self, spec: DirectorSpec, serving: AbstractSet[ServiceKey]) -> None:
         """Reduce the table to what *spec* needs, after the IPVS table has changed.
 
         *serving* are the services that have a real server.
@@ -178,7 +178,7 @@ class NftRuleset:
         before, self.tracked = self.tracked, tracked
         try:
             await self.prepare(spec)
-            await self.settle(spec, frozenset())
+            await self.prune(spec, frozenset())
         except OperatorError:
             self.tracked = before
             raise
@@ -200,9 +200,9 @@ class NftRuleset:
             async with self._lock:
                 await self._serve()
 
-    async def changed(self, patience: float) -> None:
+    async def changed(self, timeout: float) -> None:
         """Wait for any change of the ruleset, at most *patience* seconds."""
-        await self._watch.changed(patience)
+        await self._watch.changed(timeout)
 
     def held(self) -> tuple[int, int] | None:
         """Return the held packets of real servers and of clients at take-overs.
@@ -232,7 +232,7 @@ class NftRuleset:
                 return
             started = time.monotonic()
             if not nft.table_is_there():
-                await self._settle_drift(
+                await self._resolve_drift(
                     nft, await _differences(current, None), generation, started
                 )
                 return
@@ -246,7 +246,7 @@ class NftRuleset:
             if found and self._current is not current:
                 # lvskeeper itself has changed the table during the listing.
                 found = await self._listed(nft, self._current, started)
-            await self._settle_drift(nft, found, generation, started)
+            await self._resolve_drift(nft, found, generation, started)
 
     async def remove_stale_copy(self) -> None:
         """Remove a daemon's table that a saved ruleset has brought, if this one needs none."""
@@ -254,7 +254,7 @@ class NftRuleset:
             if self._nft is None and table_handle(numbered(TABLE)):
                 with contextlib.closing(Nft()) as nft:
                     # An editable table is the work of `lvskeeper ipvs`
-                    if not read_translation(await nft.read(LISTING_PATIENCE)).editable:
+                    if not read_translation(await nft.read(LISTING_TIMEOUT)).editable:
                         await nft.apply(removal())
 
     async def _listed(self, nft: Nft, current: Ruleset, started: float) -> tuple[str, ...]:
@@ -264,14 +264,14 @@ class NftRuleset:
             with GC.paused():
                 # Do not store the listing in a variable, so that it is freed at the end of this
                 # block.
-                found = await _differences(current, await nft.read(LISTING_PATIENCE))
+                found = await _differences(current, await nft.read(LISTING_TIMEOUT))
         finally:
             if not found:
                 now = time.monotonic()
                 self._next_listing = now + (now - started) / LISTING_SHARE
         return found
 
-    async def _settle_drift(
+    async def _resolve_drift(
         self, nft: Nft, found: tuple[str, ...], generation: int, started: float
     ) -> None:
         """Record that the table is known up to *generation*, or repair the differences *found*."""
@@ -388,9 +388,9 @@ class NftRuleset:
         )
         return replace(wanted, cookies=cookies, strips_toa=wanted.strips_toa and self._strip)
 
-    async def _become(self, nft: Nft, asked: Ruleset) -> None:
+    async def _become(self, nft: Nft, requested: Ruleset) -> None:
         """Change the table to *asked*: only elements if its content is known, else all of it."""
-        wanted = await asyncio.to_thread(self._as_it_is, asked)
+        wanted = await asyncio.to_thread(self._as_it_is, requested)
         generation = nft.generation()
         # Another transaction came in between, perhaps that of lvskeeper's guard. Usually it did not
         # change this table.
@@ -429,7 +429,7 @@ class NftRuleset:
     async def _is_known(self, nft: Nft) -> bool:
         """Return whether the table is unchanged; false if it cannot be read."""
         try:
-            return not await _differences(self._current, await nft.read(LISTING_PATIENCE))
+            return not await _differences(self._current, await nft.read(LISTING_TIMEOUT))
         except OperatorError:
             return False
 

@@ -90,12 +90,12 @@ class ServerTcpOptions:
     def _compare(
         self, virtual: VirtualServerSpec, sizes: tuple[int, ...], scales: tuple[int, ...]
     ) -> None:
-        asked = virtual.syn_proxy
-        assert asked is not None
-        mss = sizes[0] if asked.mss is None else asked.mss
-        wscale = scales[0] if asked.wscale is None else asked.wscale
+        configured = virtual.syn_proxy
+        assert configured is not None
+        mss = sizes[0] if configured.mss is None else configured.mss
+        wscale = scales[0] if configured.wscale is None else configured.wscale
         options = [("mss", mss, sizes, _TOO_LONG, _TOO_SHORT)]
-        if asked.timestamp:  # without timestamps no window scale is offered
+        if configured.timestamp:  # without timestamps no window scale is offered
             options.append(("wscale", wscale, scales, _TOO_HIGH, _TOO_LOW))
         found: dict[tuple[str, int, tuple[int, ...]], SynProxyMismatch] = {}
         for option, promised, offered, above, below in options:

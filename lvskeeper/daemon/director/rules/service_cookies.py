@@ -28,7 +28,7 @@ from lvskeeper.units import format_duration
 POLL_INTERVAL: Final = 1.0
 """Seconds between two polls of the counters and the floods."""
 
-XDP_AFTER: Final = 4.0
+XDP_DELAY: Final = 4.0
 """Seconds of cookies until XDP helps; some drivers restart their link when they get a program."""
 
 PASSING: Final = 2
@@ -47,7 +47,7 @@ class ServiceCookies(Component):
         self._floods = Floods()
         self._states: dict[ServiceKey, tuple[bool, float]] = {}
         """By service: whether it sends cookies, and since when."""
-        self._helped: list[ServiceKey] = []
+        self._offloaded: list[ServiceKey] = []
         """The services whose flood has lasted long enough for XDP."""
 
     @override
@@ -80,7 +80,7 @@ class ServiceCookies(Component):
         self._counters.poll(spec, now, self.answered_in_xdp())
         self._floods = await self._ruleset.follow_floods()
         cookies = self._ruleset.cookies
-        states, self._helped = {}, []
+        states, self._offloaded = {}, []
         for key, options in cookies.proxied.items():
             on = key not in cookies.serverless and (
                 not options.above or key in self._floods.flooded
@@ -94,15 +94,15 @@ class ServiceCookies(Component):
             if (
                 on
                 and was
-                and now - since >= XDP_AFTER
+                and now - since >= XDP_DELAY
                 and (options.above or self._counters.flooded)
             ):
-                self._helped.append(key)
+                self._offloaded.append(key)
         self._states = states
-        if self._helped and need_of(SYN_COOKIES, spec) is not None:
+        if self._offloaded and need_of(SYN_COOKIES, spec) is not None:
             await self._xdp.load(now)
         else:
-            self._helped = []
+            self._offloaded = []
             self._xdp.rest()
         self._update_xdp()
 
@@ -111,7 +111,7 @@ class ServiceCookies(Component):
         cookies, spec = self._ruleset.cookies, self._director.spec
         services = {
             key: Answer(options, PASSING * (options.above or spec.syn_flood_rate))
-            for key in self._helped
+            for key in self._offloaded
             if (options := cookies.proxied.get(key)) and key not in cookies.serverless
         }
         whole = {key.address for key in services if not key.port}

@@ -34,13 +34,13 @@ from lvskeeper.typing_compat import override
 
 INTERVAL: Final = 0.25
 """Seconds between two searches for servers whose clients must be reset."""
-MOST_LISTINGS: Final = 2
+MAX_LISTINGS: Final = 2
 """Groups of failed servers whose clients are looked for at a time; each takes a thread."""
 MANY: Final = 200
 """With more failed servers than this, that search takes at most :data:`SHARE` of the time."""
 SHARE: Final = 0.1
-LONGEST_PAUSE: Final = 10.0
-ANSWER_TIME: Final = 0.2
+MAX_SEARCH_INTERVAL: Final = 10.0
+ANSWER_TIMEOUT: Final = 0.2
 """Seconds in which idle clients answer. After that the kernel forgets which server they had."""
 AGAIN: Final = (0.3, 1.0)
 """Pauses in seconds until idle clients are asked again. Packets get lost, and Linux answers only
@@ -116,7 +116,7 @@ class ClientResets(Component):
                     del self._by_name[name]
             failed = frozenset(chain.from_iterable(self._by_name.values()))
             await self._reject(failed)
-            news = failed - self._ended if self._listings < MOST_LISTINGS else frozenset()
+            news = failed - self._ended if self._listings < MAX_LISTINGS else frozenset()
             spec = self._director.spec
             if news and (spec.sync or spec.state_sync):
                 # A backup keeps its copies: the master may still reach the server.
@@ -189,7 +189,7 @@ class ClientResets(Component):
         finally:
             # Verdicts wait while the kernel forgets, so many failures make few, large groups.
             pause = (time.monotonic() - began) / SHARE if len(self._failed) > MANY else 0
-            loop.call_later(min(pause, LONGEST_PAUSE), self._end_listing)
+            loop.call_later(min(pause, MAX_SEARCH_INTERVAL), self._end_listing)
         for pause in AGAIN:
             await asyncio.sleep(pause)
             await self._wake(clients)
@@ -220,7 +220,7 @@ class ClientResets(Component):
         clients = await self._list_clients(failed)
         was_quick = time.monotonic() - began < LISTING_TIME / 2
         if await self._wake(clients):
-            await asyncio.sleep(ANSWER_TIME)
+            await asyncio.sleep(ANSWER_TIMEOUT)
         # The lists skip entries while others come and go, so read a quick one twice. Clients of
         # UDP and DR wait meanwhile.
         if was_quick:
@@ -300,10 +300,10 @@ def _find_clients(failed: Collection[FailedServer]) -> dict[FailedServer, list[D
     """
     here = [failure for failure in _served_here(failed) if failure.service.port]
     # IPVS does not know the connections that came from the peer by conntrackd.
-    asked = {
+    wanted_pairs = {
         (failure.service, failure.server): failure for failure in here if not failure.translated
     }
-    found = {asked[key]: clients for key, clients in clients_of(asked.keys()).items()}
+    found = {wanted_pairs[key]: clients for key, clients in clients_of(wanted_pairs.keys()).items()}
     with contextlib.closing(ConntrackClient()) as conntrack:
         for failure in here:
             if failure.translated:

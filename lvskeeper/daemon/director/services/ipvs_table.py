@@ -62,7 +62,7 @@ SHOWN: Final = 3
 
 EXPIRE_NODEST: Final = "net/ipv4/vs/expire_nodest_conn"
 
-EXPIRY_TIME: Final = 0.2
+EXPIRY_DELAY: Final = 0.2
 """Seconds for the kernel to go through its connections; it does not report the end."""
 
 LOST: Final = errno.ETIMEDOUT
@@ -324,7 +324,7 @@ class IpvsTable:
                     with switched_on(EXPIRE_NODEST):
                         self._client.apply(steps.deleting)
                     self.on_change()
-                    await asyncio.sleep(EXPIRY_TIME if steps.after else 0)
+                    await asyncio.sleep(EXPIRY_DELAY if steps.after else 0)
                 finally:
                     await self._apply(steps.after, set())
 

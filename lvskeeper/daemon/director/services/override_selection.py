@@ -18,32 +18,32 @@ MAX_SECONDS: Final = 366 * 86_400.0
 MAX_REASON: Final = 200
 
 
-def check(asked: Override) -> None:
+def check(request: Override) -> None:
     """Raise :class:`RequestError` for invalid numbers."""
-    for seconds in (asked.for_seconds, asked.deadline_seconds):
+    for seconds in (request.for_seconds, request.deadline_seconds):
         if seconds is not None and not 0 <= seconds <= MAX_SECONDS:
             raise RequestError("bad_request", f"{seconds:g} seconds are not between 0 and a year")
-    if not 0 <= asked.weight <= MAX_WEIGHT:
+    if not 0 <= request.weight <= MAX_WEIGHT:
         raise RequestError(
-            "bad_request", f"weight {asked.weight} is not between 0 and {MAX_WEIGHT}"
+            "bad_request", f"weight {request.weight} is not between 0 and {MAX_WEIGHT}"
         )
-    if len(asked.reason) > MAX_REASON:
+    if len(request.reason) > MAX_REASON:
         raise RequestError("bad_request", f"the reason has more than {MAX_REASON} characters")
-    if asked.action in ("disable", "enable") and not asked.virtual_servers:
-        raise RequestError("bad_request", f"{asked.action} needs the name of a virtual server")
+    if request.action in ("disable", "enable") and not request.virtual_servers:
+        raise RequestError("bad_request", f"{request.action} needs the name of a virtual server")
 
 
 def select(
-    asked: Override, virtual_servers: Iterable[VirtualServerState], *, whole: bool
+    request: Override, virtual_servers: Iterable[VirtualServerState], *, whole: bool
 ) -> list[Subject]:
     """Return the subjects that *asked* names. Raises :class:`RequestError` if there are none."""
-    wanted = asked.virtual_servers
+    wanted = request.virtual_servers
     named = [virtual for virtual in virtual_servers if is_named(spec_names(virtual), wanted)]
     if unknown := first_unknown(wanted, [*map(spec_names, named)]):
         raise RequestError("not_found", f"there is no virtual server {unknown}")
     if whole:
         return [Subject(virtual.spec.name) for virtual in named]
-    address, port = parse_server(asked.server)
+    address, port = parse_server(request.server)
     found = [
         Subject(virtual.spec.name, server_key(server))
         for virtual in named
@@ -51,8 +51,8 @@ def select(
         if server.address == address and (port is None or port in _ports(virtual.spec, server))
     ]
     if not found:
-        where = ", ".join(asked.virtual_servers) or "any virtual server"
-        raise RequestError("not_found", f"{asked.server} is not a real server of {where}")
+        where = ", ".join(request.virtual_servers) or "any virtual server"
+        raise RequestError("not_found", f"{request.server} is not a real server of {where}")
     return found
 
 

@@ -58,7 +58,7 @@ from lvskeeper.units import escape_controls, format_count, format_duration
 OVERRIDE_INTERVAL: Final = 1.0
 """Seconds between two polls for drains and expired orders."""
 
-FINISH_TURN: Final = 2.0
+FINISH_TURN_TIMEOUT: Final = 2.0
 """Seconds per turn for deleting the flows of drained servers, so that other orders are on time."""
 
 _TEMPLATES: Final = "net/ipv4/vs/expire_quiescent_template"
@@ -90,7 +90,11 @@ class Overrides:
         self._conntrack.close()
 
     def order(
-        self, asked: Override, virtual_servers: Collection[VirtualServerState], now: float, by: str
+        self,
+        request: Override,
+        virtual_servers: Collection[VirtualServerState],
+        now: float,
+        by: str,
     ) -> list[Subject]:
         """Add or lift the order in *asked*; return its subjects.
 
@@ -98,10 +102,10 @@ class Overrides:
         :class:`RequestError` if a subject does not exist, or if no server would be left to serve.
         Nothing has changed then.
         """
-        check(asked)
+        check(request)
         before = Book(self.book.entries, self.book.ended, self.book.lapsed)
         try:
-            subjects, reported = self._do(asked, virtual_servers, now, by)
+            subjects, reported = self._do(request, virtual_servers, now, by)
         except RequestError:
             self.book.restore(before)
             raise
@@ -111,35 +115,39 @@ class Overrides:
         return subjects
 
     def _do(
-        self, asked: Override, virtual_servers: Collection[VirtualServerState], now: float, by: str
+        self,
+        request: Override,
+        virtual_servers: Collection[VirtualServerState],
+        now: float,
+        by: str,
     ) -> tuple[list[Subject], list[Event]]:
         """Add or lift the order in *asked*; return its subjects and the events to report."""
-        match asked.action:
+        match request.action:
             case "drain" | "weight" | "disable":
-                whole = asked.action == "disable"
-                subjects = select(asked, virtual_servers, whole=whole)
-                if not asked.force and not whole:
-                    self._refuse_emptiness(asked, subjects, virtual_servers)
-                kind = Kind(asked.action)
+                whole = request.action == "disable"
+                subjects = select(request, virtual_servers, whole=whole)
+                if not request.force and not whole:
+                    self._refuse_emptiness(request, subjects, virtual_servers)
+                kind = Kind(request.action)
                 order = Order(
                     kind,
                     now,
-                    asked.weight if kind is Kind.WEIGHT else 0,
-                    None if asked.for_seconds is None else now + asked.for_seconds,
-                    None if asked.deadline_seconds is None else now + asked.deadline_seconds,
+                    request.weight if kind is Kind.WEIGHT else 0,
+                    None if request.for_seconds is None else now + request.for_seconds,
+                    None if request.deadline_seconds is None else now + request.deadline_seconds,
                     by,
-                    escape_controls(asked.reason),
+                    escape_controls(request.reason),
                 )
                 return subjects, self._give(subjects, order)
             case "undrain" | "enable":
-                subjects = self._ordered(asked, virtual_servers, whole=asked.action == "enable")
+                subjects = self._ordered(request, virtual_servers, whole=request.action == "enable")
                 why = f"lifted by {by}" if by else "lifted"
                 lifted = [
                     (subject, self.book.lift(subject, self._stamp(subject))) for subject in subjects
                 ]
                 return subjects, [_ended(of, held, why) for of, held in lifted if held]
             case _:
-                assert_never(asked.action)
+                assert_never(request.action)
 
     def _stamp(self, subject: Subject) -> Stamp:
         return self.book.next_stamp(subject, Stamp(time.time(), self._node))
@@ -257,11 +265,11 @@ class Overrides:
         """Delete the flows of drained servers, and report the end of each drain.
 
         Call it after the servers have left the table. With many connections it takes seconds per
-        service, and no reload may wait for that. After :data:`FINISH_TURN` the rest waits for the
+        service, and no reload may wait for that. After :data:`FINISH_TURN_TIMEOUT` the rest waits for the
         next call.
         """
         began = time.monotonic()
-        while self._over and time.monotonic() - began < FINISH_TURN:
+        while self._over and time.monotonic() - began < FINISH_TURN_TIMEOUT:
             await self._drained(*self._over.popleft())
 
     async def save(self) -> None:
@@ -329,8 +337,8 @@ class Overrides:
         # Just after a start the servers of a virtual server are not known yet.
         unknown = virtual is None and not servers and order.orphaned is None
         waits = order.drains and (unknown or not set(servers) <= gone)
-        looks = [self.book.left(subject.virtual, server) for server in servers]
-        seen = [left for left in looks if left is not None]
+        polls = [self.book.left(subject.virtual, server) for server in servers]
+        seen = [left for left in polls if left is not None]
         left = Left(sum(part.connections for part in seen), sum(part.templates for part in seen))
         ends = [self._drain_ends.get((subject.virtual, server), -inf) for server in servers]
         return OverrideView(
@@ -377,7 +385,7 @@ class Overrides:
         )
 
     def _ordered(
-        self, asked: Override, virtual_servers: Iterable[VirtualServerState], *, whole: bool
+        self, request: Override, virtual_servers: Iterable[VirtualServerState], *, whole: bool
     ) -> list[Subject]:
         """Return the subjects of the orders that *asked* lifts."""
         configured = {virtual.spec.name: spec_names(virtual) for virtual in virtual_servers}
@@ -385,19 +393,19 @@ class Overrides:
             name: configured.get(name) or names_of(name)
             for name in {subject.virtual for subject in self.book.entries}
         }
-        if unknown := first_unknown(asked.virtual_servers, [*held.values()]):
+        if unknown := first_unknown(request.virtual_servers, [*held.values()]):
             raise RequestError("not_found", f"there is nothing to undo for {unknown}")
-        address, port = (None, None) if whole else parse_server(asked.server)
+        address, port = (None, None) if whole else parse_server(request.server)
         found = [
             subject
             for subject in self.book.entries
             if (subject.server is None) is whole
-            and is_named(held[subject.virtual], asked.virtual_servers)
+            and is_named(held[subject.virtual], request.virtual_servers)
             and (subject.server is None or subject.server.address == address)
             and (port is None or subject.server is None or subject.server.port in (port, 0))
         ]
         if not found:
-            what = ", ".join(asked.virtual_servers) if whole else asked.server
+            what = ", ".join(request.virtual_servers) if whole else request.server
             raise RequestError(
                 "not_found", f"there is nothing to undo for {what or 'any virtual server'}"
             )
@@ -405,7 +413,7 @@ class Overrides:
 
     def _refuse_emptiness(
         self,
-        asked: Override,
+        request: Override,
         subjects: Iterable[Subject],
         virtual_servers: Iterable[VirtualServerState],
     ) -> None:
@@ -414,7 +422,7 @@ class Overrides:
         If the quorum is lost, the other servers also stop: a sorry server replaces them, or the
         address is removed. Raises :class:`RequestError`.
         """
-        weight = asked.weight if asked.action == "weight" else 0
+        weight = request.weight if request.action == "weight" else 0
         by_name: dict[str, dict[DestKey, int]] = {}
         for subject in subjects:
             if subject.server is not None:

@@ -15,10 +15,10 @@ from lvskeeper.ipvs.types import DestKey, ServiceKey
 from lvskeeper.kernel.ipvs.client import Failure
 from lvskeeper.observe.events import catalogue as events
 
-FIRST_PAUSE: Final = 1.0
+FIRST_RETRY_DELAY: Final = 1.0
 """Seconds until the first retry; each further pause is twice as long."""
 
-LONGEST_PAUSE: Final = 60.0
+MAX_RETRY_DELAY: Final = 60.0
 """Seconds. The kernel logs each attempt to use a scheduler whose module is missing."""
 
 
@@ -31,7 +31,7 @@ class _Rejected(Struct):
     due: float = 0.0
     """Time of the next attempt, monotonic."""
     backoff: Backoff = field(
-        default_factory=lambda: Backoff(FIRST_PAUSE, LONGEST_PAUSE, LONGEST_PAUSE)
+        default_factory=lambda: Backoff(FIRST_RETRY_DELAY, MAX_RETRY_DELAY, MAX_RETRY_DELAY)
     )
 
     @property

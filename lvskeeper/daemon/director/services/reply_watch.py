@@ -21,7 +21,7 @@ INTERVAL: Final = 1.0
 reading must have two updates."""
 SHARE: Final = 0.005
 """Largest share of one core for these readings."""
-LONGEST: Final = 2.5
+MAX_INTERVAL: Final = 2.5
 """Seconds between two readings in any case: a single one may take long on a busy machine, and
 silence must be noticed within 10 s."""
 
@@ -36,7 +36,7 @@ class ReplyWatch:
 
     def __init__(self, emit: Emit) -> None:
         self._emit = emit
-        self._judge: Judge[tuple[ServiceKey, bytes]] = Judge()
+        self._detector: Judge[tuple[ServiceKey, bytes]] = Judge()
         """Its servers have the name in the dump."""
         self._reader = TrafficReader()
         self._names: dict[ServiceKey, str] = {}
@@ -72,7 +72,7 @@ class ReplyWatch:
         if key not in self._names or started < self._due.get(key, 0.0):
             return key not in self._names
         before, after = self._known.get(key, {}), {}
-        streams, suspects = key.protocol is not Protocol.UDP, self._judge.suspects
+        streams, suspects = key.protocol is not Protocol.UDP, self._detector.suspects
         traffic, replied = self._reader.traffic, False
         for name, active, counters in self._reader.read(datagrams):
             after[name] = counters
@@ -84,7 +84,7 @@ class ReplyWatch:
                 replied = True  # the usual case; the other way takes ten times as long
                 continue
             if read_name(name, key.family)[1] in TRANSLATING:
-                replied |= self._judge.on_change(
+                replied |= self._detector.on_change(
                     (key, name),
                     Traffic(*old),
                     Traffic(*new),
@@ -96,20 +96,20 @@ class ReplyWatch:
             self._replied[self._names[key]] = started
         self._known[key] = after
         now = time.monotonic()
-        self._due[key] = started + min(max(INTERVAL, (now - started) / SHARE), LONGEST)
+        self._due[key] = started + min(max(INTERVAL, (now - started) / SHARE), MAX_INTERVAL)
         return True
 
-    async def judge_servers(self) -> None:
+    async def find_silent_servers(self) -> None:
         """Decide which real servers leave clients without a reply, and report changes."""
         now = time.monotonic()
-        for doubt in list(self._judge.doubts(now)):
+        for doubt in list(self._detector.doubts(now)):
             server, _ = read_name(doubt[1], doubt[0].family)
             several = await asyncio.to_thread(has_several_clients, server)
-            self._judge.on_clients(doubt, several=several)
+            self._detector.on_clients(doubt, several=several)
         before = self._silent
         self._silent = {
             (key, read_name(name, key.family)[0]): found
-            for (key, name), found in self._judge.look(now).items()
+            for (key, name), found in self._detector.look(now).items()
             if key in self._names
         }
         for place, found in self._silent.items():

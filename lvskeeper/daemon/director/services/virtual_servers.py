@@ -39,7 +39,7 @@ from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.virtual_names import names_of
 from lvskeeper.units import format_address, format_duration
 
-MOST_MEASURED: Final = 16
+MAX_MEASURED: Final = 16
 """Services of a group, and virtual servers of one change, whose connections a slow start reads."""
 
 
@@ -86,7 +86,7 @@ class VirtualServerState(Struct, frozen=True):
             self.wlc.parts = {key: 0.0 for key in steps if steps[key] < STEPS} | self.wlc.parts
             return
         loads: dict[DestKey, Load] = {}
-        for key in self.spec.keys[:MOST_MEASURED]:
+        for key in self.spec.keys[:MAX_MEASURED]:
             with contextlib.suppress(OperatorError):  # the service is not in the kernel yet
                 found = {dest.key: dest for dest in client.destination_stats(key)}
                 for server, name in names_in_kernel(self.spec, key, found).items():
@@ -382,7 +382,7 @@ class VirtualServers:
         time_slice = TimeSlice()
         now = asyncio.get_running_loop().time()
         items = list(virtual_servers)
-        client = table.client if len(items) <= MOST_MEASURED else None
+        client = table.client if len(items) <= MAX_MEASURED else None
         for item in items:
             if self._items.get(item.spec.name) is item:
                 group = self._groups.get(item.spec.pool)

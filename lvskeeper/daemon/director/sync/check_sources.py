@@ -14,7 +14,7 @@ from lvskeeper.probes.errors import ProbeError
 from lvskeeper.probes.sockets import endpoint, open_socket
 from lvskeeper.units import Address
 
-MOST: Final = 16
+MAX_ADDRESSES: Final = 16
 """Addresses of each family. The filter of libnetfilter_conntrack takes only 20 for IPv6."""
 
 
@@ -32,7 +32,7 @@ def check_sources(spec: DirectorSpec) -> tuple[Address, ...]:
     return tuple(
         address
         for size in (4, 16)
-        for address in [address for address in found if len(address) == size][:MOST]
+        for address in [address for address in found if len(address) == size][:MAX_ADDRESSES]
     )
 
 

@@ -39,11 +39,11 @@ from lvskeeper.units import format_duration
 
 STATE_SYNC_INTERVAL: Final = 1.0
 """Seconds between two polls; one poll costs some milliseconds."""
-LAST_UPDATES: Final = 1.0
+RESTART_DELAY: Final = 1.0
 """Seconds for which a new master goes on receiving, before its conntrackd is restarted."""
-HANDOVER: Final = 10.0
+TRANSFER_TIMEOUT: Final = 10.0
 """Seconds. Longest wait of a new role for the end of a transfer that is under way."""
-QUIET: Final = 60.0
+ERROR_REPORT_INTERVAL: Final = 60.0
 """Seconds between two reports of errors."""
 
 
@@ -199,8 +199,8 @@ class ConntrackSync(Component):
         if part is Part.BACKUP:
             busy = self._figures.unconfirmed > BACKLOG and bool(self._watch.there)
         else:
-            busy = self._receiving or now - self._role_since < LAST_UPDATES
-        return not busy or now - self._role_since >= HANDOVER
+            busy = self._receiving or now - self._role_since < RESTART_DELAY
+        return not busy or now - self._role_since >= TRANSFER_TIMEOUT
 
     @override
     def report(self) -> None:
@@ -265,9 +265,9 @@ class ConntrackSync(Component):
                 self._process.lose(for_operator(error), now)
                 if self._process.part is not self._part(self._spec):
                     self._process.kill()
-            self._judge(self._spec, now)
+            self._update_outlook(self._spec, now)
 
-    def _judge(self, spec: StateSyncSpec, now: float) -> None:
+    def _update_outlook(self, spec: StateSyncSpec, now: float) -> None:
         facts = Facts(
             running=self._running,
             peer=self._watch.there,
@@ -400,7 +400,7 @@ class ConntrackSync(Component):
             figures.overruns - before.overruns,
             figures.errors - before.errors,
         )
-        if any(number > 0 for number in grown) and now - self._reported_at >= QUIET:
+        if any(number > 0 for number in grown) and now - self._reported_at >= ERROR_REPORT_INTERVAL:
             self._emit(events.StateSyncTroubled(*grown))
             self._reported, self._reported_at = figures, now
 

@@ -26,11 +26,11 @@ from lvskeeper.observe.events import state_sync as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import Address, format_address, format_duration
 
-START_TIME: Final = 10.0
+START_TIMEOUT: Final = 10.0
 """Seconds that conntrackd has to answer after its start."""
-END_TIME: Final = 5.0
+END_TIMEOUT: Final = 5.0
 """Seconds that conntrackd has to end."""
-STUCK: Final = 120.0
+STUCK_TIMEOUT: Final = 120.0
 """Seconds without an answer after which lvskeeper's conntrackd is killed and replaced.
 
 Sending a million entries takes up to a minute, and conntrackd does not answer meanwhile.
@@ -38,7 +38,7 @@ Sending a million entries takes up to a minute, and conntrackd does not answer m
 PAUSES: Final = (1.0, 60.0)
 """Seconds. First and longest pause before another start."""
 LOG_LIMIT: Final = 1 << 20
-POLL: Final = 0.02
+POLL_INTERVAL: Final = 0.02
 
 Starter: TypeAlias = Callable[[Path, Path], int]
 """Starts conntrackd with a configuration and a log file; returns its process id."""
@@ -168,14 +168,14 @@ class ConntrackdProcess:
         """Kill a conntrackd that has not answered for too long; it would not end by itself."""
         process = self._child or self._own.process()
         now = asyncio.get_running_loop().time()
-        if not (process and self.state is State.LOST and now - self._since >= STUCK):
+        if not (process and self.state is State.LOST and now - self._since >= STUCK_TIMEOUT):
             return
         with contextlib.suppress(ProcessLookupError):
             os.kill(process, signal.SIGKILL)
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(END_TIME):
+            async with asyncio.timeout(END_TIMEOUT):
                 while self._child or self._own.process():
-                    await asyncio.sleep(POLL)
+                    await asyncio.sleep(POLL_INTERVAL)
                     self.reap()
 
     def reap(self) -> None:
@@ -185,14 +185,14 @@ class ConntrackdProcess:
 
     async def _await_answer(self, child: int) -> None:
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(START_TIME):
+            async with asyncio.timeout(START_TIMEOUT):
                 while self._child:
                     # It listens for a moment even if it cannot start.
                     if self._own.process() == child:
                         with contextlib.suppress(OperatorError):
                             await self._own.figures()
                             return
-                    await asyncio.sleep(POLL)
+                    await asyncio.sleep(POLL_INTERVAL)
                     self.reap()
         if self._child:
             os.kill(child, signal.SIGKILL)
@@ -208,9 +208,9 @@ class ConntrackdProcess:
         with contextlib.suppress(OperatorError):
             await self._own.query(Request.KILL)
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(END_TIME):
+            async with asyncio.timeout(END_TIMEOUT):
                 while self._child or self._own.process():  # it may not be a child
-                    await asyncio.sleep(POLL)
+                    await asyncio.sleep(POLL_INTERVAL)
                     self.reap()
         if not quiet:
             self._emit(events.StateSyncStopped())

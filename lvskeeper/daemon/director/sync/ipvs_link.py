@@ -21,9 +21,9 @@ from lvskeeper.ipvs.types import TRANSLATING, DestKey, Family, Forward, Protocol
 from lvskeeper.kernel.ipvs.proc import open_connections
 from lvskeeper.kernel.ipvs.sync_socket import SyncSocket
 
-FILL_TIME: Final = 60.0
+FILL_TIMEOUT: Final = 60.0
 """Seconds for listing the connections; a stop does not wait for that."""
-IDLE_TIME: Final = 900.0
+IDLE_TIMEOUT: Final = 900.0
 """Seconds in which a connection sends a packet or expires, with the default timeout."""
 
 
@@ -41,7 +41,7 @@ class IpvsLink:
     @property
     def is_partial(self) -> bool:
         """Whether a peer may lack idle connections, because their listing took too long."""
-        return _now() < self._cut_at + IDLE_TIME
+        return _now() < self._cut_at + IDLE_TIMEOUT
 
     @property
     def works(self) -> bool | None:
@@ -62,11 +62,11 @@ class IpvsLink:
             return
         if serving:
             began = _now()
-            listed = takewhile(lambda _: not self._closed, open_connections(FILL_TIME))
+            listed = takewhile(lambda _: not self._closed, open_connections(FILL_TIMEOUT))
             found = await asyncio.to_thread(lambda: list(_direct_connections(spec, listed)))
             if self._closed:
                 return
-            self._cut_at = began if _now() - began >= FILL_TIME else -inf
+            self._cut_at = began if _now() - began >= FILL_TIMEOUT else -inf
             messages = encode_connections(self.daemon.sync_id, found)
             await asyncio.to_thread(self._socket.send_slowly, messages)
         self._peers.on_filled(nodes, _now())

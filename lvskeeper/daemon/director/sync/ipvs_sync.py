@@ -182,8 +182,8 @@ class IpvsSync(Component):
 def _is_like(present: SyncDaemon, wanted: SyncDaemon) -> bool:
     """Return whether *present* has the settings of *wanted*; the kernel chooses missing ones."""
     return (present.interface, present.sync_id) == (wanted.interface, wanted.sync_id) and all(
-        not asked or asked == there
-        for asked, there in (
+        not requested or requested == there
+        for requested, there in (
             (wanted.payload, present.payload),
             (wanted.group, present.group),
             (wanted.port, present.port),

@@ -138,7 +138,7 @@ def test_a_lip_without_connections_goes_with_the_first_look(site: Site) -> None:
 def test_a_lip_that_waited_too_long_is_removed_with_a_warning(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(addresses, "LEAVING_LIMIT", 0.0)
+    monkeypatch.setattr(addresses, "DRAIN_TIMEOUT", 0.0)
     site.have(pool(LIP))
     site.net.connect(VIP4).query()
 
@@ -183,7 +183,7 @@ def test_a_lip_goes_on_leaving_after_a_restart(site: Site) -> None:
 
 
 def test_many_leave_in_turns_of_some(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(addresses, "LOOKS", 1)
+    monkeypatch.setattr(addresses, "MAX_COUNTS_PER_TURN", 1)
     site.have(pool(LIP, SPARE))
     site.net.connect(VIP4).query()
 
@@ -198,7 +198,7 @@ def test_many_leave_in_turns_of_some(site: Site, monkeypatch: pytest.MonkeyPatch
 def test_where_connections_cannot_be_counted_a_lip_waits_some_time(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(addresses, "LEAVING_BLINDLY", 0.0)
+    monkeypatch.setattr(addresses, "UNCOUNTED_DRAIN_TIMEOUT", 0.0)
     site.have(pool(LIP), countable=False)
 
     site.have([], countable=False)

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from support.waiting import LIMIT
 
-from lvskeeper.daemon.director.checks.file_check import FileProber, judge
+from lvskeeper.daemon.director.checks.file_check import FileProber, result_for
 from lvskeeper.health.spec import CheckKind, CheckSpec, FileNumber, Phase, ProbeResult
 from lvskeeper.observe.events.vrrp import TrackTroubled
 from lvskeeper.units import parse_address
@@ -20,7 +20,7 @@ def check(file: FileNumber) -> CheckSpec:
 
 def numbers(file: FileNumber, *values: int) -> list[int | str]:
     """Return what each number adds to the weight, or why it takes the server down."""
-    results = [judge(file, value) for value in values]
+    results = [result_for(file, value) for value in values]
     return [result.detail or result.shift or 0 for result in results]
 
 
@@ -34,7 +34,7 @@ def test_what_numbers_mean() -> None:
         LARGEST, f"the number is -1, times the weight -{LARGEST}",
     ]  # fmt: skip
     assert numbers(FileNumber("/x", 2), LARGEST, 1 - LARGEST // 2) == [LARGEST, 3 - LARGEST]
-    assert judge(FileNumber("/x", 0), 1).phase is Phase.STATUS
+    assert result_for(FileNumber("/x", 0), 1).phase is Phase.STATUS
 
 
 @pytest.mark.asyncio

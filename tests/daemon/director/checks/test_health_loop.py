@@ -250,7 +250,7 @@ async def test_after_a_stall_no_turn_starts_more_than_its_share(
 
 
 async def test_a_check_without_a_result_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(health, "LOOK_INTERVAL", 0.05)
+    monkeypatch.setattr(health, "SILENCE_SCAN_INTERVAL", 0.05)
     async with running() as (loop, emitted):
         # The probe never runs: the file is not watched any more.
         file = FileNumber("/proc/self/none")
@@ -269,8 +269,8 @@ async def test_a_check_without_a_result_is_reported(monkeypatch: pytest.MonkeyPa
 async def test_a_look_at_checks_that_share_a_probe_is_short_and_passes_over_none(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(health, "LOOK_INTERVAL", 0.02)
-    monkeypatch.setattr(health, "MAX_LOOKS", 4)
+    monkeypatch.setattr(health, "SILENCE_SCAN_INTERVAL", 0.02)
+    monkeypatch.setattr(health, "MAX_CHECKS_PER_SCAN", 4)
     looks: Counter[float] = Counter()
     names: set[str] = set()
 
@@ -565,8 +565,8 @@ async def test_no_probe_starts_before_the_first_table():
 
 
 async def test_checks_that_cannot_keep_up_are_late_and_reported_once(monkeypatch):
-    monkeypatch.setattr(health, "LATE", 0.1)
-    monkeypatch.setattr(health, "LOOK_INTERVAL", 0.02)
+    monkeypatch.setattr(health, "MAX_START_DELAY", 0.1)
+    monkeypatch.setattr(health, "SILENCE_SCAN_INTERVAL", 0.02)
     events = []
     async with serving(answer(b"")) as port, running() as (loop, emitted):
         loop._emit = events.append

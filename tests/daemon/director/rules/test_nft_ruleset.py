@@ -79,7 +79,7 @@ class Stage:
 
     async def start(self, spec: DirectorSpec, *served: ServiceKey) -> None:
         await self.keeper.prepare(spec)
-        await self.keeper.settle(spec, set(served))
+        await self.keeper.prune(spec, set(served))
 
     def kinds(self) -> list[type[Event]]:
         return [type(event) for event in self.events]
@@ -121,7 +121,7 @@ async def test_a_new_service_is_behind_cookies_only_after_its_servers_are_there(
     spec = director(WEB, TLS)
     await stage.keeper.prepare(spec)
     assert elements() == set()
-    await stage.keeper.settle(spec, {WEB})
+    await stage.keeper.prune(spec, {WEB})
     assert elements() == elements("cookie_port4") == {80}
 
 
@@ -187,7 +187,7 @@ async def test_a_reload_replaces_a_table_that_cannot_be_listed(
         await stage.start(director(WEB, TLS), WEB, TLS)
     run("nft add table inet other")
     gate.close("list")
-    monkeypatch.setattr(fullnat, "LISTING_PATIENCE", 0.02)
+    monkeypatch.setattr(fullnat, "LISTING_TIMEOUT", 0.02)
     with pytest.raises(OperatorError, match="did not answer"):
         await stage.keeper.check_drift()
     await stage.start(director(WEB), WEB)

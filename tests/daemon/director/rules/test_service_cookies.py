@@ -232,7 +232,7 @@ def answer_to_syn(lab: Laboratory, vip: str, mac: str = "") -> Ether | None:
 async def test_xdp_answers_a_flood(
     lab: Laboratory, tmp_path: Path, vip: str, cookies: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(service_cookies, "XDP_AFTER", 0.0)
+    monkeypatch.setattr(service_cookies, "XDP_DELAY", 0.0)
     # Then each of the following SYNs meets the program.
     monkeypatch.setattr(service_cookies, "PASSING", 0)
     async with running(lab, tmp_path, text(cookies, "syn_proxy_mss 1400")) as here:
@@ -269,7 +269,7 @@ async def test_xdp_answers_a_flood(
 async def test_the_mode_of_xdp(
     lab: Laboratory, tmp_path: Path, mode: str, shown: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(service_cookies, "XDP_AFTER", 0.0)
+    monkeypatch.setattr(service_cookies, "XDP_DELAY", 0.0)
     monkeypatch.setattr(service_cookies, "PASSING", 0)
     with receiving_xdp(lab):
         async with running(lab, tmp_path, text(head=f"syn_proxy_xdp {mode}")) as here:
@@ -324,7 +324,7 @@ async def test_xdp_leaves_the_port_of_a_known_connection_to_conntrack(
     lab: Laboratory, tmp_path: Path, vip: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The end of a connection was lost, and a later client has the same port."""
-    monkeypatch.setattr(service_cookies, "XDP_AFTER", 0.0)
+    monkeypatch.setattr(service_cookies, "XDP_DELAY", 0.0)
     monkeypatch.setattr(service_cookies, "PASSING", 0)
     async with running(lab, tmp_path, text()) as here:
         with connect_in(lab.client, vip, 80, 5) as old:
@@ -344,7 +344,7 @@ async def test_xdp_leaves_the_port_of_a_known_connection_to_conntrack(
 async def test_a_cookie_of_xdp_does_not_get_a_client_past_the_access_rules(
     lab: Laboratory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(service_cookies, "XDP_AFTER", 0.0)
+    monkeypatch.setattr(service_cookies, "XDP_DELAY", 0.0)
     monkeypatch.setattr(service_cookies, "PASSING", 0)
     async with running(lab, tmp_path, text(more=f"deny {CLIENT4}")) as here:
         burst(lab, VIP4)
@@ -363,7 +363,7 @@ async def test_xdp_that_cannot_load_is_a_problem_while_the_flood_lasts(
     def problems() -> list[str]:
         return [one.text for one in here.director._reconciler.problems() if "XDP" in one.text]
 
-    monkeypatch.setattr(service_cookies, "XDP_AFTER", 0.0)
+    monkeypatch.setattr(service_cookies, "XDP_DELAY", 0.0)
     monkeypatch.setattr(xdp_answers, "XdpCookies", fail)
     async with running(lab, tmp_path, text()) as here:
         with flooding(lab, VIP4):

@@ -153,7 +153,9 @@ async def test_a_refused_service_is_retried_after_a_pause_or_with_a_reload() -> 
 async def test_what_the_kernel_takes_at_last_was_not_changed_by_others(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.director.services.rejected_changes.FIRST_PAUSE", 0.0)
+    monkeypatch.setattr(
+        "lvskeeper.daemon.director.services.rejected_changes.FIRST_RETRY_DELAY", 0.0
+    )
     site = Site()
     site.kernel.schedulers = frozenset({"wlc"})
     site.keeper.want(WANTED)

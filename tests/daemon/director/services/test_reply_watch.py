@@ -68,7 +68,7 @@ class Site:
         self.now += UPDATE
         self.watch.read(KEY, self.client.dump_destinations(KEY))
         self.events.clear()
-        await self.watch.judge_servers()
+        await self.watch.find_silent_servers()
         return [event.NAME for event in self.events]
 
 

@@ -292,7 +292,7 @@ def test_a_conntrackd_that_answers_no_more_is_replaced(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(kernel, "ANSWER_TIME", 0.3)
-    monkeypatch.setattr(conntrackd_process, "STUCK", 1.0)
+    monkeypatch.setattr(conntrackd_process, "STUCK_TIMEOUT", 1.0)
     monkeypatch.setattr(conntrackd_process, "PAUSES", (0.1, 0.2))
 
     async def work() -> None:

@@ -6,16 +6,16 @@ import pytest
 from support.fullnat_net import empty_namespace, run
 from support.waiting import until
 
-from lvskeeper.daemon.director.sync.ipvs_link import FILL_TIME, IpvsLink
+from lvskeeper.daemon.director.sync.ipvs_link import FILL_TIMEOUT, IpvsLink
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.ipvs.kernel_info import SyncDaemon, SyncState
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio]
 
 
-@pytest.mark.parametrize(("limit", "partial"), [(FILL_TIME, False), (0.0, True)])
+@pytest.mark.parametrize(("limit", "partial"), [(FILL_TIMEOUT, False), (0.0, True)])
 async def test_a_listing_that_reaches_its_time_limit_is_partial(monkeypatch, limit, partial):
-    monkeypatch.setattr("lvskeeper.daemon.director.sync.ipvs_link.FILL_TIME", limit)
+    monkeypatch.setattr("lvskeeper.daemon.director.sync.ipvs_link.FILL_TIMEOUT", limit)
     with empty_namespace():
         run("ip link set lo up multicast on")
         # The loopback returns the beats, so the link is its own peer
