@@ -13,7 +13,7 @@ from lvskeeper.observe.logs.render import LEVEL_NAMES, Emit, event_fields
 
 MAX_KEPT: Final = 512
 """Events that wait for the channel. Further ones are only logged; the supervisor misses them."""
-PAUSE: Final = 0.1
+RETRY_DELAY: Final = 0.1
 """Seconds until the next attempt when the channel is full."""
 
 
@@ -63,4 +63,4 @@ class EventForwarder:
             self._kept.clear()
             self._lost = 0
         else:
-            self._pushing = self._loop.call_later(PAUSE, self._push)
+            self._pushing = self._loop.call_later(RETRY_DELAY, self._push)
