@@ -14,11 +14,11 @@ from lvskeeper.daemon.scripts.runner import ScriptResult, ScriptRunner
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.units import format_duration
 
-PAUSE_FIRST: Final = 1.0
-PAUSE_MAX: Final = 60.0
-STABLE_AFTER: Final = 60.0
+FIRST_RESTART_DELAY: Final = 1.0
+MAX_RESTART_DELAY: Final = 60.0
+BACKOFF_RESET_DELAY: Final = 60.0
 """Seconds. A reader that ran for longer restarts after the shortest pause."""
-END_GRACE: Final = 0.5
+EXIT_TIMEOUT: Final = 0.5
 """Seconds that a reader gets to exit by itself at the end of its pipe."""
 
 
@@ -37,7 +37,7 @@ class FifoReader:
         runner: ScriptRunner,
         *,
         secure: bool,
-        pause: float = PAUSE_FIRST,
+        pause: float = FIRST_RESTART_DELAY,
         owned: Callable[[], Awaitable[None]],
         after: "FifoReader | None" = None,
     ) -> None:
@@ -51,7 +51,7 @@ class FifoReader:
         self._on_problem = on_problem
         self._runner = runner
         self.secure: Final = secure
-        self._backoff = Backoff(pause, PAUSE_MAX, STABLE_AFTER)
+        self._backoff = Backoff(pause, MAX_RESTART_DELAY, BACKOFF_RESET_DELAY)
         self._ending = asyncio.Event()
         self._stop = asyncio.Event()
         """Set some time after *ending*: the reader now gets a signal."""
@@ -68,7 +68,7 @@ class FifoReader:
         if not self._ending.is_set():
             self._ending.set()
             self._retry.set()
-            asyncio.get_running_loop().call_later(END_GRACE, self._stop.set)
+            asyncio.get_running_loop().call_later(EXIT_TIMEOUT, self._stop.set)
 
     def retry(self) -> None:
         """Start it now if it waits for its next start."""

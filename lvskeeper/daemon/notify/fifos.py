@@ -6,7 +6,7 @@ from typing import final
 from msgspec import Struct
 
 from lvskeeper.daemon.notify.fifo import FifoWriter
-from lvskeeper.daemon.notify.fifo_reader import PAUSE_FIRST, FifoReader
+from lvskeeper.daemon.notify.fifo_reader import FIRST_RESTART_DELAY, FifoReader
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.common import Fifo
 
@@ -31,7 +31,7 @@ class Fifos:
         on_problem: Callable[[str], None],
         runner: ScriptRunner,
         *,
-        reader_pause: float = PAUSE_FIRST,
+        reader_pause: float = FIRST_RESTART_DELAY,
     ) -> None:
         """Make it without pipes; *runner* runs their readers.
 

@@ -199,11 +199,11 @@ class ScriptQueue:
     async def _work(self, subject: str, state: _Subject) -> None:
         loop = asyncio.get_running_loop()
         while state.waiting:
-            asked = loop.time()
+            requested_at = loop.time()
             async with self._slots[state.urgent]:
                 # Taken only now, because later events may have replaced it while it waited.
                 event = state.waiting.popleft()
-                due = event.submitted + loop.time() - asked + ORDER_TIMEOUT
+                due = event.submitted + loop.time() - requested_at + ORDER_TIMEOUT
                 while event.scripts and not self._stop.is_set():
                     await self._start_next(subject, state, event, due)
                 self._drop(subject, event)

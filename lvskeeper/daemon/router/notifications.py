@@ -7,7 +7,7 @@ import msgspec
 from msgspec.structs import replace
 
 from lvskeeper.daemon.ipc.channel import Mail, SyncRole
-from lvskeeper.daemon.notify.fifo_reader import PAUSE_FIRST
+from lvskeeper.daemon.notify.fifo_reader import FIRST_RESTART_DELAY
 from lvskeeper.daemon.notify.fifos import Fifos
 from lvskeeper.daemon.notify.script_events import script_events, waiting_event
 from lvskeeper.daemon.notify.script_queue import ScriptOutcome, ScriptQueue
@@ -46,7 +46,7 @@ class VrrpNotifier:
         send: Callable[[msgspec.Struct], None],
         runner: ScriptRunner,
         *,
-        reader_pause: float = PAUSE_FIRST,
+        reader_pause: float = FIRST_RESTART_DELAY,
     ) -> None:
         """Create a notifier without pipes; *runner* runs its scripts, times are in seconds."""
         self._emit = emit
