@@ -7,7 +7,7 @@ from lvskeeper.kernel.conntrack.table_size import is_nearly_full
 from lvskeeper.kernel.network.neighbour_table import overflows
 
 CONNTRACK, NEIGHBOURS = "conntrack", "neighbours"
-CALM: Final = 30.0
+OVERLOAD_END_DELAY: Final = 30.0
 """Seconds for which a table must have had room: an overload comes in waves."""
 
 
@@ -27,4 +27,6 @@ class FullTables:
         self._overflows |= found
         if is_nearly_full():
             self._full_at[CONNTRACK] = now
-        return [name for name, full_at in self._full_at.items() if now - full_at < CALM]
+        return [
+            name for name, full_at in self._full_at.items() if now - full_at < OVERLOAD_END_DELAY
+        ]

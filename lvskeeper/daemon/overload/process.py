@@ -28,13 +28,13 @@ from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.kernel.system.namespace import separate_ipvs
 from lvskeeper.kernel_names import numbered
 
-PAUSE: Final = 0.1
+POLL_INTERVAL: Final = 0.1
 """Seconds between two checks of all flows: conntrackd or an administrator may delete an entry."""
-RECHECK: Final = 1.0
+RECHECK_INTERVAL: Final = 1.0
 """Seconds between two checks of the table, and between two attempts for an untracked flow."""
 TRIES: Final = 3
 """Entries that one flow may replace at a time, because a client may be faster to take the room."""
-MOST_REPLACED: Final = 60
+MAX_REPLACED: Final = 60
 """In a minute, so that forged packets cannot make it cut many connections."""
 
 
@@ -52,7 +52,7 @@ class Reservations:
         self._untracked: frozenset[Flow] = frozenset()
         self._text = ""
         self._written_at = self._restored_at = -inf
-        self._replaced: deque[float] = deque([-inf] * MOST_REPLACED, MOST_REPLACED)
+        self._replaced: deque[float] = deque([-inf] * MAX_REPLACED, MAX_REPLACED)
         self._reserved: set[Neighbour] = set()
 
     def turn(self, tables: Collection[str], now: float) -> None:
@@ -65,7 +65,7 @@ class Reservations:
                 self._text, own_flows.untracking(untracked) if self._written_at > -inf else None
             )
             self._untracked, self._written_at = untracked, now
-        elif now - self._restored_at >= RECHECK:
+        elif now - self._restored_at >= RECHECK_INTERVAL:
             self._restored_at = now
             self._table.restore()
         if NEIGHBOURS in tables:
@@ -88,7 +88,7 @@ class Reservations:
         self._checked = {flow: self._checked.get(flow, -inf) for flow in flows}
         untracked = set(self._untracked & flows)
         for flow, checked in self._checked.items():
-            if flow not in untracked or now - checked >= RECHECK:
+            if flow not in untracked or now - checked >= RECHECK_INTERVAL:
                 self._checked[flow] = now
                 if self._entries.secure(flow) or self._make_room(flow, flows, now):
                     untracked.discard(flow)
@@ -121,7 +121,7 @@ def overload_main(
         with contextlib.closing(Reservations(packets)) as reservations:
             while full := tables.poll(now := time.monotonic()):
                 reservations.turn(full, now)
-                pause = max(PAUSE, 4 * (time.monotonic() - now))
+                pause = max(POLL_INTERVAL, 4 * (time.monotonic() - now))
                 if select.select([sock], [], [], pause)[0]:
                     break
     except (OperatorError, OSError, NetlinkError, NetlinkLostError) as error:
