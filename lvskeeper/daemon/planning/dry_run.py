@@ -85,14 +85,14 @@ from lvskeeper.observe.status.views import OverridesView
 BEAT_INTERVAL: Final = 1.0
 """Seconds between two heartbeats to the supervisor."""
 
-LOOK_INTERVAL: Final = 2.0
+POLL_INTERVAL: Final = 2.0
 """Seconds between two checks of the kernel while no health check changes anything."""
 
-REPORT_AFTER: Final = 10.0
+REPORT_DELAY: Final = 10.0
 """Seconds until a difference is reported that other programs have caused. Two daemons check at
 different times, and one soon finds out what the other has changed."""
 
-LOOK_SHARE: Final = 0.1
+POLL_SHARE: Final = 0.1
 """Share of one core that the checks of the kernel may use; a big table is checked less often."""
 
 LEFT_OUT: Final = "VRRP, BFD, lvs_sync_daemon, state_sync"
@@ -238,13 +238,13 @@ class DryRun:
     async def _compare_forever(self) -> None:
         while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(LOOK_INTERVAL):
+                async with asyncio.timeout(POLL_INTERVAL):
                     await self._changed.wait()
             started = time.monotonic()
             await self._retrying.guarded("virtual addresses", self._vips.check)
             await self._retrying.guarded("table", self._compare_again)
             self._rounds += 1
-            await asyncio.sleep((time.monotonic() - started) / LOOK_SHARE)
+            await asyncio.sleep((time.monotonic() - started) / POLL_SHARE)
 
     async def _compare_again(self) -> None:
         async with self._comparing:
@@ -274,7 +274,7 @@ class DryRun:
         lasting = {
             what: events.WouldDo(what, change.impact, change.area)
             for what, change in found.items()
-            if now - self._since[what] >= REPORT_AFTER
+            if now - self._since[what] >= REPORT_DELAY
         }
         for event in self._differences.update("kernel", lasting):
             self._emit(event)
@@ -283,10 +283,10 @@ class DryRun:
             self._emit(events.WouldDoNothing(len(self._virtual_servers), up, servers))
         self._differed = bool(lasting)
 
-    async def _answer(self, asked: Request) -> Response:
+    async def _answer(self, request: Request) -> Response:
         now = asyncio.get_running_loop().time()
         body = msgspec.Raw(b"null")
-        match asked.question:
+        match request.question:
             case GetRecording():
                 body = msgspec.Raw(msgspec.json.encode(await self._health.flight()))
             case ListOverrides():
@@ -298,13 +298,13 @@ class DryRun:
                 problem = Problem(
                     "refused", "a dry run changes nothing", "Send the request to the real daemon."
                 )
-                return Response(asked.number, body, problem)
+                return Response(request.number, body, problem)
             case _:
                 view = await view_director(
                     self._virtual_servers, now, table=self._table, tally=self._health.tally
                 )
                 body = await encode_view(view)
-        return Response(asked.number, body)
+        return Response(request.number, body)
 
     async def _beat(self) -> None:
         while True:

@@ -103,8 +103,8 @@ async def test_it_reports_what_a_daemon_would_do_and_does_none_of_it(
 async def test_beside_another_director_it_agrees_or_reports_the_difference(
     kernel: FakeIpvs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.planning.dry_run.LOOK_INTERVAL", 0.1)
-    monkeypatch.setattr("lvskeeper.daemon.planning.dry_run.REPORT_AFTER", 0.3)
+    monkeypatch.setattr("lvskeeper.daemon.planning.dry_run.POLL_INTERVAL", 0.1)
+    monkeypatch.setattr("lvskeeper.daemon.planning.dry_run.REPORT_DELAY", 0.3)
     text = configuration(*PORTS[:2])
     gone = f"delete destination 127.0.0.1:{PORTS[0]}"
     folders = [tmp_path / "theirs", tmp_path / "ours"]
