@@ -11,7 +11,7 @@ from lvskeeper.daemon.rehearsal.node import Member, Node, status_of
 from lvskeeper.daemon.rehearsal.simulation import Simulation
 from lvskeeper.vrrp.tracking import Track, TrackKind
 
-RESTART: Final = 0.1
+RESTART_DELAY: Final = 0.1
 """Seconds from the death of the VRRP process until the next one resigns for it."""
 
 
@@ -121,7 +121,7 @@ def fail(failure: Failure, part: Part, simulation: Simulation) -> None:
             simulation.stop(node)
         case Kind.CRASH:
             simulation.kill(node)
-            simulation.wait(RESTART)
+            simulation.wait(RESTART_DELAY)
             simulation.remove_addresses(node, resign=True)
             simulation.wait(node.spec.startup_delay)
             simulation.start(node)

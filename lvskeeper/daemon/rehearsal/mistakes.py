@@ -93,12 +93,12 @@ def _without_failure(played: Played, addresses: AddressSet) -> Iterator[Mistake]
         tuple(member for member in addresses.members if member in holdings)
         for holdings in played.normal
     ]
-    most = max(holders, key=len)
+    largest = max(holders, key=len)
     for sender, receiver in permutations(addresses.members, 2):
         if receiver not in played.network.receivers[sender] and sender.node is not receiver.node:
             cause = _no_adverts(played, sender, receiver)
-            both = f"{names(most)} both have {addresses} all the time"
-            effect = both if len(most) > 1 else f"two nodes will have {addresses}"
+            both = f"{names(largest)} both have {addresses} all the time"
+            effect = both if len(largest) > 1 else f"two nodes will have {addresses}"
             yield Mistake(
                 Code.NO_AGREEMENT, addresses, Place(cause.member, (cause.keyword,)),
                 f"{effect}: {cause.text}", f"Compare {cause.keyword} in the files.", cause.edits,
@@ -106,8 +106,8 @@ def _without_failure(played: Played, addresses: AddressSet) -> Iterator[Mistake]
             return
     if not played.stable:
         message = f"{addresses} moves between the nodes all the time"
-    elif len(most) > 1 or not all(holders):
-        who = f"{names(most)} both have" if len(most) > 1 else "no node has"
+    elif len(largest) > 1 or not all(holders):
+        who = f"{names(largest)} both have" if len(largest) > 1 else "no node has"
         message = f"{who} {addresses}, although nothing fails"
     else:
         return

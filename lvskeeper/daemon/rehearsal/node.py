@@ -14,9 +14,9 @@ from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.units import Address
 from lvskeeper.vrrp.tracking import Status, Track, TrackId, TrackKind
 
-SCRIPT_RUN: Final = 0.02
+SCRIPT_RESULT_DELAY: Final = 0.02
 """Seconds that a script takes, unless it hangs until its timeout."""
-CONFIRMATION: Final = 1.0
+CONFIRMATION_DELAY: Final = 1.0
 """Seconds until a peer has checked and reported that it can still serve a virtual server."""
 ANY_NUMBER: Final = 253
 """The largest change of the priority that a tracked file can make without a fault."""
@@ -69,7 +69,8 @@ class Node:
     @cached_property
     def _notice_times(self) -> dict[tuple[TrackKind, str], float]:
         found = {
-            (TrackKind.SCRIPT, script.name): script.spec.fall * script.spec.interval + SCRIPT_RUN
+            (TrackKind.SCRIPT, script.name): script.spec.fall * script.spec.interval
+            + SCRIPT_RESULT_DELAY
             for script in self.spec.scripts
         }
         found |= {
@@ -84,7 +85,7 @@ class Node:
         servers = {virtual.name: virtual for virtual in self.director.virtual_servers}
         for entry, names in self.director.tracked:
             first = min(max(_down_times(servers[name]), default=inf) for name in names)
-            found[TrackKind.SERVICE, entry] = first + CONFIRMATION
+            found[TrackKind.SERVICE, entry] = first + CONFIRMATION_DELAY
         return found
 
 

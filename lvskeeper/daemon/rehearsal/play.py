@@ -62,14 +62,14 @@ class Played:
         simulation = Simulation(self.part, self.network)
         for node in order:
             simulation.start(node)
-            self.stable &= simulation.settle()
+            self.stable &= simulation.run_until_stable()
         return simulation.save()
 
     def _play(self, failure: Failure, state: Saved) -> Iterator[Outcome]:
         simulation, sets = self._simulation, self.part.sets
         simulation.restore(state)
         fail(failure, self.part, simulation)
-        simulation.settle()
+        simulation.run_until_stable()
         middle, held = simulation.elapsed, frozenset(simulation.holds)
         log, simulation.log = simulation.log, {}
         during = {address_set: self._reachable(address_set) for address_set in sets}
@@ -79,7 +79,7 @@ class Played:
             if member.node in simulation.routers
         }
         repair(failure, self.part, simulation)
-        simulation.settle()
+        simulation.run_until_stable()
         for addresses in sets:
             if failure.kind is Kind.SERVERS and not addresses.services(failure.nodes[0]):
                 continue

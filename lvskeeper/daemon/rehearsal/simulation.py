@@ -59,7 +59,7 @@ class Simulation:
         specs = [member.config.spec for member in part.members]
         longest = max(spec.interval for spec in specs)
         wait = max(master_down_time(3, LOWEST, longest, spec.down_timer_adverts) for spec in specs)
-        self._patience: Final = ROUNDS * (wait + 1) + max(spec.patience for spec in specs)
+        self._timeout: Final = ROUNDS * (wait + 1) + max(spec.patience for spec in specs)
         self._now = self._changed = self._began = 0.0
         self._packets: Final[deque[tuple[Member, int]]] = deque()
         self.routers: dict[Node, Router] = {}
@@ -172,9 +172,9 @@ class Simulation:
         else:
             self._now = end
 
-    def settle(self) -> bool:
+    def run_until_stable(self) -> bool:
         """Run until the routers only repeat their adverts; return False if they never do."""
-        return self._run(self._now + self._patience)
+        return self._run(self._now + self._timeout)
 
     def _run(self, end: float) -> bool:
         while not self._is_stable():
