@@ -23,7 +23,7 @@ from support.vrrp_net import DEVICE
 from support.waiting import LIMIT
 
 from lvskeeper.daemon.router.role import UPKEEP_INTERVAL
-from lvskeeper.daemon.router.vip_manager import ROUTE_PAUSE
+from lvskeeper.daemon.router.vip_manager import ROUTE_CHECK_DELAY
 from lvskeeper.daemon.runtime.open_files import MAX_FILES
 from lvskeeper.kernel.nft.client import SEARCH_PATH
 from lvskeeper.lab.daemon import Daemon
@@ -422,7 +422,7 @@ def route_refused(folder: Path) -> None:
     with machine(folder, instance("one", 1, (VIP,), routes)) as it:
         it.daemon.wait_for("vip_refused")
         it.host.ip("link add other type veth peer name far", "link set far up")
-        it.wire.let_run(2 * ROUTE_PAUSE)
+        it.wire.let_run(2 * ROUTE_CHECK_DELAY)
         it.host.ip("link set other up", "addr add 198.51.100.2/24 dev other")
         shown = ["ip", "route", "show", "203.0.113.0/24"]
         wait_until(lambda: "198.51.100.1" in it.host.run(shown).stdout, "no route")

@@ -13,7 +13,7 @@ from support.vrrp_lan import OWN, THEIRS, wait_until
 from support.vrrp_net import DEVICE, inside
 from support.vrrp_site import VIP, instance, site
 
-from lvskeeper.daemon.router.claim_listener import PAUSE
+from lvskeeper.daemon.router.claim_listener import UPDATE_DELAY
 from lvskeeper.kernel.network.neighbours import NeighbourAnnouncer
 from lvskeeper.units import format_address, parse_address
 
@@ -90,7 +90,7 @@ def taken_over_by_a_stronger_master(folder: Path) -> None:
         it.daemon.start()
         it.wait("MASTER")
         it.wait_for_holders(OWN)
-        it.let_run(2 * PAUSE)
+        it.let_run(2 * UPDATE_DELAY)
         # It finds advert and announcement at the same time
         frozen = it.daemon.freeze()
         now, since = time.time(), time.monotonic()
@@ -100,7 +100,7 @@ def taken_over_by_a_stronger_master(folder: Path) -> None:
         it.daemon.thaw(frozen)
         it.wait("BACKUP", since=since)
         it.wait_for_holders(THEIRS)
-        it.let_run(2 * PAUSE)
+        it.let_run(2 * UPDATE_DELAY)
         assert it.daemon.events("vip_claimed") == []
         assert it.announcements(since=now) == []
 

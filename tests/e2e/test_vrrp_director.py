@@ -7,7 +7,7 @@ import pytest
 from support.vrrp_lan import OWN, THEIRS
 from support.vrrp_site import VIP, instance, site
 
-from lvskeeper.daemon.router.role import BEAT_INTERVAL, SECOND_LOOK
+from lvskeeper.daemon.router.role import BEAT_INTERVAL, RECHECK_DELAY
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
 
@@ -37,7 +37,7 @@ def test_a_stuck_director_costs_the_mastership_until_it_answers(tmp_path: Path) 
         frozen = it.daemon.freeze(it.daemon.role("director"))
         fault = it.impairments(FAULT, since=since)
         # Its last heartbeat is at most a beat old, and it counts as silent at the second look
-        least, most = TIMEOUT - BEAT_INTERVAL + SECOND_LOOK, TIMEOUT + SECOND_LOOK
+        least, most = TIMEOUT - BEAT_INTERVAL + RECHECK_DELAY, TIMEOUT + RECHECK_DELAY
         assert least - TURN < fault.at - now < most + TURN
         assert it.wait("MASTER", who=THEIRS, since=since).fields["cause"] == "the master resigned"
         it.wait("BACKUP", since=since)

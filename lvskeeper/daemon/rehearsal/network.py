@@ -83,7 +83,9 @@ class Network:
                 if here.signed
                 else Received(here.source, destination, here.ttl, read_message(data), len(data))
             )
-            result = packet if isinstance(packet, Reject) else there.judge(packet, NO_ADDRESS, WALL)
+            result = (
+                packet if isinstance(packet, Reject) else there.validate(packet, NO_ADDRESS, WALL)
+            )
             if isinstance(result, Accepted):
                 self._adverts[sender] = result.advert
                 self.receivers[sender].append(receiver)

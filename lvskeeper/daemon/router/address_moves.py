@@ -84,21 +84,21 @@ class AddressMoves:
         key, listed = runtime.key, runtime.last_advert.addresses if runtime.last_advert else ()
         moved = any(self._owners.get((key.interface, address), key) != key for address in listed)
         self._moving |= moved
-        self.look_soon()
+        self.continue_soon()
 
     def on_other_vrid(self, packet: Received, family: int, wall: float) -> None:
         """Handle a packet for a VRID that no instance has; a removed instance may have had it."""
         for key, runtime in self._retired.items():
             if (key.family, key.vrid) == (family, packet.vrid):
-                verdict = runtime.judge(packet, NO_ADDRESS, wall)
+                verdict = runtime.validate(packet, NO_ADDRESS, wall)
                 if isinstance(verdict, Accepted):
                     runtime.note_peer(verdict, self._loop.time())
                     self.on_other_addresses(runtime)
 
-    def look_soon(self) -> None:
+    def continue_soon(self) -> None:
         """Continue the moves, if there are any, after this turn of the event loop."""
         if self._moving and self._looking is None:
-            self._looking = self._loop.call_soon(self._look)
+            self._looking = self._loop.call_soon(self._continue)
 
     def close(self) -> None:
         """Stop looking."""
@@ -106,7 +106,7 @@ class AddressMoves:
         if self._looking is not None:
             self._looking.cancel()
 
-    def _look(self) -> None:
+    def _continue(self) -> None:
         self._looking = None
         with self._driver.turn() as now:
             for runtime in self._decide(now):

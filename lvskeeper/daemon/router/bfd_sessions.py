@@ -25,7 +25,7 @@ from lvskeeper.vrrp.instance import Instance
 from lvskeeper.vrrp.tracking import FAILED, WELL, Status, TrackId, TrackKind
 from lvskeeper.vrrp.types import InstanceKey
 
-SESSION_PATIENCE: Final = 5.0
+SESSION_TIMEOUT: Final = 5.0
 """Seconds without a session to the master after which a backup says that it has none."""
 
 
@@ -60,7 +60,7 @@ class BfdSessions:
         self.ended: Final[set[str]] = set()
         """Tracked sessions that the neighbour has ended, which is no failure."""
 
-    def look(self, now: float) -> None:
+    def poll(self, now: float) -> None:
         """Find the backups that lack their session; call this every second."""
         instances = self._driver.core.instances
         watched = {
@@ -76,7 +76,7 @@ class BfdSessions:
         }
         before = self.unwatched
         self.unwatched = frozenset(
-            key for key, since in self._missing.items() if now - since >= SESSION_PATIENCE
+            key for key, since in self._missing.items() if now - since >= SESSION_TIMEOUT
         )
         for key in self.unwatched - before:
             name = instances[key].spec.name
@@ -114,7 +114,7 @@ class BfdSessions:
             note = self._up.add if change.status is SessionStatus.UP else self._up.discard
             note((change.interface, change.master))
             if self.unwatched and change.status is SessionStatus.UP:
-                self.look(self._loop.time())
+                self.poll(self._loop.time())
             if change.status is SessionStatus.DOWN and change.silent:
                 self._lose(change.interface, change.master, change.since)
             return

@@ -21,7 +21,7 @@ from lvskeeper.vrrp.announce import Announcement, Place
 from lvskeeper.vrrp.claims import Claims, LastAdvert, Rival
 from lvskeeper.vrrp.states import Occasion, State
 
-PAUSE: Final = 0.05
+UPDATE_DELAY: Final = 0.05
 """Seconds from a transition to the update of the sockets. Several transitions often come together.
 """
 UNHEARD: Final = "it claims the addresses after each advert, but its own adverts do not arrive here"
@@ -50,7 +50,7 @@ class ClaimListener:
     def follow_soon(self) -> None:
         """Adapt the sockets to the current masters, after a short pause."""
         if self._following is None:
-            self._following = self._loop.call_later(PAUSE, self._follow)
+            self._following = self._loop.call_later(UPDATE_DELAY, self._follow)
 
     def _follow(self) -> None:
         self._following = None

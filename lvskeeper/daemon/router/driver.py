@@ -39,13 +39,13 @@ from lvskeeper.vrrp.tracking import Status, TrackId
 from lvskeeper.vrrp.types import InstanceKey
 from lvskeeper.vrrp.validate import Accepted, Received, Reject, RejectKind
 
-TICK_MAX: Final = 1.0
+MAX_TICK_INTERVAL: Final = 1.0
 """Seconds. Longest time between two checks of how late the event loop is."""
 MAX_NOTED: Final = 4096
 """Problems with strangers' packets that are remembered, so that each is logged once."""
 REFUSALS: Final = frozenset({FaultKind.REFUSED, FaultKind.PARTLY_REFUSED})
 """Faults because of what the kernel refused; an instance has one of them at most."""
-AWAY: Final = 0.5
+MIN_SUSPENSION: Final = 0.5
 """Seconds. Shorter suspensions of the machine are ignored."""
 _MUTE: Final = Fault(FaultKind.MUTE)
 
@@ -109,8 +109,8 @@ class VrrpDriver:
         self.restraint: Final = TakeoverRestraint(self.emit)
         self.garp_sender: Final = GarpSender(self._on_unannounced)
         self._seen = self._loop.time()
-        self._tick = TICK_MAX
-        self._tick_due = self._seen + TICK_MAX
+        self._tick = MAX_TICK_INTERVAL
+        self._tick_due = self._seen + MAX_TICK_INTERVAL
         self._timer: asyncio.TimerHandle | None = None
         self._armed = inf
 
@@ -218,7 +218,7 @@ class VrrpDriver:
         shortest = min(
             (runtime.config.spec.interval for runtime in self.runtimes.values()), default=inf
         )
-        self._tick = min(shortest / 2, TICK_MAX)
+        self._tick = min(shortest / 2, MAX_TICK_INTERVAL)
         self._tick_due = min(self._tick_due, self._seen + self._tick)
         self._arm()
 
@@ -260,7 +260,7 @@ class VrrpDriver:
         """Begin a turn: handle suspensions and delays of the event loop, and return the time."""
         now = self._seen = max(self._seen, self._loop.time())
         gone = self._away()
-        if gone - self._gone > AWAY and self._running:
+        if gone - self._gone > MIN_SUSPENSION and self._running:
             self.emit(vrrp_events.RouterResumed(f"{gone - self._gone:.1f} s"))
             self.apply(self._core.on_all(ev.Resumed(), now), now)
         self._gone = gone
@@ -313,7 +313,7 @@ class VrrpDriver:
 
     def _on_readable(self, wire: SocketKey, receiver: Receiver) -> None:
         now = self.begin_turn()
-        self._hear(wire, receiver, now)
+        self._receive_all(wire, receiver, now)
         self.end_turn(self._seen)
 
     def _on_socket_failure(self, wire: SocketKey, error: OperatorError) -> None:
@@ -350,7 +350,7 @@ class VrrpDriver:
         if runtime is not None:
             self.emit(vrrp_events.VrrpAnnounceFailed(runtime.name, device, reason))
 
-    def _hear(self, wire: SocketKey, receiver: Receiver, now: float) -> None:
+    def _receive_all(self, wire: SocketKey, receiver: Receiver, now: float) -> None:
         try:
             packets = receiver.drain()
         except OperatorError as error:
@@ -372,14 +372,14 @@ class VrrpDriver:
             elif (known := runtime.recall(packet)) is not None:
                 self._take(runtime, known, now)
             else:
-                self._hear_one(runtime, packet, now)
+                self._receive_packet(runtime, packet, now)
 
-    def _hear_one(self, runtime: InstanceRuntime, packet: Received, now: float) -> None:
+    def _receive_packet(self, runtime: InstanceRuntime, packet: Received, now: float) -> None:
         instance = self._core.instances.get(runtime.key)
         if instance is None:
             return
         master = instance.master
-        verdict = runtime.judge(packet, master.address if master else NO_ADDRESS, time.time())
+        verdict = runtime.validate(packet, master.address if master else NO_ADDRESS, time.time())
         if isinstance(verdict, Reject):
             runtime.counters.rejected[verdict.kind] += 1
             if verdict.kind is RejectKind.OTHER_CLUSTER:
@@ -468,7 +468,7 @@ class VrrpDriver:
             self._restrain(due, now)
             self._answer(held, now)
         if due:
-            self._look_again(due)
+            self._recheck_timers(due)
 
     def _answer(self, held: dict[InstanceKey, Fault | None], now: float) -> None:
         """Report to the state machines whether the kernel installed everything they requested."""
@@ -497,7 +497,7 @@ class VrrpDriver:
         self._read_sockets(self.begin_turn())
         self.end_turn(self._seen)
 
-    def _look_again(self, due: list[InstanceKey]) -> None:
+    def _recheck_timers(self, due: list[InstanceKey]) -> None:
         """Read all waiting packets, then check the timers of the *due* instances again."""
         self._read_sockets(max(self._seen, self._loop.time()))
         now = self._seen
@@ -517,7 +517,7 @@ class VrrpDriver:
     def _read_sockets(self, now: float) -> None:
         self._seen = now
         for wire, receiver in self.advert_sockets.receivers():
-            self._hear(wire, receiver, now)
+            self._receive_all(wire, receiver, now)
 
     def _report_effect(self, effect: fx.Effect, now: float) -> None:
         """Report an effect to the log and to the callbacks."""

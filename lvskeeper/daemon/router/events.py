@@ -111,7 +111,7 @@ def report(
     counters = runtime.counters
     peers = ", ".join(
         f"{format_address(address)} (priority {seen.priority}, {seen.adverts} adverts, "
-        f"{format_duration(now - seen.heard)} ago)"
+        f"{format_duration(now - seen.received_at)} ago)"
         for address, seen in runtime.peers.items()
     )
     announced = []

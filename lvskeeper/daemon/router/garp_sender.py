@@ -12,7 +12,7 @@ from lvskeeper.kernel.network.neighbours import NeighbourAnnouncer, NoNeighbours
 from lvskeeper.vrrp.announce import Announcement
 from lvskeeper.vrrp.types import InstanceKey
 
-MOST_PREPARED: Final = 16
+MAX_PREPARED: Final = 16
 """The kernel needs about 20 ms to close a packet socket, and a stop must stay quick."""
 
 
@@ -32,7 +32,7 @@ class GarpSender:
 
     def prepare(self, devices: Iterable[str]) -> None:
         """Open the sockets of some *devices* now: at a take-over, no descriptor may be left."""
-        for device in islice(dict.fromkeys(devices), MOST_PREPARED):
+        for device in islice(dict.fromkeys(devices), MAX_PREPARED):
             with contextlib.suppress(OperatorError):  # an announcement reports it
                 self._announcer(device)
 

@@ -49,7 +49,7 @@ class PeerSeen(Struct):
 
     priority: int
     adverts: int
-    heard: float
+    received_at: float
     """When the last advert came, in monotonic seconds."""
     checksum: ChecksumKind
 
@@ -125,7 +125,7 @@ class InstanceRuntime:
         """The source address of sent adverts."""
         self.counters: Final = Counters()
         self.peers: Final[dict[Address, PeerSeen]] = {}
-        self.told: Final[set[RejectKind | NoteKind]] = set()
+        self.reported: Final[set[RejectKind | NoteKind]] = set()
         """Problems reported since the last transition."""
         self.insisted: Final[set[Address]] = set()
         """Weaker routers reported since the last transition, at most
@@ -159,7 +159,7 @@ class InstanceRuntime:
         """The highest sequence number of an authentication header, received or sent; the next
         advert uses the number after it.
         """
-        self.heard_sequence = 0
+        self.received_sequence = 0
         """The highest accepted sequence number. It excludes sent adverts, because a peer may send
         the same number at the same time, which is no replay.
         """
@@ -268,7 +268,7 @@ class InstanceRuntime:
         """
         return self._remembered if received is self._memo else None
 
-    def judge(self, received: Received, master: Address, wall: float) -> Accepted | Reject:
+    def validate(self, received: Received, master: Address, wall: float) -> Accepted | Reject:
         """Validate a packet; *master* is the master of a backup, *wall* the time of day.
 
         A result without notes is remembered for :meth:`recall`.
@@ -276,7 +276,7 @@ class InstanceRuntime:
         verdict = validate(
             received,
             self.config.rules,
-            sequence=self.heard_sequence,
+            sequence=self.received_sequence,
             skip_addresses=self.config.skip_addresses and received.source == master != NO_ADDRESS,
             wall=wall,
             guard=self._replay_guard,
@@ -287,7 +287,7 @@ class InstanceRuntime:
                 if (stranger := other_cluster(verdict, self.config.rules, own)) is not None:
                     return stranger
             if verdict.sequence is not None:
-                self.heard_sequence = verdict.sequence
+                self.received_sequence = verdict.sequence
                 self.sequence = max(self.sequence, verdict.sequence)
             elif not verdict.notes and self.config.rules.hmac is None:
                 self._memo, self._remembered = received, verdict
@@ -304,9 +304,9 @@ class InstanceRuntime:
         seen = self.peers.get(accepted.source)
         if seen is None:
             if len(self.peers) >= MAX_PEERS:
-                del self.peers[min(self.peers, key=lambda peer: self.peers[peer].heard)]
+                del self.peers[min(self.peers, key=lambda peer: self.peers[peer].received_at)]
             seen = self.peers[accepted.source] = PeerSeen(priority, 0, now, accepted.checksum)
-        seen.priority, seen.heard = priority, now
+        seen.priority, seen.received_at = priority, now
         seen.checksum = self.checksum = accepted.checksum
         self.usual = None
         seen.adverts += 1
@@ -317,7 +317,7 @@ class InstanceRuntime:
         self.history.on_change(change, now)
         self.counters.became_master += change.new is State.MASTER
         self.counters.released_master += change.old is State.MASTER
-        self.told.clear()
+        self.reported.clear()
         self.insisted.clear()
 
     def living_master(self, now: float) -> tuple[Address, int] | None:
@@ -329,7 +329,7 @@ class InstanceRuntime:
 
     def first(self, kind: RejectKind | NoteKind) -> bool:
         """Return whether *kind* is new since the last transition, and mark it as reported."""
-        if kind in self.told:
+        if kind in self.reported:
             return False
-        self.told.add(kind)
+        self.reported.add(kind)
         return True

@@ -55,7 +55,7 @@ _MONITORED: Final = frozenset({
 })  # fmt: skip
 """Kinds of faults that this module detects."""
 
-SETTLE: Final = 0.1
+ADDRESS_LOSS_DELAY: Final = 0.1
 """Seconds. DHCP clients remove the machine's address for a moment when its lease changes."""
 
 
@@ -84,7 +84,7 @@ class InterfaceMonitor:
         """The last reported state of each interface."""
         self._macs: dict[str, bytes] = {}
         self._hold_timer: asyncio.TimerHandle | None = None
-        self._settle_timer: asyncio.TimerHandle | None = None
+        self._loss_timer: asyncio.TimerHandle | None = None
         """Until then, an address that this machine has lost may come back."""
         self._behind = False
         """Whether notifications were lost or not handled; the next upkeep then reads everything
@@ -229,9 +229,9 @@ class InterfaceMonitor:
                     device = self._links.name(item.present.index)
                     added[item.present.address, item.present.prefix, device] = item.port
             self._repair()
-            if self._may_settle(news):
-                if self._settle_timer is None:
-                    self._settle_timer = self._loop.call_later(SETTLE, self._on_settled)
+            if self._may_return(news):
+                if self._loss_timer is None:
+                    self._loss_timer = self._loop.call_later(ADDRESS_LOSS_DELAY, self._on_settled)
             else:
                 # Faults first: an instance that lost its interface has nothing to restore.
                 self.survey(now)
@@ -239,9 +239,9 @@ class InterfaceMonitor:
             if added:
                 self.vips.remove_strays(added)
             if touched:
-                self.vips.look_for_routes()
+                self.vips.check_routes_soon()
 
-    def _may_settle(self, news: Sequence[News]) -> bool:
+    def _may_return(self, news: Sequence[News]) -> bool:
         """Return whether *news* are about an address of this machine that may come back."""
         for item in news:
             # News of a working link can wait, too. The kernel sends some up to a second late.
@@ -249,7 +249,7 @@ class InterfaceMonitor:
                 isinstance(item, LinkNews) and (item.gone or not item.link.running)
             ):
                 return False
-        return self._settle_timer is not None or any(
+        return self._loss_timer is not None or any(
             isinstance(item, AddressNews)
             and item.gone
             and item.present.address not in self._virtual
@@ -257,7 +257,7 @@ class InterfaceMonitor:
         )
 
     def _on_settled(self) -> None:
-        self._settle_timer = None
+        self._loss_timer = None
         self._survey_now()
 
     def _take(self, item: News, lost: dict[AddressName, int], now: float) -> bool:
@@ -510,7 +510,7 @@ class InterfaceMonitor:
 
     def close(self) -> None:
         """Remove static addresses and virtual devices, and close the connections to the kernel."""
-        for timer in (self._hold_timer, self._settle_timer):
+        for timer in (self._hold_timer, self._loss_timer):
             if timer is not None:
                 timer.cancel()
         self._deafen()

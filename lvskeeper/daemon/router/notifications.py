@@ -29,7 +29,7 @@ Kind: TypeAlias = Literal["INSTANCE", "GROUP"]
 
 STOPPED: Final = "STOP"
 DELETED: Final = "DELETED"
-LOWER_HEARD: Final = "MASTER_RX_LOWER_PRI"
+LOWER_RECEIVED: Final = "MASTER_RX_LOWER_PRI"
 QUIET: Final = Notifies()
 
 
@@ -92,10 +92,10 @@ class VrrpNotifier:
         )
         self._pipes.replace(spec.fifos, secure=spec.script_security)
 
-    async def close(self, patience: float) -> None:
+    async def close(self, timeout: float) -> None:
         """Give scripts *patience* seconds; stop the readers, and remove the created pipes."""
         self._pipes.leave()
-        await self._scripts.close(patience)
+        await self._scripts.close(timeout)
         await self._pipes.ended()
 
     def on_state(self, runtime: InstanceRuntime, change: fx.StateChanged, *, deleted: bool) -> None:
@@ -137,7 +137,7 @@ class VrrpNotifier:
         notifies = runtime.config.notifies
         match effect:
             case fx.LowerHeard() if state is State.MASTER:
-                self.lower_heard(runtime.name, runtime.config.spec.priority, notifies)
+                self.lower_received(runtime.name, runtime.config.spec.priority, notifies)
             case fx.PriorityChanged(new=new):
                 self.priority_changed(runtime.name, state, new.total, notifies)
             case _:
@@ -188,11 +188,13 @@ class VrrpNotifier:
         if kind == "INSTANCE":
             self._last.pop(name, None)
 
-    def lower_heard(self, name: str, priority: int, notifies: Notifies, *, cause: str = "") -> None:
+    def lower_received(
+        self, name: str, priority: int, notifies: Notifies, *, cause: str = ""
+    ) -> None:
         """Report that a master received a lower priority than its own *priority*."""
-        self._write("INSTANCE", name, LOWER_HEARD, priority, passing=True)
+        self._write("INSTANCE", name, LOWER_RECEIVED, priority, passing=True)
         if notifies.lower_heard is not None:
-            facts = self._facts("INSTANCE", name, LOWER_HEARD, priority, cause)
+            facts = self._facts("INSTANCE", name, LOWER_RECEIVED, priority, cause)
             self._scripts.submit(f"instance {name}", (notifies.lower_heard,), facts, passing=True)
 
     def priority_changed(self, name: str, state: State, priority: int, notifies: Notifies) -> None:
@@ -270,19 +272,19 @@ class VrrpNotifier:
             case news.ScriptSkipped(name, seconds, started):
                 what = "still runs" if started else "is still to be started"
                 detail = f"{what} after {format_duration(seconds)}; not started again"
-                self._report_trouble(TrackKind.SCRIPT, name, detail)
+                self._report_problem(TrackKind.SCRIPT, name, detail)
             case news.ScriptUnstarted(name, reason):
-                self._report_trouble(TrackKind.SCRIPT, name, f"could not be started: {reason}")
+                self._report_problem(TrackKind.SCRIPT, name, f"could not be started: {reason}")
             case news.ScriptHostLost(reason):
                 self._emit(vrrp_events.TrackTroubled("all scripts", f"started anew: {reason}"))
             case news.FileChanged(name, old, new):
                 self._report_track(TrackKind.FILE, name, str(new), f"was {old}")
             case news.FileUnwatched(name, path, reason):
                 detail = f"{path} cannot be watched, and is looked at once a second: {reason}"
-                self._report_trouble(TrackKind.FILE, name, detail)
+                self._report_problem(TrackKind.FILE, name, detail)
             case news.FileUnwritten(name, path, reason):
                 detail = f"{path} cannot be written: {reason}"
-                self._report_trouble(TrackKind.FILE, name, detail)
+                self._report_problem(TrackKind.FILE, name, detail)
             case news.QuorumTurned(name, gained, count):
                 status = "well" if gained else "failed"
                 self._report_track(TrackKind.PROCESS, name, status, f"{count} processes")
@@ -295,5 +297,5 @@ class VrrpNotifier:
     def _report_track(self, kind: TrackKind, name: str, status: str, detail: str) -> None:
         self._emit(vrrp_events.TrackChanged(str(TrackId(kind, name)), status, detail))
 
-    def _report_trouble(self, kind: TrackKind, name: str, detail: str) -> None:
+    def _report_problem(self, kind: TrackKind, name: str, detail: str) -> None:
         self._emit(vrrp_events.TrackTroubled(str(TrackId(kind, name)), detail))

@@ -68,15 +68,15 @@ BEAT_INTERVAL: Final = 1.0
 UPKEEP_INTERVAL: Final = 1.0
 """Seconds between two attempts to repair what failed: sockets, VMACs."""
 
-SECOND_LOOK: Final = 0.5
+RECHECK_DELAY: Final = 0.5
 """Seconds that this event loop must run after the director's timeout before the director counts as
 silent.
 """
 
-TABLE_PATIENCE: Final = 5.0
+TABLE_TIMEOUT: Final = 5.0
 """Seconds that nft gets to remove lvskeeper's table at a stop."""
 
-SCRIPT_PATIENCE: Final = 2.0
+SCRIPT_TIMEOUT: Final = 2.0
 """Seconds that notify scripts get to finish at a stop."""
 
 _DIRECTOR: Final = Fault(FaultKind.DIRECTOR)
@@ -133,7 +133,7 @@ class RouterRole:
             self._tasks = tasks
             background = [
                 tasks.create_task(work)
-                for work in (self._beat(), self._upkeep(), self._vip_firewall.look_after())
+                for work in (self._beat(), self._upkeep(), self._vip_firewall.maintain())
             ]
             try:
                 stopped = await self._receive()
@@ -174,7 +174,7 @@ class RouterRole:
         match message:
             case DirectorHeartbeat():
                 self._driver.restraint.director = message
-                self._hear_director()
+                self._on_heartbeat()
             case ServiceStates(states):
                 self._service_tracking.on_states(states)
             case Report():
@@ -244,7 +244,7 @@ class RouterRole:
 
     def _begin(self, spec: RouterSpec) -> None:
         self._interface_monitor.prepare(spec)
-        configs, faults = self._look(spec)
+        configs, faults = self._read_interfaces(spec)
         statuses = self._statuses(spec)
         self._notifier.configure(spec)
         groups = [group.spec for group in spec.groups]
@@ -283,7 +283,7 @@ class RouterRole:
         self._driver.start()
         self._bfd.follow_soon()
 
-    def _look(
+    def _read_interfaces(
         self, spec: RouterSpec
     ) -> tuple[list[InstanceConfig], Mapping[InstanceKey, frozenset[Fault]]]:
         """Return the instances with their present source addresses, and the faults of new ones."""
@@ -308,7 +308,7 @@ class RouterRole:
             self._driver.retire(leaving)
             self._retiring = False
         self._interface_monitor.prepare(spec)
-        configs, faults = self._look(spec)
+        configs, faults = self._read_interfaces(spec)
         self._notifier.configure(spec)
         groups = [group.spec for group in spec.groups]
         self._driver.reload(configs, groups, faults, served, self._statuses(spec))
@@ -356,7 +356,7 @@ class RouterRole:
         """Pass a transition to the claim listener and the notifier."""
         if State.MASTER in {change.old, change.new}:
             self._claim_listener.follow_soon()
-        self._address_moves.look_soon()
+        self._address_moves.continue_soon()
         self._notifier.on_state(runtime, change, deleted=self._retiring)
 
     def on_group(self, change: fx.GroupChanged) -> None:
@@ -395,7 +395,7 @@ class RouterRole:
             return
         # If this process was blocked, heartbeats may be waiting in the channel.
         self._suspected = min(self._suspected, now)
-        if now - self._suspected >= SECOND_LOOK:
+        if now - self._suspected >= RECHECK_DELAY:
             self._silent = True
             self._driver.emit(vrrp_events.DirectorSilent(format_duration(silent)))
             self._loop.call_soon(self._miss_director)
@@ -404,7 +404,7 @@ class RouterRole:
         if self._silent:  # else a heartbeat came in the same turn
             self._driver.event_for_all(ev.Faulted(_DIRECTOR))
 
-    def _hear_director(self) -> None:
+    def _on_heartbeat(self) -> None:
         now = self._loop.time()
         silent, self._beaten = now - self._beaten, now
         if self._silent:
@@ -427,8 +427,8 @@ class RouterRole:
             self._interface_monitor.sweep()
         self._interface_monitor.close()
         await self._tracking.close()
-        await self._vip_firewall.close(TABLE_PATIENCE)
-        await self._notifier.close(SCRIPT_PATIENCE)
+        await self._vip_firewall.close(TABLE_TIMEOUT)
+        await self._notifier.close(SCRIPT_TIMEOUT)
         await self._script_runner.close()
         self._driver.close()
 
@@ -444,10 +444,10 @@ class RouterRole:
             if self._spec is not None:
                 self._interface_monitor.upkeep()
                 self._bfd.follow_soon()  # a source address may have changed
-                self._bfd.look(self._loop.time())
+                self._bfd.poll(self._loop.time())
                 self._driver.announce_aside(self._loop.time())
                 self._driver.retry_sending()
-                self._address_moves.look_soon()
+                self._address_moves.continue_soon()
                 self._service_tracking.report()
             self._rounds += 1
 

@@ -25,7 +25,7 @@ from lvskeeper.vrrp.tracking import FAILED, WELL, Status, TrackId
 from lvskeeper.vrrp.types import InstanceKey
 from lvskeeper.vrrp.validate import Received
 
-CHECK_PAUSE: Final = 1.0
+MIN_CHECK_INTERVAL: Final = 1.0
 """Seconds. Shortest time between two requests for early checks."""
 
 _OWN_FAULTS: Final = frozenset({FaultKind.SERVICE, FaultKind.GROUP})
@@ -48,14 +48,14 @@ class _Tracker(Struct):
 class ServiceTracking:
     """Gives the tracked virtual servers their statuses; *ask* sends to the director role."""
 
-    def __init__(self, driver: VrrpDriver, ask: Callable[[CheckServices], None]) -> None:
+    def __init__(self, driver: VrrpDriver, request_checks: Callable[[CheckServices], None]) -> None:
         self._driver: Final = driver
-        self._ask: Final = ask
+        self._request_checks: Final = request_checks
         self._loop: Final = asyncio.get_running_loop()
         self._sender: Final = os.urandom(wire.SENDER_SIZE)
         self._trackers: dict[InstanceKey, _Tracker] = {}
         self._own: dict[str, Evidence] = {}
-        self._asked = -inf
+        self._requested_at = -inf
         self._awaited = False
         """Whether a peer waits for the result of early checks."""
 
@@ -166,9 +166,9 @@ class ServiceTracking:
                 if new is not before.get(track.name):
                     self._driver.on_status(track, tracker.status(track))
         self._awaited = bool(to_check)
-        if to_check and now - self._asked >= CHECK_PAUSE:
-            self._asked = now
-            self._ask(CheckServices(tuple(sorted(to_check))))
+        if to_check and now - self._requested_at >= MIN_CHECK_INTERVAL:
+            self._requested_at = now
+            self._request_checks(CheckServices(tuple(sorted(to_check))))
 
 
 def _outline(states: Mapping[str, Evidence]) -> dict[str, tuple[bool, bool]]:

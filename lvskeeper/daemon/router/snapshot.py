@@ -148,7 +148,7 @@ def _view_instance(
         announced=max(0.0, now - max(announced)) if announced else None,
         tracks=(),
         peers=tuple(
-            PeerView(format_address(address), seen.priority, seen.adverts, now - seen.heard)
+            PeerView(format_address(address), seen.priority, seen.adverts, now - seen.received_at)
             for address, seen in runtime.peers.items()
         ),
         counters=_counters(runtime),

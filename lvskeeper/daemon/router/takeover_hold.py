@@ -11,7 +11,7 @@ from lvskeeper.kernel.nft.takeover_hold import HoldSwitch
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
 
-REST: Final = 0.1
+MIN_HOLD_INTERVAL: Final = 0.1
 """Seconds after a hold in which another take-over starts none: sync groups have many instances."""
 
 
@@ -33,7 +33,7 @@ class TakeoverHold:
 
         The kernel delays the transaction while the director has one: 60 ms with 5,000 services.
         """
-        if not self._seconds or now - self._begun < REST:
+        if not self._seconds or now - self._begun < MIN_HOLD_INTERVAL:
             return
         self._begun = now
         turned = asyncio.get_running_loop().run_in_executor(None, _turn_on, self._seconds)

@@ -17,7 +17,7 @@ from lvskeeper.vrrp.states import Cause
 from lvskeeper.vrrp.timers import LOWEST
 
 FULL: Final = "its conntrack table is full"
-FRESH: Final = 0.05
+SIZE_CACHE_TIMEOUT: Final = 0.05
 """Seconds for which one reading of its size counts: hundreds of instances may be due at once."""
 FIRST_ADVERT: Final = 1.25
 """Advert intervals within which a starting backup receives an advert of a master."""
@@ -78,7 +78,7 @@ class TakeoverRestraint:
         return Master.ANSWERING if answered else Master.SILENT
 
     def _obstacles(self, runtime: InstanceRuntime, now: float) -> Obstacles:
-        if now - self._full[0] > FRESH:
+        if now - self._full[0] > SIZE_CACHE_TIMEOUT:
             self._full = now, is_nearly_full()
         full, director = self._full[1], self.director
         # Orders may have been given while the link of the instance was down

@@ -16,9 +16,9 @@ from lvskeeper.observe.status.views import ProblemView
 from lvskeeper.units import format_duration
 from lvskeeper.vrrp.virtual_resources import HeldAddress
 
-LOOK_INTERVAL: Final = 1.0
+POLL_INTERVAL: Final = 1.0
 """Seconds between two checks of the ruleset without a notification, and between two repairs."""
-CHANGE_PAUSE: Final = 0.25
+CHANGE_DELAY: Final = 0.25
 """Seconds after a notification: a busy firewall must not occupy the loop that sends adverts."""
 
 
@@ -49,15 +49,15 @@ class VipFirewallManager:
         self._pending = True
         await self._retrying.guarded("table", self._renew)
 
-    async def look_after(self) -> None:
+    async def maintain(self) -> None:
         """Restore the table whenever another program changes the ruleset."""
         while True:
-            changed = await self._watch.changed(LOOK_INTERVAL)
+            changed = await self._watch.changed(POLL_INTERVAL)
             self._pending |= changed and not any(self._wanted)  # a saved copy may have come
             if not await self._retrying.guarded("table", self._renew):
-                await asyncio.sleep(LOOK_INTERVAL)
+                await asyncio.sleep(POLL_INTERVAL)
             elif changed:
-                await asyncio.sleep(CHANGE_PAUSE)
+                await asyncio.sleep(CHANGE_DELAY)
 
     async def _renew(self) -> None:
         if self._pending:
@@ -66,18 +66,18 @@ class VipFirewallManager:
             await self._firewall.sweep()
             self._pending = False
         elif await self._firewall.renew():
-            await asyncio.sleep(LOOK_INTERVAL)
+            await asyncio.sleep(POLL_INTERVAL)
 
-    async def close(self, patience: float) -> None:
+    async def close(self, timeout: float) -> None:
         """Remove the table within *patience* seconds, also that of an earlier router."""
         try:
-            async with asyncio.timeout(patience):
+            async with asyncio.timeout(timeout):
                 await self._firewall.sweep()
                 await self._firewall.close()
         except OperatorError as error:
             self._emit(events.UpkeepFailed(error.message, error.hint))
         except TimeoutError:
-            problem = f"nft did not remove our table within {format_duration(patience)}"
+            problem = f"nft did not remove our table within {format_duration(timeout)}"
             self._emit(events.UpkeepFailed(problem, "Run `lvskeeper cleanup`."))
         self._watch.stop()
 

@@ -28,11 +28,11 @@ from lvskeeper.vrrp.virtual_resources import HeldAddress, Rule
 
 STATIC: Final = "static"
 """Owner of static addresses, routes and rules."""
-RESTORE_PAUSE: Final = 0.2
+MIN_RESTORE_INTERVAL: Final = 0.2
 """Seconds. Shortest time between two restorations for one instance, because another program may
 remove the addresses again and again.
 """
-ROUTE_PAUSE: Final = 0.1
+ROUTE_CHECK_DELAY: Final = 0.1
 """Seconds from a notification that may have affected routes to the check of the routes."""
 FENCE_SHARE: Final = 3
 """How often a fenced address is refreshed in its lifetime."""
@@ -67,7 +67,7 @@ class VipManager:
         """Timers of delayed restorations."""
         self._tried: dict[str, set[AddressName]] = {}
         """The addresses that the kernel accepted for each owner at the last attempt."""
-        self._route_look: asyncio.TimerHandle | None = None
+        self._route_check: asyncio.TimerHandle | None = None
         self._fence: asyncio.TimerHandle | None = None
 
     @property
@@ -96,7 +96,7 @@ class VipManager:
         self._refusals.try_soon()
         if not self._installer.may_change():
             for config in spec.instances:
-                self._judge(str(config.spec.key), tuple(map(forbidden, config.addresses)))
+                self._update_fault(str(config.spec.key), tuple(map(forbidden, config.addresses)))
 
     def _possible(self, spec: RouterSpec) -> Holdings:
         """Return all that may be held."""
@@ -183,7 +183,7 @@ class VipManager:
         self._tried[owner] = (
             set() if result.refusals else {address.name for address in wanted.addresses}
         )
-        fault = self._judge(owner, result.refusals)
+        fault = self._update_fault(owner, result.refusals)
         if fault is None or fault.kind is not FaultKind.REFUSED:
             self._in_place.add(owner)
             self._report_held(owner, self._installer.accepted(wanted), result.seconds)
@@ -199,10 +199,10 @@ class VipManager:
         """Return the fault of an instance whose addresses, routes or rules the kernel refused."""
         return self._refusals.fault(str(config.spec.key))
 
-    def _judge(self, owner: str, refusals: tuple[Refusal, ...]) -> Fault | None:
+    def _update_fault(self, owner: str, refusals: tuple[Refusal, ...]) -> Fault | None:
         self._report_refused(owner, refusals)
         addresses = frozenset(self._addresses.get(owner, ()))
-        return self._refusals.judge(owner, refusals, self._loop.time(), addresses=addresses)
+        return self._refusals.fault_of(owner, refusals, self._loop.time(), addresses=addresses)
 
     def release(self, runtime: InstanceRuntime) -> None:
         """Remove what *runtime* holds."""
@@ -297,18 +297,18 @@ class VipManager:
         """Whether any route is held; the kernel may remove routes without a notification."""
         return any(held.routes for held in self._installer.held.values())
 
-    def look_for_routes(self) -> None:
+    def check_routes_soon(self) -> None:
         """Check soon which routes still exist."""
-        if self._route_look is None:
-            self._route_look = self._loop.call_later(ROUTE_PAUSE, self._look_for_routes)
+        if self._route_check is None:
+            self._route_check = self._loop.call_later(ROUTE_CHECK_DELAY, self._check_routes)
 
-    def _look_for_routes(self) -> None:
-        self._route_look = None
+    def _check_routes(self) -> None:
+        self._route_check = None
         try:
             missing = self._installer.missing_routes()
         except OperatorError as error:
             self._driver.emit(UpkeepFailed(error.message, error.hint))
-            self.look_for_routes()
+            self.check_routes_soon()
             return
         with self._driver.turn() as now:
             for owner, routes in missing.items():
@@ -352,7 +352,7 @@ class VipManager:
             if addresses or gone:
                 self._lost(owner, ", ".join((*addresses, *gone)), "", now)
         if self.has_routes:
-            self.look_for_routes()
+            self.check_routes_soon()
 
     def _lost(self, owner: str, what: str, by: str, now: float) -> None:
         """Restore what *owner* lost, at once or after a pause."""
@@ -364,7 +364,7 @@ class VipManager:
         self._driver.emit(vip_events.VipLost(self._names.get(owner, owner), what, by, count))
         if owner in self._waiting:
             return
-        pause = self._restored.get(owner, -inf) + RESTORE_PAUSE - now
+        pause = self._restored.get(owner, -inf) + MIN_RESTORE_INTERVAL - now
         if pause > 0:
             self._waiting[owner] = self._loop.call_later(pause, self._restore_later, owner)
         else:
@@ -392,7 +392,7 @@ class VipManager:
         if runtime is None:
             self._report_refused(owner, refusals)
         else:
-            self._driver.on_refusal(runtime.key, self._judge(owner, refusals), now)
+            self._driver.on_refusal(runtime.key, self._update_fault(owner, refusals), now)
 
     def _runtime(self, owner: str) -> InstanceRuntime | None:
         return next(
@@ -442,15 +442,17 @@ class VipManager:
                 continue
             before = self._refusals.fault(owner)
             if owner in self._installer.held:
-                changed |= self._judge(owner, self._installer.restore(owner).refusals) != before
+                changed |= (
+                    self._update_fault(owner, self._installer.restore(owner).refusals) != before
+                )
                 continue
             wanted = self._refusals.to_try(owner, self._wanted(runtime.config, runtime.addresses))
-            changed |= self._judge(owner, self._installer.try_out(wanted)) != before
+            changed |= self._update_fault(owner, self._installer.try_out(wanted)) != before
         return changed
 
     def close(self) -> None:
         """Remove all that is still held."""
-        for handle in (self._fence, self._route_look, *self._waiting.values()):
+        for handle in (self._fence, self._route_check, *self._waiting.values()):
             if handle is not None:
                 handle.cancel()
         self._waiting.clear()

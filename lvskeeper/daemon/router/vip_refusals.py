@@ -13,7 +13,7 @@ from lvskeeper.kernel.network.rtnetlink_changes import AddAddress, AddRoute, Add
 from lvskeeper.vrrp.states import Fault, FaultKind
 from lvskeeper.vrrp.virtual_resources import HeldAddress, Route, Rule
 
-TRY_PAUSE: Final = 10.0
+MAX_RETRY_DELAY: Final = 10.0
 """Seconds. Longest time between two attempts; changed interfaces and addresses cause one too."""
 
 Held: TypeAlias = HeldAddress | Route | Rule
@@ -33,7 +33,7 @@ class VipRefusals:
         self._refused: dict[str, _Refused] = {}
         self._due = inf
 
-    def judge(
+    def fault_of(
         self,
         owner: str,
         refusals: Iterable[Refusal],
@@ -61,7 +61,7 @@ class VipRefusals:
         kind = FaultKind.REFUSED if useless else FaultKind.PARTLY_REFUSED
         fault = Fault(kind, f"{first.change}{more}: {first.reason}")
         self._refused[owner] = _Refused(fault, refused)
-        self._due = min(self._due, now + TRY_PAUSE)
+        self._due = min(self._due, now + MAX_RETRY_DELAY)
         return fault
 
     def fault(self, owner: str) -> Fault | None:
@@ -77,7 +77,7 @@ class VipRefusals:
         """Return the owners whose refused resources are due for a retry."""
         if not self._refused or now < self._due:
             return ()
-        self._due = now + TRY_PAUSE
+        self._due = now + MAX_RETRY_DELAY
         return tuple(self._refused)
 
     def to_try(self, owner: str, wanted: Holdings) -> Holdings:

@@ -30,7 +30,7 @@ VIRTUAL_MAC: Final = bytes.fromhex("00005e00")
 """The first 4 bytes of VRRP's virtual MAC addresses."""
 LINK_SCOPE: Final = 253
 """``RT_SCOPE_LINK``."""
-MOST_REPAIRS: Final = 10
+MAX_REPAIRS: Final = 10
 """Repairs of a device in a row. If it is still wrong, the kernel stores something else."""
 
 
@@ -107,7 +107,7 @@ class VmacManager:
             if self._links.link(device.lower) and not self._is_well(device, *needs)
         ]
         self._repairs = Counter({device.name: self._repairs[device.name] for device, _ in missing})
-        hopeless = [device for device, _ in missing if self._repairs[device.name] >= MOST_REPAIRS]
+        hopeless = [device for device, _ in missing if self._repairs[device.name] >= MAX_REPAIRS]
         self._report("hopeless", map(_stays_wrong, hopeless), ())
         missing = [(device, needs) for device, needs in missing if device not in hopeless]
         if not missing:
@@ -175,7 +175,7 @@ class VmacManager:
 
 
 def _stays_wrong(device: Device) -> Refusal:
-    reason = f"it is still different after {MOST_REPAIRS} repairs"
+    reason = f"it is still different after {MAX_REPAIRS} repairs"
     return Refusal(device, reason, "see `ip -d link`; a reload tries again")
 
 

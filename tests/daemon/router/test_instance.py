@@ -56,17 +56,17 @@ def test_signed_adverts_that_cross_have_the_same_number_and_count_both() -> None
     one, other = signer("192.0.2.1"), signer("192.0.2.2")
     for _ in range(3):
         here, there = sent(one), sent(other)
-        assert isinstance(one.judge(there, NO_ADDRESS, 0.0), Accepted)
-        assert isinstance(other.judge(here, NO_ADDRESS, 0.0), Accepted)
+        assert isinstance(one.validate(there, NO_ADDRESS, 0.0), Accepted)
+        assert isinstance(other.validate(here, NO_ADDRESS, 0.0), Accepted)
     assert one.sequence == other.sequence == 3
 
 
 def test_a_signed_advert_counts_once_and_the_answer_continues_its_sequence() -> None:
     one, other = signer("192.0.2.1"), signer("192.0.2.2")
     packets = [sent(one) for _ in range(5)]
-    assert isinstance(other.judge(packets[4], NO_ADDRESS, 0.0), Accepted)
+    assert isinstance(other.validate(packets[4], NO_ADDRESS, 0.0), Accepted)
     for packet in packets:
-        verdict = other.judge(packet, NO_ADDRESS, 0.0)
+        verdict = other.validate(packet, NO_ADDRESS, 0.0)
         assert isinstance(verdict, Reject)
         assert verdict.kind is RejectKind.REPLAY
     answer = sent(other)
@@ -99,7 +99,7 @@ def judged(runtime: InstanceRuntime, source: str, kind: ChecksumKind, to: Addres
     here = parse_address(source)
     data = encode(Advert(3, 51, 100, 1.0, (VIP,)), here, to, checksum=kind)
     packet = Received(here, to, 255, read_message(data), len(data))
-    accepted = runtime.judge(packet, NO_ADDRESS, 0.0)
+    accepted = runtime.validate(packet, NO_ADDRESS, 0.0)
     assert isinstance(accepted, Accepted)
     runtime.note_peer(accepted, 0.0)
 

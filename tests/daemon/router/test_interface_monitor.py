@@ -19,7 +19,7 @@ from support.waiting import until
 from lvskeeper.daemon.router import interface_monitor as guard_module
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime
-from lvskeeper.daemon.router.interface_monitor import SETTLE, InterfaceMonitor
+from lvskeeper.daemon.router.interface_monitor import ADDRESS_LOSS_DELAY, InterfaceMonitor
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec, VmacSpec
 from lvskeeper.kernel.network.netlink import NETLINK_ROUTE, KernelSocket
 from lvskeeper.kernel.network.rtnetlink import RouteClient
@@ -228,7 +228,7 @@ async def test_an_address_that_a_dhcp_client_renews_moves_nothing(
             it.host.ip(f"address delete {own}", *meanwhile)
             await asyncio.sleep(0.002)
             it.host.ip(f"address add {own}")
-            await asyncio.sleep(2 * SETTLE)
+            await asyncio.sleep(2 * ADDRESS_LOSS_DELAY)
         assert it.changes[before:] == []
         it.host.ip(f"address delete {own}")
         await until(lambda: it.driver.state(one.spec.key) is State.FAULT)

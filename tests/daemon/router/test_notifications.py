@@ -162,7 +162,7 @@ async def test_scripts_get_the_arguments_of_keepalived(bench: Bench) -> None:
     notifier.entered("INSTANCE", "VI_1", State.INIT, 100, ALL)
     notifier.entered("INSTANCE", "VI_1", State.BACKUP, 100, ALL)
     notifier.entered("INSTANCE", "VI_1", State.MASTER, 100, ALL)
-    notifier.lower_heard("VI_1", 100, ALL)
+    notifier.lower_received("VI_1", 100, ALL)
     notifier.entered("INSTANCE", "VI_1", State.FAULT, 90, ALL)
     notifier.stopped("INSTANCE", "VI_1", 90, ALL)
     outcomes = await bench.ran(9)
@@ -282,7 +282,7 @@ async def test_too_many_events_leave_all_scripts_of_the_latest_state(
     for number in range(MAX_WAITING + 1):
         bench.notifier.entered("INSTANCE", "VI_1", State.MASTER, number, ALL)
     for _ in range(5):
-        bench.notifier.lower_heard("VI_1", 100, ALL)
+        bench.notifier.lower_received("VI_1", 100, ALL)
     go.touch()
     outcomes = await bench.ran(4)
     assert [(outcome.output, outcome.skipped) for outcome in outcomes] == [
@@ -362,7 +362,7 @@ async def test_lines_of_a_fifo_match_keepalived(bench: Bench, pipe: Path) -> Non
     notifier.entered("INSTANCE", "VI_1", State.BACKUP, 100, nothing)
     notifier.entered("INSTANCE", "VI_1", State.MASTER, 100, nothing)
     notifier.entered("GROUP", "G1", State.MASTER, 100, nothing)
-    notifier.lower_heard("VI_1", 100, nothing)
+    notifier.lower_received("VI_1", 100, nothing)
     notifier.priority_changed("VI_1", State.MASTER, 90, nothing)
     notifier.priority_changed("VI_1", State.MASTER, 90, priorities)
     notifier.priority_changed("VI_1", State.FAULT, 80, priorities)
@@ -481,7 +481,7 @@ async def test_a_full_pipe_drops_lines_is_reported_once_and_ends_with_the_curren
     for number in range(lines):
         state = State.BACKUP if number % 2 else State.MASTER
         notifier.entered("INSTANCE", f"VI_{number % 3}", state, number % 255, Notifies())
-    notifier.lower_heard("VI_0", 255, Notifies())
+    notifier.lower_received("VI_0", 255, Notifies())
     assert unqueued_time() - start < 2
     assert bench.problems == [
         f"FIFO {pipe} is full because no program reads it; events are dropped"

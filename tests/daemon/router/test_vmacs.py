@@ -9,7 +9,7 @@ from support.vrrp_site import instance
 from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.router import compile_router
 from lvskeeper.daemon.router.link_table import LinkTable
-from lvskeeper.daemon.router.vmacs import MOST_REPAIRS, VmacManager
+from lvskeeper.daemon.router.vmacs import MAX_REPAIRS, VmacManager
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 
 pytestmark = pytest.mark.root
@@ -22,11 +22,11 @@ def test_a_device_that_stays_wrong_is_reported():
         manager = VmacManager(client, links, events.append)
         links.fill(client.links(), client.addresses(), 0.0)
         repairs = int(manager.prepare(compile_router(config)))
-        for _ in range(2 * MOST_REPAIRS):
+        for _ in range(2 * MAX_REPAIRS):
             here.ip("link set vrrp.5 down")
             links.fill(client.links(), client.addresses(), 0.0)
             repairs += manager.repair()
-        assert repairs == MOST_REPAIRS
+        assert repairs == MAX_REPAIRS
         (refusal,) = manager.problems
         assert refusal.what == f"make macvlan vrrp.5 on {DEVICE}"
         manager.close()
