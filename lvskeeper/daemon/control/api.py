@@ -30,7 +30,7 @@ from lvskeeper.daemon.ipc.requests import (
     Response,
     WriteRecording,
 )
-from lvskeeper.daemon.runtime.name_lookup import look_up
+from lvskeeper.daemon.runtime.name_lookup import start_lookup
 from lvskeeper.observe.status.nodes import ClusterView
 from lvskeeper.observe.status.snapshot import API_VERSION, CODES, Failure, Problem
 
@@ -157,6 +157,6 @@ async def _who(request: web.Request) -> str:
     _pid, uid, _gid = form.unpack(sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, form.size))
     try:
         async with asyncio.timeout(NAME_TIMEOUT):
-            return (await look_up(partial(pwd.getpwuid, uid))).pw_name
+            return (await start_lookup(partial(pwd.getpwuid, uid))).pw_name
     except (LookupError, TimeoutError):
         return f"uid {uid}"

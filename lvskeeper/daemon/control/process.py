@@ -35,7 +35,7 @@ from lvskeeper.daemon.ipc.requests import (
     ToControl,
 )
 from lvskeeper.daemon.runtime.gc_pause import GC
-from lvskeeper.daemon.runtime.name_lookup import SILENCE, look_up
+from lvskeeper.daemon.runtime.name_lookup import REPORT_DELAY, start_lookup
 from lvskeeper.errors import ExitStatus
 from lvskeeper.kernel.system.namespace import separate_ipvs
 from lvskeeper.kernel.system.safe_paths import held, located
@@ -124,8 +124,8 @@ class ControlServer:
         try:
             if before != wanted:
                 _close_access(self._path)
-            answer = look_up(partial(_group_id, group))
-            await asyncio.wait({answer}, timeout=SILENCE)
+            answer = start_lookup(partial(_group_id, group))
+            await asyncio.wait({answer}, timeout=REPORT_DELAY)
             if not answer.done():
                 await self._report(f"the lookup of the group {group} takes long")
             set_access(self._path, mode, await answer)

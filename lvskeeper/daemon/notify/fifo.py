@@ -8,7 +8,7 @@ import stat
 from collections.abc import Callable, Hashable
 from typing import Final, final
 
-from lvskeeper.daemon.runtime.name_lookup import SILENCE
+from lvskeeper.daemon.runtime.name_lookup import REPORT_DELAY
 from lvskeeper.daemon.scripts.runner import TRUSTED, ScriptRunner
 from lvskeeper.daemon.specs.common import Fifo, Script
 from lvskeeper.kernel.system.safe_paths import located, open_file, remove
@@ -74,7 +74,7 @@ class FifoWriter:
         """Run *argv*; return why it has failed."""
         change = self._loop.create_task(self._runner.run(Script(argv), None, options=TRUSTED))
         try:
-            await asyncio.wait({change}, timeout=SILENCE)
+            await asyncio.wait({change}, timeout=REPORT_DELAY)
             if not change.done():
                 self._on_problem(
                     f"FIFO {self.path}: its owner is not set yet: the lookup of the user takes long"
@@ -87,7 +87,7 @@ class FifoWriter:
     async def owned(self) -> None:
         """Wait for the change of the owner, with a time limit: a reader cannot open it before."""
         if self._owning is not None:
-            await asyncio.wait({self._owning}, timeout=SILENCE)
+            await asyncio.wait({self._owning}, timeout=REPORT_DELAY)
 
     def write(self, subject: Hashable, line: bytes, *, passing: bool) -> None:
         """Write *line*, or drop it if the pipe is full.

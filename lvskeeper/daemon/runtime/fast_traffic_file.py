@@ -15,7 +15,7 @@ from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.system.safe_paths import remove
 
 FILE: Final = "fast_path.json"
-RATES_LAST: Final = 30.0
+RATES_TIMEOUT: Final = 30.0
 """Seconds. While there is traffic, a living director writes the file more often."""
 
 
@@ -34,7 +34,7 @@ def read_tallies(run_dir: Path) -> dict[Subject, Tally]:
         age = time.time() - (run_dir / FILE).stat().st_mtime
     except OSError:
         return {}
-    if age > RATES_LAST:
+    if age > RATES_TIMEOUT:
         return {key: replace(tally, rates=Counts()) for key, tally in saved.tallies}
     return dict(saved.tallies)
 

@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 
 MAX_LOOKUPS: Final = 8
 """Lookups that may wait for an answer; further ones fail at once."""
-SILENCE: Final = 5.0
+REPORT_DELAY: Final = 5.0
 """Seconds without an answer until that is reported."""
 
 _free: Final = threading.BoundedSemaphore(MAX_LOOKUPS)
@@ -17,7 +17,7 @@ _free: Final = threading.BoundedSemaphore(MAX_LOOKUPS)
 T = TypeVar("T")
 
 
-def look_up(work: Callable[[], T]) -> asyncio.Future[T]:
+def start_lookup(work: Callable[[], T]) -> asyncio.Future[T]:
     """Run *work* in a thread and return a future of its result.
 
     If too many lookups wait already, the future has a ``LookupError``. The thread is not one of the

@@ -14,7 +14,7 @@ def allow_open_files(number: int = MAX_FILES) -> int:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
         return number
-    most = number if hard == resource.RLIM_INFINITY else min(hard, number)
-    if soft < most:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (most, hard))
-    return most
+    limit = number if hard == resource.RLIM_INFINITY else min(hard, number)
+    if soft < limit:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
+    return limit

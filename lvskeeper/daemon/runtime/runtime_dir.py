@@ -17,7 +17,7 @@ from lvskeeper.daemon.specs.common import Namespaces
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.safe_paths import make_folder, open_file, remove, write_file
 
-LOCK_PATIENCE: Final = 10.0
+LOCK_TIMEOUT: Final = 10.0
 """Seconds to wait until the roles of a killed daemon have ended, with the scripts that they run."""
 
 
@@ -63,7 +63,7 @@ async def take_run_dir(run_dir: Path) -> TextIO:
     Raises :class:`OperatorError` if another daemon uses the directory.
     """
     file = _open_pid_file(run_dir)
-    deadline = time.monotonic() + LOCK_PATIENCE
+    deadline = time.monotonic() + LOCK_TIMEOUT
     while True:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -4,17 +4,21 @@ import asyncio
 import time
 from typing import Final, final
 
-TIME_SLICE: Final = 0.005
+YIELD_INTERVAL: Final = 0.005
 """Seconds of work until other tasks get their turn."""
-LONGEST_SLICE: Final = 0.05
+MAX_YIELD_INTERVAL: Final = 0.05
 """Seconds. While other tasks are slow, a slice lasts as long as they did, up to this."""
-STEP: Final = 0.1
+WAKE_INTERVAL: Final = 0.1
 """Seconds. Regular work begins at multiples of this: a wake-up costs more than most of it."""
 
 
 def in_step(pause: float, now: float) -> float:
-    """Return about *pause*, so that it ends at a multiple of :data:`STEP`; a short one stays."""
-    return pause if pause < STEP else round((now + pause) / STEP) * STEP - now
+    """Return about *pause*, so that it ends at a multiple of :data:`WAKE_INTERVAL`; a short one stays."""
+    return (
+        pause
+        if pause < WAKE_INTERVAL
+        else round((now + pause) / WAKE_INTERVAL) * WAKE_INTERVAL - now
+    )
 
 
 @final
@@ -22,7 +26,7 @@ class TimeSlice:
     """Measures the time of one long computation, from the object's creation."""
 
     def __init__(self) -> None:
-        self._end = time.monotonic() + TIME_SLICE
+        self._end = time.monotonic() + YIELD_INTERVAL
 
     async def yield_if_used(self) -> None:
         """Yield to other tasks if the time slice is used up; call this at each step."""
@@ -31,4 +35,4 @@ class TimeSlice:
             # After one yield this task would still run before waiting timers and sockets.
             await asyncio.sleep(0)
             now = time.monotonic()
-            self._end = now + min(max(TIME_SLICE, now - paused), LONGEST_SLICE)
+            self._end = now + min(max(YIELD_INTERVAL, now - paused), MAX_YIELD_INTERVAL)

@@ -132,7 +132,7 @@ class ControlProcess:
     async def _run(self, tasks: asyncio.TaskGroup) -> None:
         if self._listener is not None:
             await self._wait_for_client(self._listener)
-        backoff = Backoff(first=0.5, most=30.0, stable_after=60.0)
+        backoff = Backoff(first=0.5, longest=30.0, stable_after=60.0)
         while True:
             born = time.monotonic()
             try:

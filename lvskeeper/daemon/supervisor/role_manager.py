@@ -56,7 +56,7 @@ class RoleSlot(Struct):
     spec: msgspec.Raw = field(default_factory=lambda: NOTHING)
     """The configuration that was applied last."""
     backoff: Backoff = field(
-        default_factory=lambda: Backoff(first=0.1, most=5.0, stable_after=30.0)
+        default_factory=lambda: Backoff(first=0.1, longest=5.0, stable_after=30.0)
     )
     pause: float = 0.0
     """Seconds until the next process starts in place of the last one."""

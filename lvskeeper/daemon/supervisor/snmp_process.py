@@ -63,7 +63,7 @@ class SnmpProcess:
         return snmp_main(sock, self._run_dir)
 
     async def _run(self) -> None:
-        backoff = Backoff(first=0.5, most=30.0, stable_after=60.0)
+        backoff = Backoff(first=0.5, longest=30.0, stable_after=60.0)
         while True:
             born = time.monotonic()
             try:
