@@ -32,11 +32,11 @@ MAX_OUTPUT: Final = 4096
 READ_SIZE: Final = 65536
 PIPE_READS: Final = 16
 """Reads after a script's end: enough for the largest pipe of an unprivileged process."""
-READ_PAUSE: Final = 0.02
+READ_DELAY: Final = 0.02
 """Seconds without reading after a full buffer, so that a script's output cannot block the loop."""
 KILL_DELAY: Final = 2.0
 """Seconds between SIGTERM and SIGKILL, as in keepalived."""
-STALL: Final = 0.1
+STALL_DELAY: Final = 0.1
 """Seconds. If a timeout fires later than this, this process was stalled, and the child gets more
 time."""
 PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -161,7 +161,7 @@ async def first_of(*awaited: F, limit: float | None) -> None:
     due = loop.time() + limit
     done, _ = await asyncio.wait(awaited, timeout=limit, return_when=first)
     late = loop.time() - due
-    if not done and late > STALL:
+    if not done and late > STALL_DELAY:
         await asyncio.wait(awaited, timeout=min(late, limit), return_when=first)
 
 
@@ -182,8 +182,8 @@ def _lift(descriptor: int) -> int:
 def _file_limit(soft: int) -> Iterator[None]:
     """Let children that start in the block inherit this limit of open files."""
     before, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    most = soft if hard == resource.RLIM_INFINITY else min(soft, hard)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, hard))
+    limit = soft if hard == resource.RLIM_INFINITY else min(soft, hard)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
     try:
         yield
     finally:
@@ -377,7 +377,7 @@ class Output:
         if size in {0, READ_SIZE}:
             self._loop.remove_reader(self._read_end)
         if size == READ_SIZE:
-            self._pause = self._loop.call_later(READ_PAUSE, self._resume)
+            self._pause = self._loop.call_later(READ_DELAY, self._resume)
 
     def _read(self) -> int:
         try:

@@ -44,19 +44,19 @@ from lvskeeper.keepalived_rules import KeepalivedRules
 from lvskeeper.kernel.system.capabilities import inherited
 from lvskeeper.kernel.system.scheduling import drop_oom_protection
 
-KNOWN_FOR: Final = 60.0
+ACCOUNT_CACHE_TIMEOUT: Final = 60.0
 """Seconds until a user and group are looked up again."""
-LOOK_UP: Final = 5.0
+LOOKUP_TIMEOUT: Final = 5.0
 """Seconds to wait for a lookup. It must be less than the time after which the role gives up this
 process and with it all other scripts."""
-LOOK_AGAIN: Final = 0.2
+REPEATED_LOOKUP_TIMEOUT: Final = 0.2
 """Seconds to wait if an earlier answer is known, because a script's own time limit may be short."""
 NICE: Final = -10
 """Nice value of this process, so that scripts start in time on a busy machine."""
 EXAMINING: Final = frozenset({"KILL", "NET_RAW"})
 """Capabilities that ``killall -0`` needs for processes of other users, and ``ping`` if ICMP sockets
 are not open to all users. Only commands that root alone can change get them."""
-STOP_GRACE: Final = 0.5
+STOP_KILL_DELAY: Final = 0.5
 """Seconds from SIGTERM to SIGKILL for scripts that still run when the role ends."""
 
 
@@ -185,7 +185,7 @@ class _Host:
             for number in ending & self._children.keys():
                 self._signal(number, what)
             if what is signal.SIGTERM:
-                await self._wait(ending, STOP_GRACE)
+                await self._wait(ending, STOP_KILL_DELAY)
         await self._wait(self._staying.keys(), max(self._staying.values(), default=0.0))
         for number in [*self._children]:
             self._signal(number, signal.SIGKILL)
@@ -306,25 +306,25 @@ class _Host:
         known = self._known.get(name)
         if known is not None and self._loop.time() <= known[0]:
             return known[1]
-        if (asked := self._lookups.get(name)) is None:
-            asked = self._lookups[name] = self._loop.create_task(self._look_up(name))
+        if (started_at := self._lookups.get(name)) is None:
+            started_at = self._lookups[name] = self._loop.create_task(self._resolve_account(name))
             # Read the exception, so that asyncio does not log it if no run waits for it any more.
-            asked.add_done_callback(lambda task: task.cancelled() or task.exception())
-        await first_of(asked, limit=LOOK_AGAIN if known else LOOK_UP)
-        if asked.done():
-            return asked.result()
+            started_at.add_done_callback(lambda task: task.cancelled() or task.exception())
+        await first_of(started_at, limit=REPEATED_LOOKUP_TIMEOUT if known else LOOKUP_TIMEOUT)
+        if started_at.done():
+            return started_at.result()
         if known is None:
             raise LookupError("the lookup of its user and group timed out")
-        self._known[name] = self._loop.time() + KNOWN_FOR, known[1]
+        self._known[name] = self._loop.time() + ACCOUNT_CACHE_TIMEOUT, known[1]
         return known[1]
 
-    async def _look_up(self, name: _Name) -> Identity:
+    async def _resolve_account(self, name: _Name) -> Identity:
         """Look up *name* in a thread, because the lookup may hang; never twice at the same time."""
         try:
             found = await asyncio.to_thread(identity, *name[:2], all_groups=name[2])
         finally:
             del self._lookups[name]
-        self._known[name] = self._loop.time() + KNOWN_FOR, found
+        self._known[name] = self._loop.time() + ACCOUNT_CACHE_TIMEOUT, found
         return found
 
     def _send(self, message: ToRole) -> None:

@@ -19,7 +19,7 @@ from lvskeeper.daemon.runtime.open_files import FIRST_LIMIT
 from lvskeeper.daemon.scripts.child import (
     OPEN_FILES,
     PATH,
-    STALL,
+    STALL_DELAY,
     ChildProcess,
     explain,
     for_scripts,
@@ -43,19 +43,19 @@ from lvskeeper.kernel.system.namespace import outside_ipvs
 from lvskeeper.kernel.system.programs import start_program
 from lvskeeper.kernel.system.scheduling import ahead_of_children, leave_real_time
 
-READY_LIMIT: Final = 60.0
+READY_TIMEOUT: Final = 60.0
 """Seconds until a new host must be ready. It usually needs 0.1 s, but far more on an overloaded
 machine. A shorter limit would kill each new host there, so that none is ever ready."""
-ANSWER_LIMIT: Final = 10.0
+ANSWER_TIMEOUT: Final = 10.0
 """Seconds that a ready host may take to start a program."""
-RESTART_FIRST: Final = 1.0
-RESTART_MAX: Final = 10.0
-RESTART_RESET: Final = 60.0
+FIRST_RESTART_DELAY: Final = 1.0
+MAX_RESTART_DELAY: Final = 10.0
+BACKOFF_RESET_DELAY: Final = 60.0
 """Seconds. The first two limit the pause between two starts of a host; a host that ran for longer
 than the last one resets the pause."""
 HOST_SOCKET: Final = 3
 """File descriptor of the socket in the host."""
-CLOSE_WAIT: Final = 2.0
+CLOSE_TIMEOUT: Final = 2.0
 """Seconds that the host gets to end its programs and itself before it is killed."""
 INPUT_PIECE: Final = 1 << 15
 """Characters of standard input in one packet: they fit even if JSON escapes them."""
@@ -106,7 +106,7 @@ class ScriptHostClient:
         self._began = 0.0
         """When the current host was started."""
         self._ready_since = inf
-        self._backoff = Backoff(RESTART_FIRST, RESTART_MAX, RESTART_RESET)
+        self._backoff = Backoff(FIRST_RESTART_DELAY, MAX_RESTART_DELAY, BACKOFF_RESET_DELAY)
         self._restart: asyncio.TimerHandle | None = None
         self._watch: asyncio.TimerHandle | None = None
 
@@ -180,11 +180,11 @@ class ScriptHostClient:
         if child is None or packets is None:
             return
         packets.close()
-        await asyncio.wait((child.ended,), timeout=CLOSE_WAIT)
+        await asyncio.wait((child.ended,), timeout=CLOSE_TIMEOUT)
         if not child.ended.done():
             child.signal(signal.SIGKILL)
             _kill(runs)
-            await asyncio.wait((child.ended,), timeout=CLOSE_WAIT)
+            await asyncio.wait((child.ended,), timeout=CLOSE_TIMEOUT)
 
     def _start(self) -> None:
         loop = asyncio.get_running_loop()
@@ -238,9 +238,9 @@ class ScriptHostClient:
         loop = asyncio.get_running_loop()
         now = loop.time()
         due_next = self._answer_due()
-        if now - due > STALL:
+        if now - due > STALL_DELAY:
             # The machine was stalled: the host had no more time than this process.
-            due_next = max(due_next, now + min(now - due, ANSWER_LIMIT))
+            due_next = max(due_next, now + min(now - due, ANSWER_TIMEOUT))
         if due_next <= now:
             self._lose("it does not answer")
         elif due_next < inf:
@@ -251,9 +251,9 @@ class ScriptHostClient:
         if self._packets is None:
             return inf
         if not self.ready:
-            return self._began + READY_LIMIT
+            return self._began + READY_TIMEOUT
         waiting = (run.given for run in self._runs.values() if not run.pid)
-        return max(next(waiting, inf), self._ready_since) + ANSWER_LIMIT
+        return max(next(waiting, inf), self._ready_since) + ANSWER_TIMEOUT
 
     def _disarm(self) -> None:
         if self._watch is not None:

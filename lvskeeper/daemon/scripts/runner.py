@@ -114,7 +114,7 @@ class ScriptRunner:
         return result
 
     async def run_program(
-        self, argv: Sequence[str], data: bytes, patience: float
+        self, argv: Sequence[str], data: bytes, timeout: float
     ) -> tuple[int, bytes, str]:
         """Run a program of the system, such as nft, with *data* as its standard input.
 
@@ -122,8 +122,8 @@ class ScriptRunner:
         after *patience* seconds, and ``OperatorError`` if it cannot be run.
         """
         script = Script(tuple(argv))
-        async with asyncio.timeout(patience):  # includes the start of a host
-            result = await self.run(script, patience, text=data.decode(), options=TRUSTED)
+        async with asyncio.timeout(timeout):  # includes the start of a host
+            result = await self.run(script, timeout, text=data.decode(), options=TRUSTED)
         if result.timed_out:
             raise TimeoutError
         if result.code is None:

@@ -13,7 +13,7 @@ from msgspec import Struct, field
 
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.scripts.host import Ended, RunOptions, Started, Unstarted
-from lvskeeper.daemon.scripts.host_client import RESTART_FIRST, Answer, Lost, ScriptHostClient
+from lvskeeper.daemon.scripts.host_client import FIRST_RESTART_DELAY, Answer, Lost, ScriptHostClient
 from lvskeeper.daemon.specs.router import TrackedScript
 from lvskeeper.daemon.tracking.events import (
     ScriptEnd,
@@ -235,7 +235,7 @@ class TrackedScripts:
         self._forget_run(track)
         if track.machine.status.well is None:
             now = asyncio.get_running_loop().time()
-            track.machine = ScriptTracker(track.spec.spec, now + RESTART_FIRST)
+            track.machine = ScriptTracker(track.spec.spec, now + FIRST_RESTART_DELAY)
         else:
             track.machine.on_exit(well=track.machine.status.well)
         self._arm(track)

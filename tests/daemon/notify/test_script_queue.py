@@ -468,7 +468,7 @@ async def test_a_slow_lookup_of_a_user_delays_no_other_script(
                     return answer
 
     with monkeypatch.context() as short:
-        short.setattr(script_host, "LOOK_UP", 0.05)
+        short.setattr(script_host, "LOOKUP_TIMEOUT", 0.05)
         for number in range(7):
             late = await ran(number, "somebody")
             assert late == Unstarted(number, "the lookup of its user and group timed out")
@@ -477,8 +477,10 @@ async def test_a_slow_lookup_of_a_user_delays_no_other_script(
     over.set()
     assert isinstance(await ran(8, "somebody"), Ended)
     over.clear()
-    monkeypatch.setattr(loop, "time", lambda: time.monotonic() + script_host.KNOWN_FOR + 1)
-    monkeypatch.setattr(script_host, "LOOK_UP", 60.0)
+    monkeypatch.setattr(
+        loop, "time", lambda: time.monotonic() + script_host.ACCOUNT_CACHE_TIMEOUT + 1
+    )
+    monkeypatch.setattr(script_host, "LOOKUP_TIMEOUT", 60.0)
     assert isinstance(await ran(9, "somebody"), Ended)
     assert asked == ["somebody", "somebody"]
     over.set()

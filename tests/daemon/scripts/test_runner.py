@@ -71,7 +71,7 @@ async def test_what_a_script_leaves_in_the_background_is_killed_if_it_must_run_a
 async def test_a_host_that_does_not_answer_is_replaced(
     runner: ScriptRunner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(host_client, "ANSWER_LIMIT", 0.5)
+    monkeypatch.setattr(host_client, "ANSWER_TIMEOUT", 0.5)
     first = await runner.run(sh("echo $PPID"), 30)
     os.kill(int(first.output), signal.SIGSTOP)
     second = await runner.run(sh("echo $PPID"), 30)

@@ -373,7 +373,7 @@ async def test_when_the_host_dies_its_scripts_do_and_another_goes_on(
 async def test_a_host_that_stands_still_is_replaced(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.scripts.host_client.ANSWER_LIMIT", 0.5)
+    monkeypatch.setattr("lvskeeper.daemon.scripts.host_client.ANSWER_TIMEOUT", 0.5)
     await world.trackers.replace([sh("exit 0", ScriptSpec(interval=0.2, timeout=0.15))], [], [])
     await world.until(lambda: world.script() == WELL)
     child = world.trackers._scripts._host._child
