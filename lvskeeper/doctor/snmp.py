@@ -7,7 +7,7 @@ import time
 from collections import deque
 from collections.abc import Iterator
 
-from lvskeeper.daemon.snmp.master_socket import PATIENCE, connect
+from lvskeeper.daemon.snmp.master_socket import SOCKET_TIMEOUT, connect
 from lvskeeper.doctor.findings import Finding, ok, problem
 from lvskeeper.observe.events.notify import SnmpFailed
 from lvskeeper.snmp.agentx import LONGEST, InvalidMessageError
@@ -20,7 +20,7 @@ def snmpd(socket: str, user: str) -> Iterator[Finding]:
         with _acting_as(user):
             master = connect(socket)
         with master:
-            master.settimeout(PATIENCE)
+            master.settimeout(SOCKET_TIMEOUT)
             session = Session((), lambda _start, _end: (), deque())
             master.sendall(session.tick(time.monotonic()))
             while not session.settled:

@@ -36,17 +36,17 @@ from lvskeeper.snmp.values import Oid
 
 NICE: Final = 10
 READ_SIZE: Final = 2**16
-FRESH: Final = 1.0
+VIEW_CACHE_TIMEOUT: Final = 1.0
 """Seconds for which a view is used, unless an event comes."""
 SHARE: Final = 0.05
 """Largest share of the time for views, so a view of a big table is used for longer."""
 BUSY_SHARE: Final = 0.2
 """The same while events come."""
-PATIENCE: Final = 3.0
+VIEW_TIMEOUT: Final = 3.0
 """Seconds that a request waits for a view. After 6, snmpd ends the whole session."""
-PAUSE: Final = 1.0
+RETRY_DELAY: Final = 1.0
 """Seconds between two attempts to connect, or to get a view for traps."""
-LAST_TRAPS: Final = 1.0
+LAST_TRAPS_TIMEOUT: Final = 1.0
 """Seconds for the traps of a stop."""
 
 
@@ -55,7 +55,7 @@ LAST_TRAPS: Final = 1.0
 class _Source:
     """The times of a role's views."""
 
-    asked: float | None = None
+    requested_at: float | None = None
     """When the view that has not come yet was asked for."""
     expires: float = -inf
     retry: float = -inf
@@ -94,12 +94,12 @@ class Agent:
                 return
             for role in self._changes.waiting:
                 if now >= self._sources[role].retry:
-                    self._ask(role, now)
+                    self._request_view(role, now)
             try:
                 self._turn(now)
             except (OSError, InvalidMessageError) as error:
                 self._disconnect()
-                self._connect_at = now + PAUSE
+                self._connect_at = now + RETRY_DELAY
                 self._report(getattr(error, "strerror", None) or str(error))
 
     def _turn(self, now: float) -> None:
@@ -108,7 +108,7 @@ class Agent:
         master, session = self._master or (None, None)
         if master and session and (request := session.tick(now)):
             master.sendall(request)
-        for descriptor, _ in self._poll.poll(PAUSE * 1000):
+        for descriptor, _ in self._poll.poll(RETRY_DELAY * 1000):
             if descriptor == self._channel.fileno():
                 self._read_channel()
             elif master and session:
@@ -146,24 +146,24 @@ class Agent:
     def _renew(self, role: RoleName) -> bool:
         """Return whether a new view has come in time: an old MASTER must never be shown."""
         source = self._sources[role]
-        self._ask(role, time.monotonic())
-        while source.asked is not None:
-            left = source.asked + PATIENCE - time.monotonic()
+        self._request_view(role, time.monotonic())
+        while source.requested_at is not None:
+            left = source.requested_at + VIEW_TIMEOUT - time.monotonic()
             if self._ends < inf or left <= 0 or not select.select([self._channel], [], [], left)[0]:
                 return False
             self._read_channel()
         return True
 
-    def _ask(self, role: RoleName, now: float) -> None:
-        if self._sources[role].asked is None:
-            self._sources[role].asked = now
+    def _request_view(self, role: RoleName, now: float) -> None:
+        if self._sources[role].requested_at is None:
+            self._sources[role].requested_at = now
             self._send(GetView(role))
 
     def _read_channel(self) -> None:
         message = self._receive()
         if message is None:
             self._poll.unregister(self._channel)
-            self._ends = time.monotonic() + LAST_TRAPS
+            self._ends = time.monotonic() + LAST_TRAPS_TIMEOUT
             self._keep(self._mibs.release(ROUTER))
         elif isinstance(message, Specs):
             old, new = self._mibs, Mibs(message, self._changes, read_links, self._read_traffic)
@@ -180,10 +180,10 @@ class Agent:
         else:
             self._keep(self._mibs.on_view(message))
             source, now = self._sources[message.role], time.monotonic()
-            took, source.asked = now - (source.asked or now), None
+            took, source.requested_at = now - (source.requested_at or now), None
             has_view = message.body != NOTHING
-            source.expires = now + max(FRESH, took / SHARE if has_view else 0)
-            source.retry = now + (took / BUSY_SHARE if has_view else PAUSE)
+            source.expires = now + max(VIEW_CACHE_TIMEOUT, took / SHARE if has_view else 0)
+            source.retry = now + (took / BUSY_SHARE if has_view else RETRY_DELAY)
 
     def _keep(self, traps: Iterable[Trap]) -> None:
         self._traps.extend(notification(*trap) for trap in traps)

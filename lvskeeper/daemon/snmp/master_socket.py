@@ -5,7 +5,7 @@ import struct
 from typing import Final
 
 PORT: Final = 705
-PATIENCE: Final = 3
+SOCKET_TIMEOUT: Final = 3
 """Seconds for a connection, and for each write."""
 _KINDS: Final = {"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM}
 
@@ -40,7 +40,7 @@ def read_endpoint(name: str) -> tuple[socket.SocketKind, str, str]:
 
 def _connect(made: socket.socket, address: str | tuple[object, ...]) -> socket.socket:
     # Not settimeout(), which adds a system call to each read and write of a walk
-    made.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, struct.pack("ll", PATIENCE, 0))
+    made.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, struct.pack("ll", SOCKET_TIMEOUT, 0))
     try:
         made.connect(address)
     except OSError:
