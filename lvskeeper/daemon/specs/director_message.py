@@ -15,7 +15,7 @@ from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, Virtua
 from lvskeeper.health.spec import CheckSpec, ClientsWay
 from lvskeeper.units import Address
 
-MOST_CHECKED: Final = 16
+MAX_CHECKED_VIPS: Final = 16
 """Virtual addresses of a group at which ``check_vip`` checks each real server."""
 
 Addresses: TypeAlias = tuple[tuple[Address, ...], ...]
@@ -46,7 +46,7 @@ class DirectorMessage(msgspec.Struct, frozen=True):
         for virtual, addresses in zip(self.spec.virtual_servers, self.addresses, strict=True):
             found = known.get(virtual.name) if known else None
             if found is None or found[:2] != (virtual, addresses):
-                checked = virtual.addresses[:MOST_CHECKED]
+                checked = virtual.addresses[:MAX_CHECKED_VIPS]
                 servers = _servers(virtual.real_servers, addresses, checked)
                 checks = [check for server in virtual.real_servers for check in server.checks]
                 if any(check.proxy_header is None for check in checks):
