@@ -15,7 +15,7 @@ from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
 
-APPLY_LIMIT: Final = 120.0
+APPLY_TIMEOUT: Final = 120.0
 """Seconds that a role may need for one configuration."""
 
 
@@ -104,7 +104,7 @@ class ConfigApplier:
                 intact=True,
             )
         try:
-            answer = await role.query(Apply(self._generation, spec, reload), APPLY_LIMIT)
+            answer = await role.query(Apply(self._generation, spec, reload), APPLY_TIMEOUT)
         except (ConnectionError, TimeoutError) as error:
             answer = Failed(
                 self._generation,

@@ -21,7 +21,7 @@ from lvskeeper.daemon.runtime.runtime_dir import take_run_dir
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.supervisor.role_process import News, RoleProcess
 
-LIMIT: Final = 60.0
+CLEANUP_TIMEOUT: Final = 60.0
 """Seconds that a role may need: it imports its modules first."""
 
 Mains: TypeAlias = Mapping[RoleName, Callable[[socket.socket], int]]
@@ -57,7 +57,7 @@ async def _clean_up_one(name: RoleName, main: Callable[[socket.socket], int]) ->
     role = RoleProcess(name, child, await Channel.connect(child.sock), _ignore)
     living = asyncio.ensure_future(role.live(lambda _silent: None))
     try:
-        answer = await role.query(Stop(remove=True), LIMIT)
+        answer = await role.query(Stop(remove=True), CLEANUP_TIMEOUT)
         assert isinstance(answer, Stopped)
     except (ConnectionError, TimeoutError) as error:
         role.kill()

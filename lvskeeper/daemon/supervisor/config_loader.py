@@ -25,10 +25,10 @@ from lvskeeper.daemon.specs.load_options import DEFAULT_OPTIONS, LoadOptions
 from lvskeeper.errors import ExitStatus
 from lvskeeper.units import format_duration
 
-LOAD_LIMIT: Final = 120.0
+LOAD_TIMEOUT: Final = 120.0
 """Seconds that loading a file may take."""
 
-STAY: Final = 300.0
+IDLE_TIMEOUT: Final = 300.0
 """Seconds. How long the process waits for the next reload; it needs about 40 MB."""
 
 
@@ -84,10 +84,10 @@ class ConfigLoader:
         invalid file.
         """
         try:
-            async with asyncio.timeout(LOAD_LIMIT):
+            async with asyncio.timeout(LOAD_TIMEOUT):
                 return await self._load(LoadFile(allow_empty, servers), running)
         except TimeoutError:
-            return self._failed(f"it took longer than {format_duration(LOAD_LIMIT)}")
+            return self._failed(f"it took longer than {format_duration(LOAD_TIMEOUT)}")
 
     async def _load(self, request: LoadFile, running: Namespaces | None) -> Loaded:
         if (process := self._take_waiting()) is not None:
@@ -131,7 +131,7 @@ class ConfigLoader:
         return process
 
     async def _end_later(self, process: _LoaderProcess) -> None:
-        await asyncio.sleep(STAY)
+        await asyncio.sleep(IDLE_TIMEOUT)
         self._waiting = None
         await process.end()
 

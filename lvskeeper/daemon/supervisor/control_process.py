@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 
 MISSED_BEATS: Final = 6
 """Then the process is stuck. It has a low priority, and a large answer takes it seconds."""
-END_LIMIT: Final = 2.0
+END_TIMEOUT: Final = 2.0
 """Seconds. How long the process may take to exit after its channel was closed."""
 
 
@@ -177,7 +177,7 @@ class ControlProcess:
                 self._channel.close()
                 self._channel = None
             child.release()
-            status = await end_child(child, END_LIMIT)
+            status = await end_child(child, END_TIMEOUT)
         return status
 
     async def _kill_when_stuck(self, child: ForkedChild) -> None:
@@ -191,8 +191,8 @@ class ControlProcess:
         self._emit(events.RoleStuck("control", format_duration(MISSED_BEATS * BEAT_INTERVAL)))
         os.kill(child.pid, signal.SIGKILL)
 
-    async def _reply(self, channel: Channel, asked: Request) -> None:
-        reply = await self._answer(asked)
+    async def _reply(self, channel: Channel, request: Request) -> None:
+        reply = await self._answer(request)
         with contextlib.suppress(ConnectionError):
             await channel.send(reply)
 

@@ -18,7 +18,7 @@ from lvskeeper.observe.logs.render import Emit
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-MAX_WAIT: Final = 30.0
+MAX_READ_TIMEOUT: Final = 30.0
 """Seconds. Longest time that a reader may wait for an event."""
 MAX_WAITING: Final = 8
 """Readers that may wait at the same time; others get an answer at once."""
@@ -61,15 +61,15 @@ class EventHistory:
         if self._store is not None:
             await self._store.close()
 
-    async def read(self, asked: ReadEvents) -> EventsView:
+    async def read(self, request: ReadEvents) -> EventsView:
         """Return the events that *asked* selects; wait for a new one if *asked* says so."""
-        if asked.after is not None and asked.after >= self.ring.last:
-            await self._wait(min(asked.wait, MAX_WAIT), asked.after)
+        if request.after is not None and request.after >= self.ring.last:
+            await self._wait(min(request.wait, MAX_READ_TIMEOUT), request.after)
         missed = 0
-        if asked.after is None:
-            entries = self.ring.newest(max(0, asked.last))
+        if request.after is None:
+            entries = self.ring.newest(max(0, request.last))
         else:
-            entries, missed = self.ring.after(max(0, asked.after))
+            entries, missed = self.ring.after(max(0, request.after))
         last = entries[-1].number if entries else self.ring.last
         return EventsView(os.getpid(), last, missed, entries)
 

@@ -15,14 +15,14 @@ from lvskeeper.daemon.runtime.fork import fork_child, wait_for_exit
 from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.logs.event_store import store_events
 
-PAUSE: Final = 0.25
+BATCH_INTERVAL: Final = 0.25
 """Seconds between two batches."""
 STAY: Final = 4
 """Pauses without events until the process ends. A fork costs more than many batches."""
 READ_SIZE: Final = 1 << 20
 MAX_WAITING: Final = 4 << 20
 """Bytes that wait for a slow disk. Further events are only in the log."""
-PATIENCE: Final = 2.0
+STOP_TIMEOUT: Final = 2.0
 """Seconds for the last events at a stop."""
 
 
@@ -48,7 +48,7 @@ class EventWriter:
         self._closing.set()
         if self._writing is not None:
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._writing, PATIENCE)
+                await asyncio.wait_for(self._writing, STOP_TIMEOUT)
 
     async def _write_all(self) -> None:
         while self._waiting:
@@ -84,7 +84,7 @@ class EventWriter:
 
     async def _pause(self) -> None:
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self._closing.wait(), PAUSE)
+            await asyncio.wait_for(self._closing.wait(), BATCH_INTERVAL)
 
     def _store(self, channel: socket.socket) -> int:
         # A disk that hangs must not keep the lock of the runtime directory from the next daemon.

@@ -25,11 +25,11 @@ FOLDER: Final = "flight"
 """Name of the folder in the runtime directory."""
 MAX_FILES: Final = 8
 """Files to keep; the oldest is deleted first."""
-AFTERMATH: Final = 3.0
+RECORDING_DELAY: Final = 3.0
 """Seconds between a trigger and its recording, which thus shows what followed."""
-GAP: Final = 60.0
+MIN_RECORDING_INTERVAL: Final = 60.0
 """Seconds. Shortest time between two automatic recordings."""
-YOUNG: Final = 15.0
+STARTUP_DELAY: Final = 15.0
 """Seconds after the start in which nothing triggers a recording: state changes are normal then."""
 
 TRIGGERS: Final = frozenset(
@@ -60,28 +60,32 @@ class FlightRecorder:
 
     def __init__(
         self,
-        ask: Callable[[], Awaitable[tuple[Response | RequestError, Response | RequestError]]],
+        collect: Callable[[], Awaitable[tuple[Response | RequestError, Response | RequestError]]],
         ring: EventRing,
         run_dir: Path,
         emit: Emit,
     ) -> None:
-        self._ask = ask
+        self._collect = collect
         self._ring = ring
         self._folder = run_dir / FOLDER
         self._emit = emit
         self._born = time.monotonic()
-        self._written = -GAP
+        self._written = -MIN_RECORDING_INTERVAL
         self._waiting: asyncio.TimerHandle | None = None
         self._writing: asyncio.Task[None] | None = None
 
     def on_entry(self, entry: Entry) -> None:
         """Schedule a recording if *entry* triggers one."""
         now = time.monotonic()
-        if self._waiting is not None or now - self._born < YOUNG or now - self._written < GAP:
+        if (
+            self._waiting is not None
+            or now - self._born < STARTUP_DELAY
+            or now - self._written < MIN_RECORDING_INTERVAL
+        ):
             return
         if entry.event in TRIGGERS or _is_change_of_master(entry):
             loop = asyncio.get_running_loop()
-            self._waiting = loop.call_later(AFTERMATH, self._begin, entry.event)
+            self._waiting = loop.call_later(RECORDING_DELAY, self._begin, entry.event)
 
     def close(self) -> None:
         """Cancel a recording that waits or is being written."""
@@ -98,7 +102,7 @@ class FlightRecorder:
         began = time.monotonic()
         parts: list[msgspec.Raw] = []
         problems: list[str] = []
-        for found in await self._ask():
+        for found in await self._collect():
             if isinstance(found, RequestError):
                 parts.append(NOTHING)
                 if found.problem.code != "not_found":

@@ -240,7 +240,7 @@ class KeepalivedDumper:
 
     async def _write(self, name: str, render: Callable[[RouterView], str], nothing: str) -> None:
         try:
-            reply = await self._request_handler.ask_role(self._router, GetSnapshot())
+            reply = await self._request_handler.query_role(self._router, GetSnapshot())
             text = render(msgspec.json.decode(reply.body, type=RouterView))
         except RequestError as error:
             if error.problem.code != "not_found":

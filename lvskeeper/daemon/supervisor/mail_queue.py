@@ -23,14 +23,14 @@ from lvskeeper.units import format_duration
 
 MAX_WAITING: Final = 64
 """Mails that may wait; one more drops the oldest."""
-SLACK: Final = 10.0
+EXTRA_MAIL_TIMEOUT: Final = 10.0
 """Seconds that a whole mail may take beyond ``MailSpec.timeout``, the limit for one answer."""
 PAUSES: Final = (5.0, 30.0)
 """Seconds before the second and the third attempt; other mails wait meanwhile."""
 DEFERRALS: Final = (300.0, 900.0)
 """Seconds before further attempts; other mails are sent in this time. A server with greylisting
 refuses mails of an unknown sender for some minutes."""
-QUIT_LIMIT: Final = 2.0
+QUIT_TIMEOUT: Final = 2.0
 """Seconds. How long to wait for the server's answer to QUIT."""
 MAX_DETAIL: Final = 1000
 """Characters. Longest description of a failure."""
@@ -94,7 +94,7 @@ def _send(spec: MailSpec, subject: str, body: str) -> _Outcome:
             # The server has accepted the mail: a later error must not send it a second time.
             with contextlib.suppress(OSError):
                 if server.sock is not None:
-                    server.sock.settimeout(QUIT_LIMIT)
+                    server.sock.settimeout(QUIT_TIMEOUT)
                 server.quit()
         finally:
             server.close()
@@ -157,7 +157,7 @@ class MailQueue:
         on_result: Callable[[bool, str], None],
         *,
         limit: int = MAX_WAITING,
-        slack: float = SLACK,
+        slack: float = EXTRA_MAIL_TIMEOUT,
         pauses: Sequence[float] = PAUSES,
         deferrals: Sequence[float] = DEFERRALS,
     ) -> None:

@@ -19,7 +19,7 @@ from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
 
 INTERVAL: Final = 1.0
-END_LIMIT: Final = 5.0
+END_TIMEOUT: Final = 5.0
 """Seconds that the process may take to remove its table."""
 
 
@@ -93,5 +93,5 @@ class OverloadWatch:
         finally:
             child.release()
             child.sock.close()
-            status = await end_child(child, END_LIMIT)
+            status = await end_child(child, END_TIMEOUT)
         return said.decode(errors="replace") or (describe_status(status) if status else "")

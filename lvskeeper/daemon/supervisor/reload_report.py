@@ -24,11 +24,11 @@ from lvskeeper.observe.status.served import (
 )
 from lvskeeper.observe.status.snapshot import MAX_LINES, ReloadView, ServedChange
 
-LONGEST: Final = 30.0
+REPORT_TIMEOUT: Final = 30.0
 """Seconds. The result of a reload is reported no later than this."""
-ROLE_PATIENCE: Final = 10.0
+ROLE_TIMEOUT: Final = 10.0
 """Seconds that a role may need until it answers again: the reload may have restarted it."""
-POLL: Final = 0.2
+POLL_INTERVAL: Final = 0.2
 SHOWN: Final = 3
 """Lost services that the message names."""
 
@@ -72,7 +72,7 @@ class ReloadReporter:
             if self._hurry.is_set() or waited >= _time_to_decide(before, after, waited):
                 break
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(POLL):
+                async with asyncio.timeout(POLL_INTERVAL):
                     await self._hurry.wait()
         # Long lists are cut, so losses come first, and then what has another trouble.
         changes = sorted(
@@ -105,9 +105,9 @@ class ReloadReporter:
     async def _served(self, slot: RoleSlot) -> ServedView | None:
         try:
             if slot.name is RoleName.DIRECTOR:
-                answer = await self._request_handler.ask_role(slot, GetServed())
+                answer = await self._request_handler.query_role(slot, GetServed())
                 return msgspec.json.decode(answer.body, type=ServedView)
-            answer = await self._request_handler.ask_role(slot, GetSnapshot())
+            answer = await self._request_handler.query_role(slot, GetSnapshot())
             router = msgspec.json.decode(answer.body, type=RouterView)
             return ServedView(tuple(served_instances(router)), refusals=router.refusals)
         except RequestError as error:
@@ -116,7 +116,7 @@ class ReloadReporter:
 
 def _time_to_decide(before: State, after: State, waited: float) -> float:
     times = [
-        time_to_decide(state.served, after[role].served, waited) if role in after else ROLE_PATIENCE
+        time_to_decide(state.served, after[role].served, waited) if role in after else ROLE_TIMEOUT
         for role, state in before.items()
     ]
     times += [
@@ -124,7 +124,7 @@ def _time_to_decide(before: State, after: State, waited: float) -> float:
         for virtual, known in _with_known_servers(before, after)
         if not known.issuperset(virtual.unchecked)
     ]
-    return min(LONGEST, max(times, default=0.0))
+    return min(REPORT_TIMEOUT, max(times, default=0.0))
 
 
 def _changes(before: State, after: State, took: float) -> Iterator[ServedChange]:

@@ -29,10 +29,10 @@ APPLIED_IN_PART: Final = "applied in part"
 """The kernel refused a part."""
 STOPPING: Final = "the daemon is about to stop"
 
-MAX_CONFIRM: Final = 86_400.0
+MAX_CONFIRM_TIMEOUT: Final = 86_400.0
 """Seconds. Longest time limit for a confirmation."""
 
-AGAIN: Final = 10.0
+ROLLBACK_RETRY_DELAY: Final = 10.0
 """Seconds until a failed rollback is tried again, unless the reload is confirmed before."""
 
 
@@ -50,7 +50,7 @@ class ReloadOrder(Struct):
         default_factory=lambda: asyncio.get_running_loop().create_future()
     )
 
-    def settle(self, view: ReloadView) -> None:
+    def complete(self, view: ReloadView) -> None:
         """Set the result for every waiting caller; only the first call counts."""
         if not self.done.done():
             self.done.set_result(view)
@@ -105,9 +105,10 @@ class Reloads:
 
     def order(self, confirm: float | None, *, allow_empty: bool = False) -> ReloadOrder:
         """Queue a reload and return it; raise :class:`RequestError` if it is refused."""
-        if confirm is not None and not 0 < confirm <= MAX_CONFIRM:
+        if confirm is not None and not 0 < confirm <= MAX_CONFIRM_TIMEOUT:
             raise RequestError(
-                "bad_request", f"{confirm:g} s to confirm are not between 0 and {MAX_CONFIRM:g}"
+                "bad_request",
+                f"{confirm:g} s to confirm are not between 0 and {MAX_CONFIRM_TIMEOUT:g}",
             )
         if len(self._waiting) >= MAX_WAITING:
             raise RequestError(
@@ -137,7 +138,7 @@ class Reloads:
         """Record that *order* failed; a rollback is tried again later."""
         if order.rollback:
             self._rolling = False
-            self._roll_back_after(AGAIN)
+            self._roll_back_after(ROLLBACK_RETRY_DELAY)
 
     def confirm(self) -> None:
         """Keep the running configuration; raise :class:`RequestError` if that is impossible."""
@@ -151,7 +152,7 @@ class Reloads:
         """Answer all waiting callers: the daemon is about to stop."""
         self._forget()
         while self._waiting:
-            self._waiting.popleft().settle(ReloadView(applied=False, message=STOPPING))
+            self._waiting.popleft().complete(ReloadView(applied=False, message=STOPPING))
 
     def _put(self, order: ReloadOrder) -> None:
         self._waiting.append(order)

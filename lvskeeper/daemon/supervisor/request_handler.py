@@ -51,14 +51,14 @@ from lvskeeper.observe.status.snapshot import (
 )
 from lvskeeper.observe.status.views import DirectorView, HandoverProgressView, OverridesView
 
-ROLE_LIMIT: Final = 3.0
+ROLE_TIMEOUT: Final = 3.0
 """Seconds. How long a role may take to answer; it sends a heartbeat every second."""
-VIEW_LIMIT: Final = 7.0
+VIEW_TIMEOUT: Final = 7.0
 """Seconds. How long a role may take for its whole state while its heartbeats continue: the state of
 100,000 real servers takes 2 seconds of CPU time."""
-ORDER_LIMIT: Final = 15.0
+ORDER_TIMEOUT: Final = 15.0
 """Seconds. How long an override may take until it is in the kernel's table."""
-RELOAD_LIMIT: Final = 300.0
+RELOAD_TIMEOUT: Final = 300.0
 """Seconds. How long a reload may take: loading the file, and applying it in both roles."""
 
 
@@ -125,12 +125,12 @@ class RequestHandler:
         """Store the result of a reload for later status requests."""
         self._last_reload, self._reloaded = view, time.monotonic()
 
-    async def answer(self, asked: Request) -> Response:
+    async def answer(self, request: Request) -> Response:
         """Return the response to a request of the control socket."""
         try:
-            match asked.question:
+            match request.question:
                 case GetSnapshot() | GetNode() | GetFiles():
-                    return await self._state(asked.number, asked.question)
+                    return await self._state(request.number, request.question)
                 case (
                     ListOverrides()
                     | Override()
@@ -140,22 +140,22 @@ class RequestHandler:
                     | GetHandover()
                     | OrderHandover()
                 ):
-                    director, limit = self._role_manager.director, ORDER_LIMIT
-                    reply = await self.ask_role(director, asked.question, asked.by, limit)
-                    return Response(asked.number, reply.body, reply.problem)
+                    director, limit = self._role_manager.director, ORDER_TIMEOUT
+                    reply = await self.query_role(director, request.question, request.by, limit)
+                    return Response(request.number, reply.body, reply.problem)
                 case Reload():
-                    return await self._reload(asked.number, asked.question)
+                    return await self._reload(request.number, request.question)
                 case Confirm():
                     self._reloads.confirm()
-                    self._emit(events.ReloadConfirmed(asked.by))
-                    return Response(asked.number)
+                    self._emit(events.ReloadConfirmed(request.by))
+                    return Response(request.number)
                 case ReadEvents() | WriteRecording() | GetRecording() | GetServed() | Withdraw():
-                    found = await self._answer_from_history(asked.question, asked.by)
-                    return Response(asked.number, msgspec.Raw(msgspec.json.encode(found)))
+                    found = await self._answer_from_history(request.question, request.by)
+                    return Response(request.number, msgspec.Raw(msgspec.json.encode(found)))
                 case _:
-                    assert_never(asked.question)
+                    assert_never(request.question)
         except RequestError as error:
-            return Response(asked.number, problem=error.problem)
+            return Response(request.number, problem=error.problem)
 
     async def _answer_from_history(
         self,
@@ -174,16 +174,16 @@ class RequestHandler:
             case _:
                 assert_never(question)
 
-    async def _reload(self, number: int, asked: Reload) -> Response:
-        order = self._reloads.order(asked.confirm_seconds, allow_empty=asked.allow_empty)
-        if not asked.wait:
+    async def _reload(self, number: int, request: Reload) -> Response:
+        order = self._reloads.order(request.confirm_seconds, allow_empty=request.allow_empty)
+        if not request.wait:
             view = ReloadView(applied=False, message="the reload was requested")
             return Response(number, msgspec.Raw(msgspec.json.encode(view)))
-        view = await order.result(RELOAD_LIMIT)
+        view = await order.result(RELOAD_TIMEOUT)
         problem = None if view.applied else Problem("refused", view.message)
         return Response(number, msgspec.Raw(msgspec.json.encode(view)), problem)
 
-    async def ask_role(
+    async def query_role(
         self, slot: RoleSlot, question: RoleQuestion, by: str = "", limit: float | None = None
     ) -> Response:
         """Return the response of the role of *slot*; raise :class:`RequestError` if it has none."""
@@ -197,8 +197,8 @@ class RequestHandler:
                 f"the {slot.name} role is not running",
                 "lvskeeper restarts it. Try again in a moment.",
             )
-        longest = VIEW_LIMIT if isinstance(question, GetSnapshot) else 0.0
-        given = ROLE_LIMIT if limit is None else limit
+        longest = VIEW_TIMEOUT if isinstance(question, GetSnapshot) else 0.0
+        given = ROLE_TIMEOUT if limit is None else limit
         return await slot.role.query(question, given, by, longest=longest)
 
     async def _state(self, number: int, question: GetSnapshot | GetNode | GetFiles) -> Response:
@@ -242,8 +242,8 @@ class RequestHandler:
     async def _flight_parts(self) -> tuple[Response | RequestError, Response | RequestError]:
         """Return the records of director and router, each or the reason why it is missing."""
         director, router = await asyncio.gather(
-            self.ask_role(self._role_manager.director, GetRecording()),
-            self.ask_role(self._role_manager.router, GetRecording()),
+            self.query_role(self._role_manager.director, GetRecording()),
+            self.query_role(self._role_manager.router, GetRecording()),
             return_exceptions=True,
         )
         return _or_problem(director), _or_problem(router)
@@ -254,7 +254,7 @@ class RequestHandler:
         if slot.spec == NOTHING and slot is not self._role_manager.director:
             return NOTHING, None
         try:
-            reply = await self.ask_role(slot, question)
+            reply = await self.query_role(slot, question)
         except RequestError as error:
             return NOTHING, msgspec.structs.replace(error.problem, role=slot.name)
         return reply.body, reply.problem

@@ -34,15 +34,15 @@ SHARED: Final = (
 )
 """Modules that several child processes need. The supervisor imports them once, before it forks."""
 
-MOST_DEATHS: Final = 100
+MAX_DEATHS: Final = 100
 """Deaths of a role that are remembered."""
 
 CRASH_LOOP: Final = (3, 120.0)
 """So many deaths within so many seconds are a loop of crashes."""
-PROBATION: Final = 10.0
+CRASH_LOOP_END_DELAY: Final = 10.0
 """Seconds that a process must live to end such a loop."""
 
-STOP_LIMIT: Final = 20.0
+STOP_TIMEOUT: Final = 20.0
 """Seconds. How long a role may take to remove lvskeeper's entries from the kernel."""
 
 
@@ -61,7 +61,7 @@ class RoleSlot(Struct):
     pause: float = 0.0
     """Seconds until the next process starts in place of the last one."""
     died: bool = False
-    deaths: deque[float] = field(default_factory=lambda: deque(maxlen=MOST_DEATHS))
+    deaths: deque[float] = field(default_factory=lambda: deque(maxlen=MAX_DEATHS))
     """When its last processes died, in monotonic seconds."""
     starting: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Held while the process is being started."""
@@ -70,7 +70,7 @@ class RoleSlot(Struct):
         """Return whether its processes die before they get their work done."""
         count, span = CRASH_LOOP
         often = len(self.deaths) >= count and now - self.deaths[-count] < span
-        return often and (self.role is None or now - self.role.born < PROBATION)
+        return often and (self.role is None or now - self.role.born < CRASH_LOOP_END_DELAY)
 
 
 @final
@@ -144,9 +144,9 @@ class RoleManager:
             if slot is self.director and remove and spec != NOTHING and not role.configured:
                 # Only the configuration says whether to keep the entries, and state files may lack
                 # some of them.
-                await role.query(Apply(0, spec), STOP_LIMIT)
+                await role.query(Apply(0, spec), STOP_TIMEOUT)
             slot.role = None  # any earlier, and a cancelled reload would lose a running process
-            answer = await role.query(Stop(remove), STOP_LIMIT)
+            answer = await role.query(Stop(remove), STOP_TIMEOUT)
         except OSError:
             slot.role = None
             role.kill()

@@ -29,13 +29,13 @@ from lvskeeper.daemon.ipc.requests import RequestError, Response, RoleQuestion
 from lvskeeper.daemon.runtime.fork import ForkedChild, wait_for_exit
 from lvskeeper.daemon.specs.role_name import RoleName
 
-BEAT_LIMIT: Final = 15.0
+HEARTBEAT_TIMEOUT: Final = 15.0
 """Seconds. A role that sends no heartbeat for longer is stuck and gets killed."""
 
-BIRTH_LIMIT: Final = 60.0
+FIRST_HEARTBEAT_TIMEOUT: Final = 60.0
 """Seconds until the first heartbeat: a role first imports its modules, maybe from a slow disk."""
 
-LOOK: Final = 1.0
+POLL_INTERVAL: Final = 1.0
 """Seconds between two checks of the time since the last heartbeat."""
 
 
@@ -58,10 +58,10 @@ class RoleProcess:
         self._child = child
         self._channel = channel
         self._on_news = on_news
-        self._patience = BIRTH_LIMIT
+        self._heartbeat_timeout = FIRST_HEARTBEAT_TIMEOUT
         self._last_sign = self.born
         self._reaped = False
-        self._asked: Apply | Stop | None = None
+        self._pending: Apply | Stop | None = None
         self._answer: asyncio.Future[Answer] | None = None
         self._requests = PendingRequests(channel, f"the {name} role")
         self._decoder: msgspec.json.Decoder[FromRole] = msgspec.json.Decoder(FromRole)
@@ -93,14 +93,14 @@ class RoleProcess:
 
         Raises ``ConnectionError`` if the role ends, and ``TimeoutError`` after *limit* seconds.
         """
-        self._asked = message
+        self._pending = message
         self._answer = asyncio.get_running_loop().create_future()
         try:
             async with asyncio.timeout(limit):
                 await self._channel.send(message)
                 return await self._answer
         finally:
-            self._asked = self._answer = None
+            self._pending = self._answer = None
 
     async def query(
         self, question: RoleQuestion, limit: float, by: str = "", *, longest: float = 0.0
@@ -114,7 +114,7 @@ class RoleProcess:
         try:
             await asyncio.wait({answer}, timeout=limit)
             while not answer.done() and time.monotonic() - self._last_sign < limit:
-                await asyncio.wait({answer}, timeout=LOOK)
+                await asyncio.wait({answer}, timeout=POLL_INTERVAL)
             return await asyncio.wait_for(answer, 0)
         except TimeoutError:
             silent = time.monotonic() - self._last_sign
@@ -143,12 +143,12 @@ class RoleProcess:
         stuck = False
         while not listening.done():
             began = time.monotonic()
-            await asyncio.wait({listening}, timeout=LOOK)
+            await asyncio.wait({listening}, timeout=POLL_INTERVAL)
             now = time.monotonic()
             # While the supervisor itself was stalled, it could not receive heartbeats.
-            self._last_sign = min(now, self._last_sign + max(0.0, now - began - LOOK))
+            self._last_sign = min(now, self._last_sign + max(0.0, now - began - POLL_INTERVAL))
             silent = now - self._last_sign
-            if not listening.done() and not stuck and silent > self._patience:
+            if not listening.done() and not stuck and silent > self._heartbeat_timeout:
                 stuck = True
                 on_stuck(silent)
                 self.kill()
@@ -167,7 +167,7 @@ class RoleProcess:
                 match message:
                     case Heartbeat():
                         self._last_sign = time.monotonic()
-                        self._patience = BEAT_LIMIT
+                        self._heartbeat_timeout = HEARTBEAT_TIMEOUT
                         self._on_news(message)
                     case SyncRole() | ServiceStates() | CheckServices() | Mail() | EventBatch():
                         self._on_news(message)
@@ -186,7 +186,7 @@ class RoleProcess:
 
     def _take(self, message: Answer) -> None:
         """Pass *message* to the caller that waits for it; drop a late answer to an earlier call."""
-        match self._asked, message:
+        match self._pending, message:
             case Apply(generation=expected), Applied(generation=answered) | Failed(
                 generation=answered
             ):

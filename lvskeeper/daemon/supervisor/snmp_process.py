@@ -21,7 +21,7 @@ from lvskeeper.observe.events import notify as notify_events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
 
-END_LIMIT: Final = 2.0
+END_TIMEOUT: Final = 2.0
 """Seconds. How long the process may send its last traps."""
 
 
@@ -75,7 +75,7 @@ class SnmpProcess:
                     await self._serve(await Channel.connect(child.sock))
                 finally:
                     child.release()
-                    why = describe_status(await end_child(child, END_LIMIT))
+                    why = describe_status(await end_child(child, END_TIMEOUT))
             pause = backoff.next(time.monotonic() - born)
             self._emit(events.RoleDied("snmp", why, format_duration(pause)))
             await asyncio.sleep(pause)
@@ -104,12 +104,14 @@ class SnmpProcess:
             await self._handler.event_history.until_after(self._forwarded)
             await self._send(channel)
 
-    async def _reply(self, channel: Channel, asked: GetView) -> None:
+    async def _reply(self, channel: Channel, request: GetView) -> None:
         body = NOTHING
         with contextlib.suppress(RequestError):
-            body = (await self._handler.ask_role(self._roles.slots[asked.role], GetSnapshot())).body
+            body = (
+                await self._handler.query_role(self._roles.slots[request.role], GetSnapshot())
+            ).body
         await self._send(channel)
-        await self._send(channel, View(asked.role, body))
+        await self._send(channel, View(request.role, body))
 
     async def _send(self, channel: Channel, message: Specs | View | None = None) -> None:
         """Send *message*, or else the new events."""

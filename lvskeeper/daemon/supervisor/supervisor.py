@@ -79,9 +79,9 @@ if TYPE_CHECKING:
     from lvskeeper.daemon.supervisor.mail_queue import MailQueue
     from lvskeeper.daemon.supervisor.snmp_process import SnmpProcess
 
-START_PAUSE: Final = 0.5
+START_RETRY_DELAY: Final = 0.5
 """Seconds between two attempts to apply the first configuration."""
-MAIL_PATIENCE: Final = 5.0
+MAIL_TIMEOUT: Final = 5.0
 """Seconds. How long the daemon waits for queued mails when it stops."""
 
 
@@ -105,7 +105,7 @@ class Settings(Struct, frozen=True):
     """An additional pid file."""
     web: str = ""
     """Address of the status page; empty for none."""
-    start_patience: float = 10.0
+    start_timeout: float = 10.0
     """Seconds. How long the start is retried if the kernel lacks something, such as a module."""
     dump_dir: Path | None = None
     """Folder of the dumps in keepalived's format; the runtime directory if ``None``."""
@@ -207,26 +207,26 @@ class Supervisor:
     def _catch_signals(self) -> None:
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
-            loop.add_signal_handler(number, self._ask_to_stop, number.name)
-        loop.add_signal_handler(signal.SIGHUP, self._ask_to_reload)
-        loop.add_signal_handler(signal.SIGUSR1, self._ask_for_reports)
+            loop.add_signal_handler(number, self._request_stop, number.name)
+        loop.add_signal_handler(signal.SIGHUP, self._request_reload)
+        loop.add_signal_handler(signal.SIGUSR1, self._request_reports)
 
-    def _ask_to_stop(self, reason: str) -> None:
+    def _request_stop(self, reason: str) -> None:
         if self._stop_reason:
             self._hurry.set()
         self._stop_reason = self._stop_reason or reason
         self._role_manager.leaving = True
         self._wake.set()
 
-    def _ask_to_reload(self) -> None:
+    def _request_reload(self) -> None:
         self._reloads.request()
 
     def _catch_dump_signals(self) -> None:
         loop = asyncio.get_running_loop()
         for number, name in DUMP_SIGNALS.items():
-            loop.add_signal_handler(number, self._ask_for_dump, name)
+            loop.add_signal_handler(number, self._request_dump, name)
 
-    def _ask_for_dump(self, name: str) -> None:
+    def _request_dump(self, name: str) -> None:
         # Imported late, with the modules for VRRP that it needs
         from lvskeeper.daemon.supervisor.keepalived_dump import KeepalivedDumper
 
@@ -239,10 +239,10 @@ class Supervisor:
         )
         self._role_manager.start_task(dumper.write(name, time.time()))
 
-    def _ask_for_reports(self) -> None:
+    def _request_reports(self) -> None:
         for slot in self._role_manager.slots.values():
             self._role_manager.send(slot, Report())
-        self._ask_for_dump(DATA_FILE)
+        self._request_dump(DATA_FILE)
 
     async def _unless_stopped(self, work: Coroutine[object, object, Result]) -> Result | None:
         """Return the result of *work*, or cancel it and return ``None`` if a stop is requested."""
@@ -342,7 +342,7 @@ class Supervisor:
 
     async def _apply_first(self, loaded: Loaded) -> Applied | Failed:
         """Apply the first configuration; retry for a while if the kernel lacks something."""
-        deadline = time.monotonic() + self._settings.start_patience
+        deadline = time.monotonic() + self._settings.start_timeout
         waiting = False
         while True:
             answer = await self._config_applier.apply(loaded)
@@ -351,10 +351,10 @@ class Supervisor:
                 return answer
             assert isinstance(answer, Failed)
             if not waiting:
-                patience = format_duration(self._settings.start_patience)
-                self._emit(events.StartDelayed(answer.message, patience))
+                timeout = format_duration(self._settings.start_timeout)
+                self._emit(events.StartDelayed(answer.message, timeout))
                 waiting = True
-            await asyncio.sleep(START_PAUSE)
+            await asyncio.sleep(START_RETRY_DELAY)
 
     async def _serve(self) -> None:
         """Restart roles and apply reloads until a stop is requested."""
@@ -388,7 +388,7 @@ class Supervisor:
             applied = await self._load_and_apply(order)
         finally:
             if applied is None:
-                order.settle(ReloadView(applied=False, message=STOPPING))
+                order.complete(ReloadView(applied=False, message=STOPPING))
             if not self._stop_reason:
                 self._systemd_status.on_ready(applied)
 
@@ -410,7 +410,7 @@ class Supervisor:
             self._emit(
                 events.ReloadRefused(str(self._settings.file), len(loaded.errors), loaded.errors[0])
             )
-            order.settle(refusal(loaded))
+            order.complete(refusal(loaded))
             return None
         self._warn(loaded)
         began = time.monotonic()
@@ -419,7 +419,7 @@ class Supervisor:
             self._emit(events.ApplyFailed(answer.message, answer.hint))
             self._reloads.on_failed(order)
             message = f"{answer.message} ({answer.hint})" if answer.hint else answer.message
-            order.settle(ReloadView(applied=False, message=message))
+            order.complete(ReloadView(applied=False, message=message))
             return None
         self._reloads.on_applied(loaded, order)
         await self._apply_access_rules()
@@ -429,17 +429,17 @@ class Supervisor:
         for event in applied_events(order, answer, took):
             self._emit(event)
         view = success(order, loaded, answer, took)
-        self._reporting = self._tasks.create_task(self._settle(order, before, began, view))
+        self._reporting = self._tasks.create_task(self._complete_reload(order, before, began, view))
         return answer
 
-    async def _settle(
+    async def _complete_reload(
         self, order: ReloadOrder, before: State, began: float, view: ReloadView
     ) -> None:
         """Add to *view* what has changed since the state *before*, and settle *order* with it."""
         try:
             view = await self._reporter.report(before, began, view)
         finally:
-            order.settle(view)
+            order.complete(view)
         if view.result == "lost":
             lost = "; ".join(str(change) for change in view.served if change.lost)
             self._emit(events.ReloadLostService(lost))
@@ -535,7 +535,7 @@ class Supervisor:
         if not delay or self._settings.dry_run:
             return
         try:
-            reply = await self._request_handler.ask_role(self._role_manager.director, Withdraw())
+            reply = await self._request_handler.query_role(self._role_manager.director, Withdraw())
         except RequestError:
             return  # the stop reports a director that does not answer
         if addresses := msgspec.json.decode(reply.body, type=int):
@@ -562,7 +562,7 @@ class Supervisor:
             kept = kept or stopped.kept
             left += stopped.left
         if self._mails is not None:
-            await self._mails.close(MAIL_PATIENCE)
+            await self._mails.close(MAIL_TIMEOUT)
         if not remove:
             return ExitStatus.OK
         for reason in left:

@@ -19,11 +19,11 @@ from lvskeeper.daemon.ipc.channel import Applied, Heartbeat
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.observe.status.text_table import format_summary
 
-PATIENCE_SHARE: Final = 0.5
+ROUND_SHARE: Final = 0.5
 """Share of ``WatchdogSec`` that a role may need for a round. If it needs more, the watchdog gets no
 sign of life. The rest of the time must suffice to kill a stuck role and to start a new one."""
 
-RETRY_PAUSE: Final = 1.0
+RETRY_DELAY: Final = 1.0
 """Seconds until the next attempt when systemd's socket is gone."""
 
 PING_SHARE: Final = 0.25
@@ -98,7 +98,7 @@ class SystemdNotifier:
                     message = message or await self._waiting.get()
                     await stream.send(message)
                     message = b""
-            await asyncio.sleep(RETRY_PAUSE)
+            await asyncio.sleep(RETRY_DELAY)
 
 
 @final
@@ -120,12 +120,12 @@ class ProgressWatch(Struct):
             self.rounds[role] = rounds
             self.moved[role] = now
 
-    def all_move(self, roles: Iterable[str], now: float, patience: float) -> bool:
+    def all_move(self, roles: Iterable[str], now: float, timeout: float) -> bool:
         """Return whether each of *roles* finished a round within *patience* seconds.
 
         For a role without any heartbeat so far, the time runs from the first call that names it.
         """
-        return all(now - self.moved.setdefault(role, now) <= patience for role in roles)
+        return all(now - self.moved.setdefault(role, now) <= timeout for role in roles)
 
 
 @final
@@ -175,7 +175,7 @@ class SystemdStatus:
         if (
             limit
             and now - self._pinged >= limit * PING_SHARE
-            and self._progress.all_move(wanted, now, limit * PATIENCE_SHARE)
+            and self._progress.all_move(wanted, now, limit * ROUND_SHARE)
         ):
             self._pinged = now
             self._systemd.alive()

@@ -108,8 +108,8 @@ async def test_a_snapshot_describes_the_supervisor_and_each_role(tmp_path: Path)
 async def test_a_role_whose_heartbeats_continue_has_more_time_for_its_state(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.supervisor.request_handler.ROLE_LIMIT", 0.1)
-    monkeypatch.setattr("lvskeeper.daemon.supervisor.role_process.LOOK", 30.0)
+    monkeypatch.setattr("lvskeeper.daemon.supervisor.request_handler.ROLE_TIMEOUT", 0.1)
+    monkeypatch.setattr("lvskeeper.daemon.supervisor.role_process.POLL_INTERVAL", 30.0)
     async with running(tmp_path, GOOD, answering(delay=0.5)) as daemon:
         client = await opened(daemon)
         role = daemon.supervisor._role_manager.director.role
@@ -121,7 +121,7 @@ async def test_a_role_whose_heartbeats_continue_has_more_time_for_its_state(
 async def test_a_stuck_role_is_a_problem_and_never_an_old_answer(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.supervisor.request_handler.ROLE_LIMIT", 0.2)
+    monkeypatch.setattr("lvskeeper.daemon.supervisor.request_handler.ROLE_TIMEOUT", 0.2)
     async with running(tmp_path, GOOD, answering(delay=1.0)) as daemon:
         client = await opened(daemon)
         seen = await snapshot(client)

@@ -77,7 +77,7 @@ async def test_a_process_that_died_meanwhile_is_replaced(file: Path) -> None:
 
 
 async def test_the_process_ends_after_a_while(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(config_loader, "STAY", 0.0)
+    monkeypatch.setattr(config_loader, "IDLE_TIMEOUT", 0.0)
     loader = ConfigLoader(file)
     await loader.load(HERE)
     await until(lambda: not loaders())
@@ -92,7 +92,7 @@ async def test_a_process_that_hangs_is_waited_for_only_once(
     await loader.load(HERE)
     (before,) = loaders()
     os.kill(before, signal.SIGSTOP)
-    monkeypatch.setattr(config_loader, "LOAD_LIMIT", 0.5)
+    monkeypatch.setattr(config_loader, "LOAD_TIMEOUT", 0.5)
     assert (await loader.load(HERE)).errors == (
         f"{file}: loading it failed: it took longer than 500 ms",
     )

@@ -24,7 +24,7 @@ def children(monkeypatch):
         return child
 
     monkeypatch.setattr(event_writer, "fork_child", fork_and_note)
-    monkeypatch.setattr(event_writer, "PAUSE", 0.01)
+    monkeypatch.setattr(event_writer, "BATCH_INTERVAL", 0.01)
     return found
 
 

@@ -25,8 +25,8 @@ pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 @pytest.fixture(autouse=True)
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(room, "AFTERMATH", 0.01)
-    monkeypatch.setattr(room, "YOUNG", 0.0)
+    monkeypatch.setattr(room, "RECORDING_DELAY", 0.01)
+    monkeypatch.setattr(room, "STARTUP_DELAY", 0.0)
 
 
 class Bench:
@@ -100,7 +100,7 @@ async def test_other_events_and_the_same_again_soon_write_nothing(tmp_path: Path
 async def test_the_start_is_nothing_special(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(room, "YOUNG", 60.0)
+    monkeypatch.setattr(room, "STARTUP_DELAY", 60.0)
     bench = Bench(tmp_path)
     bench.happen("vrrp_state_changed", old="BACKUP", new="MASTER")
     assert not bench.waits
@@ -130,7 +130,7 @@ async def test_a_full_disk_is_reported(tmp_path: Path) -> None:
 async def test_the_death_of_a_role_is_recorded_by_the_daemon(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.supervisor.request_handler.ROLE_LIMIT", 0.2)
+    monkeypatch.setattr("lvskeeper.daemon.supervisor.request_handler.ROLE_TIMEOUT", 0.2)
     async with running(tmp_path, GOOD) as daemon:
         await daemon.until("daemon_ready")
         pid = int((tmp_path / "applied").read_text().split()[0])

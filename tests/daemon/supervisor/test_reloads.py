@@ -147,7 +147,7 @@ async def test_a_confirmation_amid_the_rollback_comes_too_late(tmp_path: Path) -
 async def test_a_rollback_that_fails_is_tried_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.supervisor.reloads.AGAIN", 0.2)
+    monkeypatch.setattr("lvskeeper.daemon.supervisor.reloads.ROLLBACK_RETRY_DELAY", 0.2)
     log = tmp_path / "log"
     async with running(tmp_path, GOOD, noting(log, broken=3)) as daemon:
         site = await opened(daemon, log)

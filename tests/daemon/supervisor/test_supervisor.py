@@ -18,7 +18,7 @@ from lvskeeper.cli.main import main
 from lvskeeper.daemon.ipc.channel import Applied, Apply, Failed, Heartbeat, Stop, Stopped, encode
 from lvskeeper.daemon.ipc.requests import GetSnapshot, Request, Response
 from lvskeeper.daemon.specs.role_name import RoleName
-from lvskeeper.daemon.supervisor.role_manager import STOP_LIMIT
+from lvskeeper.daemon.supervisor.role_manager import STOP_TIMEOUT
 from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.status.router_views import RouterView
 from lvskeeper.observe.status.snapshot import Snapshot
@@ -71,7 +71,7 @@ async def test_a_stop_waits_until_the_routers_know_or_for_a_second_signal(tmp_pa
         assert not daemon.named("daemon_stopped")
         os.kill(os.getpid(), signal.SIGTERM)
         assert daemon.task is not None
-        assert await asyncio.wait_for(daemon.task, STOP_LIMIT) is ExitStatus.OK
+        assert await asyncio.wait_for(daemon.task, STOP_TIMEOUT) is ExitStatus.OK
     kept = "global_defs {\nlvs_keep_on_stop\n}\n"
     async with running(tmp_path, kept + announced) as daemon:
         await daemon.until("daemon_ready")
@@ -400,7 +400,7 @@ async def test_a_router_that_never_had_a_configuration_is_not_started_again(
 async def test_a_role_that_does_not_beat_is_killed_and_replaced(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.supervisor.role_process.BEAT_LIMIT", 0.5)
+    monkeypatch.setattr("lvskeeper.daemon.supervisor.role_process.HEARTBEAT_TIMEOUT", 0.5)
     async with running(tmp_path, GOOD) as daemon:
         await daemon.until("daemon_ready")
         stuck = await daemon.until("role_stuck")
@@ -415,7 +415,7 @@ async def test_a_role_that_does_not_beat_is_killed_and_replaced(
 async def test_no_role_is_killed_because_the_supervisor_stood_still(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.supervisor.role_process.BEAT_LIMIT", 1.5)
+    monkeypatch.setattr("lvskeeper.daemon.supervisor.role_process.HEARTBEAT_TIMEOUT", 1.5)
 
     def main(sock: socket.socket) -> int:
         sock.settimeout(0.2)
@@ -518,7 +518,9 @@ async def test_a_director_without_work_ends_until_a_reload_brings_some(tmp_path:
 
         await daemon.until("daemon_ready")
         assert alive() == ["router"]
-        asked = daemon.supervisor._request_handler.ask_role(slots[RoleName.DIRECTOR], GetSnapshot())
+        asked = daemon.supervisor._request_handler.query_role(
+            slots[RoleName.DIRECTOR], GetSnapshot()
+        )
         assert msgspec.json.decode((await asked).body, type=DirectorView).virtual_servers == ()
         status = render_daemon(
             Snapshot(daemon.supervisor._request_handler._daemon(), None, None), 0.0
