@@ -27,9 +27,9 @@ MAX_CONTENT: Final = 64
 """Bytes of a file that are read."""
 MAX_LINKS: Final = 16
 """Links to follow from a path."""
-LOOK_EVERY: Final = 1.0
+POLL_INTERVAL: Final = 1.0
 """Seconds between checks of a file that cannot be watched."""
-EMPTY_HOLD: Final = 0.05
+EMPTY_FILE_DELAY: Final = 0.05
 """Seconds that an emptied file keeps its number: programs often truncate a file to rewrite it."""
 
 
@@ -41,7 +41,7 @@ class _Track(Struct):
     watches: frozenset[int] = frozenset()
     names: frozenset[tuple[int, str]] = frozenset()
     """Watches, each with the name in its directory that leads to the file."""
-    trouble: str = ""
+    problem: str = ""
     """The reported reason why the file is not watched."""
     hold: asyncio.TimerHandle | None = None
 
@@ -101,7 +101,7 @@ class TrackedFiles:
         """Return the current status of each file."""
         return {track.id: track.status for track in self._tracks.values()}
 
-    def look(self, name: str) -> None:
+    def check_now(self, name: str) -> None:
         """Check the file *name* now, for changes that inotify does not report.
 
         It misses a directory further up that was replaced, and changes on some file systems.
@@ -149,23 +149,23 @@ class TrackedFiles:
         """Watch all directories on the current way to the file."""
         watches: dict[int, None] = {}
         names = []
-        trouble = ""
+        problem = ""
         for directory, name in _steps(track.spec.path):
             if self._inotify is None:
-                trouble = self._refused
+                problem = self._refused
             else:
                 try:
                     watch = self._inotify.watch(directory)
                 except (OSError, ValueError) as error:
-                    trouble = explain(error)
+                    problem = explain(error)
                 else:
                     watches[watch] = None
                     names.append((watch, name))
-            if trouble:
-                if trouble != track.trouble:
-                    self._on_news(FileUnwatched(track.spec.name, directory, trouble))
+            if problem:
+                if problem != track.problem:
+                    self._on_news(FileUnwatched(track.spec.name, directory, problem))
                 break
-        track.trouble = trouble
+        track.problem = problem
         track.watches, track.names = frozenset(watches), frozenset(names)
 
     def _forget_unused(self) -> None:
@@ -201,7 +201,7 @@ class TrackedFiles:
         content = _content(track.spec.path)
         if content is not None and not content.strip() and track.status.value:
             loop = asyncio.get_running_loop()
-            track.hold = loop.call_later(EMPTY_HOLD, self._end_hold, track)
+            track.hold = loop.call_later(EMPTY_FILE_DELAY, self._end_hold, track)
             return
         self._take(track, content)
 
@@ -224,17 +224,17 @@ class TrackedFiles:
 
     def _arm(self) -> None:
         """Schedule a check in a second if any file is not watched."""
-        needed = any(track.trouble for track in self._tracks.values())
+        needed = any(track.problem for track in self._tracks.values())
         if needed and self._timer is None:
-            self._timer = asyncio.get_running_loop().call_later(LOOK_EVERY, self._look)
+            self._timer = asyncio.get_running_loop().call_later(POLL_INTERVAL, self._check)
         elif not needed and self._timer is not None:
             self._timer.cancel()
             self._timer = None
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         self._timer = None
         for track in self._tracks.values():
-            if track.trouble:
+            if track.problem:
                 self._rewatch(track)
         self._forget_unused()
         self._arm()

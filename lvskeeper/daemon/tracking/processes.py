@@ -32,9 +32,9 @@ from lvskeeper.vrrp.tracking import UNKNOWN, Status, TrackId, TrackKind
 
 EVENTS_A_TURN: Final = 128
 """Events to process before the loop runs other work."""
-LOOKS_A_TURN: Final = 32
+MAX_READS_PER_TURN: Final = 32
 """Processes to read before the loop runs other work: about a millisecond."""
-POLL_EVERY: Final = 1.0
+POLL_INTERVAL: Final = 1.0
 """Seconds between two counts if the kernel does not report processes."""
 
 
@@ -97,8 +97,8 @@ class TrackedProcesses:
         self._tracks.update((track.spec.name, track) for track in new)
         # Changes during this loop arrive as events
         for place, pid in enumerate(processes()):
-            self._look_at(pid)
-            if place % LOOKS_A_TURN == LOOKS_A_TURN - 1:
+            self._inspect(pid)
+            if place % MAX_READS_PER_TURN == MAX_READS_PER_TURN - 1:
                 await asyncio.sleep(0)
         for track in new:
             known = before.get(track.id, UNKNOWN)
@@ -136,12 +136,12 @@ class TrackedProcesses:
             self._events = ProcessEvents()
         except OperatorError as error:
             self._on_news(ProcessesPolled(error.message))
-            self._poll = loop.call_later(POLL_EVERY, self._on_poll)
+            self._poll = loop.call_later(POLL_INTERVAL, self._on_poll)
         else:
             loop.add_reader(self._events.fileno(), self._on_events, self._events)
 
     def _on_poll(self) -> None:
-        self._poll = asyncio.get_running_loop().call_later(POLL_EVERY, self._on_poll)
+        self._poll = asyncio.get_running_loop().call_later(POLL_INTERVAL, self._on_poll)
         if not self._queue:
             self._scan()
 
@@ -184,7 +184,7 @@ class TrackedProcesses:
         """Read all processes again, but at most once per interval while events get lost."""
         if self._rescan is None:
             loop = asyncio.get_running_loop()
-            self._rescan = loop.call_at(self._scanned + POLL_EVERY, self._on_rescan)
+            self._rescan = loop.call_at(self._scanned + POLL_INTERVAL, self._on_rescan)
 
     def _on_rescan(self) -> None:
         self._rescan = None
@@ -203,13 +203,13 @@ class TrackedProcesses:
 
     def _on_turn(self) -> None:
         self._turn = None
-        for pid in list(islice(self._queue, LOOKS_A_TURN)):
+        for pid in list(islice(self._queue, MAX_READS_PER_TURN)):
             del self._queue[pid]
-            self._look_at(pid)
+            self._inspect(pid)
         self._count()
         self._go_on()
 
-    def _look_at(self, pid: int) -> None:
+    def _inspect(self, pid: int) -> None:
         """Read the name of *pid*, and add it to the entries that match or remove it."""
         name = short_name(pid)
         arguments: tuple[str, ...] | None = None

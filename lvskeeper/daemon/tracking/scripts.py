@@ -29,13 +29,13 @@ from lvskeeper.vrrp.tracking import UNKNOWN, Status, TrackId, TrackKind
 
 MAX_RUNNING: Final = 32
 """Scripts that run at the same time; further ones wait for a free place."""
-MAX_TURN_WAIT: Final = 0.5
+MAX_QUEUE_TIMEOUT: Final = 0.5
 """Seconds that a script waits for a free place, but never longer than its interval. Then it runs
 anyway, so that hanging scripts do not delay it. Each script runs at most once at a time."""
-FIRST_GAP: Final = 0.005
+FIRST_RUN_INTERVAL: Final = 0.005
 """Seconds between first runs; less if the last one would otherwise start after FIRST_SPREAD."""
-FIRST_SPREAD: Final = 1.0
-HOST_START: Final = 10.0
+MAX_FIRST_RUN_DELAY: Final = 1.0
+HOST_START_TIMEOUT: Final = 10.0
 """Seconds that scripts wait for the script host. It needs about 0.1 s, and some seconds on an
 emulated machine."""
 
@@ -99,8 +99,8 @@ class TrackedScripts:
         now = asyncio.get_running_loop().time()
         new = [script for name, script in wanted.items() if name not in self._tracks]
         for place, script in enumerate(new):
-            spread = min(FIRST_SPREAD, script.spec.interval)
-            due = now + place * min(FIRST_GAP, spread / len(new))
+            spread = min(MAX_FIRST_RUN_DELAY, script.spec.interval)
+            due = now + place * min(FIRST_RUN_INTERVAL, spread / len(new))
             before = by_name.get(script.name) or by_command.get(script.script)
             machine = ScriptTracker(script.spec, due, before.machine.status if before else UNKNOWN)
             track = _Track(script, machine, TrackId(TrackKind.SCRIPT, script.name))
@@ -153,9 +153,9 @@ class TrackedScripts:
     def _wait(self, track: _Track) -> float:
         """Return the seconds that *track* may have to wait for the host or a free place."""
         if not self._host.ready:
-            return HOST_START
+            return HOST_START_TIMEOUT
         if len(self._running) >= MAX_RUNNING:
-            return min(MAX_TURN_WAIT, track.spec.spec.interval)
+            return min(MAX_QUEUE_TIMEOUT, track.spec.spec.interval)
         return 0.0
 
     def _on_host_lost(self, reason: str) -> None:
@@ -165,7 +165,7 @@ class TrackedScripts:
     def _on_ready(self) -> None:
         self._problems.update("host", {})
         now = asyncio.get_running_loop().time()
-        gap = min(FIRST_GAP, FIRST_SPREAD / (len(self._turns) or 1))
+        gap = min(FIRST_RUN_INTERVAL, MAX_FIRST_RUN_DELAY / (len(self._turns) or 1))
         for place, track in enumerate(self._turns.values()):
             track.turn_by = now + place * gap
             if track.last is None:
@@ -185,7 +185,7 @@ class TrackedScripts:
             case ScriptAction.TERMINATE:
                 self._host.signal(track.run, signal.SIGTERM)
                 track.late = True
-                self._judge(track, ScriptEnd(timed_out=True, seconds=now - track.began))
+                self._report_result(track, ScriptEnd(timed_out=True, seconds=now - track.began))
             case ScriptAction.KILL:
                 self._host.signal(track.run, signal.SIGKILL)
             case _:
@@ -223,7 +223,7 @@ class TrackedScripts:
         self._forget_run(track)
         track.machine.on_exit(well=end.status == 0)
         if not track.late:
-            self._judge(track, end)
+            self._report_result(track, end)
         self._arm(track)
         if self._turns and self._host.ready:
             following = self._turns.pop(next(iter(self._turns)))
@@ -240,7 +240,7 @@ class TrackedScripts:
             track.machine.on_exit(well=track.machine.status.well)
         self._arm(track)
 
-    def _judge(self, track: _Track, end: ScriptEnd) -> None:
+    def _report_result(self, track: _Track, end: ScriptEnd) -> None:
         """Report what the result *end* has changed; the state machine has counted it already."""
         name, status, last = track.spec.name, track.machine.status, track.last
         track.last = end

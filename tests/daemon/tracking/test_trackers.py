@@ -32,7 +32,7 @@ from lvskeeper.daemon.tracking.events import (
     ScriptUnstarted,
     TrackNews,
 )
-from lvskeeper.daemon.tracking.files import EMPTY_HOLD
+from lvskeeper.daemon.tracking.files import EMPTY_FILE_DELAY
 from lvskeeper.daemon.tracking.processes import matches
 from lvskeeper.daemon.tracking.trackers import Tracking
 from lvskeeper.vrrp.trackers import ProcessSpec, ScriptSpec
@@ -388,7 +388,7 @@ async def test_a_host_that_stands_still_is_replaced(
 async def test_without_a_host_all_scripts_fail_and_come_back_with_it(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.tracking.scripts.HOST_START", 0.2)
+    monkeypatch.setattr("lvskeeper.daemon.tracking.scripts.HOST_START_TIMEOUT", 0.2)
     scripts = [sh("exit 0", name=f"s{number}") for number in range(255)]
     with monkeypatch.context() as patch:
         patch.setattr("sys.executable", "/nowhere/python")
@@ -554,7 +554,7 @@ async def test_a_file_that_is_rewritten_is_never_taken_for_empty(
         path.open("w").close()
         await asyncio.sleep(0)
         path.write_text(str(number % 2 + 1))
-    await asyncio.sleep(EMPTY_HOLD * 2)
+    await asyncio.sleep(EMPTY_FILE_DELAY * 2)
     assert 0 not in [status.value for _, status in world.changes]
     path.open("w").close()
     await world.until(lambda: world.file() == 0, 2)

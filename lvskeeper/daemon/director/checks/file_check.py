@@ -44,7 +44,7 @@ class FileProber:
     async def probe(self, spec: CheckSpec) -> ProbeResult:
         """Return the result for the number in the file of *spec*."""
         assert spec.file is not None
-        self._tracks.look(spec.file.path)
+        self._tracks.check_now(spec.file.path)
         status = self._tracks.statuses().get(TrackId(TrackKind.FILE, spec.file.path))
         if status is None:
             return ProbeResult(Phase.INTERNAL, "the file is not watched")
