@@ -22,7 +22,7 @@ from lvskeeper.kernel.network.tc_codec import INGRESS
 from lvskeeper.probes.ask import ask
 from lvskeeper.units import Address, format_address
 
-MOST: Final = 200
+MAX_SERVERS: Final = 200
 """Real servers that are checked."""
 TCP_HEADER: Final = 20
 
@@ -40,7 +40,9 @@ def clients_way(needs: Needs, network: Network) -> Iterator[Finding]:
     Programs are at the devices to these servers while they are checked.
     """
     virtuals = needs.director.virtual_servers if needs.director else ()
-    checks = list(islice((check for virtual in virtuals for check in _checks(virtual)), MOST))
+    checks = list(
+        islice((check for virtual in virtuals for check in _checks(virtual)), MAX_SERVERS)
+    )
     if not checks:
         return
     try:
@@ -75,14 +77,14 @@ def _too_long(check: CheckSpec, mss: int, mtu: int, network: Network) -> Iterato
     ):
         return  # it uses another route to the clients than to this machine
     header = 40 if server.version == 6 else 20
-    most = mtu - header - _HEADERS[check.way.tunnel] - header - TCP_HEADER
-    if mss > most:
+    max_payload = mtu - header - _HEADERS[check.way.tunnel] - header - TCP_HEADER
+    if mss > max_payload:
         name = format_address(check.address)
         yield warning(
             "real servers",
             f"uploads through the tunnel to {name} hang where a firewall drops ICMP: its segments "
-            f"have up to {mss} bytes, and the tunnel has room for {most}",
-            f"(on {name}: add `advmss {most}` to the route to the clients)",
+            f"have up to {mss} bytes, and the tunnel has room for {max_payload}",
+            f"(on {name}: add `advmss {max_payload}` to the route to the clients)",
         )
 
 

@@ -12,7 +12,7 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.observe.status.nodes import NodeAnswer
 
 DAY: Final = 86_400.0
-SOON: Final = 14.0
+EXPIRY_WARNING_DAYS: Final = 14.0
 """Days before the end of the own certificate at which it becomes a finding."""
 
 
@@ -30,12 +30,12 @@ def nodes(needs: Needs) -> Iterator[Finding]:
     left = None if own.expires is None else (own.expires - time.time()) / DAY
     if expired := expiry_problem(own, spec.certificate):
         yield problem("cluster", expired, "(renew the certificate)")
-    elif left is not None and left < SOON:
+    elif left is not None and left < EXPIRY_WARNING_DAYS:
         text = f"the certificate {spec.certificate} expires in {left:.0f} days"
         yield warning("cluster", text, "(renew the certificate)")
     else:
         yield ok("cluster", "token, certificate and key can be used")
-    for answer in asyncio.run(_ask(spec, credentials)):
+    for answer in asyncio.run(_query(spec, credentials)):
         if answer.view is None:
             text = f"{answer.name} at {answer.address} port {spec.port}: {answer.problem}"
             yield warning("cluster", text, f"(run lvskeeper doctor on {answer.name})")
@@ -43,7 +43,7 @@ def nodes(needs: Needs) -> Iterator[Finding]:
             yield ok("cluster", f"{answer.name} answers")
 
 
-async def _ask(spec: ClusterSpec, credentials: NodeCredentials) -> list[NodeAnswer]:
+async def _query(spec: ClusterSpec, credentials: NodeCredentials) -> list[NodeAnswer]:
     from lvskeeper.daemon.control.node_client import NodeClient
 
     client = NodeClient(spec, credentials)

@@ -46,9 +46,9 @@ STOP_SAMPLE: Final = "systemctl disable --now conntrackd"
 NEARLY_FULL: Final = 0.8
 SMALL_TABLE: Final = 65536
 """The kernel's default of ``nf_conntrack_max`` on machines with 1 to 4 GiB."""
-TIME_WAIT: Final = 120
+TIME_WAIT_TIMEOUT: Final = 120
 """Seconds that conntrack keeps a closed TCP connection."""
-PATIENCE: Final = 10.0
+PROGRAM_TIMEOUT: Final = 10.0
 """Seconds. Time limit of a helper program."""
 
 _STA_UNSYNC: Final = 0x40
@@ -297,7 +297,7 @@ def conntrack(needs: Needs, root: Path = ROOT) -> Iterator[Finding]:
         )  # fmt: skip
     else:
         # Two local addresses and three real servers already have more ports than a default table.
-        rate = f"enough for {limit // TIME_WAIT} short ones a second"
+        rate = f"enough for {limit // TIME_WAIT_TIMEOUT} short ones a second"
         yield ok("conntrack", f"{text}, {rate}; the pools have ports for {needs.connections}")
 
 
@@ -371,7 +371,7 @@ def _refused() -> dict[str, str]:
     """Return for each feature why the kernel refuses it; an empty text if it does not."""
     nft = Nft(None)
 
-    async def ask(kind: str, hook: str, rule: str) -> str:
+    async def try_rule(kind: str, hook: str, rule: str) -> str:
         table = (
             "table inet lvskeeper_doctor {\n chain c {\n"
             f"  type {kind} hook {hook} priority 0;\n  {rule}\n }}\n}}\n"
@@ -382,11 +382,11 @@ def _refused() -> dict[str, str]:
             return error.message.splitlines()[0]
         return ""
 
-    async def ask_all() -> dict[str, str]:
-        return {name: await ask(*chain) for name, (*chain, _) in FEATURES.items()}
+    async def try_all() -> dict[str, str]:
+        return {name: await try_rule(*chain) for name, (*chain, _) in FEATURES.items()}
 
     try:
-        return asyncio.run(ask_all())
+        return asyncio.run(try_all())
     finally:
         nft.close()
 
@@ -411,14 +411,14 @@ def _loadable(module: str) -> bool:
         return False
     done = subprocess.run(  # noqa: S603 - fixed arguments, no shell
         [program, "--dry-run", "--quiet", module],
-        check=False, capture_output=True, timeout=PATIENCE,
+        check=False, capture_output=True, timeout=PROGRAM_TIMEOUT,
     )  # fmt: skip
     return done.returncode == 0
 
 
 def _output(*command: str) -> str:
     done = subprocess.run(  # noqa: S603 - fixed arguments, no shell
-        command, check=False, capture_output=True, text=True, timeout=PATIENCE
+        command, check=False, capture_output=True, text=True, timeout=PROGRAM_TIMEOUT
     )
     return done.stdout.strip()
 

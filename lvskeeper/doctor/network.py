@@ -187,7 +187,7 @@ def virtual_routers(needs: Needs, network: Network, seconds: float) -> Iterator[
         yield warning("VRRP", error.message, f"({error.hint})" if error.hint else "")
         return
     for (device, family, vrid, source), received in sorted(adverts.items()):
-        yield _judge(needs, network, (device, family, vrid), source, received)
+        yield _examine(needs, network, (device, family, vrid), source, received)
     if not adverts:
         yield ok("VRRP", f"received no adverts on {', '.join(devices)} in {seconds:g} s")
 
@@ -214,7 +214,7 @@ def _listen(
     return found
 
 
-def _judge(
+def _examine(
     needs: Needs,
     network: Network,
     where: tuple[str, int, int],
@@ -282,8 +282,8 @@ def managers(
         link = network.links.get(device)
         if link is None:
             continue
-        looks = {NETWORKD: _networkd, NETWORK_MANAGER: _manager}
-        for found in (look(device, link.index, root) for name, look in looks.items()
+        examiners = {NETWORKD: _networkd, NETWORK_MANAGER: _manager}
+        for found in (examine(device, link.index, root) for name, examine in examiners.items()
                       if name in running):  # fmt: skip
             if found is not None:
                 count += 1

@@ -11,7 +11,7 @@ from lvskeeper.doctor.findings import Finding, Needs, problem
 from lvskeeper.ipvs.types import DestKey
 from lvskeeper.probes.proxy_mismatch import Mismatch, misses_header, refuses_header
 
-MOST: Final = 200
+MAX_SERVERS: Final = 200
 """Real servers with the keyword that are examined, and checks without a header."""
 _PART: Final = "proxy_protocol"
 
@@ -33,10 +33,10 @@ async def _examine(spec: DirectorSpec) -> dict[DestKey, Mismatch]:
         if not check.proxy_header
     )
     questions = [
-        *((key, refuses_header(key)) for key in islice(sending, MOST)),
+        *((key, refuses_header(key)) for key in islice(sending, MAX_SERVERS)),
         *(
             (DestKey(check.address, check.port), misses_header(check, of_clients=own))
-            for check, own in islice(checks, MOST)
+            for check, own in islice(checks, MAX_SERVERS)
         ),
     ]
     answers = await asyncio.gather(*(question for _, question in questions))

@@ -20,9 +20,9 @@ from lvskeeper.units import Address, format_address
 
 ROUTING: Final = frozenset({"bgpd", "ospfd", "ospf6d", "isisd", "bird", "gobgpd", "exabgp"})
 """Process names of routing daemons."""
-ANSWER_TIME: Final = 1.0
+ANSWER_TIMEOUT: Final = 1.0
 """Seconds. Time that other hosts have to respond to a request for an address."""
-NFT_PATIENCE: Final = 10.0
+NFT_TIMEOUT: Final = 10.0
 QUIET_ARP: Final = "net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2"
 """What keeps a real server with DR from answering for the virtual address on its ``lo``."""
 MAX_SERVERS: Final = 250
@@ -107,7 +107,7 @@ def _blocked() -> frozenset[str]:
         return frozenset()
     done = subprocess.run(  # noqa: S603 - fixed arguments, no shell
         [program, "-j", "list", "table", FAMILY, tables[0]],
-        check=False, capture_output=True, text=True, timeout=NFT_PATIENCE,
+        check=False, capture_output=True, text=True, timeout=NFT_TIMEOUT,
     )  # fmt: skip
     if done.returncode:
         return frozenset()  # the table does not exist
@@ -131,7 +131,7 @@ def holders(needs: Needs, network: Network, seconds: float) -> Iterator[Finding]
     direct = _direct_servers(needs)
     for device, addresses in by_link.items():
         try:
-            found = find_holders(device, [*addresses, *direct], min(seconds, ANSWER_TIME))
+            found = find_holders(device, [*addresses, *direct], min(seconds, ANSWER_TIMEOUT))
         except OperatorError as error:
             yield warning("VIPs", error.message, f"({error.hint})" if error.hint else "")
             continue

@@ -12,7 +12,7 @@ TOPIC: Final = "fail-over"
 
 def weights(instances: Iterable[InstanceView]) -> Iterator[Finding]:
     """Yield what a failure on the master would do, if the master tracks what this backup does."""
-    judged = [
+    weighted = [
         (instance, track)
         for instance in instances
         if instance.state == "BACKUP" and instance.master and not instance.impairments
@@ -20,13 +20,13 @@ def weights(instances: Iterable[InstanceView]) -> Iterator[Finding]:
         if _counts(track)
     ]
     stuck = [
-        (instance, track, why) for instance, track in judged if (why := _why_not(instance, track))
+        (instance, track, why) for instance, track in weighted if (why := _why_not(instance, track))
     ]
     for instance, track, why in stuck:
         failure = f"{track.name} fails on the master of {instance.name}"
         text = f"if {failure}, the addresses stay there: {why}"
         yield warning(TOPIC, text, "lvskeeper rehearse FILE FILE-OF-THE-PEER")
-    if judged and not stuck:
+    if weighted and not stuck:
         yield ok(TOPIC, "each weight would move the addresses from the master to this backup")
 
 
