@@ -49,7 +49,7 @@ def blocking_rules(
     examiner = _Examiner(tables, clients)
     found: dict[BlockingRule, dict[str, None]] = {}
     for path in paths:
-        if (obstacle := examiner.look(path)) is not None:
+        if (obstacle := examiner.find_obstacle(path)) is not None:
             found.setdefault(_describe(obstacle, path), {})[str(path.service)] = None
     return tuple(replace(rule, services=tuple(names)) for rule, names in found.items())
 
@@ -61,7 +61,7 @@ def drops_replies(
 ) -> bool:
     """Return whether a rule drops the replies of any of the *paths*, and not the requests."""
     examiner = _Examiner(tables, clients)
-    found = map(examiner.look, paths)
+    found = map(examiner.find_obstacle, paths)
     return any(
         obstacle is not None and obstacle.effect == _EFFECTS[Direction.REPLY] for obstacle in found
     )
@@ -106,7 +106,7 @@ class _Examiner:
         self._by_port = "th dport" in names
         self._known: dict[object, _Obstacle | None] = {}
 
-    def look(self, path: ServicePath) -> _Obstacle | None:
+    def find_obstacle(self, path: ServicePath) -> _Obstacle | None:
         """Return what stops all clients of *path*."""
         service = path.service
         seen = (
