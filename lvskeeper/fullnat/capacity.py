@@ -1,7 +1,7 @@
 """How many connections the pools of LIPs have room for, and when a pool or conntrack fills up.
 
 A LIP holds as many connections to one real server's address and port as it has source ports. When
-they run out, the kernel drops new connections silently. So the :class:`Judge` reports that a pool
+they run out, the kernel drops new connections silently. So the :class:`ExhaustionDetector` reports that a pool
 is nearly full.
 """
 
@@ -31,10 +31,10 @@ LOST_SHARE: Final = 0.5
 Both keep a TCP connection for about as long in each state. UDP is left out, because IPVS keeps it
 far longer.
 """
-LOST_LEAST: Final = 8
+MIN_LOST: Final = 8
 """TCP connections. With fewer, no loss is reported."""
 
-QUIET_LOOKS: Final = 6
+QUIET_POLLS: Final = 6
 """Polls without a failure after which an exhaustion is over."""
 
 TRIES: Final = 10_000
@@ -106,14 +106,14 @@ class Room(Struct, frozen=True):
     """Number of real-server addresses and ports that use the pool; protocols count separately."""
 
     @property
-    def each(self) -> int:
+    def per_server(self) -> int:
         """Connections that fit to each real server."""
         return self.lips * (self.last - self.first + 1)
 
     @property
     def total(self) -> int:
         """Connections that fit to all real servers together."""
-        return self.each * self.servers
+        return self.per_server * self.servers
 
     def __str__(self) -> str:
         family = " (IPv6)" if self.family is Family.INET6 else ""
@@ -121,7 +121,7 @@ class Room(Struct, frozen=True):
         if (self.first, self.last) != (FIRST_PORT, LAST_PORT):
             ports += f", {self.first}-{self.last}"
         lips = f"{self.lips} local address{'es' * (self.lips != 1)}"
-        text = f"pool {self.pool}{family} has room for {self.each} connections to "
+        text = f"pool {self.pool}{family} has room for {self.per_server} connections to "
         per_server = f"each real server, and {self.total} to all {self.servers}"
         return f"{text}{per_server if self.servers > 1 else 'its real server'} ({lips} x {ports})"
 
@@ -226,7 +226,7 @@ class _Gauge:
         self.failures = 0
         self._quiet = 0
 
-    def on_look(self, share: float, failures: int, *, certain: bool = False) -> bool:
+    def on_poll(self, share: float, failures: int, *, certain: bool = False) -> bool:
         """Process the result of a poll; return whether the state has changed.
 
         While there is room, *failures* may have another cause, unless *certain*.
@@ -242,14 +242,14 @@ class _Gauge:
             return before is not self.state
         if before is State.EXHAUSTED:
             self._quiet += 1
-            if near and self._quiet < QUIET_LOOKS:
+            if near and self._quiet < QUIET_POLLS:
                 return False
         self.state = State.NEARLY_FULL if near else State.ROOMY
         return before is not self.state
 
 
 @final
-class Judge:
+class ExhaustionDetector:
     """Reports, from polls a few seconds apart, what fills up or has room again."""
 
     def __init__(self) -> None:
@@ -259,7 +259,7 @@ class Judge:
         self._lost = False
         self.snapshot = Snapshot()
 
-    def on_look(
+    def on_poll(
         self,
         loads: Iterable[Load],
         conntrack: ConntrackStats | None,
@@ -287,14 +287,14 @@ class Judge:
             if conflicts is not None:
                 count = conflicts.get(pool, 0)
                 failed = max(0, count - self._conflicts.get(pool, count)) // TRIES
-            turned = gauge.on_look(worst.share, failed, certain=conflicts is not None)
+            turned = gauge.on_poll(worst.share, failed, certain=conflicts is not None)
             if turned:
                 use = PoolUse(pool, connections, worst, gauge.state)
                 turns.append(PoolTurned(use, before, gauge.failures))
         before = self._table.state
         if conntrack is not None and conntrack.limit:
             share = conntrack.entries / conntrack.limit
-            if self._table.on_look(share, overflows):
+            if self._table.on_poll(share, overflows):
                 turned_to = self._table.state
                 turns.append(ConntrackTurned(conntrack, turned_to, before, self._table.failures))
         self._conflicts = dict(conflicts or {})
@@ -319,7 +319,7 @@ class Judge:
         if conntrack is None:
             return
         known = sum(load.connections for load in loads if load.place.protocol is Protocol.TCP)
-        lost = known >= LOST_LEAST and conntrack.entries < known * LOST_SHARE
+        lost = known >= MIN_LOST and conntrack.entries < known * LOST_SHARE
         if lost and not self._lost and not synced:
             yield ConntrackLost(conntrack.entries, known)
         self._lost = lost

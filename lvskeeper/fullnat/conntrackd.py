@@ -34,12 +34,12 @@ SOCKET_BUFFER: Final = 32 << 20
 """Bytes. A refresh comes faster than the peer's kernel takes it; this holds 300,000 entries."""
 NETLINK_BUFFER, NETLINK_BUFFER_LIMIT = 32 << 20, 128 << 20
 """Bytes; an event takes half a kilobyte. Like the other buffer, it takes memory only when used."""
-LEAST_ENTRIES: Final = 65_536
+MIN_ENTRIES: Final = 65_536
 BUCKETS: Final = (16_384, 2_097_152)
 """Fewest and most hash buckets; each takes 8 bytes."""
-PEER_PATIENCE: Final = 5.0
+PEER_TIMEOUT: Final = 5.0
 """Seconds. The peer sends something every second; after this silence it counts as gone."""
-LEAST_REFRESH: Final = 15.0
+MIN_REFRESH_INTERVAL: Final = 15.0
 ENTRY_COST: Final = 25e-6
 """Seconds. Measured CPU time of a refresh per entry, on both sides together."""
 REFRESH_SHARE: Final = 0.05
@@ -123,7 +123,7 @@ def render(link: Link, paths: Paths, limit: int, part: Part, own: Iterable[Addre
     """
     paths = paths.for_file
     family = "IPv4" if len(link.address) == 4 else "IPv6"
-    entries = max(limit, LEAST_ENTRIES)
+    entries = max(limit, MIN_ENTRIES)
     queue = max(entries, RESEND_QUEUE)  # a refresh has a message for each entry
     buckets = min(max(1 << (entries // 2).bit_length(), BUCKETS[0]), BUCKETS[1])
     return "\n".join(
@@ -264,7 +264,7 @@ class PeerWatch:
             if came:
                 self.there = True
             return True if came else None
-        if now - self._last_packet >= PEER_PATIENCE and self.there is not False:
+        if now - self._last_packet >= PEER_TIMEOUT and self.there is not False:
             self.there = False
             return False
         return None
@@ -277,4 +277,4 @@ def refresh_pause(entries: int, shortest: float) -> float:
     but not in the peer's kernel. With many *entries* refreshes come less often, so that they use no
     more than :data:`REFRESH_SHARE` of a core.
     """
-    return max(shortest / 3, LEAST_REFRESH, entries * ENTRY_COST / REFRESH_SHARE)
+    return max(shortest / 3, MIN_REFRESH_INTERVAL, entries * ENTRY_COST / REFRESH_SHARE)

@@ -10,7 +10,7 @@ RAW_CHAIN: Final = "cookie_raw"
 _FLAGS: Final = "tcp flags & (fin | syn | rst | ack)"
 _NO_HANDSHAKE: Final = "tcp flags & (fin | rst | psh | ack) != ack"
 """Neither a SYN-ACK nor a bare ACK."""
-_LONGEST_ACK: Final = 100
+_MAX_ACK_SIZE: Final = 100
 """Bytes of an IPv6 packet with the longest TCP header, and no data."""
 _FAMILIES: Final = (("ip", "4"), ("ip6", "6"))
 
@@ -85,15 +85,15 @@ def _answered(family: str, digit: str) -> tuple[Rule, Rule]:
 
 def _noting_stale(family: str, digit: str) -> tuple[Rule, Rule]:
     stale, port, every = f"@stale{digit}", f"@syn_sent_port{digit}", f"@syn_sent_any{digit}"
-    asked = f"meta l4proto tcp ct original {family} daddr"
+    to_service = f"meta l4proto tcp ct original {family} daddr"
     reply = (
         f"ct reply {family} saddr . ct reply proto-src . ct reply {family} daddr . "
         "ct reply proto-dst"
     )
     act = f"update {stale} {{ {reply} }} drop"
     return (
-        Rule(f"{asked} . ct original proto-dst {port} {act}", (port, stale, "drop")),
-        Rule(f"{asked} {every} {act}", (every, stale, "drop")),
+        Rule(f"{to_service} . ct original proto-dst {port} {act}", (port, stale, "drop")),
+        Rule(f"{to_service} {every} {act}", (every, stale, "drop")),
     )
 
 
@@ -148,7 +148,7 @@ _STALE: Final = Chain(
         _unless("ct status assured"),
         _unless("tcp flags & (fin | syn | rst | psh | ack) != ack"),
         _unless("ct direction original"),
-        _unless(f"meta length > {_LONGEST_ACK}"),
+        _unless(f"meta length > {_MAX_ACK_SIZE}"),
         *(rule for names in _FAMILIES for rule in _noting_stale(*names)),
     ),
     "filter forward -150",

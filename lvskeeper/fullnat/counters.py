@@ -9,7 +9,7 @@ from typing import Final, final
 
 from msgspec import Struct, field
 
-MAX_RATE_GAP: Final = 60.0
+MAX_POLL_INTERVAL: Final = 60.0
 """Seconds. After a longer gap between two polls, a rate would not describe the present."""
 
 _SYNPROXY_FIRST: Final = "entries"
@@ -30,7 +30,7 @@ class Snapshot(Struct, frozen=True):
     values: Mapping[str, int] = field(default_factory=dict)
     """By the kernel's names, summed over the CPUs; counted since boot or module load."""
     rates: Mapping[str, float] = field(default_factory=dict)
-    """Growth per second; empty at the first poll, and after a gap of :data:`MAX_RATE_GAP`."""
+    """Growth per second; empty at the first poll, and after a gap of :data:`MAX_POLL_INTERVAL`."""
 
     @property
     def syns(self) -> int:
@@ -55,7 +55,7 @@ def _first(values: Mapping[str, int], names: tuple[str, ...]) -> int:
 def snapshot(values: Mapping[str, int], now: float, before: Snapshot | None = None) -> Snapshot:
     """Return *values* as of *now* (seconds, monotonic), with the rates since *before*."""
     passed = now - before.at if before is not None else 0.0
-    if before is None or not 0 < passed <= MAX_RATE_GAP:
+    if before is None or not 0 < passed <= MAX_POLL_INTERVAL:
         return Snapshot(now, dict(values))
     rates = {
         name: growth(before.values[name], value) / passed

@@ -19,19 +19,19 @@ FLOOD_RATIO: Final = 2.0
 CALM_SHARE: Final = 0.5
 """Share of both limits below which the flood has paused; above it, it goes on."""
 
-START_AFTER: Final = 3.0
+FLOOD_START_DELAY: Final = 3.0
 """Seconds. A flood must last this long before it is reported."""
 
-END_AFTER: Final = 15.0
+FLOOD_END_DELAY: Final = 15.0
 """Seconds of pause after which a flood is over; floods come in waves."""
 
-MAX_GAP: Final = 60.0
+MAX_POLL_INTERVAL: Final = 60.0
 """Seconds. After a longer gap between two polls, the first one is ignored."""
 
 
 @final
 class FloodStarted(Struct, frozen=True):
-    """A flood has lasted for :data:`START_AFTER` seconds."""
+    """A flood has lasted for :data:`FLOOD_START_DELAY` seconds."""
 
     syns: int
     """SYNs since its first second."""
@@ -43,7 +43,7 @@ class FloodStarted(Struct, frozen=True):
 
 @final
 class FloodEnded(Struct, frozen=True):
-    """The flood has paused for :data:`END_AFTER` seconds; the numbers leave the pause out."""
+    """The flood has paused for :data:`FLOOD_END_DELAY` seconds; the numbers leave the pause out."""
 
     syns: int
     handshakes: int
@@ -91,10 +91,10 @@ class FloodWatch:
         """Process the growth since the last poll; return the event to report, if any.
 
         *now* is monotonic, in seconds. The first poll only sets the start time. So does a poll
-        after a gap of :data:`MAX_GAP`, because its growth may be old.
+        after a gap of :data:`MAX_POLL_INTERVAL`, because its growth may be old.
         """
         before, self._before = self._before, now
-        if before is None or now <= before or now - before > MAX_GAP:
+        if before is None or now <= before or now - before > MAX_POLL_INTERVAL:
             return self._on_pause(now)
         passed = now - before
         open_rate = max(syns - handshakes, 0) / passed
@@ -134,14 +134,14 @@ class FloodWatch:
         burst.handshakes += burst.quiet_handshakes + handshakes
         burst.quiet_syns = burst.quiet_handshakes = 0
         burst.peak = max(burst.peak, rate)
-        if burst.reported or now - burst.since < START_AFTER:
+        if burst.reported or now - burst.since < FLOOD_START_DELAY:
             return None
         burst.reported = True
         return FloodStarted(burst.syns, burst.handshakes, burst.peak)
 
     def _on_pause(self, now: float) -> FloodNews | None:
         burst = self._burst
-        if burst is None or (burst.reported and now - burst.last < END_AFTER):
+        if burst is None or (burst.reported and now - burst.last < FLOOD_END_DELAY):
             return None
         self._burst = None
         return _ended(burst)

@@ -21,13 +21,13 @@ FAMILIES: Final = {4: ("ip", "ipv4_addr"), 16: ("ip6", "ipv6_addr")}
 FAILED, PASSED = "failed", "passed"
 """The sets that count by server."""
 
-LEAST_SHARE: Final = 0.02
+MIN_SHARE: Final = 0.02
 """Of a server's handshakes. A client can cause fewer failures of ``toa`` with its own packets."""
-CONFIRMED_WITHIN: Final = 60.0
+CONFIRMATION_TIMEOUT: Final = 60.0
 """Seconds in which a second poll must find failures: a repair may have caused the first ones."""
-CALM: Final = 3.0
+RECOVERY_DELAY: Final = 3.0
 """Seconds without a failure, after which a good handshake ends the verdict."""
-MEMORY: Final = 300.0
+VERDICT_TIMEOUT: Final = 300.0
 """Seconds for which the verdict holds without clients, as on a director that has handed over."""
 
 # As in bpf/passes.h
@@ -67,12 +67,12 @@ def _of_family(proof: Proof, servers: Mapping[DestKey, bool], size: int) -> list
     own = {key: wanted for key, wanted in servers.items() if len(key.address) == size}
     counting = "size 131072; flags dynamic,timeout; timeout 1m;"
     # Checks, and others who ask the server itself, need no stamp
-    asked = f"meta l4proto tcp ct original {family} daddr"
+    to_service = f"meta l4proto tcp ct original {family} daddr"
     finding = [
         *([] if proof.refuses else ["ct status & snat == 0 accept"]),
         f"{server} @plain{size} accept",
-        f"{server} @ports{size} {asked} . ct original proto-dst != @ports{size} goto judge{size}",
-        f"{family} saddr @whole{size} {asked} != @whole{size} goto judge{size}",
+        f"{server} @ports{size} {to_service} . ct original proto-dst != @ports{size} goto judge{size}",
+        f"{family} saddr @whole{size} {to_service} != @whole{size} goto judge{size}",
     ]
     judging = [
         f"meta priority {_with(proof.stamp)} update @{PASSED}{size} {{ {server} counter }} accept",
@@ -133,10 +133,10 @@ class Bypasses:
             good = 0 if suspect.passed is None else _growth(suspect.passed, passed.get(key, 0))
             suspect.failed, suspect.passed = failed.get(key, 0), passed.get(key, 0)
             calm = now - suspect.failed_at
-            if bad > LEAST_SHARE * (bad + good):
-                suspect.confirmed |= calm <= CONFIRMED_WITHIN
+            if bad > MIN_SHARE * (bad + good):
+                suspect.confirmed |= calm <= CONFIRMATION_TIMEOUT
                 suspect.failed_at = now
-            elif calm >= (CALM if good else MEMORY):
+            elif calm >= (RECOVERY_DELAY if good else VERDICT_TIMEOUT):
                 suspect.confirmed, suspect.failed_at = False, -inf
                 if key not in failed:
                     del self._suspects[key]

@@ -38,10 +38,10 @@ FELLOW_MACS: Final = "fellow_mac"
 SYN_DEVICES: Final = "syn_devices"
 """The devices at which SYNs have got cookies lately."""
 
-FLOOD_TIME: Final = 10
+FLOOD_TIMEOUT: Final = 10
 """Seconds for which a service gets cookies after it was last above its rate of SYNs."""
 
-COOKIE_LIFE: Final = 130
+COOKIE_TIMEOUT: Final = 130
 """Seconds in which an ACK may answer a cookie; the kernel accepts it for two minutes."""
 
 References: TypeAlias = tuple[str, ...]
@@ -152,11 +152,11 @@ def _of_family(family: Family) -> tuple[Container, ...]:
         members("cookie_port", Shape.PORT, "the set behind SYN cookies"),
         members("cookie_any", Shape.ADDRESS, "the set behind SYN cookies"),
         members("direct", Shape.PORT, "the exceptions from SYN cookies"),
-        *dynamic("syn_rate", _expiring(FLOOD_TIME)),
-        *dynamic("syn_flood", _expiring(FLOOD_TIME)),
-        *dynamic("syn_sent", _expiring(COOKIE_LIFE)),
+        *dynamic("syn_rate", _expiring(FLOOD_TIMEOUT)),
+        *dynamic("syn_flood", _expiring(FLOOD_TIMEOUT)),
+        *dynamic("syn_sent", _expiring(COOKIE_TIMEOUT)),
         *dynamic("syn_count", "flags dynamic"),
-        Container(f"stale{digit}", Shape.CONNECTION, family, dynamic=_expiring(FLOOD_TIME)),
+        Container(f"stale{digit}", Shape.CONNECTION, family, dynamic=_expiring(FLOOD_TIMEOUT)),
         verdicts("tcp_port", Shape.PORT, "the defence against stray TCP segments"),
         verdicts("tcp_any", Shape.ADDRESS, "the defence against stray TCP segments"),
         members("udp", Shape.ADDRESS, "the defence against UDP", Protocol.UDP),
@@ -188,7 +188,7 @@ CONTAINERS: Final = {
             Family.INET,
             dynamic="size 4096; flags dynamic,timeout; timeout 1h",
         ),
-        Container(SYN_DEVICES, Shape.DEVICE, Family.INET, dynamic=_expiring(FLOOD_TIME)),
+        Container(SYN_DEVICES, Shape.DEVICE, Family.INET, dynamic=_expiring(FLOOD_TIMEOUT)),
     )
 }
 """Every map and set that lvskeeper's table may have, by name.

@@ -63,7 +63,7 @@ MAPS: Final = ("mark4", "port4", "any4", "mark6", "port6", "any6")
 
 _BASE_CHAIN: Final = "post"
 _TRANSPORT: Final = "meta l4proto { tcp, udp, sctp }"
-_NAME_LIMIT: Final = 96
+_MAX_NAME_LENGTH: Final = 96
 
 
 @final
@@ -90,7 +90,7 @@ class Source(Struct, frozen=True):
 
 @lru_cache(maxsize=1024)  # cached because there are far more services than pools
 def _chain_name(pool: str, ports: tuple[int, int] | None, family: Family) -> str:
-    name = re.sub(r"[^A-Za-z0-9_-]", "_", pool)[:_NAME_LIMIT]
+    name = re.sub(r"[^A-Za-z0-9_-]", "_", pool)[:_MAX_NAME_LENGTH]
     if name != pool:
         name += f".{hashlib.sha256(pool.encode()).hexdigest()[:12]}"
     suffix = ".{}-{}".format(*ports) if ports else ""

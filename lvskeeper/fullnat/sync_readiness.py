@@ -10,20 +10,20 @@ from lvskeeper.fullnat.conntrackd import Figures
 
 BACKLOG: Final = 10_000
 """Unconfirmed messages that are too many: some seconds of a busy director."""
-MEMORY: Final = 60.0
+FAILURE_TIMEOUT: Final = 60.0
 """Seconds for which a failure counts.
 
 After 30 seconds conntrackd compares its table with the kernel's, and a refresh sends everything to
 the peer again.
 """
-STALL: Final = 4.0
+STALL_INTERVAL: Final = 4.0
 """Seconds. The peer confirms nothing if the unconfirmed messages grow in two such spans."""
 WINDOW: Final = 300
 """Messages after which a peer confirms; earlier only if it has sent nothing for a second."""
-REFRESH_TIME: Final = 5.0
-"""Seconds that a refresh may take, besides :data:`REFRESH_ENTRY` for each entry."""
-REFRESH_ENTRY: Final = 200e-6
-CALM: Final = 0.9
+REFRESH_TIMEOUT: Final = 5.0
+"""Seconds that a refresh may take, besides :data:`PER_ENTRY_TIMEOUT` for each entry."""
+PER_ENTRY_TIMEOUT: Final = 200e-6
+REFILL_END_DELAY: Final = 0.9
 """Seconds without a fast growth of the table, after which the master has sent all it has."""
 
 
@@ -101,14 +101,14 @@ class Outlook:
 
     def on_refresh(self, entries: int, now: float) -> None:
         """Note that *entries* are sent again; the peer has them, so they are no backlog."""
-        self._refresh = entries, now + REFRESH_TIME + entries * REFRESH_ENTRY
+        self._refresh = entries, now + REFRESH_TIMEOUT + entries * PER_ENTRY_TIMEOUT
 
     def on_refill(self, now: float, *, flushed: bool = False) -> None:
         """Note that the master is about to send all its connections, which this kernel lacks."""
         self._refill, self._flushed = _Mark(now, None), self._flushed or flushed
         self._is_settled = False
 
-    def on_look(self, facts: Facts, now: float) -> bool:
+    def on_poll(self, facts: Facts, now: float) -> bool:
         """Process *facts* as of *now* (seconds, monotonic); return whether the doubts changed."""
         found = set(self._doubts_of_conntrackd(facts, now)) if facts.tracks else set()
         if facts.unsynced:
@@ -140,7 +140,7 @@ class Outlook:
             # After a restart conntrackd's counters begin at 0.
             if grown > 0:
                 self._seen[doubt] = now
-        yield from (doubt for doubt, seen in self._seen.items() if now - seen < MEMORY)
+        yield from (doubt for doubt, seen in self._seen.items() if now - seen < FAILURE_TIMEOUT)
 
         self._follow_refill(facts, now)
         if self._flushed:
@@ -161,7 +161,7 @@ class Outlook:
         # New clients let the table grow too, but far more slowly than a refill does.
         if not facts.peer or entries is None or facts.entries - entries > max(500, entries // 20):
             self._refill = _Mark(now, facts.entries)
-        elif now - since >= CALM:
+        elif now - since >= REFILL_END_DELAY:
             self._refill, self._flushed = None, False
 
     def _is_stalled(self, before: Figures, figures: Figures, now: float) -> bool:
@@ -169,7 +169,7 @@ class Outlook:
         began, first = self._span or (now, figures)
         if figures.unconfirmed < before.unconfirmed or self._span is None:
             self._span, self._stalls = (now, figures), 0
-        elif now - began >= STALL:
+        elif now - began >= STALL_INTERVAL:
             least = max(2, (figures.sent - first.sent) // 4)
             grown = figures.unconfirmed - first.unconfirmed >= least
             is_busy = figures.received - first.received > now - began + 1

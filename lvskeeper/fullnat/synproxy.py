@@ -17,9 +17,9 @@ from msgspec import Struct, field
 from lvskeeper.fullnat import cookie_rules
 from lvskeeper.fullnat.nft_parts import (
     CONTAINERS,
-    COOKIE_LIFE,
+    COOKIE_TIMEOUT,
     FAMILY,
-    FLOOD_TIME,
+    FLOOD_TIMEOUT,
     MEMBER,
     TABLE,
     Chain,
@@ -43,7 +43,7 @@ clients see windows smaller than they are. If it is higher, clients overrun the 
 """
 
 MSS_LIMITS: Final = (536, 65535)
-WSCALE_LIMIT: Final = 14
+MAX_WSCALE: Final = 14
 """RFC 7323, section 2.3."""
 
 HOOKS: Final = tuple(
@@ -78,8 +78,8 @@ class SynProxy(Struct, frozen=True, order=True):
     def __post_init__(self) -> None:
         if not MSS_LIMITS[0] <= self.mss <= MSS_LIMITS[1]:
             raise ValueError(f"mss {self.mss} is not within {MSS_LIMITS[0]} to {MSS_LIMITS[1]}")
-        if not 0 <= self.wscale <= WSCALE_LIMIT:
-            raise ValueError(f"wscale {self.wscale} is not within 0 to {WSCALE_LIMIT}")
+        if not 0 <= self.wscale <= MAX_WSCALE:
+            raise ValueError(f"wscale {self.wscale} is not within 0 to {MAX_WSCALE}")
 
     def statement(self) -> Rule:
         """Return the rule that answers SYNs, and checks the ACKs that follow."""
@@ -118,7 +118,7 @@ class Floods(Struct, frozen=True):
     def commands(self) -> str:
         """Return what a new table needs, so that cookies go on and stay valid."""
         lines = []
-        sets = ("syn_flood", self.flooded, FLOOD_TIME), ("syn_sent", self.sent, COOKIE_LIFE)
+        sets = ("syn_flood", self.flooded, FLOOD_TIMEOUT), ("syn_sent", self.sent, COOKIE_TIMEOUT)
         for prefix, services, life in sets:
             for key, seconds in services.items():
                 name = f"{prefix}_{'port' if key.port else 'any'}{family_digit(key.family)}"

@@ -14,7 +14,7 @@ from chaos.traffic import NEW_PATIENCE, PAUSE, visit_all
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.errors import OperatorError
-from lvskeeper.fullnat.sync_readiness import MEMORY
+from lvskeeper.fullnat.sync_readiness import FAILURE_TIMEOUT
 from lvskeeper.kernel.ipvs.proc import parse_backends
 from lvskeeper.lab.netns import inside
 from lvskeeper.observe.page.overview import troubles
@@ -23,7 +23,7 @@ WATCHED = 2 * PAUSE
 """Seconds after the allowed outage for which a fault still holds."""
 LOOK = 2.0
 """Seconds between two looks at `status`."""
-SETTLING = 2 * MEMORY
+SETTLING = 2 * FAILURE_TIMEOUT
 """Seconds until all must be as before; `status sync` remembers a failure for half of them."""
 VERDICTS = ("programs_bypassed", "real_server_silent", "virtual_server_silent")
 FIRST = ("disk", "flood")

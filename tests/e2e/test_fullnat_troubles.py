@@ -17,7 +17,7 @@ from typing import Final
 import pytest
 from support.asking import ask
 
-from lvskeeper.fullnat.capacity import LOST_LEAST
+from lvskeeper.fullnat.capacity import MIN_LOST
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.longlived import connect_in
 from lvskeeper.lab.servers import nginx_server
@@ -211,12 +211,12 @@ def test_a_flushed_ruleset_is_reported_with_its_cause_and_no_connection_is_lost(
 def test_connections_find_their_lip_again_after_conntrack_was_flushed(
     site: Site, idle: Idle
 ) -> None:
-    for _ in range(LOST_LEAST):  # IPVS remembers them for a while, and so does conntrack
+    for _ in range(MIN_LOST):  # IPVS remembers them for a while, and so does conntrack
         ask(site.lab.client, VIPS4[0], 80, timeout=PATIENCE)
     mark = time.monotonic()
     site.lab.director.run(["conntrack", "-F"])
     event = site.daemon.wait_for("conntrack_lost", since=mark)
-    assert event.fields["connections"] >= LOST_LEAST
+    assert event.fields["connections"] >= MIN_LOST
     assert idle.query() == idle.seen, "the same LIP and port, or the server would reset"
     site.new_connections_work()
 

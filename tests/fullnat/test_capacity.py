@@ -8,14 +8,14 @@ from msgspec.structs import replace
 
 from lvskeeper.fullnat.capacity import (
     CLEAR_SHARE,
-    LOST_LEAST,
-    QUIET_LOOKS,
+    MIN_LOST,
+    QUIET_POLLS,
     TRIES,
     WARNING_SHARE,
     ConntrackLost,
     ConntrackStats,
     ConntrackTurned,
-    Judge,
+    ExhaustionDetector,
     Load,
     Place,
     PoolTurned,
@@ -47,17 +47,17 @@ def states(turns: list[Turn]) -> list[State]:
 
 
 def test_a_warning_comes_once_and_clears_lower() -> None:
-    judge = Judge()
+    judge = ExhaustionDetector()
     said = [
-        states(judge.on_look([load(connections)], CALM))
+        states(judge.on_poll([load(connections)], CALM))
         for connections in (100_000, 210_000, 215_000, 190_000, 200_000, 150_000, 150_000)
     ]
     assert said == [[], [State.NEARLY_FULL], [], [], [], [State.ROOMY], []]
 
 
 def test_the_warning_names_the_real_server_with_the_least_room() -> None:
-    judge = Judge()
-    (turn,) = judge.on_look([load(1_000), load(220_000, OTHER)], CALM)
+    judge = ExhaustionDetector()
+    (turn,) = judge.on_poll([load(1_000), load(220_000, OTHER)], CALM)
 
     assert isinstance(turn, PoolTurned)
     assert (turn.use.worst.place, turn.use.worst.capacity) == (OTHER, 4 * 64512)
@@ -67,13 +67,13 @@ def test_the_warning_names_the_real_server_with_the_least_room() -> None:
 
 
 def test_an_exhaustion_is_one_event_and_its_end_another() -> None:
-    judge = Judge()
-    judge.on_look([load(250_000)], CALM)
-    looks = [5, 25, 25, 100] + [100] * QUIET_LOOKS
+    judge = ExhaustionDetector()
+    judge.on_poll([load(250_000)], CALM)
+    looks = [5, 25, 25, 100] + [100] * QUIET_POLLS
     turns = [
         turn
         for failed in looks
-        for turn in judge.on_look(
+        for turn in judge.on_poll(
             [load(250_000)], replace(CALM, insert_failed=failed, dropped=failed)
         )
     ]
@@ -84,25 +84,25 @@ def test_an_exhaustion_is_one_event_and_its_end_another() -> None:
 
 
 def test_failed_insertions_are_no_exhaustion_where_there_is_room() -> None:
-    judge = Judge()
-    judge.on_look([load(1_000)], CALM)
-    assert judge.on_look([load(1_000)], replace(CALM, insert_failed=9, dropped=9)) == []
+    judge = ExhaustionDetector()
+    judge.on_poll([load(1_000)], CALM)
+    assert judge.on_poll([load(1_000)], replace(CALM, insert_failed=9, dropped=9)) == []
 
 
 def test_a_pool_that_goes_while_it_is_exhausted_is_relieved() -> None:
-    judge = Judge()
-    judge.on_look([load(250_000)], CALM)
-    judge.on_look([load(250_000)], replace(CALM, insert_failed=1, dropped=1))
+    judge = ExhaustionDetector()
+    judge.on_poll([load(250_000)], CALM)
+    judge.on_poll([load(250_000)], replace(CALM, insert_failed=1, dropped=1))
 
-    assert states(judge.on_look([], CALM)) == [State.ROOMY]
-    assert judge.on_look([], CALM) == []
+    assert states(judge.on_poll([], CALM)) == [State.ROOMY]
+    assert judge.on_poll([], CALM) == []
     assert judge.snapshot.pools == ()
 
 
 def test_on_a_kernel_with_fullnat_the_conflicts_show_which_pool_has_no_free_port() -> None:
-    judge = Judge()
+    judge = ExhaustionDetector()
     said = [
-        states(judge.on_look([load(1_000)], CALM, {"lips": conflicts}))
+        states(judge.on_poll([load(1_000)], CALM, {"lips": conflicts}))
         for conflicts in (3 * TRIES, 4 * TRIES - 1, 5 * TRIES, 5 * TRIES)
     ]
     assert said == [[], [], [State.EXHAUSTED], [State.ROOMY]]
@@ -115,14 +115,14 @@ def test_a_leaning_pool_is_full_sooner() -> None:
 
 
 def test_the_table_of_connection_tracking_has_the_same_steps() -> None:
-    judge = Judge()
+    judge = ExhaustionDetector()
     looks = [
         ConntrackStats(700, 1000),
         ConntrackStats(800, 1000),
         ConntrackStats(1000, 1000, insert_failed=2, dropped=12, early_dropped=5),
         ConntrackStats(600, 1000, insert_failed=2, dropped=12, early_dropped=5),
     ]
-    turns = [turn for stats in looks for turn in judge.on_look([], stats)]
+    turns = [turn for stats in looks for turn in judge.on_poll([], stats)]
 
     assert states(turns) == [State.NEARLY_FULL, State.EXHAUSTED, State.ROOMY]
     assert [turn.failures for turn in fullness(turns)] == [0, 15, 15]
@@ -130,7 +130,7 @@ def test_the_table_of_connection_tracking_has_the_same_steps() -> None:
 
 
 def test_without_connection_tracking_pools_are_still_judged() -> None:
-    assert states(Judge().on_look([load(250_000)], None)) == [State.NEARLY_FULL]
+    assert states(ExhaustionDetector().on_poll([load(250_000)], None)) == [State.NEARLY_FULL]
 
 
 SHARES = st.integers(0, 300_000)
@@ -140,11 +140,11 @@ SHARES = st.integers(0, 300_000)
 def test_whatever_happens_each_event_is_a_change_and_fits_the_numbers(
     looks: list[tuple[int, int, int]],
 ) -> None:
-    judge, failed, state = Judge(), 0, State.ROOMY
+    judge, failed, state = ExhaustionDetector(), 0, State.ROOMY
     for first, second, failures in looks:
         failed += failures
         stats = replace(CALM, insert_failed=failed, dropped=failed)
-        turns = judge.on_look([load(first), load(second, OTHER)], stats)
+        turns = judge.on_poll([load(first), load(second, OTHER)], stats)
         assert len(turns) <= 1
         share = max(load(first).share, load(second).share)
         for turn in turns:
@@ -198,17 +198,17 @@ def test_connection_tracking_is_sized_to_the_pools_within_memory() -> None:
 
 
 def test_a_flush_of_connection_tracking_is_reported_once_until_most_is_tracked_again() -> None:
-    judge = Judge()
+    judge = ExhaustionDetector()
     said = [
-        judge.on_look([load(1_000)], replace(CALM, entries=entries))
+        judge.on_poll([load(1_000)], replace(CALM, entries=entries))
         for entries in (1_010, 40, 300, 900, 1_000, 10)
     ]
     assert said == [[], [ConntrackLost(40, 1_000)], [], [], [], [ConntrackLost(10, 1_000)]]
 
 
 def test_udp_and_a_handful_of_connections_do_not_indicate_a_flush() -> None:
-    judge = Judge()
+    judge = ExhaustionDetector()
     udp = load(1_000, replace(PLACE, protocol=Protocol.UDP))
     nothing = replace(CALM, entries=0)
-    assert judge.on_look([udp, load(LOST_LEAST - 1)], nothing) == []
-    assert judge.on_look([udp, load(LOST_LEAST)], nothing) == [ConntrackLost(0, LOST_LEAST)]
+    assert judge.on_poll([udp, load(MIN_LOST - 1)], nothing) == []
+    assert judge.on_poll([udp, load(MIN_LOST)], nothing) == [ConntrackLost(0, MIN_LOST)]

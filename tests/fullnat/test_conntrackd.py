@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from lvskeeper.fullnat.conntrackd import (
     ENTRY_COST,
-    LEAST_REFRESH,
-    PEER_PATIENCE,
+    MIN_REFRESH_INTERVAL,
+    PEER_TIMEOUT,
     REFRESH_SHARE,
     Figures,
     Link,
@@ -145,8 +145,8 @@ def test_a_peer_that_falls_silent_is_lost_once_and_comes_back() -> None:
     watch = PeerWatch()
     watch.on_figures(Figures(received=5), 0)
     watch.on_figures(Figures(received=6), 1)
-    assert watch.on_figures(Figures(received=6), 1 + PEER_PATIENCE - 0.1) is None
-    assert watch.on_figures(Figures(received=6), 1 + PEER_PATIENCE) is False
+    assert watch.on_figures(Figures(received=6), 1 + PEER_TIMEOUT - 0.1) is None
+    assert watch.on_figures(Figures(received=6), 1 + PEER_TIMEOUT) is False
     assert watch.on_figures(Figures(received=6), 20) is None
     assert watch.on_figures(Figures(received=7), 21) is True
 
@@ -154,7 +154,7 @@ def test_a_peer_that_falls_silent_is_lost_once_and_comes_back() -> None:
 def test_a_peer_that_never_spoke_is_reported_as_lost() -> None:
     watch = PeerWatch()
     assert watch.on_figures(Figures(), 0) is None
-    assert watch.on_figures(Figures(), PEER_PATIENCE) is False
+    assert watch.on_figures(Figures(), PEER_TIMEOUT) is False
 
 
 def test_refreshes_come_well_before_the_shortest_timeout() -> None:
@@ -166,4 +166,4 @@ def test_refreshes_of_a_big_table_keep_to_their_share() -> None:
 
 
 def test_refreshes_are_never_too_close() -> None:
-    assert refresh_pause(10, 1) == LEAST_REFRESH
+    assert refresh_pause(10, 1) == MIN_REFRESH_INTERVAL

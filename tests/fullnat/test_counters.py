@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from lvskeeper.fullnat.counters import (
-    MAX_RATE_GAP,
+    MAX_POLL_INTERVAL,
     Snapshot,
     growth,
     parse_extended,
@@ -79,7 +79,7 @@ def test_rates_come_from_two_looks() -> None:
     assert first.rates == {}
     assert second.rates == {"syn_received": 15.0}
     assert snapshot({"syn_received": 50}, 102.0, second).rates == {}
-    assert snapshot({"syn_received": 50}, 103.0 + MAX_RATE_GAP, second).rates == {}
+    assert snapshot({"syn_received": 50}, 103.0 + MAX_POLL_INTERVAL, second).rates == {}
 
 
 def test_counters_wrap_and_restart() -> None:

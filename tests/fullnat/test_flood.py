@@ -4,10 +4,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from lvskeeper.fullnat.flood import (
-    END_AFTER,
+    FLOOD_END_DELAY,
     FLOOD_RATE,
-    MAX_GAP,
-    START_AFTER,
+    FLOOD_START_DELAY,
+    MAX_POLL_INTERVAL,
     FloodEnded,
     FloodNews,
     FloodStarted,
@@ -67,9 +67,9 @@ def test_a_long_gap_ends_a_flood_and_starts_none() -> None:
     watched = FloodWatch()
     watched.on_growth(0, 0, 0)
     assert watched.on_growth(4, 4 * LOUD, 0) is not None
-    ended = watched.on_growth(5 + MAX_GAP, 1000 * LOUD, 0)
+    ended = watched.on_growth(5 + MAX_POLL_INTERVAL, 1000 * LOUD, 0)
     assert ended == FloodEnded(4 * LOUD, 0, 4.0, float(LOUD))
-    assert watched.on_growth(6 + 2 * MAX_GAP, 1000 * LOUD, 0) is None
+    assert watched.on_growth(6 + 2 * MAX_POLL_INTERVAL, 1000 * LOUD, 0) is None
     assert not watched.flooded
 
 
@@ -108,12 +108,15 @@ def test_starts_and_ends_alternate_and_hold_their_times(
         assert isinstance(news, FloodEnded if at % 2 else FloodStarted)
         assert 0 <= news.handshakes <= news.syns <= total_syns
         if at:
-            assert when - reported[at - 1][0] >= (END_AFTER if at % 2 else START_AFTER) - 1e-9
+            assert (
+                when - reported[at - 1][0]
+                >= (FLOOD_END_DELAY if at % 2 else FLOOD_START_DELAY) - 1e-9
+            )
         if isinstance(news, FloodEnded):
-            assert news.duration >= START_AFTER - 1e-9
+            assert news.duration >= FLOOD_START_DELAY - 1e-9
             assert news.peak >= FLOOD_RATE
             # The calm before its end is not part of it.
-            assert when - news.duration >= END_AFTER - 1e-9
+            assert when - news.duration >= FLOOD_END_DELAY - 1e-9
 
 
 @given(LOOKS)

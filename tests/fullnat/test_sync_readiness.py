@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from lvskeeper.fullnat.conntrackd import Figures
-from lvskeeper.fullnat.sync_readiness import BACKLOG, MEMORY, WINDOW, Doubt, Facts, Outlook
+from lvskeeper.fullnat.sync_readiness import BACKLOG, FAILURE_TIMEOUT, WINDOW, Doubt, Facts, Outlook
 
 CALM: Final = Figures(own=7, received=10, sent=10)
 FINE: Final = Facts(running=True, peer=True, figures=CALM)
@@ -16,24 +16,24 @@ def doubts(*looks: Facts) -> tuple[Doubt, ...] | None:
     """Return what is doubted after looks that follow each other within a second."""
     outlook = Outlook()
     for now, facts in enumerate(looks):
-        outlook.on_look(facts, now / 10)
+        outlook.on_poll(facts, now / 10)
     return outlook.doubts
 
 
 def test_nothing_is_reported_before_the_peer_is_known() -> None:
     outlook = Outlook()
-    assert not outlook.on_look(replace(FINE, peer=None), 0.0)
+    assert not outlook.on_poll(replace(FINE, peer=None), 0.0)
     assert outlook.doubts is None
 
 
 def test_every_change_is_reported_once() -> None:
     outlook = Outlook()
-    assert outlook.on_look(FINE, 0.0)
-    assert not outlook.on_look(FINE, 1.0)
-    assert outlook.on_look(replace(FINE, peer=False), 2.0)
-    assert not outlook.on_look(replace(FINE, peer=False), 3.0)
-    assert outlook.on_look(replace(FINE, peer=False, unsynced=True), 4.0)
-    assert outlook.on_look(FINE, 5.0)
+    assert outlook.on_poll(FINE, 0.0)
+    assert not outlook.on_poll(FINE, 1.0)
+    assert outlook.on_poll(replace(FINE, peer=False), 2.0)
+    assert not outlook.on_poll(replace(FINE, peer=False), 3.0)
+    assert outlook.on_poll(replace(FINE, peer=False, unsynced=True), 4.0)
+    assert outlook.on_poll(FINE, 5.0)
     assert outlook.doubts == ()
 
 
@@ -66,10 +66,10 @@ def test_a_conntrackd_whose_counters_restart_has_not_failed() -> None:
 def test_a_failure_is_forgotten_after_a_while() -> None:
     outlook = Outlook()
     failed = replace(FINE, figures=replace(CALM, overruns=1))
-    outlook.on_look(FINE, 0.0)
-    outlook.on_look(failed, 1.0)
-    assert not outlook.on_look(failed, MEMORY)
-    assert outlook.on_look(failed, MEMORY + 1.0)
+    outlook.on_poll(FINE, 0.0)
+    outlook.on_poll(failed, 1.0)
+    assert not outlook.on_poll(failed, FAILURE_TIMEOUT)
+    assert outlook.on_poll(failed, FAILURE_TIMEOUT + 1.0)
     assert outlook.doubts == ()
 
 
@@ -78,7 +78,7 @@ def after_seconds(seconds: int, *, sent: int, received: int) -> tuple[Doubt, ...
     outlook = Outlook()
     for now in range(seconds):
         figures = Figures(sent=sent * now, unconfirmed=sent * now, received=received * now)
-        outlook.on_look(replace(FINE, figures=figures), now)
+        outlook.on_poll(replace(FINE, figures=figures), now)
     return outlook.doubts
 
 
@@ -96,9 +96,9 @@ def test_a_refresh_is_no_backlog_while_it_is_under_way() -> None:
     outlook = Outlook()
     sending = replace(FINE, figures=replace(CALM, unconfirmed=100_000))
     outlook.on_refresh(100_000, 0.0)
-    outlook.on_look(sending, 1.0)
+    outlook.on_poll(sending, 1.0)
     assert outlook.doubts == ()
-    outlook.on_look(sending, 60.0)
+    outlook.on_poll(sending, 60.0)
     assert outlook.doubts == (Doubt.BEHIND,)
 
 
@@ -106,9 +106,9 @@ def test_after_a_flush_the_answer_is_no_until_the_table_has_stopped_to_grow() ->
     outlook = Outlook()
     outlook.on_refill(0.0, flushed=True)
     for now, entries in enumerate((0, 30_000, 60_000)):
-        outlook.on_look(replace(FINE, entries=entries), now)
+        outlook.on_poll(replace(FINE, entries=entries), now)
         assert outlook.doubts == (Doubt.FLUSHED,)
-    outlook.on_look(replace(FINE, entries=60_200), 3.0)
+    outlook.on_poll(replace(FINE, entries=60_200), 3.0)
     assert outlook.doubts == ()
 
 

@@ -17,7 +17,7 @@ from lvskeeper.fullnat.capacity import (
     ConntrackLost,
     ConntrackStats,
     ConntrackTurned,
-    Judge,
+    ExhaustionDetector,
     Load,
     PoolTurned,
     PoolUse,
@@ -46,7 +46,7 @@ class LipUsageMonitor(Component):
 
     def __init__(self, director: Director) -> None:
         super().__init__(director)
-        self._exhaustion = Judge()
+        self._exhaustion = ExhaustionDetector()
         self._conntrack = ConntrackClient()
         self._spec: DirectorSpec | None = None
         self._places: Places = {}
@@ -91,7 +91,7 @@ class LipUsageMonitor(Component):
         ]
         found = self._stats() if places and not native else None
         synced = found is not None and _receives_sync(client)
-        turns = self._exhaustion.on_look(loads, found, conflicts if native else None, synced=synced)
+        turns = self._exhaustion.on_poll(loads, found, conflicts if native else None, synced=synced)
         for turn in turns:
             self._emit(event_of(turn))
 

@@ -21,7 +21,7 @@ from lvskeeper.daemon.director.base.desired_ruleset import (
 from lvskeeper.daemon.runtime.gc_pause import GC
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.fullnat.nft_parts import COOKIE_LIFE, TABLE, removal
+from lvskeeper.fullnat.nft_parts import COOKIE_TIMEOUT, TABLE, removal
 from lvskeeper.fullnat.ruleset import (
     KEEP,
     Ruleset,
@@ -418,7 +418,7 @@ class NftRuleset:
         if not (wanted.cookies.proxied and text.startswith(removal())):
             return await nft.apply(text)
         answered = await self.answered()
-        floods = Floods(self._floods.flooded, dict.fromkeys(self._floods.flooded, COOKIE_LIFE))
+        floods = Floods(self._floods.flooded, dict.fromkeys(self._floods.flooded, COOKIE_TIMEOUT))
         with contextlib.suppress(OperatorError):
             if nft.table_is_there():
                 floods = await asyncio.to_thread(read_floods, sent=True)

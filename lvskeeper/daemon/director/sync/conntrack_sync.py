@@ -25,7 +25,7 @@ from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.takeover_hold_report import Held, TakeoverHoldReport
 from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
 from lvskeeper.errors import OperatorError, for_operator
-from lvskeeper.fullnat.conntrackd import PEER_PATIENCE, Figures, Part, PeerWatch, refresh_pause
+from lvskeeper.fullnat.conntrackd import PEER_TIMEOUT, Figures, Part, PeerWatch, refresh_pause
 from lvskeeper.fullnat.sync_readiness import BACKLOG, Doubt, Facts, Outlook
 from lvskeeper.ipvs.dialect import Traits
 from lvskeeper.kernel.conntrack import conntrackd as kernel
@@ -277,7 +277,7 @@ class ConntrackSync(Component):
             direct=self._ipvs.reaches_peer if spec.direct else True,
             entries=entries(),
         )
-        if not self._outlook.on_look(facts, now):
+        if not self._outlook.on_poll(facts, now):
             return
         if self._outlook.doubts:
             self._emit(events.StateSyncCuts(self._in_words(self._outlook.doubts)))
@@ -377,7 +377,7 @@ class ConntrackSync(Component):
                 if was_silent:  # the request at the start was lost
                     await self._process.control.query(Request.ASK_PEER)
         elif news is False:
-            self._emit(events.StateSyncPeerLost(format_duration(PEER_PATIENCE), figures.own))
+            self._emit(events.StateSyncPeerLost(format_duration(PEER_TIMEOUT), figures.own))
         self._report_errors(figures, now)
         if now >= self._next_refresh:
             await self._refresh(now)

@@ -30,7 +30,7 @@ from support.xdp import receiving_xdp
 
 from lvskeeper.daemon.director.rules import service_cookies, xdp_answers
 from lvskeeper.daemon.director.rules.service_cookies import ServiceCookies
-from lvskeeper.fullnat.nft_parts import FLOOD_TIME
+from lvskeeper.fullnat.nft_parts import FLOOD_TIMEOUT
 from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.lab.longlived import connect_in
 from lvskeeper.lab.netns import inside
@@ -137,7 +137,7 @@ async def test_only_a_flooded_service_gets_cookies(lab: Laboratory, tmp_path: Pa
             assert cookies.on
             assert 5 * RATE < cookies.answered <= 9 * RATE + 2
         assert chains(lab) - calm == {"cookie_syn", "cookie_raw", "cookie_stale"}
-        await asyncio.sleep(FLOOD_TIME - 2)
+        await asyncio.sleep(FLOOD_TIMEOUT - 2)
         await here.until(lambda: len(here.named("syn_cookies_off")) == len(vips))
         assert {ask(lab.client, vip, 80).server for vip in vips} == {ORDINARY}
         assert not (await cookies_of(here, VIP4)).on
@@ -291,7 +291,7 @@ async def test_nftables_sees_a_flood_as_long_as_xdp_answers_it(
         with flooding(lab, VIP4) as flood:
             await here.until(lambda: here.named("xdp_changed"))
             before = flood.sent
-            await asyncio.sleep(FLOOD_TIME + 2)
+            await asyncio.sleep(FLOOD_TIMEOUT + 2)
             assert not here.named("syn_cookies_off")
             assert ask(lab.client, VIP4, 80).server == PROXIED
         assert here.component(ServiceCookies).answered_in_xdp() > 0.8 * (flood.sent - before)

@@ -18,7 +18,7 @@ from lvskeeper.daemon.specs.director import (
     SynProxySpec,
     VirtualServerSpec,
 )
-from lvskeeper.fullnat.flood import END_AFTER
+from lvskeeper.fullnat.flood import FLOOD_END_DELAY
 from lvskeeper.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.kernel.nft.synproxy_stats import read_counters
 from lvskeeper.observe.events.syn_cookies import SynCounters, SynFloodEnded, SynFloodStarted
@@ -167,7 +167,7 @@ def test_a_real_flood_is_counted_and_reported(flooded: socket.socket) -> None:
         flooded.sendto(syn(number), ("192.0.2.1", 0))
     wait_for_syns(2 * SYNS)
     keeper.poll(SPEC, 4.0)
-    keeper.poll(SPEC, 4.0 + END_AFTER)
+    keeper.poll(SPEC, 4.0 + FLOOD_END_DELAY)
 
     assert events == [
         SynFloodStarted(2 * SYNS, 0, SYNS // 2),

@@ -182,7 +182,7 @@ def run(work: Coroutine[Any, Any, None]) -> None:
 def test_connections_of_all_kinds_survive_a_fail_over_and_the_fail_back(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(pure, "PEER_PATIENCE", SILENCE)
+    monkeypatch.setattr(pure, "PEER_TIMEOUT", SILENCE)
 
     async def work() -> None:
         async with serving(pair) as servers, both(pair) as sides:
@@ -503,7 +503,7 @@ def test_no_connection_is_missed_where_the_link_loses_packets(pair: Pair) -> Non
 def test_it_reports_whether_a_fail_over_would_keep_connections(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(pure, "PEER_PATIENCE", SILENCE)
+    monkeypatch.setattr(pure, "PEER_TIMEOUT", SILENCE)
 
     async def work() -> None:
         async with both(pair) as sides:
@@ -558,7 +558,7 @@ def test_the_filter_lets_it_through(pair: Pair, entry: str, listing: str) -> Non
 def test_what_traffic_keeps_alive_here_stays_alive_at_the_peer(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(pure, "LEAST_REFRESH", 0.3)
+    monkeypatch.setattr(pure, "MIN_REFRESH_INTERVAL", 0.3)
     monkeypatch.setattr(kernel, "shortest_timeout", lambda: 1.0)
     for side in ("a", "b"):
         names = ("udp_timeout", "udp_timeout_stream", "tcp_timeout_established")
