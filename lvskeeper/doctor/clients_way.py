@@ -10,7 +10,7 @@ from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.health.spec import CheckKind, CheckSpec, ClientsWay, Tunnel
-from lvskeeper.health.vip_findings import PATIENCE, VipFinding, comparisons, find_cause
+from lvskeeper.health.vip_findings import ANSWER_TIMEOUT, VipFinding, comparisons, find_cause
 from lvskeeper.ipvs.types import Forward, Protocol, TunnelType
 from lvskeeper.kernel.bpf.device_programs import detach, read_filters
 from lvskeeper.kernel.bpf.obstacles import devices_toward, find_obstacles, receiving_devices
@@ -55,7 +55,7 @@ def clients_way(needs: Needs, network: Network) -> Iterator[Finding]:
         server = format_address(check.address)
         yield problem(
             "real servers",
-            f"clients of {format_address(check.asked_address)} get no answer from {server}: "
+            f"clients of {format_address(check.probed_address)} get no answer from {server}: "
             f"{finding.text}",
             f"(on {server}: {finding.command.strip('()')})",
         )
@@ -98,7 +98,7 @@ def _checks(virtual: VirtualServerSpec) -> Iterator[CheckSpec]:
             port = key.port or server.port
             kind = CheckKind.TCP if key.protocol is Protocol.TCP and port else CheckKind.PING
             port = port if kind is CheckKind.TCP else 0
-            yield CheckSpec(kind, server.address, port, connect_timeout=PATIENCE, way=way)
+            yield CheckSpec(kind, server.address, port, connect_timeout=ANSWER_TIMEOUT, way=way)
 
 
 def _way(server: RealServerSpec, vip: Address) -> ClientsWay | None:

@@ -11,11 +11,11 @@ from typing import Final, final
 from msgspec import Struct
 from msgspec.structs import replace
 
-LONGEST: Final = 4096
+MAX_ANSWER_SIZE: Final = 4096
 """Bytes. Longest answer."""
-MOST_PERCENT: Final = 25_600
+MAX_PERCENT: Final = 25_600
 """As in HAProxy."""
-MOST_WEIGHT: Final = 65_535
+MAX_WEIGHT: Final = 65_535
 
 _WEIGHT: Final = re.compile(r"[0-9]{1,9}%|weight:[0-9]{1,9}%?")
 _SEPARATORS: Final = re.compile(r"[ \t,]+")
@@ -59,10 +59,10 @@ class AgentState(Struct, frozen=True, omit_defaults=True):
         text = self.share.word.removeprefix("weight:")
         number = int(text.removesuffix("%"))
         if not text.endswith("%"):
-            return min(number, MOST_WEIGHT)
-        weight = configured * min(number, MOST_PERCENT) // 100
+            return min(number, MAX_WEIGHT)
+        weight = configured * min(number, MAX_PERCENT) // 100
         # HAProxy rounds down to 0, which would drain each server with the default weight
-        return max(bool(number and configured), min(weight, max(configured, MOST_WEIGHT)))
+        return max(bool(number and configured), min(weight, max(configured, MAX_WEIGHT)))
 
 
 SILENCE: Final = AgentState()

@@ -8,10 +8,10 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple, TypeAlias, final
 
-LASTING: Final = 120.0
+DIFFERENCE_DELAY: Final = 120.0
 """Seconds after which a difference counts: checks once a minute find a failure by then, and an
 operator who reloads one node after the other is done."""
-FORGOTTEN: Final = 300.0
+SILENT_NODE_TIMEOUT: Final = 300.0
 """Seconds after which a difference with a node that does not answer ends."""
 
 Server: TypeAlias = tuple[str, str]
@@ -81,7 +81,7 @@ class Agreement:
         begun = {
             key: incident
             for key, incident in self._open.items()
-            if key in found and not incident.reported and now - incident.since >= LASTING
+            if key in found and not incident.reported and now - incident.since >= DIFFERENCE_DELAY
         }
         for incident in begun.values():
             incident.reported = True
@@ -94,7 +94,7 @@ class Agreement:
     def _is_unknown(self, incident: _Open, now: float) -> bool:
         """Return whether a node that differed does not answer, but did shortly before."""
         nodes = (name for _, names in incident.views for name in names)
-        return any(0 < now - self._answered.get(name, now) < FORGOTTEN for name in nodes)
+        return any(0 < now - self._answered.get(name, now) < SILENT_NODE_TIMEOUT for name in nodes)
 
     @property
     def lasting(self) -> tuple[Difference, ...]:

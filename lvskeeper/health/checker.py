@@ -34,7 +34,7 @@ import msgspec
 
 from lvskeeper.health.spec import CheckSpec, Phase, ProbeResult
 
-BROKEN_PAUSE: Final = 1.0
+BROKEN_RETRY_DELAY: Final = 1.0
 """Seconds. Shortest pause after a probe that the director could not make.
 
 The director lacks some resource, and faster repetition would make that worse.
@@ -227,7 +227,7 @@ class Checker(msgspec.Struct, eq=False, gc=False):
     def on_silence(self, now: float) -> list[CheckSilent]:
         """Change to unknown, and return that once, after three intervals without any result."""
         silent = now - self.updated
-        if self.silent or silent <= self._patience():
+        if self.silent or silent <= self._silence_timeout():
             return []
         self.prior, self.silent = self.up, True
         self.good_since = inf
@@ -278,7 +278,7 @@ class Checker(msgspec.Struct, eq=False, gc=False):
         phase = result.phase
         self.broken = self.broken + 1 if phase is Phase.INTERNAL else 0
         if phase is Phase.INTERNAL:
-            self.due = now + max(self.spec.delay_before_retry, BROKEN_PAUSE)
+            self.due = now + max(self.spec.delay_before_retry, BROKEN_RETRY_DELAY)
             same = before is not None and (before.phase, before.detail) == (
                 result.phase,
                 result.detail,
@@ -305,16 +305,16 @@ class Checker(msgspec.Struct, eq=False, gc=False):
             raise IllegalTransitionError(f"{spec} does not continue {self.spec}")
         if self.prior is None and spec.alpha is not self.spec.alpha:
             self.prior = self.up  # a server stays as it is until a result decides
-        part, patience = spec.delay_loop / self.spec.delay_loop, self._patience()
+        part, timeout = spec.delay_loop / self.spec.delay_loop, self._silence_timeout()
         self.spec = spec
         if self.failed and not self.in_flight:
             self.due = min(self.due, self.last_at + spec.delay_before_retry)
         elif part < 1 and not (self.in_flight or self.fresh):
             self.due = min(self.due, now + (self.due - now) * part)
         # With the old times it was not silent yet, so give it the whole new interval.
-        self.updated += max(0.0, patience - self._patience())
+        self.updated += max(0.0, timeout - self._silence_timeout())
 
-    def _patience(self) -> float:
+    def _silence_timeout(self) -> float:
         """Return the seconds without any result after which the state is unknown."""
         spec = self.spec
         retry = spec.delay_before_retry if self.failed else 0.0

@@ -13,9 +13,9 @@ from typing import Final, NamedTuple, final
 
 from lvskeeper.health.evidence import Evidence
 
-SILENT_AFTER: Final = 3.5
+PEER_TIMEOUT: Final = 3.5
 """Seconds without a report after which a peer is gone; it sends one every second."""
-FIRST_CHECKS: Final = 1.0
+FIRST_CHECKS_TIMEOUT: Final = 1.0
 """Seconds that a starting director gets to confirm a virtual server that a peer serves."""
 MAX_PEERS: Final = 16
 
@@ -71,7 +71,7 @@ class Comparison:
     ) -> dict[str, Decision]:
         """Return the decision on each virtual server of which this director has *own* evidence."""
         self._peers = {
-            key: peer for key, peer in self._peers.items() if now - peer.received <= SILENT_AFTER
+            key: peer for key, peer in self._peers.items() if now - peer.received <= PEER_TIMEOUT
         }
         peers = [
             (peer.services, _serving(peer.services) & own.keys()) for peer in self._peers.values()
@@ -82,7 +82,9 @@ class Comparison:
             able = [(services[name], len(served)) for services, served in peers if name in served]
             better = [theirs for theirs, more in able if more > count]
             # A director that starts must not take the address before its first checks.
-            untested = mine.checked is None and not master and now - mine.since > FIRST_CHECKS
+            untested = (
+                mine.checked is None and not master and now - mine.since > FIRST_CHECKS_TIMEOUT
+            )
             if mine.served and not (untested and better):
                 decisions[name] = Decision.SERVED if peers else Decision.SERVED_ALONE
             elif not better:

@@ -406,12 +406,12 @@ class Pool(Generic[K]):
         unless alpha explains it and no sorry server serves.
         """
         self._begin()
-        effects: list[PoolEffect[K]] = [*self._settle_quorum(self._quorum_since)]
+        effects: list[PoolEffect[K]] = [*self._update_quorum(self._quorum_since)]
         if not effects and self._has_quorum and not self._past_quorum:
             effects.append(QuorumPresent(self.live_weight, self.gain_at))
         if not effects and not self._has_quorum and (self._sorry or not self._alpha):
             effects.append(QuorumMissing(self.live_weight, self.gain_at, known=self._past_quorum))
-        return effects + self._settle_backups()
+        return effects + self._update_backups()
 
     def carry(self, old: "Pool[K]") -> list[PoolEffect[K]]:
         """Start with the state of *old* after a reload; *old* must not be used any more.
@@ -444,14 +444,14 @@ class Pool(Generic[K]):
         self._has_quorum = old.has_quorum
         self._quorum_since = old.quorum_since
         self._backups_serve = old.backups_serve
-        return effects + self._settle(now)
+        return effects + self._update(now)
 
     def order(self, weights: Mapping[K, int], now: float) -> list[PoolEffect[K]]:
         """Give servers the *weights* that an operator has ordered, and all others their own."""
         self._ordered = dict(weights)
         for key, server in self._servers.items():
             self._set_weight(key, server, now)
-        return self._settle(now)
+        return self._update(now)
 
     def on_silence(self, key: K, checker: Checker, now: float) -> list[PoolEffect[K]]:
         """Return the effects of a check of *key* that may have had no result for long."""
@@ -490,7 +490,7 @@ class Pool(Generic[K]):
                     continue  # another check keeps the server's state
                 server.up, server.since, flipped = not server.up, now, True
             effects.append(_of_server(key, checker.spec, effect))
-        return effects + self._settle(now) if flipped or changed else effects
+        return effects + self._update(now) if flipped or changed else effects
 
     def _begin(self) -> None:
         if self._started:
@@ -519,16 +519,16 @@ class Pool(Generic[K]):
                 weight += checker.shift
         return max(0, min(weight, MAX_WEIGHT)) if answered else self._adopted.get(key, base)
 
-    def _settle(self, now: float) -> list[PoolEffect[K]]:
+    def _update(self, now: float) -> list[PoolEffect[K]]:
         """Return the effects of changed servers on the quorum and the backup servers."""
         before = self._backups_serve
-        effects = self._settle_quorum(now)
-        more = self._settle_backups()
+        effects = self._update_quorum(now)
+        more = self._update_backups()
         if effects and (before or self._backups_serve):
             effects = [msgspec.structs.replace(effect, sorry=False) for effect in effects]
         return [*effects, *more]
 
-    def _settle_quorum(self, now: float) -> list[QuorumGained | QuorumLost]:
+    def _update_quorum(self, now: float) -> list[QuorumGained | QuorumLost]:
         weight = self.live_weight
         if not self._has_quorum and weight >= self.gain_at:
             self._has_quorum, self._quorum_since = True, now
@@ -539,7 +539,7 @@ class Pool(Generic[K]):
             return [QuorumLost(weight, self.lose_below)]
         return []
 
-    def _settle_backups(self) -> list[BackupsServe | BackupsRest]:
+    def _update_backups(self) -> list[BackupsServe | BackupsRest]:
         before = self._backups_serve
         if not (self._has_backups or before):
             return []

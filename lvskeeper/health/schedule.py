@@ -2,7 +2,7 @@
 
 keepalived starts a check 1 s plus a random part of ``warmup`` (by default a whole ``delay_loop``)
 after its creation, and until then a dead server gets traffic. Here every first probe starts within
-:data:`FIRST_SPAN` seconds, or within ``warmup`` if it is configured and the server serves
+:data:`MAX_FIRST_DELAY` seconds, or within ``warmup`` if it is configured and the server serves
 meanwhile.
 
 The second cycle of each check starts after its own part of ``delay_loop``, so that checks which
@@ -20,9 +20,9 @@ from zlib import crc32
 
 from lvskeeper.health.spec import CheckSpec
 
-FIRST_SPAN: Final = 1.0
+MAX_FIRST_DELAY: Final = 1.0
 """Seconds over which first probes are spread."""
-SHORTEST_PHASE: Final = 1 / 1024
+MIN_PHASE: Final = 1 / 1024
 """Smallest part of ``delay_loop`` before the second cycle."""
 TICKS: Final = 50
 """Ticks of the timer wheel per second. Fewer make a check cheaper, and others wait longer."""
@@ -47,7 +47,7 @@ def first_delay(spec: CheckSpec, place: float, *, serving: bool) -> float:
     *serving* says whether its server serves until then. If not, the server waits for this probe, so
     ``warmup`` does not apply.
     """
-    span = spec.warmup if serving and spec.warmup > 0 else FIRST_SPAN
+    span = spec.warmup if serving and spec.warmup > 0 else MAX_FIRST_DELAY
     return place * min(span, spec.delay_loop)
 
 
@@ -60,7 +60,7 @@ def spread(name: str) -> Iterator[tuple[float, float]]:
     """
     place, phase = fraction(name), fraction(f"{name} again {name}")
     while True:
-        yield place, max(phase, SHORTEST_PHASE)
+        yield place, max(phase, MIN_PHASE)
         place = (place + PLACE_STEP) % 1.0
         phase = (phase + PHASE_STEP) % 1.0
 
@@ -128,12 +128,12 @@ class Wheel(Generic[Id]):
             del self._slots[heappop(self._heap)]
         return inf
 
-    def pop_due(self, now: float, most: int) -> list[Id]:
+    def pop_due(self, now: float, limit: int) -> list[Id]:
         """Remove and return the items due at *now*, earliest first, *most* at most."""
         items: list[Id] = []
-        while self._ticks and len(items) < most and self.next_due() <= now:
+        while self._ticks and len(items) < limit and self.next_due() <= now:
             slot = self._slots[self._heap[0]]
-            for item in list(islice(slot, most - len(items))):
+            for item in list(islice(slot, limit - len(items))):
                 del slot[item], self._ticks[item]
                 items.append(item)
         return items

@@ -12,13 +12,13 @@ from lvskeeper.health.pool import PoolServer, Serving, Share
 K = TypeVar("K", bound=Hashable)
 
 STEPS: Final = 10
-MOST: Final = 65_535
+MAX_SCALED_WEIGHT: Final = 65_535
 """Greatest weight that is multiplied: old kernels compute with 32 bits."""
 ACTIVE: Final = 256
 """``wlc`` counts an open connection as so many closed ones (``ip_vs_dest_conn_overhead``)."""
 CATCHING_UP: Final = 1.05
 """How much of its share a new server gets, so that it reaches the others in the end."""
-MOST_UPDATES: Final = 1200
+MAX_UPDATES: Final = 1200
 """After the last step, ten minutes: then it gets its weight even if it has not caught up."""
 FINEST: Final = 1000
 """Steps of the weight with ``wlc``."""
@@ -87,7 +87,7 @@ class WlcStart(Generic[K]):
         weights = {share.key: share.weight for share in shares if share.live and share.weight > 0}
         progress = {key: steps.get(key, STEPS) / STEPS for key in weights}
         self._late_updates = 0 if steps else self._late_updates + 1
-        catching_up = self.parts if self._late_updates < MOST_UPDATES else {}
+        catching_up = self.parts if self._late_updates < MAX_UPDATES else {}
         new = [key for key in weights if progress[key] < 1 or key in catching_up]
         old = weights.keys() - new
         before, self._loads = self._loads or loads, loads if new else {}
@@ -142,7 +142,7 @@ def reduce_weights(
     weights = [share.weight for share in serving.servers if share.live and share.weight > 0]
     if not (parts and weights):
         return serving
-    factor = max(1, min(ceil(resolution / min(weights)), MOST // max(weights)))
+    factor = max(1, min(ceil(resolution / min(weights)), MAX_SCALED_WEIGHT // max(weights)))
     return Serving(
         tuple(
             replace(share, weight=max(1, round(share.weight * factor * parts.get(share.key, 1))))

@@ -11,12 +11,12 @@ from lvskeeper.health.agent import AgentState
 from lvskeeper.keepalived_rules import KeepalivedRules
 from lvskeeper.units import Address, format_address, format_endpoint
 
-HOST_LIMIT: Final = 4.0
+HOST_TIMEOUT: Final = 4.0
 """Seconds from a datagram to the last error that reports its host as unreachable.
 
 The kernel gives up looking for the host's link address after 3 s.
 """
-SCRIPT_EXTRA: Final = 30.0
+EXTRA_SCRIPT_TIMEOUT: Final = 30.0
 """Seconds that a script may take to start and to end, in addition to its own limit."""
 USER_AGENT: Final = "lvskeeper"
 MAX_NAME: Final = 120
@@ -321,7 +321,7 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
         )
 
     @property
-    def asked(self) -> "CheckSpec":
+    def request(self) -> "CheckSpec":
         """The request and its timing, without the effect of the answer on the server.
 
         Checks of several virtual servers with the same value share one probe.
@@ -331,7 +331,7 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
         return msgspec.structs.replace(self, alpha=False, warmup=0.0, damping=None)
 
     @property
-    def asked_address(self) -> Address:
+    def probed_address(self) -> Address:
         """The address at which the server is asked."""
         return self.address if self.way is None else self.way.address
 
@@ -349,7 +349,7 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
         perhaps to be killed.
         """
         if self.script is not None:
-            return self.connect_timeout + SCRIPT_EXTRA
+            return self.connect_timeout + EXTRA_SCRIPT_TIMEOUT
         if self.smtp is not None and self.smtp.hosts:
             return sum(host.connect_timeout for host in self.smtp.hosts)
         if self.kind is CheckKind.UDP:
@@ -359,7 +359,7 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
     @property
     def host_timeout(self) -> float:
         """Seconds. Time limit of the ping to the host of a silent server."""
-        return max(self.connect_timeout, HOST_LIMIT - self.connect_timeout)
+        return max(self.connect_timeout, HOST_TIMEOUT - self.connect_timeout)
 
     @property
     def pings(self) -> bool:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from lvskeeper.health.spec import CheckKind, CheckSpec, ClientsWay, Phase, ProbeResult, Tunnel
 from lvskeeper.units import Address, format_address
 
-PATIENCE: Final = 1.0
+ANSWER_TIMEOUT: Final = 1.0
 """Seconds that a server has for each answer: it is near, and works otherwise."""
 
 _NO_CONNECTION: Final = frozenset({Phase.CONNECT, Phase.TIMEOUT, Phase.STATUS})
@@ -40,9 +40,14 @@ def is_about_vip(spec: CheckSpec, failure: ProbeResult) -> bool:
 
 def comparisons(spec: CheckSpec) -> tuple[CheckSpec, CheckSpec]:
     """Return the same check at the server's own address, and a ping at the virtual address."""
-    usual = replace(spec, way=None, connect_timeout=min(spec.connect_timeout, PATIENCE))
+    usual = replace(spec, way=None, connect_timeout=min(spec.connect_timeout, ANSWER_TIMEOUT))
     ping = CheckSpec(
-        CheckKind.PING, spec.address, 0, connect_timeout=PATIENCE, source=spec.source, way=spec.way
+        CheckKind.PING,
+        spec.address,
+        0,
+        connect_timeout=ANSWER_TIMEOUT,
+        source=spec.source,
+        way=spec.way,
     )
     return usual, ping
 

@@ -16,11 +16,11 @@ def http_steps(spec: CheckSpec) -> list[Step]:
     several = len(spec.urls) > 1
     steps = []
     for url in spec.urls or (Url(),):
-        host = url.virtualhost or _host(spec.asked_address, spec.port)
+        host = url.virtualhost or _host(spec.probed_address, spec.port)
         talk = HttpTalk(url, host, spec.http_version, spec.user_agent)
         name = url.sni
         if not name and spec.tls is not None and spec.tls.verify:
-            name = format_address(spec.asked_address)
+            name = format_address(spec.probed_address)
         step = Step(
             spec.address,
             spec.port,

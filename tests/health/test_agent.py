@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from lvskeeper.health.agent import MOST_WEIGHT, SILENCE, Said, read_agent
+from lvskeeper.health.agent import MAX_WEIGHT, SILENCE, Said, read_agent
 
 
 def after(*lines):
@@ -54,4 +54,4 @@ def test_a_repeated_word_keeps_its_time():
 
 @given(st.from_regex(r"(weight:)?\d+%?") | st.text(max_size=60), st.integers(0, 2**31 - 1))
 def test_any_answer_gives_a_valid_weight(line, configured):
-    assert 0 <= (after(line).weight(configured) or 0) <= max(MOST_WEIGHT, configured)
+    assert 0 <= (after(line).weight(configured) or 0) <= max(MAX_WEIGHT, configured)

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from lvskeeper.health.comparison import FIRST_CHECKS, SILENT_AFTER, Comparison, Decision
+from lvskeeper.health.comparison import FIRST_CHECKS_TIMEOUT, PEER_TIMEOUT, Comparison, Decision
 from lvskeeper.health.evidence import Evidence, is_served, last_checked
 from lvskeeper.health.pool import Pool, Server
 from lvskeeper.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, QuorumSpec
@@ -48,12 +48,12 @@ def test_it_counts_until_the_peer_is_silent() -> None:
     restarted = {"a": WELL._replace(since=100.5, checked=100.6)}
     comparison.on_report(0, restarted, 101.0)
     assert comparison.decide({"a": LOST}, 101.0, master=False) == {"a": Decision.PEER_BETTER}
-    later = 101.1 + SILENT_AFTER
+    later = 101.1 + PEER_TIMEOUT
     assert comparison.decide({"a": LOST}, later, master=False) == {"a": Decision.NO_PEER}
 
 
 def test_a_director_that_starts_waits_for_its_first_checks_but_a_master_does_not() -> None:
-    untested = {"a": Evidence(served=True, since=99.9 - FIRST_CHECKS, checked=None)}
+    untested = {"a": Evidence(served=True, since=99.9 - FIRST_CHECKS_TIMEOUT, checked=None)}
     assert decide(untested, {"a": WELL}, master=False) == [Decision.PEER_BETTER]
     assert decide(untested, {"a": WELL}, master=True) == [Decision.SERVED]
     assert decide(untested, {"a": LOST}, master=False) == [Decision.SERVED]

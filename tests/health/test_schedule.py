@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 from support.replacing import replace
 
 from lvskeeper.health.schedule import (
-    FIRST_SPAN,
-    SHORTEST_PHASE,
+    MAX_FIRST_DELAY,
+    MIN_PHASE,
     TICKS,
     Wheel,
     first_delay,
@@ -112,11 +112,11 @@ def test_agrees_with_a_dictionary(steps: list[tuple[str, int, int]]) -> None:
 @pytest.mark.parametrize(
     ("warmup", "delay_loop", "serving", "span"),
     [
-        (0, 60, True, FIRST_SPAN),
-        (0, 60, False, FIRST_SPAN),
+        (0, 60, True, MAX_FIRST_DELAY),
+        (0, 60, False, MAX_FIRST_DELAY),
         (0, 0.5, True, 0.5),
         (20, 60, True, 20),
-        (20, 60, False, FIRST_SPAN),  # no client is served before this probe: no waiting
+        (20, 60, False, MAX_FIRST_DELAY),  # no client is served before this probe: no waiting
         (100, 60, True, 60),
     ],
 )
@@ -142,7 +142,7 @@ def test_many_checks_never_make_a_herd(pools: int, checks: int) -> None:
 def test_fractions_are_stable_and_in_range() -> None:
     assert fraction("") == 0
     assert fraction("a") == 0xE8B7BE43 / 2**32
-    assert all(0 <= place < 1 and SHORTEST_PHASE <= phase < 1 for place, phase in numbers(9, 999))
+    assert all(0 <= place < 1 and MIN_PHASE <= phase < 1 for place, phase in numbers(9, 999))
     assert list(islice(spread("a"), 9)) == list(islice(spread("a"), 9))
 
 

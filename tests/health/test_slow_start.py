@@ -8,7 +8,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from lvskeeper.health.pool import PoolServer, Serving, Share
-from lvskeeper.health.slow_start import MOST, STEPS, Load, WlcStart, reduce_weights, steps_of
+from lvskeeper.health.slow_start import (
+    MAX_SCALED_WEIGHT,
+    STEPS,
+    Load,
+    WlcStart,
+    reduce_weights,
+    steps_of,
+)
 
 
 def steps(now: float, **since: float) -> dict[str, int]:
@@ -45,7 +52,7 @@ def test_no_server_gets_more_than_its_share(members: list[tuple[int, int]]) -> N
     factor = max(1, -(-STEPS // min(weight for weight, _ in members)))
     for (weight, step), share in zip(members, reduced, strict=True):
         assert 1 <= share.weight <= max(1, round(weight * factor * step / STEPS + 1e-6))
-        assert share.weight <= max(weight, MOST)
+        assert share.weight <= max(weight, MAX_SCALED_WEIGHT)
 
 
 def shares_with_wlc(rate, lasts, seconds, start):

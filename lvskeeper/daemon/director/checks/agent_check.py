@@ -9,7 +9,7 @@ import socket
 import time
 from typing import Final
 
-from lvskeeper.health.agent import LONGEST, SILENCE, AgentState, read_agent
+from lvskeeper.health.agent import MAX_ANSWER_SIZE, SILENCE, AgentState, read_agent
 from lvskeeper.health.spec import CheckSpec, Phase, ProbeResult
 from lvskeeper.probes.errors import (
     ProbeError,
@@ -64,8 +64,8 @@ async def _query(spec: CheckSpec, question: bytes) -> bytes:
         if question:
             await loop.sock_sendall(sock, question)
         answer = b""
-        while not _LINE_END.search(answer) and len(answer) < LONGEST:
-            if not (data := await loop.sock_recv(sock, LONGEST - len(answer))):
+        while not _LINE_END.search(answer) and len(answer) < MAX_ANSWER_SIZE:
+            if not (data := await loop.sock_recv(sock, MAX_ANSWER_SIZE - len(answer))):
                 break
             answer += data
     return _LINE_END.split(answer, 1)[0]

@@ -309,7 +309,7 @@ class HealthLoop:
         now = monotonic()
         for name in begun & self._pools.keys():
             for _, checker in self._pools[name].checkers:
-                if (target := self._targets.get(checker.spec.asked)) is not None:
+                if (target := self._targets.get(checker.spec.request)) is not None:
                     self._arrange(target)
         resumed = [self._pools[name] for name in ended & self._pools.keys()]
         count = sum(1 for pool in resumed for _ in pool.checkers)
@@ -320,7 +320,7 @@ class HealthLoop:
                 first = first_delay(spec, place, serving=pool.servers[key].up)
                 spread = place * start_span(count, spec.delay_loop)
                 checker.on_rest_over(now, now + max(first, spread))
-                if (target := self._targets.get(spec.asked)) is not None:
+                if (target := self._targets.get(spec.request)) is not None:
                     self._arrange(target)
         self._arm()
 
@@ -336,7 +336,7 @@ class HealthLoop:
 
     def _join(self, member: Member) -> Target:
         """Add *member* to the checks of its target, and return the target."""
-        key = member.checker.spec.asked
+        key = member.checker.spec.request
         target = self._targets.get(key)
         if target is None:
             target = self._targets[key] = Target(key, [member], self._age)
@@ -460,7 +460,7 @@ class HealthLoop:
             if result.offer is not None or result.expires is not None or result.remark:
                 self._note(member, result)
             if probe.age != self._age:
-                moved = self._targets.get(member.checker.spec.asked)
+                moved = self._targets.get(member.checker.spec.request)
                 if moved is not None and moved is not probe.target:
                     self._arrange(moved)  # a reload has changed the check's timing
                     self._arm()
