@@ -36,7 +36,7 @@ PE_NAME: Final = 11
 
 STATS: Final = 10
 
-MEMO_LIMIT: Final = 4_096
+MAX_CACHED: Final = 4_096
 """Most byte sequences that a reader caches; then it clears the cache."""
 
 _ADDRESS_AT: Final = 44
@@ -233,7 +233,7 @@ class ServiceReader:
         if not usual or STATS not in fields:
             return found
         cut = fields[STATS][0] - 4
-        if end - cut != self._tail or len(self._memo) >= MEMO_LIMIT:
+        if end - cut != self._tail or len(self._memo) >= MAX_CACHED:
             self._memo.clear()
             self._tail, self._counters = end - cut, data[cut : cut + 4]
         around = data[start + HEADER_SIZE : address] + data[address + 16 : port]

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from struct import Struct, pack
 from typing import Final, TypeAlias, final
 
-from lvskeeper.ipvs.decode import FORWARDS, MEMO_LIMIT, header_word, read_destination, unsigned
+from lvskeeper.ipvs.decode import FORWARDS, MAX_CACHED, header_word, read_destination, unsigned
 from lvskeeper.ipvs.dialect import Traits
 from lvskeeper.ipvs.encode import ATTR_DEST, Command
 from lvskeeper.ipvs.types import Destination, DestKey, Family, Forward, TunnelType
@@ -167,7 +167,7 @@ class DestinationReader:
                     f"={_HEAD_END}s{address}{_FORM.size}si{self._tail_end - _TAIL}s"
                     f"{mark - self._tail_end}x{size}s{length - mark - size}x"
                 )
-        if len(self._layouts) >= MEMO_LIMIT:
+        if len(self._layouts) >= MAX_CACHED:
             self._layouts.clear()
         self._layouts[key] = layout
         return layout
@@ -176,7 +176,7 @@ class DestinationReader:
         port_word, port, forward_word, forward, weight_word = _FORM.unpack(form)
         if (port_word, forward_word, weight_word) != _FORM_WORDS:
             return None
-        if len(self._forms) >= MEMO_LIMIT:
+        if len(self._forms) >= MAX_CACHED:
             self._forms.clear()
         found = int.from_bytes(port, "big"), FORWARDS[forward & 7]
         self._forms[form] = found
@@ -200,7 +200,7 @@ class DestinationReader:
             int.from_bytes(values.get(14, b""), "big"),
             number.get(15, 0),
         )
-        if len(self._tails) >= MEMO_LIMIT:
+        if len(self._tails) >= MAX_CACHED:
             self._tails.clear()
         self._tails[tail] = found
         return found

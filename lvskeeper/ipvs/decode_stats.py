@@ -7,7 +7,7 @@ by attribute, and the others in one step: 4 us instead of 60.
 from struct import Struct, error
 from typing import Final, final
 
-from lvskeeper.ipvs.decode import MEMO_LIMIT, nest, places_of
+from lvskeeper.ipvs.decode import MAX_CACHED, nest, places_of
 from lvskeeper.ipvs.decode_control import read_destination_stats
 from lvskeeper.ipvs.encode import ATTR_DEST
 from lvskeeper.ipvs.kernel_info import Counters, DestinationStats
@@ -69,7 +69,7 @@ class DestinationStatsReader:
             layout = Struct(text)
         except (KeyError, error):  # a value is missing, or in another order
             return
-        if len(self._forms) >= MEMO_LIMIT:
+        if len(self._forms) >= MAX_CACHED:
             self._forms.clear()
         headers = layout.unpack_from(data, start)[::2]
         self._forms[end - start] = layout, headers, family if own else None

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from struct import Struct
 from typing import Final, NamedTuple, TypeAlias, final
 
-from lvskeeper.ipvs.decode import FORWARDS, MEMO_LIMIT, nest, places_of
+from lvskeeper.ipvs.decode import FORWARDS, MAX_CACHED, nest, places_of
 from lvskeeper.ipvs.encode import ATTR_DEST
 from lvskeeper.ipvs.types import DestKey, Family, Forward
 from lvskeeper.netlink import HEADER, HEADER_SIZE, NLMSG_MIN_TYPE, CodecError
@@ -72,7 +72,7 @@ class TrafficReader:
 
     def _learn(self, data: bytes, length: int) -> None:
         """Find the values in the first message of *data*."""
-        if len(self._layouts) >= MEMO_LIMIT:
+        if len(self._layouts) >= MAX_CACHED:
             self._layouts.clear()
         self._layouts[length] = None
         try:

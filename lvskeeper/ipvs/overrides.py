@@ -26,19 +26,19 @@ from msgspec.structs import replace
 
 from lvskeeper.ipvs.types import DestKey
 
-ORPHAN_LIFE: Final = 3600.0
+ORPHAN_TIMEOUT: Final = 3600.0
 """Seconds that an order waits after its subject has left the configuration.
 
 The subject may come back: after a roll-back, or after a deployment that removes the server from the
 file during the work on it.
 """
 
-LOOKS: Final = 2
+EMPTY_POLLS: Final = 2
 """Consecutive polls that must find no connection: one may have been scheduled before weight 0."""
 
 MAX_ORDERS: Final = 10_000
 """Orders in force, and as many ended ones."""
-CLOCK_STEP: Final = 1.0
+MIN_CLOCK_STEP: Final = 1.0
 """Seconds. Orders from before a reboot ignore smaller changes of the time of day."""
 
 
@@ -104,12 +104,12 @@ class Order(Struct, frozen=True):
 
     def is_over(self, now: float) -> bool:
         """Return whether it has expired, or has been without its subject for too long."""
-        abandoned = self.orphaned is not None and now >= self.orphaned + ORPHAN_LIFE
+        abandoned = self.orphaned is not None and now >= self.orphaned + ORPHAN_TIMEOUT
         return abandoned or self.has_expired(now)
 
     def on_clock(self, boot: float) -> "Order":
         """Return it with times on a monotonic clock that began at the time of day *boot*."""
-        if self.boot is None or abs(shift := self.boot - boot) < CLOCK_STEP:
+        if self.boot is None or abs(shift := self.boot - boot) < MIN_CLOCK_STEP:
             return self
         until, deadline, orphaned = (
             None if moment is None else moment + shift
@@ -186,7 +186,7 @@ class Ended(Struct, frozen=True):
     subject: Subject
     order: Order
     expired: bool
-    """Whether its time is over; otherwise its subject was missing for :data:`ORPHAN_LIFE`."""
+    """Whether its time is over; otherwise its subject was missing for :data:`ORPHAN_TIMEOUT`."""
 
 
 @final
@@ -204,7 +204,7 @@ class Drained(Struct, frozen=True):
 Effect: TypeAlias = Ended | Drained
 
 
-class _Look(NamedTuple):
+class _Poll(NamedTuple):
     """The result of polling a draining server."""
 
     left: Left
@@ -227,7 +227,7 @@ class Book:
         """The subjects whose last order was lifted or has expired."""
         self.lapsed = dict(lapsed or {})
         """Orders from before a reboot that have ended, if the time of day is right."""
-        self._looks: dict[str, dict[DestKey, _Look]] = {}
+        self._polls: dict[str, dict[DestKey, _Poll]] = {}
         """By virtual server, the last poll of each draining server."""
 
     @property
@@ -251,8 +251,8 @@ class Book:
 
     def left(self, virtual: str, server: DestKey) -> Left | None:
         """Return what the last poll of a draining server found."""
-        look = self._looks.get(virtual, {}).get(server)
-        return look and look.left
+        poll = self._polls.get(virtual, {}).get(server)
+        return poll and poll.left
 
     def give(self, subject: Subject, order: Order) -> None:
         """Add *order* for *subject*, and replace any other.
@@ -266,7 +266,7 @@ class Book:
         if before is not None and before.drains and order.drains:
             order = replace(order, gone=before.gone)
         else:
-            self._forget_looks(subject)
+            self._forget_polls(subject)
         self._entries[subject] = order
         self.ended.pop(subject, None)
         self.lapsed.pop(subject, None)
@@ -283,7 +283,7 @@ class Book:
             self.lapsed.pop(subject, None)
         order = self._entries.pop(subject, None)
         if order is not None:
-            self._forget_looks(subject)
+            self._forget_polls(subject)
         return order
 
     def orders_of(self, virtual: str, servers: Iterable[DestKey]) -> Orders:
@@ -360,14 +360,14 @@ class Book:
             drains = self._drains_of(virtual, server)
             if not drains:
                 continue
-            looks = self._looks.setdefault(virtual, {})
+            polls = self._polls.setdefault(virtual, {})
             holds = left.templates if service.persistent and service.templates_hold else 0
             empty = left.complete and not left.connections and not holds
-            before = looks[server].empty if server in looks else 0
-            looks[server] = _Look(left, before + 1 if empty else 0)
+            before = polls[server].empty if server in polls else 0
+            polls[server] = _Poll(left, before + 1 if empty else 0)
             deadlines = [order.deadline for _, order in drains if order.deadline is not None]
             overdue = bool(deadlines) and now >= min(deadlines)
-            if service.moves or overdue or looks[server].empty >= LOOKS:
+            if service.moves or overdue or polls[server].empty >= EMPTY_POLLS:
                 cut = overdue and not empty
                 effects.append(Drained(virtual, server, drains[0][1], left, cut))
                 for subject, order in drains:
@@ -383,8 +383,8 @@ class Book:
         drains = [(subject, order) for subject, order in held if order.drains]
         return [] if any(server in order.gone for _, order in drains) else drains
 
-    def _forget_looks(self, subject: Subject) -> None:
+    def _forget_polls(self, subject: Subject) -> None:
         if subject.server is None:
-            self._looks.pop(subject.virtual, None)
+            self._polls.pop(subject.virtual, None)
         else:
-            self._looks.get(subject.virtual, {}).pop(subject.server, None)
+            self._polls.get(subject.virtual, {}).pop(subject.server, None)

@@ -21,13 +21,13 @@ K = TypeVar("K", bound=Hashable)
 UPDATES: Final = 2
 """Updates of the counters with new packets and no sign of life. One may fall between a packet and
 its reply."""
-SILENT_AFTER: Final = 3.0
+SILENT_TIMEOUT: Final = 3.0
 """Seconds from the first of these packets; the kernel updates its counters every 2 s."""
-UNFINISHED_AFTER: Final = 6.0
+HANDSHAKE_TIMEOUT: Final = 6.0
 """Seconds. A client repeats its first packet after 1, 3 and 7 s."""
-UDP_AFTER: Final = 10.0
+UDP_TIMEOUT: Final = 10.0
 """Seconds that a program may need for its reply."""
-FORGET_AFTER: Final = 30.0
+VERDICT_TIMEOUT: Final = 30.0
 """Seconds without a packet after which a server is no longer called silent."""
 BARE: Final = 84
 """Bytes. Longest packet of a handshake: 60 with IPv4, 80 with IPv6."""
@@ -36,7 +36,7 @@ UDP_SHARE: Final = 4
 
 
 @final
-class Trouble(Enum):
+class Symptom(Enum):
     """What happens to the clients of a real server."""
 
     SILENT = "it receives packets, and no reply comes back"
@@ -66,7 +66,7 @@ class Suspicion(Struct):
         """What came since then."""
         return _difference(self.base, self.total)
 
-    def trouble(self, now: float) -> Trouble | None:
+    def symptom(self, now: float) -> Symptom | None:
         """Return what the counters alone show at the time *now*."""
         new, lasted = self.new, now - self.since
         if self.updates < UPDATES:
@@ -77,13 +77,13 @@ class Suspicion(Struct):
             # acknowledges the reply, so it sends more packets than the server.
             repeated = new.packets_in >= 2 * new.connections > 2
             lost = self.streams and repeated and new.packets_out >= new.packets_in
-            return Trouble.UNFINISHED if lost and lasted >= UNFINISHED_AFTER else None
+            return Symptom.UNFINISHED if lost and lasted >= HANDSHAKE_TIMEOUT else None
         if self.streams:
             # Packets that end a connection need no reply.
-            asked = new.connections > 0 or not _is_bare(new.packets_in, new.bytes_in)
-            return Trouble.SILENT if asked and lasted >= SILENT_AFTER else None
+            has_requests = new.connections > 0 or not _is_bare(new.packets_in, new.bytes_in)
+            return Symptom.SILENT if has_requests and lasted >= SILENT_TIMEOUT else None
         answers = self.base.packets_out * UDP_SHARE >= self.base.packets_in > 0
-        return Trouble.SILENT if answers and lasted >= UDP_AFTER else None
+        return Symptom.SILENT if answers and lasted >= UDP_TIMEOUT else None
 
     @property
     def needs_clients(self) -> bool:
@@ -98,13 +98,13 @@ class Suspicion(Struct):
 class Found(NamedTuple):
     """A real server that leaves its clients without a reply."""
 
-    trouble: Trouble
+    symptom: Symptom
     since: float
     new: Traffic
 
 
 @final
-class Judge(Generic[K]):
+class SilenceDetector(Generic[K]):
     """Follows the counters of real servers; only those under suspicion take memory."""
 
     def __init__(self) -> None:
@@ -141,7 +141,7 @@ class Judge(Generic[K]):
     def doubts(self, now: float) -> Iterator[K]:
         """Yield the real servers for which :meth:`on_clients` must decide."""
         for key, suspicion in self._suspects.items():
-            if suspicion.needs_clients and not suspicion.several and suspicion.trouble(now):
+            if suspicion.needs_clients and not suspicion.several and suspicion.symptom(now):
                 yield key
 
     def on_clients(self, key: K, *, several: bool) -> None:
@@ -151,17 +151,19 @@ class Judge(Generic[K]):
         elif (found := self._suspects.get(key)) is not None:
             found.several = True
 
-    def look(self, now: float) -> dict[K, Found]:
+    def poll(self, now: float) -> dict[K, Found]:
         """Return all real servers that leave their clients without a reply."""
         for key in [
-            key for key, suspicion in self._suspects.items() if now - suspicion.last > FORGET_AFTER
+            key
+            for key, suspicion in self._suspects.items()
+            if now - suspicion.last > VERDICT_TIMEOUT
         ]:
             del self._suspects[key]
         return {
-            key: Found(trouble, suspicion.since, suspicion.new)
+            key: Found(symptom, suspicion.since, suspicion.new)
             for key, suspicion in self._suspects.items()
             if (suspicion.several or not suspicion.needs_clients)
-            and (trouble := suspicion.trouble(now))
+            and (symptom := suspicion.symptom(now))
         }
 
 

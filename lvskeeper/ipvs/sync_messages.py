@@ -20,7 +20,7 @@ MARK: Final = b"lvsk"
 """How a beat begins after the header."""
 HEADER: Final = Struct("!xBHBBxx")
 """``struct ip_vs_sync_mesg``: sync id, size, number of connections, version."""
-MOST_PEERS: Final = 64
+MAX_PEERS: Final = 64
 
 _VERSION: Final = 1
 _NODE: Final = Struct("!Q?")

@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 from typing import Final, final
 
-from lvskeeper.ipvs.sync_messages import MOST_PEERS, Beat
+from lvskeeper.ipvs.sync_messages import MAX_PEERS, Beat
 
-PATIENCE: Final = 5.0
+PEER_TIMEOUT: Final = 5.0
 """Seconds after which a peer without a beat is gone."""
 
 
@@ -24,11 +24,13 @@ class SyncPeers:
         """Process the *beats* since the last call."""
         for beat in beats:
             if beat.node not in self._beats:
-                if len(self._beats) >= MOST_PEERS:
+                if len(self._beats) >= MAX_PEERS:
                     continue
                 self._changed = now
             self._beats[beat.node] = beat, now
-        self._beats = {node: last for node, last in self._beats.items() if now - last[1] < PATIENCE}
+        self._beats = {
+            node: last for node, last in self._beats.items() if now - last[1] < PEER_TIMEOUT
+        }
         self._filled &= self._reached()
 
     def beat(self, *, ready: bool) -> Beat:
@@ -51,7 +53,7 @@ class SyncPeers:
         """
         if any(self._beats[node][0].peers[self._node] for node in self._filled & self._reached()):
             return True
-        return None if self._reached() or now - self._changed < PATIENCE else False
+        return None if self._reached() or now - self._changed < PEER_TIMEOUT else False
 
     def _reached(self) -> set[int]:
         return {

@@ -3,10 +3,10 @@
 import pytest
 
 from lvskeeper.ipvs.overrides import (
-    LOOKS,
+    EMPTY_POLLS,
     MAX_ORDERS,
     NO_ORDERS,
-    ORPHAN_LIFE,
+    ORPHAN_TIMEOUT,
     Book,
     Drained,
     Ended,
@@ -59,7 +59,7 @@ def test_a_drain_is_over_when_two_looks_in_a_row_find_nothing() -> None:
     assert look(it, Left(2)) == []
     assert look(it, Left(0)) == []
     assert look(it, Left(1)) == []
-    for _ in range(LOOKS - 1):
+    for _ in range(EMPTY_POLLS - 1):
         assert look(it, Left(0)) == []
     assert look(it, Left(0)) == [Drained(VS, A, DRAIN, Left(0), overdue=False)]
     assert it.orders_of(VS, [A, B]) == Orders({A: 0}, {A})
@@ -113,9 +113,9 @@ def test_an_order_waits_for_a_subject_that_left_and_forgets_it_in_the_end() -> N
     assert it.follow({VS: {B}}, 10.0) == [Subject(VS, A)]
     assert it.follow({VS: {B}}, 11.0) == []
     assert it.follow({VS: {A}}, 12.0) == []
-    assert it.on_time(12.0 + ORPHAN_LIFE) == []
+    assert it.on_time(12.0 + ORPHAN_TIMEOUT) == []
     assert it.follow({}, 20.0) == [Subject(VS, A)]
-    (ended,) = it.on_time(20.0 + ORPHAN_LIFE)
+    (ended,) = it.on_time(20.0 + ORPHAN_TIMEOUT)
     assert isinstance(ended, Ended)
     assert not ended.expired
 
@@ -123,7 +123,7 @@ def test_an_order_waits_for_a_subject_that_left_and_forgets_it_in_the_end() -> N
 def test_a_virtual_server_out_of_use_drains_each_of_its_servers() -> None:
     it = book((Subject(VS), Order(Kind.DISABLE, 0.0)))
     assert it.draining(VS, [A, B]) == [A, B]
-    for _ in range(LOOKS):
+    for _ in range(EMPTY_POLLS):
         it.on_left(VS, TCP, {A: Left(0), B: Left(1)}, 1.0)
     assert it.draining(VS, [A, B]) == [B]
     assert it.orders_of(VS, [A, B]) == Orders({A: 0, B: 0}, {A})
@@ -131,7 +131,7 @@ def test_a_virtual_server_out_of_use_drains_each_of_its_servers() -> None:
 
 def test_a_second_drain_of_a_drained_server_does_not_bring_it_back() -> None:
     it = book((Subject(VS, A), DRAIN))
-    for _ in range(LOOKS):
+    for _ in range(EMPTY_POLLS):
         look(it, Left(0))
     it.give(Subject(VS, A), Order(Kind.DRAIN, 5.0, until=99.0))
     assert it.orders_of(VS, [A]).gone == {A}
@@ -141,7 +141,7 @@ def test_a_second_drain_of_a_drained_server_does_not_bring_it_back() -> None:
 
 def test_a_drain_that_follows_another_order_looks_twice_again() -> None:
     it = book((Subject(VS, A), DRAIN))
-    for _ in range(LOOKS):
+    for _ in range(EMPTY_POLLS):
         look(it, Left(0))
     it.give(Subject(VS, A), Order(Kind.WEIGHT, 6.0, 1))
     assert it.left(VS, A) is None

@@ -3,11 +3,11 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from lvskeeper.ipvs.sync_messages import MOST_PEERS, Beat, decode_beat, encode_beat
-from lvskeeper.ipvs.sync_peers import PATIENCE, SyncPeers
+from lvskeeper.ipvs.sync_messages import MAX_PEERS, Beat, decode_beat, encode_beat
+from lvskeeper.ipvs.sync_peers import PEER_TIMEOUT, SyncPeers
 
 NODES = st.integers(0, 2**64 - 1)
-LATER = int(PATIENCE) + 2
+LATER = int(PEER_TIMEOUT) + 2
 
 
 def exchange(one, two, seconds, *, back=True, ready=True):
@@ -37,7 +37,7 @@ def test_other_messages_are_ignored(length, tail):
 def test_without_a_peer_the_answer_is_unknown_and_then_no():
     alone = SyncPeers(1, 0.0)
     assert alone.are_in_step(1.0) is None
-    assert alone.are_in_step(PATIENCE) is False
+    assert alone.are_in_step(PEER_TIMEOUT) is False
 
 
 def test_both_directions_are_needed():
@@ -66,4 +66,4 @@ def test_a_restarted_peer_waits_for_all_connections():
 def test_a_flood_of_nodes_takes_no_more_room():
     one = SyncPeers(0, 0.0)
     one.on_beats((Beat(node, True, {}) for node in range(1, 1000)), 0.0)
-    assert len(one.beat(ready=True).peers) == MOST_PEERS
+    assert len(one.beat(ready=True).peers) == MAX_PEERS

@@ -10,7 +10,7 @@ from typing import Final, TypeAlias, final
 
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.ipvs.decode_traffic import Traffic, TrafficReader, read_name
-from lvskeeper.ipvs.silence import Found, Judge
+from lvskeeper.ipvs.silence import Found, SilenceDetector
 from lvskeeper.ipvs.types import TRANSLATING, DestKey, Protocol, ServiceKey
 from lvskeeper.kernel.ipvs.proc import has_several_clients
 from lvskeeper.observe.events import health as events
@@ -36,7 +36,7 @@ class ReplyWatch:
 
     def __init__(self, emit: Emit) -> None:
         self._emit = emit
-        self._detector: Judge[tuple[ServiceKey, bytes]] = Judge()
+        self._detector: SilenceDetector[tuple[ServiceKey, bytes]] = SilenceDetector()
         """Its servers have the name in the dump."""
         self._reader = TrafficReader()
         self._names: dict[ServiceKey, str] = {}
@@ -109,12 +109,12 @@ class ReplyWatch:
         before = self._silent
         self._silent = {
             (key, read_name(name, key.family)[0]): found
-            for (key, name), found in self._detector.look(now).items()
+            for (key, name), found in self._detector.poll(now).items()
             if key in self._names
         }
         for place, found in self._silent.items():
             if place not in before:
-                name, what, new = self._names[place[0]], found.trouble.value, found.new
+                name, what, new = self._names[place[0]], found.symptom.value, found.new
                 self._emit(
                     events.RealServerSilent(
                         name, str(place[1]), what, new.connections, new.packets_in
@@ -147,7 +147,7 @@ class ReplyWatch:
         if not self._silent:
             return {}
         return {
-            DestKey(server.address, server.port): found.trouble.value
+            DestKey(server.address, server.port): found.symptom.value
             for server in virtual.servers
             for key in virtual.keys
             if (found := self._silent.get((key, server.key_in(key))))

@@ -22,7 +22,7 @@ from lvskeeper.daemon.director.services.override_file import OverrideFile
 from lvskeeper.daemon.ipc.requests import GetSnapshot, ListOverrides, Override
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.ipvs.dialect import MAINLINE
-from lvskeeper.ipvs.overrides import LOOKS
+from lvskeeper.ipvs.overrides import EMPTY_POLLS
 from lvskeeper.ipvs.types import DestKey, Protocol, ServiceFlag
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.observe.status.views import DirectorView, OverridesView
@@ -413,6 +413,6 @@ async def test_a_drain_does_not_end_while_the_peers_connections_cannot_be_counte
     with monkeypatch.context() as broken:
         broken.setattr(ConntrackClient, "served_by", refuse)
         await order(here, "drain", 8091)
-        await here.until(lambda: len(looks) > LOOKS + 1 or here.named("drain_ended"))
+        await here.until(lambda: len(looks) > EMPTY_POLLS + 1 or here.named("drain_ended"))
         assert not here.named("drain_ended")
     await here.until(lambda: here.named("drain_ended"))
