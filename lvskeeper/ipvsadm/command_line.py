@@ -29,11 +29,11 @@ from lvskeeper.ipvsadm.request import (
     Request,
 )
 
-DEFAULT_PERSISTENCE: Final = 360
+DEFAULT_PERSISTENCE_TIMEOUT: Final = 360
 """Seconds, for ``-p`` without a value."""
 DEFAULT_SCHEDULER: Final = "wlc"
 DEFAULT_INTERFACE: Final = "eth0"
-LONGEST_TIMEOUT: Final = 86_400 * 31
+MAX_TIMEOUT: Final = 86_400 * 31
 
 SCHED_FLAGS: Final = {
     "flag-1": ("", SCHED_1), "flag-2": ("", SCHED_2), "flag-3": ("", SCHED_3),
@@ -122,8 +122,8 @@ def _number(text: str, low: int, high: int) -> int | None:
 
 def _timeout(text: str | None, low: int) -> int:
     if text is None:
-        return DEFAULT_PERSISTENCE
-    value = _number(text, low, LONGEST_TIMEOUT)
+        return DEFAULT_PERSISTENCE_TIMEOUT
+    value = _number(text, low, MAX_TIMEOUT)
     if value is None:
         raise CommandLineError(f"invalid timeout value `{text}' specified")
     return value
@@ -389,7 +389,7 @@ _NUMBERS: Final = {
     "mcast-ttl": ("mcast-ttl", "ttl", 1, 255, "illegal mcast-ttl specified"),
     "sync-maxlen": ("sync-maxlen", "payload", 1, 65507, "illegal sync-maxlen specified"),
     "tun-port": ("tun-port", "tunnel_port", 1, 65535, "illegal tunnel port specified"),
-    "V": ("vsestablish-timeout", "established", 1, LONGEST_TIMEOUT, "illegal timeout specified"),
+    "V": ("vsestablish-timeout", "established", 1, MAX_TIMEOUT, "illegal timeout specified"),
 }
 """Options with a number: name, attribute of the request, limits, message."""
 _READERS: Final[dict[str, _Reader]] = {
