@@ -7,7 +7,7 @@ from lvskeeper.daemon.director.programs.fast_path import servers_of
 from lvskeeper.doctor.findings import Finding, Needs, ok, warning
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.bpf.device_programs import require_room
-from lvskeeper.kernel.bpf.fast_path import MOST_SERVERS, devices_with_addresses
+from lvskeeper.kernel.bpf.fast_path import MAX_SERVERS, devices_with_addresses
 from lvskeeper.kernel.bpf.obstacles import BRIDGE_FILTERS
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
@@ -33,8 +33,8 @@ def fast_path(needs: Needs) -> Iterator[Finding]:
         text = f"packets will take the kernel's path: {error.message}"
         yield warning(_PART, text, f"({error.hint})" if error.hint else "")
         return
-    if len(servers) > MOST_SERVERS:
-        text = f"only {MOST_SERVERS:,} of {len(servers):,} real servers will have it"
+    if len(servers) > MAX_SERVERS:
+        text = f"only {MAX_SERVERS:,} of {len(servers):,} real servers will have it"
         found.append(warning(_PART, text, "(remove the keyword where it gains least)"))
     names = ", ".join(devices.values())
     yield from found or [ok(_PART, f"the programs will be at {names}")]

@@ -9,7 +9,7 @@ from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.device_programs import read_filters, require_room
 from lvskeeper.kernel.bpf.fast_path import devices_with_addresses
-from lvskeeper.kernel.bpf.loader import SOCKET_UNIT, ask_loader, obtain
+from lvskeeper.kernel.bpf.loader import SOCKET_UNIT, obtain, query_loader
 from lvskeeper.kernel.bpf.objects import (
     FAST_PATH,
     PROXY_PROTOCOL,
@@ -71,7 +71,7 @@ def _try(wanted: BpfObject, service: Service | None) -> str:
             )
         # Otherwise the start of the service starts the socket, too.
         if "active" in {state.active, service.state.active}:
-            ask_loader(wanted).close()
+            query_loader(wanted).close()
             return "the service gets the eBPF programs from its loader"
     obtain(wanted).close()
     return "the kernel accepts the eBPF programs"

@@ -14,7 +14,7 @@ class LostAnswers:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.seen = 0
         self._lost = range(0)
-        receive, ask = NetlinkChannel._recv, Generation._ask_once
+        receive, ask = NetlinkChannel._recv, Generation._query_once
 
         def receive_or_lose(channel: NetlinkChannel) -> bytes:
             data = receive(channel)

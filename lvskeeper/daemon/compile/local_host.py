@@ -159,11 +159,11 @@ class LocalHost:
         """Return whether the group *name* exists; True also if a directory service is silent."""
         import grp
 
-        from lvskeeper.kernel.system.accounts import look_up
+        from lvskeeper.kernel.system.accounts import run_lookup
 
         try:
             with suppress(TimeoutError):
-                look_up(lambda: grp.getgrnam(name))
+                run_lookup(lambda: grp.getgrnam(name))
         except LookupError:
             return False
         return True

@@ -16,7 +16,7 @@ from lvskeeper.daemon.ipc.packets import MAX_PACKET
 from lvskeeper.daemon.scripts.child import PATH, find_script, locate, with_system_folders
 from lvskeeper.daemon.scripts.startable import file_problem
 from lvskeeper.errors import Unstartable
-from lvskeeper.kernel.system.accounts import Account, acting_as, look_up
+from lvskeeper.kernel.system.accounts import Account, acting_as, run_lookup
 from lvskeeper.kernel.system.capabilities import effective
 from lvskeeper.kernel.system.weak_place import weak_place
 
@@ -33,7 +33,7 @@ def start_problem(
     It speaks for the *service*, or else for this process if it *is_daemon*, or else for root.
     """
     try:
-        user, account = look_up(partial(_account, who, service, is_daemon=is_daemon))
+        user, account = run_lookup(partial(_account, who, service, is_daemon=is_daemon))
     except TimeoutError:
         return None
     except _NoAccountError as error:

@@ -58,7 +58,7 @@ class Reservations:
     def turn(self, tables: Collection[str], now: float) -> None:
         """Secure what the flows of the last seconds need of the full *tables*."""
         untracked = self._secure_flows(now) if CONNTRACK in tables else frozenset()
-        is_old = bool(untracked) and now - self._written_at > own_flows.UNTRACKED_TIME / 3
+        is_old = bool(untracked) and now - self._written_at > own_flows.UNTRACKED_TIMEOUT / 3
         if untracked != self._untracked or is_old or not self._text:
             self._text = own_flows.table_text(self._packets, untracked)
             self._table.write(

@@ -14,7 +14,7 @@ from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.network.tc_codec import SIDES, Filter
 from lvskeeper.kernel_names import PREFIX, daemon_number, numbered
 
-DEADLINE: Final = 10.0
+TIMEOUT: Final = 10.0
 """Seconds. Time limit for the requests of one call."""
 
 _ETHERNET: Final = frozenset({1, 772})
@@ -150,4 +150,4 @@ async def _detach(route: Any, hook: Hook, device: int, places: Collection[tuple[
 
 def _run(work: Callable[[Any], Awaitable[T]]) -> T:
     """Do *work* with a netlink socket. Do not call it in the thread of an event loop."""
-    return with_route(work, "cannot attach eBPF programs", DEADLINE)
+    return with_route(work, "cannot attach eBPF programs", TIMEOUT)

@@ -15,9 +15,9 @@ from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
 from lvskeeper.units import mapped_address
 
-MOST_SERVERS: Final = 65_536
+MAX_SERVERS: Final = 65_536
 """Real servers of all services together."""
-SETTLE: Final = 0.02
+LEARNING_DELAY: Final = 0.02
 """Seconds after a change in which no flow is learnt: packets from before it are still under way,
 and the programs' clock is coarse."""
 
@@ -66,7 +66,7 @@ class FastPathPrograms(ProgramSet):
 
     def invalidate(self) -> None:
         """Send the next packets of all connections along the kernel's path."""
-        self._since = time.monotonic() + SETTLE
+        self._since = time.monotonic() + LEARNING_DELAY
         self._write()
 
     def _write(self) -> None:

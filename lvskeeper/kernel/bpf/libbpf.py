@@ -19,7 +19,7 @@ PROGRAMS: Final = Path(__file__).parents[2] / "bpf"
 """The sources and, where clang has compiled them, the objects."""
 
 _LINE: Final = 1024 * 1024
-_KEPT_LINES: Final = 200
+_MAX_LOG_LINES: Final = 200
 _STATFS_SIZE: Final = 256
 _BPF_FS_MAGIC: Final = 0xCAFE4A11
 
@@ -431,7 +431,7 @@ def _libc() -> ctypes.CDLL:
 
 def _note(level: int, form: bytes, arguments: int) -> int:
     """Keep a warning, instead of libbpf's writing to standard error."""
-    if level == 0 and len(_lines) < _KEPT_LINES:
+    if level == 0 and len(_lines) < _MAX_LOG_LINES:
         line = ctypes.create_string_buffer(_LINE)
         _libc().vsnprintf(line, ctypes.c_size_t(_LINE), form, ctypes.c_void_p(arguments))
         _lines.append(line.value.decode(errors="replace").strip())

@@ -27,13 +27,13 @@ SOCKET_UNIT: Final = "lvskeeper-bpf.socket"
 SOCKET: Final = Path("/run/lvskeeper-bpf.sock")
 OWN_SOCKET: Final = "bpf.sock"
 """In the runtime directory: the socket of a loader that systemd has not started."""
-DEADLINE: Final = 25.0
+TIMEOUT: Final = 25.0
 """Seconds. Time limit of a request; a usual one takes less than a second."""
 RETRY_INTERVAL: Final = 60.0
 """Seconds until programs that the kernel refused are tried again."""
 
-_MOST_BYTES: Final = 16 << 10
-_MOST_DESCRIPTORS: Final = 64
+_MAX_BYTES: Final = 16 << 10
+_MAX_DESCRIPTORS: Final = 64
 _CREDENTIALS: Final = struct.Struct("iII")
 """``struct ucred``: process, user, group."""
 _CONNTRACK: Final = Path("/proc/sys/net/netfilter")
@@ -48,19 +48,19 @@ def obtain(wanted: BpfObject, run_dir: Path | None = None, inherited: int = 0) -
         _require_conntrack()
     if not effective().isdisjoint({"SYS_ADMIN", "BPF"}):
         return _load(wanted, inherited)
-    return ask_loader(wanted, run_dir, inherited)
+    return query_loader(wanted, run_dir, inherited)
 
 
-def ask_loader(wanted: BpfObject, run_dir: Path | None = None, inherited: int = 0) -> Descriptors:
+def query_loader(wanted: BpfObject, run_dir: Path | None = None, inherited: int = 0) -> Descriptors:
     """Return what the loader has loaded; see :func:`obtain`."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as connection:
-        connection.settimeout(DEADLINE)
+        connection.settimeout(TIMEOUT)
         _connect(connection, run_dir)
         try:
             connection.send(f"{wanted.keyword} {inherited} {__version__}".encode())
-            data, numbers, flags, _ = socket.recv_fds(connection, _MOST_BYTES, _MOST_DESCRIPTORS)
+            data, numbers, flags, _ = socket.recv_fds(connection, _MAX_BYTES, _MAX_DESCRIPTORS)
         except OSError as error:
-            raise _no_answer(error.strerror or f"not within {DEADLINE:g} s") from error
+            raise _no_answer(error.strerror or f"not within {TIMEOUT:g} s") from error
     for number in numbers:
         os.set_inheritable(number, False)
     if not data or flags & socket.MSG_CTRUNC:
@@ -100,8 +100,8 @@ def _no_answer(reason: str) -> OperatorError:
 
 def answer(connection: socket.socket) -> None:
     """Answer one request, as the loader. Raises ``OSError`` if the other side is silent or gone."""
-    connection.settimeout(DEADLINE)
-    request = connection.recv(_MOST_BYTES)
+    connection.settimeout(TIMEOUT)
+    request = connection.recv(_MAX_BYTES)
     try:
         _require_daemon(connection)
         loaded = _load(*_read(request))

@@ -16,7 +16,7 @@ from typing import Final
 
 from lvskeeper.kernel.bpf.loader import OWN_SOCKET, answer
 
-LOOK_INTERVAL: Final = 2.0
+POLL_INTERVAL: Final = 2.0
 """Seconds between two looks at the socket's file."""
 
 
@@ -38,7 +38,7 @@ def listen(path: Path, user: int) -> socket.socket:
 
 def serve(listener: socket.socket, path: Path, own: os.stat_result) -> None:
     """Answer requests while the file at *path* is *own*."""
-    listener.settimeout(LOOK_INTERVAL)
+    listener.settimeout(POLL_INTERVAL)
     with contextlib.suppress(FileNotFoundError):
         while os.path.samestat(own, path.lstat()):
             with contextlib.suppress(OSError), listener.accept()[0] as connection:

@@ -17,8 +17,8 @@ from lvskeeper.kernel.bpf.program_set import ProgramSet
 from lvskeeper.kernel.network.rtnetlink_codec import Link
 from lvskeeper.units import mapped_address
 
-MOST_SERVICES: Final = 4096
-TICK: Final = 2**27 / 1e9
+MAX_SERVICES: Final = 4096
+BUDGET_INTERVAL: Final = 2**27 / 1e9
 """Seconds for which the program's budget counts."""
 
 _OFFER: Final = Struct("=HBBB3xII8x")
@@ -57,12 +57,12 @@ class XdpCookies(ProgramSet):
         """Answer for *services* only; *others* may have a port at an address with all ports."""
         wanted = {_key(key): bytes(_OFFER.size) for key in others}
         for key, (options, passing) in services.items():
-            if key not in self._counters and len(self._counters) < MOST_SERVICES:
+            if key not in self._counters and len(self._counters) < MAX_SERVICES:
                 self._counters[key] = len(self._counters)
             if key in self._counters:
                 wanted[_key(key)] = _OFFER.pack(
                     options.mss, options.wscale, options.timestamp, options.sack,
-                    self._counters[key], ceil(passing * TICK),
+                    self._counters[key], ceil(passing * BUDGET_INTERVAL),
                 )  # fmt: skip
         for name, value in wanted.items():
             if self._written.get(name) != value:

@@ -17,7 +17,7 @@ ONCE_HOOK: Final = Hook("lvskeeper_doctor", 4713)
 
 MARK: Final = 0x4C560000
 """Mark of the first way. The bits 14 and 15, which Kubernetes uses, are never set."""
-MOST_WAYS: Final = 0x3FFF
+MAX_WAYS: Final = 0x3FFF
 ONCE_MARK: Final = MARK + 0x3000
 """Mark of the first way of a check that a command makes beside a daemon."""
 
@@ -37,7 +37,7 @@ def give_marks(
     """
     ways = tuple(ways)
     marks = {way: before[way] for way in ways if way in before}
-    free = iter(sorted(set(range(first, MARK + 1 + MOST_WAYS)) - set(marks.values())))
+    free = iter(sorted(set(range(first, MARK + 1 + MAX_WAYS)) - set(marks.values())))
     return marks | dict(zip((way for way in ways if way not in marks), free, strict=False))
 
 

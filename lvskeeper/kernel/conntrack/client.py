@@ -78,7 +78,7 @@ class Tracked(NamedTuple):
     """An entry that leads to a server."""
 
     protocol: int
-    asked: DestKey
+    service: DestKey
     server: DestKey
     timeout: int
     """Seconds until it expires."""
@@ -106,8 +106,8 @@ class ConntrackClient:
             parts = self._channel.call(request(CT_GET_STATS, 0, sequence), sequence)
             totals = _numbers(*parts[0]) if parts else {}
             sequence = self._channel.sequence()
-            asked = request(CT_GET_STATS_CPU, NLM_F_DUMP, sequence)
-            processors = [_numbers(*part) for part in self._channel.dump(asked, sequence)]
+            message = request(CT_GET_STATS_CPU, NLM_F_DUMP, sequence)
+            processors = [_numbers(*part) for part in self._channel.dump(message, sequence)]
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             _refuse("counters", error)
         failed, dropped, early = (
@@ -191,8 +191,8 @@ class ConntrackClient:
         try:
             for family in Family:
                 sequence, ended = self._channel.sequence(), []
-                asked = request(CT_GET, NLM_F_DUMP, sequence, family, only)
-                for found in self._entries(asked, sequence):
+                message = request(CT_GET, NLM_F_DUMP, sequence, family, only)
+                for found in self._entries(message, sequence):
                     if _has_ended_unseen(found):
                         ended.append(identity_of(found))
                     yield
@@ -222,9 +222,9 @@ class ConntrackClient:
             ):
                 server, _, _ = ends_of(found.get(TUPLE_REPLY, b""), family)
                 if server.address == address:
-                    _, asked, protocol = ends_of(found.get(TUPLE_ORIGINAL, b""), family)
+                    _, message, protocol = ends_of(found.get(TUPLE_ORIGINAL, b""), family)
                     timeout = int.from_bytes(found.get(ENTRY_TIMEOUT, b""))
-                    yield Tracked(protocol, asked, server, timeout)
+                    yield Tracked(protocol, message, server, timeout)
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             _refuse("connections", error)
 
@@ -234,16 +234,16 @@ class ConntrackClient:
         """Yield the attributes of the entries of *service* that lead to *server*."""
         sequence = self._channel.sequence()
         family = Family.of(server.address)
-        asked = _search_source(server.address, family, sequence)
-        for found in self._entries(asked, sequence, server.address):
+        message = _search_source(server.address, family, sequence)
+        for found in self._entries(message, sequence, server.address):
             if _leads_to(found, family, protocol, service, server):
                 yield found
 
     def _entries(
-        self, asked: bytes, sequence: int, part: bytes = b""
+        self, message: bytes, sequence: int, part: bytes = b""
     ) -> Iterator[dict[int, bytes]]:
         """Yield the attributes of the entries of a dump; skip datagrams without *part*."""
-        for data in self._channel.stream(asked, sequence):
+        for data in self._channel.stream(message, sequence):
             if part in data:
                 for kind, number, start, end in messages(data):
                     if number == sequence and kind not in (NLMSG_DONE, NLMSG_ERROR):
@@ -271,13 +271,13 @@ def _leads_to(
     """Return whether an entry belongs to *service* and its replies come from *server*."""
     if TUPLE_ORIGINAL not in found or TUPLE_REPLY not in found:
         return False
-    _, asked, number = ends_of(found[TUPLE_ORIGINAL], family)
+    _, message, number = ends_of(found[TUPLE_ORIGINAL], family)
     answering, _, _ = ends_of(found[TUPLE_REPLY], family)
     return (
         number == protocol
         and answering == server
-        and service.address in (NO_ADDRESS, asked.address)
-        and service.port in (0, asked.port)
+        and service.address in (NO_ADDRESS, message.address)
+        and service.port in (0, message.port)
     )
 
 
@@ -295,11 +295,13 @@ def _needs_translation(
 
     All UDP entries count: if a flow is older than its service, its entry names no server.
     """
-    _, asked, number = ends_of(found.get(TUPLE_ORIGINAL, b""), family)
-    local = ends_of(found.get(TUPLE_REPLY, b""), family)[0] == asked
+    _, message, number = ends_of(found.get(TUPLE_ORIGINAL, b""), family)
+    local = ends_of(found.get(TUPLE_REPLY, b""), family)[0] == message
     if number not in set(Protocol) or (local and number != Protocol.UDP):
         return False
-    keys = (ServiceKey(family, Protocol(number), asked.address, port) for port in (asked.port, 0))
+    keys = (
+        ServiceKey(family, Protocol(number), message.address, port) for port in (message.port, 0)
+    )
     return not services.isdisjoint(keys)
 
 

@@ -21,9 +21,9 @@ from lvskeeper.kernel.system.safe_paths import open_file
 PROGRAM: Final = "conntrackd"
 WRAPPER: Final = "setpriv"
 """From util-linux; makes the kernel end a program with its parent, then runs that program."""
-ANSWER_TIME: Final = 5.0
+ANSWER_TIMEOUT: Final = 5.0
 """Seconds. Time limit of a reply."""
-WALK_TIME: Final = 10.0
+WALK_TIMEOUT: Final = 10.0
 """Seconds. Time limit of a request that walks a whole table first.
 
 Registering a million entries as own takes almost as long, and a stop of the director has to wait
@@ -44,7 +44,7 @@ class Request(IntEnum):
     STATS = 21
     SEND_BULK = 22
     """Send all own connections to the peer again, which restarts their timeouts there."""
-    ASK_PEER = 23
+    PULL_FROM_PEER = 23
     """Ask the peer to send all its connections."""
     STATS_RUNTIME = 30
     FLUSH_OWN = 33
@@ -64,14 +64,14 @@ class Conntrackd:
     def __init__(self, path: Path) -> None:
         self.path: Final = path
 
-    async def ask(self, request: Request) -> str:
+    async def query(self, request: Request) -> str:
         """Send *request* and return the reply. Raises :class:`OperatorError`."""
         loop = asyncio.get_running_loop()
         stream = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         answer = b""
         try:
             # Not an asyncio stream: if it is cancelled while it connects, it stays open.
-            async with asyncio.timeout(WALK_TIME if request in _WALKS else ANSWER_TIME):
+            async with asyncio.timeout(WALK_TIMEOUT if request in _WALKS else ANSWER_TIMEOUT):
                 await loop.sock_connect(stream, str(self.path))
                 await loop.sock_sendall(stream, pack("=i", request))
                 while len(answer) < ANSWER_LIMIT:

@@ -52,8 +52,8 @@ class OwnEntries:
         original, family = tuple_of(ct.TUPLE_ORIGINAL, flow), Family.of(flow.source)
         sequence = self._channel.sequence()
         try:
-            asked = request(ct.CT_GET, 0, sequence, family, original)
-            ((data, start, end),) = self._channel.call(asked, sequence)
+            message = request(ct.CT_GET, 0, sequence, family, original)
+            ((data, start, end),) = self._channel.call(message, sequence)
         except NetlinkError:
             return self._create(flow, b"")
         status = int.from_bytes(attributes(data, start + FIRST, end)[ct.ENTRY_STATUS])
@@ -93,9 +93,9 @@ class OwnEntries:
         body = tuple_of(ct.TUPLE_ORIGINAL, flow) + tuple_of(ct.TUPLE_REPLY, flow.reply)
         body += LASTING + attribute(ct.ENTRY_TIMEOUT, FIRST_TIMEOUT.to_bytes(4))
         sequence, family = self._channel.sequence(), Family.of(flow.source)
-        asked = request(ct.CT_NEW, NLM_F_ACK | NLM_F_CREATE, sequence, family, body)
+        message = request(ct.CT_NEW, NLM_F_ACK | NLM_F_CREATE, sequence, family, body)
         # EEXIST and EBUSY: a packet of the flow was faster
-        return self._channel.batch(before + asked, sequence).get(sequence, 0) in {
+        return self._channel.batch(before + message, sequence).get(sequence, 0) in {
             0,
             errno.EEXIST,
             errno.EBUSY,

@@ -12,7 +12,7 @@ from lvskeeper.kernel.nft.own_flows import Flow
 from lvskeeper.netlink import NLM_F_ACK, NLM_F_CREATE, attribute
 from lvskeeper.units import parse_address
 
-LIFE: Final = 3600
+ENTRY_TIMEOUT: Final = 3600
 """Seconds that it outlives the last check."""
 
 _LOOPBACK: Final = parse_address("127.0.0.1")
@@ -21,7 +21,7 @@ _ORIGINAL: Final = tuple_of(ct.TUPLE_ORIGINAL, _FLOW)
 _ENTRY: Final = (
     _ORIGINAL
     + tuple_of(ct.TUPLE_REPLY, _FLOW.reply)
-    + attribute(ct.ENTRY_TIMEOUT, LIFE.to_bytes(4))
+    + attribute(ct.ENTRY_TIMEOUT, ENTRY_TIMEOUT.to_bytes(4))
 )
 
 

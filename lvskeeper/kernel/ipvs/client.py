@@ -55,7 +55,7 @@ BATCH: Final = 1_000
 """Requests per send; the kernel handles them all before the send returns."""
 LOOKUPS: Final = 64
 """Services that are looked up per send: the replies fit into every socket buffer."""
-MODPROBE_DEADLINE: Final = 30.0
+MODPROBE_TIMEOUT: Final = 30.0
 SYSCTLS: Final = Path("/proc/sys/net/ipv4/vs")
 
 
@@ -96,7 +96,7 @@ def load_module() -> None:
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
-            timeout=MODPROBE_DEADLINE,
+            timeout=MODPROBE_TIMEOUT,
             check=False,
         )
     except (OSError, subprocess.TimeoutExpired):

@@ -24,7 +24,7 @@ STATS: Final = Path("/proc/net/ip_vs_stats")
 PER_CPU: Final = Path("/proc/thread-self/net/ip_vs_stats_percpu")
 """The only counters that also advance while `run_estimation` is 0."""
 CONNECTIONS: Final = Path("/proc/thread-self/net/ip_vs_conn")
-LISTING_TIME: Final = 1.0
+LISTING_TIMEOUT: Final = 1.0
 """Seconds for one search in that file. Before Linux 6.14 the kernel's time grows with the square of
 the lines: 35,000 take a second, and 140,000 a minute."""
 
@@ -69,11 +69,11 @@ class IpvsTraffic(Struct, frozen=True):
 def has_several_clients(server: DestKey) -> bool:
     """Return whether more than one client has connections to *server*.
 
-    It reads for :data:`LISTING_TIME` at most.
+    It reads for :data:`LISTING_TIMEOUT` at most.
     """
     place = f" {_written(server)} ".encode()
     clients = set()
-    for line in connection_lines(LISTING_TIME):
+    for line in connection_lines(LISTING_TIMEOUT):
         if place in line:
             clients.add(line.split(None, 2)[1])
             if len(clients) > 1:
@@ -86,7 +86,7 @@ def clients_of(
 ) -> dict[tuple[ServiceKey, DestKey], list[DestKey]]:
     """Return the clients that have open connections to each *wanted* server of a service.
 
-    It reads for :data:`LISTING_TIME` at most.
+    It reads for :data:`LISTING_TIMEOUT` at most.
     """
     places = {
         (service.protocol, DestKey(service.address, service.port), server): (service, server)
@@ -94,7 +94,7 @@ def clients_of(
     }
     found: dict[tuple[ServiceKey, DestKey], list[DestKey]] = {}
     if places:
-        for protocol, client, virtual, server in open_connections(LISTING_TIME):
+        for protocol, client, virtual, server in open_connections(LISTING_TIMEOUT):
             if (key := places.get((protocol, virtual, server))) is not None:
                 found.setdefault(key, []).append(client)
     return found
@@ -105,7 +105,7 @@ def open_connections(
 ) -> Iterator[tuple[Protocol, DestKey, DestKey, DestKey]]:
     """Yield protocol, client, virtual service and real server of open connections.
 
-    It ends after *seconds*; see :data:`LISTING_TIME`.
+    It ends after *seconds*; see :data:`LISTING_TIMEOUT`.
     """
     read_end = functools.lru_cache(4096)(_read_end)  # services and servers are few
     for words in map(bytes.split, connection_lines(seconds)):

@@ -12,9 +12,9 @@ from lvskeeper.ipvs.sync_messages import GROUP, HEADER, MARK, PORT
 from lvskeeper.kernel.system.sockets import attach_filter
 from lvskeeper.units import format_address
 
-MOST: Final = 256
+MAX_MESSAGES: Final = 256
 """Messages of one read."""
-PACE: Final = 0.001
+SEND_INTERVAL: Final = 0.001
 """Seconds between two of many messages: the peer's kernel drops what its thread cannot take."""
 
 _UDP_HEADER: Final = 8
@@ -70,12 +70,12 @@ class SyncSocket:
         """Send many messages; call it in a thread."""
         for message in messages:
             self._socket.sendto(message, self._target)
-            time.sleep(PACE)
+            time.sleep(SEND_INTERVAL)
 
     def receive(self) -> Iterator[bytes]:
         """Yield the beats that wait."""
         with contextlib.suppress(BlockingIOError):
-            for _ in range(MOST):
+            for _ in range(MAX_MESSAGES):
                 yield self._socket.recv(2048, socket.MSG_DONTWAIT)
 
     def close(self) -> None:

@@ -22,7 +22,7 @@ Reader: TypeAlias = Callable[[bytes], Iterator[tuple[Address, bytes]]]
 """Yields each address in a message with the MAC address that has it."""
 
 MAC_SIZE: Final = 6
-MOST_READ: Final = 1000
+MAX_MESSAGES: Final = 1000
 """Messages among which :class:`AddressProbe` looks for its answer."""
 SIOCGIFHWADDR: Final = 0x8927
 """``linux/sockios.h``"""
@@ -93,7 +93,7 @@ class AddressProbe:
         """Return whether a machine has answered by now, without blocking."""
         read = _read_arp if len(self._address) == 4 else _read_advertisement
         with contextlib.suppress(OSError):
-            for _ in range(MOST_READ):
+            for _ in range(MAX_MESSAGES):
                 if self._address in dict(read(self._socket.recv(2048, socket.MSG_DONTWAIT))):
                     return True
         return False

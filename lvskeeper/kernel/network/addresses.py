@@ -30,9 +30,9 @@ from lvskeeper.kernel.network.rtnetlink_codec import IFF_RUNNING, IFF_UP, Link, 
 from lvskeeper.units import Address, format_address, parse_address
 from lvskeeper.vrrp.virtual_resources import HeldAddress
 
-DEADLINE: Final = 10.0
+TIMEOUT: Final = 10.0
 """Seconds. Time limit of each request to the kernel."""
-PAUSE: Final = 0.02
+RETRY_DELAY: Final = 0.02
 """Seconds. Pause before a list is requested again because a change disturbed it."""
 ANNOUNCED_AT_ONCE: Final = 200
 """Addresses. More frames could overflow the queue of an interface."""
@@ -183,7 +183,7 @@ def _announce(places: Collection[PlacedAddress]) -> None:
             while addresses:
                 announcer.announce(addresses[:ANNOUNCED_AT_ONCE])
                 del addresses[:ANNOUNCED_AT_ONCE]
-                time.sleep(PAUSE if addresses else 0)
+                time.sleep(RETRY_DELAY if addresses else 0)
 
 
 @final
@@ -246,12 +246,12 @@ async def _links(route: Any) -> list[Link]:
 
 async def _list(route: Any, kind: str, **options: int) -> list[Any]:
     """Return what pyroute2 lists; repeat the request until no change disturbs the list."""
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             try:
                 return [message async for message in await getattr(route, kind)("dump", **options)]
             except pyroute2().NetlinkDumpInterrupted:
-                await asyncio.sleep(PAUSE)
+                await asyncio.sleep(RETRY_DELAY)
 
 
 def _check_every_message(route: Any) -> None:

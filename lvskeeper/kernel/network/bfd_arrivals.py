@@ -15,9 +15,9 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.sockets import Instruction, attach_filter
 from lvskeeper.units import Address, parse_address
 
-GRACE: Final = 0.1
+NETFILTER_DELAY: Final = 0.1
 """Seconds for a packet to pass netfilter."""
-MOST: Final = 1024
+MAX_PACKETS: Final = 1024
 """Packets that are read; a few of each neighbour are enough."""
 
 _PORTS: Final = (SINGLE_HOP_PORT, MULTIHOP_PORT)
@@ -46,7 +46,7 @@ def bfd_arrivals(seconds: float) -> Arrivals:
             ) from error
         time.sleep(seconds)
         arrived = _read(before[0], 4) | _read(before[1], 6)
-        time.sleep(GRACE)
+        time.sleep(NETFILTER_DELAY)
         passed = _read(after[0], 4) | _read(after[1], 6, header=False)
     return {
         source: source in passed
@@ -99,7 +99,7 @@ def _accept_ports() -> list[Instruction]:
 def _read(sock: socket.socket, family: int, *, header: bool = True) -> set[tuple[Address, int]]:
     """Return source and port of what *sock* has received; *header*: with the IP header."""
     found = set()
-    for _ in range(MOST):
+    for _ in range(MAX_PACKETS):
         try:
             data, sender = sock.recvfrom(256)
         except BlockingIOError:

@@ -30,7 +30,7 @@ DRAIN: Final = 4096
 """Most packets of one :meth:`Receiver.drain`, so that a flood does not stop the sending."""
 RECEIVE_BUFFER: Final = 1 << 20
 """Bytes. The kernel counts about 800 for a packet, and doubles the requested size."""
-LONGEST: Final = 64
+MAX_PACKET_SIZE: Final = 64
 """Bytes read of a packet; the rest of a longer one can only be authentication data."""
 KNOWN: Final = 4096
 """Decoded packets that are kept: a neighbour repeats the same one."""
@@ -121,7 +121,7 @@ class Receiver:
         read, known = self._socket.recvmsg, self._known
         with contextlib.suppress(BlockingIOError):
             for _ in range(DRAIN):
-                data, ancillary, _, sender = read(LONGEST, _ANCILLARY_SPACE)
+                data, ancillary, _, sender = read(MAX_PACKET_SIZE, _ANCILLARY_SPACE)
                 name = (data, sender[0], *ancillary)
                 received = known.get(name) or self._learn(name, data, ancillary, sender[0])
                 if received is not None:

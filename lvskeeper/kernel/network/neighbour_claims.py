@@ -12,7 +12,7 @@ from lvskeeper.kernel.network.interfaces import Interface
 from lvskeeper.kernel.system.sockets import Instruction, attach_filter
 from lvskeeper.units import Address
 
-MOST: Final = 64
+MAX_CLAIMS: Final = 64
 """Most claims of one read; the event loop's next turn reads the rest."""
 MAX_NETWORKS: Final = 2000
 """Most comparisons in the kernel's filter; for more addresses it compares their networks."""
@@ -97,7 +97,7 @@ class ClaimReceiver:
         """Return the claims that have arrived."""
         found: list[Claim] = []
         with contextlib.suppress(OSError):  # nothing is left, or the interface is down
-            for _ in range(MOST):
+            for _ in range(MAX_CLAIMS):
                 found += self._read()
         return found
 

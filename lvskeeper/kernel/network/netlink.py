@@ -18,7 +18,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.sockets import set_receive_buffer, set_send_buffer
 from lvskeeper.netlink import NLMSG_DONE, NLMSG_ERROR, error_of, last_message, messages
 
-DEADLINE: Final = 5.0
+TIMEOUT: Final = 5.0
 """Seconds. Longest duration of one send or one receive."""
 BUFFER: Final = 8 << 20
 """Bytes. Size of the socket buffers: a batch of 1,000 requests, and an error for each."""
@@ -78,7 +78,7 @@ class KernelSocket:
 
     def __init__(
         self,
-        deadline: float = DEADLINE,
+        deadline: float = TIMEOUT,
         protocol: int = NETLINK_GENERIC,
         datagram: int = DATAGRAM,
     ) -> None:

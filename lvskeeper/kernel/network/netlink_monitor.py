@@ -12,7 +12,7 @@ from msgspec import Struct
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.network.netlink import DATAGRAM
 
-LIMIT: Final = 256
+MAX_DATAGRAMS: Final = 256
 """Most datagrams of one read, unless the caller chooses another number."""
 DISCARDED: Final = 1 << 16
 """Most datagrams discarded at once after an overrun; a socket's buffer holds fewer."""
@@ -70,7 +70,7 @@ class Monitor(ABC, Generic[Item]):
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def drain(self, limit: int = LIMIT) -> list[Item | Overrun]:
+    def drain(self, limit: int = MAX_DATAGRAMS) -> list[Item | Overrun]:
         """Return what up to *limit* datagrams report, without blocking.
 
         After a loss, everything that waits is out of date: it is discarded, and one

@@ -23,7 +23,7 @@ from lvskeeper.units import NO_ADDRESS, Address
 from lvskeeper.vrrp.virtual_resources import HeldAddress, Route
 
 CONF: Final = Path("/proc/sys/net/ipv6/conf")
-MOST_DEVICES: Final = 64
+MAX_DEVICES: Final = 64
 """Larger configurations are not tried, because each interface takes some milliseconds."""
 
 
@@ -34,7 +34,7 @@ def refused_in_copy(
 
     The copy has the interfaces *devices*, without the addresses in *virtual*.
     """
-    if not changes or len(devices) > MOST_DEVICES:
+    if not changes or len(devices) > MAX_DEVICES:
         return ()
     found: list[Refusal] = []
 

@@ -30,7 +30,7 @@ DRAIN: Final = 1024
 """Most packets of one :meth:`Receiver.drain`: some 20 ms of work."""
 RECEIVE_BUFFER: Final = 1 << 20
 """Bytes. The kernel counts about 800 for an advert, and doubles the requested size."""
-LONGEST: Final = 8192
+MAX_PACKET_SIZE: Final = 8192
 """Bytes. Most that is read of a packet; the longest advert has 4,088 and a trailer."""
 KNOWN: Final = 1024
 """Size of the caches: addresses with their text or ancillary data, and decoded packets."""
@@ -205,7 +205,7 @@ class Receiver(_Socket):
         return found
 
     def _read4(self) -> Received | Reject:
-        data = self._socket.recv(LONGEST)
+        data = self._socket.recv(MAX_PACKET_SIZE)
         if data[9:10] != _VRRP:
             return received_ipv4(data)
         # Leave out what differs between repeated packets: identification, fragment, checksum.
@@ -213,7 +213,7 @@ class Receiver(_Socket):
         return self._known.get(name) or self._learn(name, received_ipv4(data))
 
     def _read6(self) -> Received | Reject:
-        data, ancillary, _, sender = self._socket.recvmsg(LONGEST, _ANCILLARY_SPACE)
+        data, ancillary, _, sender = self._socket.recvmsg(MAX_PACKET_SIZE, _ANCILLARY_SPACE)
         name = (data, sender[0], *ancillary)
         known = self._known.get(name)
         if known is not None:

@@ -29,17 +29,17 @@ from lvskeeper.kernel.nft.nfnetlink import (
     attributes,
     request,
 )
-from lvskeeper.kernel.system.programs import KILL_PATIENCE, SEARCH_PATH, find_program, run_program
+from lvskeeper.kernel.system.programs import KILL_TIMEOUT, SEARCH_PATH, find_program, run_program
 from lvskeeper.kernel_names import numbered
 from lvskeeper.netlink import NLMSG_ERROR, attribute, error_of, messages
 
-NFT_DEADLINE: Final = 60.0
+NFT_TIMEOUT: Final = 60.0
 """Seconds. Time limit of a transaction; 5,000 services take 0.1 s, on a busy machine far longer."""
 
 SMALL_TEXT: Final = 16 << 10
 """Characters. Longest transaction for libnftables: some 300 elements, a few ms."""
 
-_MESSAGE_LIMIT: Final = 400
+_MAX_MESSAGE_LENGTH: Final = 400
 
 _GET_GENERATION: Final = NFTABLES << 8 | 16
 """``NFT_MSG_GETGEN``."""
@@ -125,7 +125,7 @@ class Nft:
                 return after if after - before == 1 else before
             return before
 
-    async def read(self, patience: float | None = None) -> Content | None:
+    async def read(self, timeout: float | None = None) -> Content | None:
         """Return the content of lvskeeper's table, ``None`` if there is no such table.
 
         nft starts again after every transaction during its work, by any program. So a big table
@@ -136,7 +136,7 @@ class Nft:
         # Request numbers only: marks may have names on this machine, and to name a protocol nft
         # opens /etc/protocols once per element.
         arguments = ("-j", "-n", "list", "table", FAMILY, numbered(TABLE))
-        status, output, errors = await self._run(arguments, b"", patience)
+        status, output, errors = await self._run(arguments, b"", timeout)
         if status == 0:
             # Parsing 5,000 services takes 40 ms, so do it outside the event loop.
             try:
@@ -162,12 +162,12 @@ class Nft:
         # In a thread, because the kernel blocks the call during another program's big transaction.
         work = asyncio.get_running_loop().run_in_executor(None, context.run, text)
         try:
-            await asyncio.wait({work}, timeout=NFT_DEADLINE)
+            await asyncio.wait({work}, timeout=NFT_TIMEOUT)
         finally:
             if not work.done():  # cancelled; the next transaction must come after this one
-                await asyncio.wait({work}, timeout=KILL_PATIENCE)
+                await asyncio.wait({work}, timeout=KILL_TIMEOUT)
         if not work.done():
-            raise _too_slow("the kernel", NFT_DEADLINE)
+            raise _too_slow("the kernel", NFT_TIMEOUT)
         errors = work.result()
         if not errors:
             self._context = context
@@ -188,19 +188,19 @@ class Nft:
             raise refusal(errors, text)
 
     async def _run(
-        self, arguments: tuple[str, ...], data: bytes, patience: float | None = None
+        self, arguments: tuple[str, ...], data: bytes, timeout: float | None = None
     ) -> tuple[int, bytes, str]:
-        deadline = NFT_DEADLINE if patience is None else patience
+        deadline = NFT_TIMEOUT if timeout is None else timeout
         try:
             return await self._run_program((self._program, *arguments), data, deadline)
         except TimeoutError:
             raise _too_slow("nft", deadline) from None
 
 
-async def _run_child(argv: Sequence[str], data: bytes, patience: float) -> tuple[int, bytes, str]:
+async def _run_child(argv: Sequence[str], data: bytes, timeout: float) -> tuple[int, bytes, str]:
     """Run a program as a child of this process; see :data:`RunProgram`."""
     environment = {"LC_ALL": "C", "PATH": os.environ.get("PATH", SEARCH_PATH)}
-    status, output, errors = await run_program(argv, environment, data, patience)
+    status, output, errors = await run_program(argv, environment, data, timeout)
     return status, output, errors.decode(errors="replace")
 
 
@@ -220,11 +220,11 @@ def _too_slow(who: str, deadline: float) -> OperatorError:
 def refusal(errors: str, text: str) -> OperatorError:
     """Return the error for nft's standard error output about the transaction *text*."""
     match = re.search(r"^(?:/dev/stdin:(\d+):[\d-]+: )?Error: (.*)$", errors, re.MULTILINE)
-    reason = match[2] if match else errors.strip()[:_MESSAGE_LIMIT] or "no reason given"
+    reason = match[2] if match else errors.strip()[:_MAX_MESSAGE_LENGTH] or "no reason given"
     message = f"nft refused the ruleset: {reason}"
     lines = text.splitlines()
     if match and match[1] and 1 <= int(match[1]) <= len(lines):
-        line = lines[int(match[1]) - 1].strip()[:_MESSAGE_LIMIT]
+        line = lines[int(match[1]) - 1].strip()[:_MAX_MESSAGE_LENGTH]
         message = f"nft refused line {match[1]}: {reason}: {line}"
     if "Operation not permitted" in errors:
         return OperatorError(
@@ -267,7 +267,7 @@ class Generation:
     def read(self) -> int:
         """Return the generation; the kernel answers inside the send, so this does not block."""
         try:
-            answer = self._ask(_GET_GENERATION)
+            answer = self._query(_GET_GENERATION)
         except OSError as error:
             raise _read_failure("generation", error) from error
         return int.from_bytes(answer[_GENERATION_ID], "big")
@@ -279,23 +279,23 @@ class Generation:
     def table_handle(self, name: str) -> int:
         """Return a number that each new table *name* changes (Linux 4.16); 0 without the table."""
         try:
-            found = self._ask(GET_TABLE, INET, attribute(TABLE_NAME, name.encode() + b"\0"))
+            found = self._query(GET_TABLE, INET, attribute(TABLE_NAME, name.encode() + b"\0"))
         except FileNotFoundError:
             return 0
         except OSError as error:
             raise _read_failure("tables", error) from error
         return int.from_bytes(found.get(_TABLE_HANDLE, b"\1"))
 
-    def _ask(self, kind: int, family: int = 0, body: bytes = b"") -> dict[int, bytes]:
+    def _query(self, kind: int, family: int = 0, body: bytes = b"") -> dict[int, bytes]:
         """Return the reply to a request; repeat the request once if the reply was lost."""
         try:
-            return self._ask_once(kind, family, body)
+            return self._query_once(kind, family, body)
         except OSError as error:
             if not isinstance(error, TimeoutError) and error.errno != errno.ENOBUFS:
                 raise
-        return self._ask_once(kind, family, body)
+        return self._query_once(kind, family, body)
 
-    def _ask_once(self, kind: int, family: int, body: bytes) -> dict[int, bytes]:
+    def _query_once(self, kind: int, family: int, body: bytes) -> dict[int, bytes]:
         self._sequence = (self._sequence + 1) & 0xFFFFFFFF
         self._socket.send(request(kind, 0, self._sequence, family, body))
         while True:
@@ -321,7 +321,7 @@ def tried_by_program(text: str) -> bool:
     if (program := find_program("nft")) is None:
         return False
     try:
-        return not asyncio.run(_run_child((program, "-f", "-"), text.encode(), NFT_DEADLINE))[0]
+        return not asyncio.run(_run_child((program, "-f", "-"), text.encode(), NFT_TIMEOUT))[0]
     except OSError:
         return False
 

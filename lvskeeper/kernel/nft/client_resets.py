@@ -11,7 +11,7 @@ from lvskeeper.ipvs.types import DestKey
 
 GROUP: Final = 100
 """Clients that are asked at a time."""
-PAUSE: Final = 0.01
+GROUP_INTERVAL: Final = 0.01
 """Seconds between two groups."""
 
 _IPV6_HDRINCL: Final = 36
@@ -43,4 +43,4 @@ def nudge(connections: Iterable[tuple[DestKey, DestKey]]) -> None:
                         target = socket.inet_ntop(family, client.address)
                         sockets[family].sendto(packet, (target, 0))
             if number % GROUP == 0:
-                time.sleep(PAUSE)
+                time.sleep(GROUP_INTERVAL)

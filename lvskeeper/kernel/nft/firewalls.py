@@ -13,7 +13,7 @@ from lvskeeper.firewall.listing import FAMILIES, FirewallTable, parse_ruleset
 from lvskeeper.kernel.system.programs import SEARCH_PATH, find_program, run_program
 from lvskeeper.kernel_names import PREFIX
 
-PATIENCE: Final = 10.0
+LISTING_TIMEOUT: Final = 10.0
 """Seconds. Time limit of one listing; a set may have hundreds of thousands of addresses."""
 
 _SAVE: Final = {
@@ -85,9 +85,9 @@ def _filtering(listing: bytes) -> list[tuple[str, str]]:
 async def _output(*command: str) -> bytes:
     environment = {"LC_ALL": "C", "PATH": os.environ.get("PATH", SEARCH_PATH)}
     try:
-        status, output, errors = await run_program(command, environment, b"", PATIENCE)
+        status, output, errors = await run_program(command, environment, b"", LISTING_TIMEOUT)
     except (TimeoutError, OSError) as error:
-        reason = str(error) or f"no answer within {PATIENCE:.0f} s"
+        reason = str(error) or f"no answer within {LISTING_TIMEOUT:.0f} s"
         raise _unreadable(command, reason) from error
     if status:
         raise _unreadable(command, errors.decode(errors="replace").strip().partition("\n")[0])

@@ -18,7 +18,7 @@ _NEW_GENERATION: Final = NFTABLES << 8 | 15
 """``NFT_MSG_NEWGEN`` (nf_tables.h)."""
 _GENERATION, _PROCESS, _NAME = 1, 2, 3
 """``NFTA_GEN_ID``, ``NFTA_GEN_PROC_PID``, ``NFTA_GEN_PROC_NAME`` (kernel 4.10)."""
-_LONGEST: Final = 256
+_MAX_DATAGRAM_SIZE: Final = 256
 """Bytes. Longest datagram."""
 _LOAD_HALF, _JUMP_EQUAL, _RETURN = 0x28, 0x15, 0x06
 
@@ -68,7 +68,7 @@ def _accept_commits_only(receiver: socket.socket) -> None:
         [
             (_LOAD_HALF, 0, 0, 4),
             (_JUMP_EQUAL, 0, 1, kind),
-            (_RETURN, 0, 0, _LONGEST),
+            (_RETURN, 0, 0, _MAX_DATAGRAM_SIZE),
             (_RETURN, 0, 0, 0),
         ],
     )

@@ -16,7 +16,7 @@ from lvskeeper.kernel_names import numbered
 from lvskeeper.units import Address, format_address
 
 TABLE: Final = "lvskeeper_own"
-UNTRACKED_TIME: Final = 60
+UNTRACKED_TIMEOUT: Final = 60
 """Seconds. So a table that a killed daemon has left does no lasting harm."""
 
 _FAMILIES: Final = {4: ("ip", "ipv4_addr", "ttl"), 16: ("ip6", "ipv6_addr", "hoplimit")}
@@ -85,7 +85,7 @@ def _of_family(size: int) -> Iterator[str]:
         key += " . th sport . th dport" if ports else ""
         types, name = f"{kind} . {kind} . inet_proto{' . inet_service' * ports}", f"{size}_{ports}"
         yield f"set seen{name} {{ type {types}; {_NOTING} }}"
-        yield f"set untracked{name} {{ type {types}; flags timeout; timeout {UNTRACKED_TIME}s; }}"
+        yield f"set untracked{name} {{ type {types}; flags timeout; timeout {UNTRACKED_TIMEOUT}s; }}"
         rules.append(f"meta l4proto {protocols} {key} @untracked{name} notrack;")
         rules.append(f"meta l4proto {protocols} update @seen{name} {{ {key} }};")
     yield f"chain flow{size} {{ {' '.join(rules)} }}"

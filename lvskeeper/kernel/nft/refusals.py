@@ -17,9 +17,9 @@ from lvskeeper.units import Address, format_address
 TABLE: Final = "lvskeeper_refusals"
 GROUP: Final = 0x4C53
 """Group of the first daemon's reports (``NFLOG``)."""
-MOST: Final = 64
+MAX_REPORTS: Final = 64
 """Most reports of one read."""
-MOST_SINGLE: Final = 1000
+MAX_SINGLE_ADDRESSES: Final = 1000
 """nft loads addresses slowly. More than these are matched without their last byte, so their
 neighbours are reported, too."""
 
@@ -43,7 +43,7 @@ def table_text(servers: Collection[Address]) -> str:
     for family, length in (("ip", 4), ("ip6", 16)):
         kind = "ipv4_addr" if length == 4 else "ipv6_addr"
         chosen, mask = [address for address in servers if len(address) == length], ""
-        if len(chosen) > MOST_SINGLE:
+        if len(chosen) > MAX_SINGLE_ADDRESSES:
             chosen = [Address(network + b"\0") for network in {address[:-1] for address in chosen}]
             mask = " & " + format_address(Address(b"\xff" * (length - 1) + b"\0"))
         found = ", ".join(map(format_address, sorted(chosen)))
@@ -110,7 +110,7 @@ class RefusalWatch:
 
     def drain(self) -> None:
         """Pass on the reports that have arrived."""
-        for _ in range(MOST):
+        for _ in range(MAX_REPORTS):
             try:
                 data = self._socket.recv(65_536)
             except OSError:  # nothing is left, or reports were lost: more will come

@@ -44,10 +44,10 @@ class RulesetWatch:
             self._monitor.close()
             self._monitor = None
 
-    async def changed(self, patience: float) -> bool:
+    async def changed(self, timeout: float) -> bool:
         """Return whether a transaction came since the last call; wait *patience* seconds for it."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(patience):
+            async with asyncio.timeout(timeout):
                 await self._changed.wait()
         came = self._changed.is_set()
         self._changed.clear()

@@ -22,17 +22,17 @@ class Account(NamedTuple):
     groups: Sequence[int]
 
 
-def look_up(lookup: Callable[[], T]) -> T:
+def run_lookup(lookup: Callable[[], T]) -> T:
     """Return the result of *lookup*, or raise its ``LookupError``; or raise ``TimeoutError``."""
     answers: list[T | LookupError] = []
 
-    def ask() -> None:
+    def work() -> None:
         try:
             answers.append(lookup())
         except LookupError as error:
             answers.append(error)
 
-    thread = threading.Thread(target=ask, daemon=True)
+    thread = threading.Thread(target=work, daemon=True)
     thread.start()
     thread.join(LOOKUP_TIMEOUT)
     if not answers:

@@ -125,12 +125,12 @@ def _script_user() -> str:
     """Return keepalived's user for scripts, if it exists and this process can change to it."""
     import pwd
 
-    from lvskeeper.kernel.system.accounts import look_up
+    from lvskeeper.kernel.system.accounts import run_lookup
     from lvskeeper.kernel.system.capabilities import effective
 
     with suppress(LookupError, TimeoutError):
         if "SETUID" in effective():
-            return look_up(lambda: pwd.getpwnam(SCRIPT_USER)).pw_name
+            return run_lookup(lambda: pwd.getpwnam(SCRIPT_USER)).pw_name
     return ""
 
 

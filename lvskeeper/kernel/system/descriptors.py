@@ -5,7 +5,7 @@ import os
 import socket
 from typing import Final
 
-SELECT_LIMIT: Final = 1024
+MAX_SELECTABLE: Final = 1024
 """``FD_SETSIZE``."""
 FIRST_RESERVED: Final = 896
 """Sockets of which there may be thousands leave the descriptors from here to the limit free."""
@@ -15,10 +15,10 @@ _MARGIN: Final = 32
 
 def out_of_reserve(sock: socket.SocketType) -> socket.SocketType:
     """Return *sock*; if its descriptor is a reserved one, close it and return a copy."""
-    if not FIRST_RESERVED <= sock.fileno() < SELECT_LIMIT:
+    if not FIRST_RESERVED <= sock.fileno() < MAX_SELECTABLE:
         return sock
     try:
-        number = fcntl.fcntl(sock, fcntl.F_DUPFD_CLOEXEC, SELECT_LIMIT)
+        number = fcntl.fcntl(sock, fcntl.F_DUPFD_CLOEXEC, MAX_SELECTABLE)
     except OSError:  # the process may have no higher one
         return sock
     copy = socket.SocketType(sock.family, sock.type | socket.SOCK_NONBLOCK, sock.proto, number)
@@ -33,4 +33,4 @@ def has_low_descriptor() -> bool:
     except OSError:
         return False
     os.close(number)
-    return number < SELECT_LIMIT - _MARGIN
+    return number < MAX_SELECTABLE - _MARGIN

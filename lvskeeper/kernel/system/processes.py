@@ -117,14 +117,14 @@ class ProcessEvents:
         """Return the descriptor to wait on."""
         return self._socket.fileno()
 
-    def read(self, most: int) -> list[ProcessEvent]:
+    def read(self, limit: int) -> list[ProcessEvent]:
         """Return the waiting events, *most* of them at most.
 
         Raises :class:`ProcessEventsLostError`. After that the kernel silently drops further events
         until all waiting ones have been read.
         """
         events: list[ProcessEvent] = []
-        while len(events) < most:
+        while len(events) < limit:
             try:
                 data = self._socket.recv(256)
             except BlockingIOError:

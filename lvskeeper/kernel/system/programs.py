@@ -18,7 +18,7 @@ from typing import Final
 
 from lvskeeper.kernel.system.older_kernels import open_exit_descriptor, open_memory_file
 
-KILL_PATIENCE: Final = 1.0
+KILL_TIMEOUT: Final = 1.0
 """Seconds. Time that a killed program gets to end."""
 
 SEARCH_PATH: Final = "/usr/local/sbin:/usr/sbin:/sbin"
@@ -90,7 +90,7 @@ def start_program(
 
 
 async def run_program(
-    argv: Sequence[str], environment: Mapping[str, str], data: bytes, patience: float
+    argv: Sequence[str], environment: Mapping[str, str], data: bytes, timeout: float
 ) -> tuple[int, bytes, bytes]:
     """Run a program with *data* as its standard input; return its status, output and errors.
 
@@ -105,7 +105,7 @@ async def run_program(
         )
         thread.shutdown(wait=False)
         try:
-            async with asyncio.timeout(patience):
+            async with asyncio.timeout(timeout):
                 await _exit_of(await asyncio.shield(starting))
         finally:
             await asyncio.wait({starting})
@@ -118,7 +118,7 @@ async def _reap(process: int) -> int:
     os.kill(process, signal.SIGKILL)  # the pid stays valid until it is reaped
     # A process that is stuck in the kernel does not end even then.
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(KILL_PATIENCE):
+        async with asyncio.timeout(KILL_TIMEOUT):
             await _exit_of(process)
     _, status = os.waitpid(process, os.WNOHANG)  # noqa: ASYNC222 - it does not block
     return os.waitstatus_to_exitcode(status)

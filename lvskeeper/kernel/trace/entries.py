@@ -9,7 +9,7 @@ from typing import Final
 
 from lvskeeper.ipvs.types import Family
 from lvskeeper.kernel.conntrack.client import TUPLE_ORIGINAL, TUPLE_REPLY, ends_of
-from lvskeeper.kernel.ipvs.proc import LISTING_TIME, connection_lines
+from lvskeeper.kernel.ipvs.proc import LISTING_TIMEOUT, connection_lines
 from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError
 from lvskeeper.kernel.nft.nfnetlink import FIRST, attributes, open_netfilter_socket, request
 from lvskeeper.netlink import NLM_F_DUMP, NLMSG_DONE, NLMSG_ERROR, CodecError, messages
@@ -27,7 +27,7 @@ _SEEN_REPLY, _ASSURED = 2, 4
 def read_ipvs(client: Address) -> list[IpvsConnection]:
     """Return the entries of *client*; a long table is searched only in part."""
     return list(
-        parse_ipvs((line.decode("latin-1") for line in connection_lines(LISTING_TIME)), client)
+        parse_ipvs((line.decode("latin-1") for line in connection_lines(LISTING_TIMEOUT)), client)
     )
 
 
@@ -75,11 +75,11 @@ def _parse_conntrack(data: bytes, client: Address, family: Family) -> Iterator[T
         if kind in {NLMSG_DONE, NLMSG_ERROR}:
             continue
         entry = attributes(data, start + FIRST, end)
-        source, asked, protocol = ends_of(entry[TUPLE_ORIGINAL], family)
+        source, service, protocol = ends_of(entry[TUPLE_ORIGINAL], family)
         server, back, _ = ends_of(entry[TUPLE_REPLY], family)
         if source.address == client:
             status = int.from_bytes(entry.get(_STATUS, b""), "big")
             yield TrackedConnection(
-                protocol, Endpoint(*source), Endpoint(*asked), Endpoint(*server), Endpoint(*back),
+                protocol, Endpoint(*source), Endpoint(*service), Endpoint(*server), Endpoint(*back),
                 bool(status & _SEEN_REPLY), bool(status & _ASSURED),
             )  # fmt: skip

@@ -10,9 +10,9 @@ from lvskeeper.trace.explain import PATIENCE, QUIET, explain, is_settled
 from lvskeeper.trace.findings import Explanation
 from lvskeeper.trace.steps import Machine, Step
 
-TURN: Final = 0.25
+POLL_INTERVAL: Final = 0.25
 """Seconds between two looks at the connections."""
-PROGRESS: Final = 5.0
+PROGRESS_INTERVAL: Final = 5.0
 """Seconds between two reports of progress."""
 
 
@@ -32,7 +32,7 @@ def follow(
     reported, looked, explained = began, began, set[int]()
     machine = Machine()
     while (now := time.monotonic()) < began + seconds and len(explained) < count:
-        for news in tracer.read(TURN):
+        for news in tracer.read(POLL_INTERVAL):
             if isinstance(news, Step):
                 connections.add(news)
             else:
@@ -54,7 +54,7 @@ def follow(
         for connection in settled[: count - len(explained)]:
             explained.add(id(connection))
             yield explain(connection, machine)
-        if now - reported >= PROGRESS:
+        if now - reported >= PROGRESS_INTERVAL:
             reported = now
             report(began + seconds - now, len(list(connections)))
     if len(explained) < count:

@@ -9,7 +9,7 @@ from lvskeeper.firewall.listing import parse_ruleset
 from lvskeeper.kernel.system.programs import find_program
 from lvskeeper.trace.steps import FlowRule
 
-DEADLINE: Final = 10.0
+TIMEOUT: Final = 10.0
 """Seconds for one listing."""
 
 
@@ -62,7 +62,7 @@ def _nft(*arguments: str) -> str:
         return ""
     try:
         done = subprocess.run(
-            [program, *arguments], capture_output=True, text=True, check=False, timeout=DEADLINE
+            [program, *arguments], capture_output=True, text=True, check=False, timeout=TIMEOUT
         )
     except subprocess.TimeoutExpired:
         return ""

@@ -29,13 +29,13 @@ ADDRESSES: Final = {
     16: parse_address("2001:2::ffff:1"),
 }
 """Addresses for benchmarks, which the Internet does not route (RFC 2544, RFC 5180)."""
-PATIENCE: Final = 4.0
+HANDSHAKE_TIMEOUT: Final = 4.0
 """Seconds for the handshake, in which the SYN is repeated twice."""
-OPEN: Final = 2.5
+CLOSE_DELAY: Final = 2.5
 """Seconds that the connection stays open. Keepalive probes, which no application sees, then show
 whether replies still arrive."""
-DEADLINE: Final = 10.0
-PROBE: Final = 0.5
+TIMEOUT: Final = 10.0
+PROBE_TIMEOUT: Final = 0.5
 """Seconds to wait for a host that has the address."""
 
 _NEW_NETWORK: Final = 0x40000000
@@ -91,14 +91,14 @@ class SyntheticClient:
     def connect(self) -> None:
         """Connect, and let the connection end with a RST. It takes some seconds."""
         with self._inside(lambda: socket.socket(self._family, socket.SOCK_STREAM)) as endpoint:
-            endpoint.settimeout(PATIENCE)
+            endpoint.settimeout(HANDSHAKE_TIMEOUT)
             endpoint.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
             endpoint.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
             endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
             with contextlib.suppress(OSError):
                 endpoint.connect((format_address(self._service.address), self._service.port))
-                time.sleep(OPEN)
+                time.sleep(CLOSE_DELAY)
 
     def _inside(self, work: Callable[[], Result]) -> Result:
         def step_in() -> Result:
@@ -135,7 +135,7 @@ class SyntheticClient:
                 index = int(way.get_attr("RTA_OIF"))
                 name = socket.if_indextoname(index)
                 if way.get_attr("RTA_GATEWAY") is None and any(
-                    find_holders(name, [self._address], PROBE).values()
+                    find_holders(name, [self._address], PROBE_TIMEOUT).values()
                 ):
                     raise _used(self._text, f"a host on {name} has it")
         if self._interface:
@@ -199,7 +199,7 @@ async def _remove_link(route: Any) -> None:
 
 def _with_route(work: Callable[[Any], Awaitable[Result]]) -> Result:
     """Do *work* with a netlink socket in the network namespace of this thread."""
-    return with_route(work, "cannot set up a client", DEADLINE)
+    return with_route(work, "cannot set up a client", TIMEOUT)
 
 
 def _new_namespace() -> int:

@@ -14,7 +14,7 @@ from lvskeeper.trace.connections import Connections
 from lvskeeper.trace.steps import Machine, Step, Verdict
 from lvskeeper.units import Address
 
-PAUSE: Final = 0.05
+BATCH_DELAY: Final = 0.05
 """Seconds to wait for more packets, so that a busy client does not keep this process busy."""
 BATCH: Final = 8192
 """Most reports of nftables in one turn."""
@@ -71,7 +71,7 @@ class Tracer:
         """Return what the sources have reported; wait *seconds* for it at most."""
         sources = [tracer for tracer in (self._packets, self._rules) if tracer is not None]
         if select.select(sources, [], [], seconds)[0]:
-            time.sleep(PAUSE)
+            time.sleep(BATCH_DELAY)
         news: list[Step | Verdict] = []
         if self._packets is not None:
             news += self._packets.drain()

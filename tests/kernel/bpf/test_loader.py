@@ -17,7 +17,7 @@ from support.waiting import wait_until
 
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.bpf import loader
-from lvskeeper.kernel.bpf.loader import OWN_SOCKET, ask_loader
+from lvskeeper.kernel.bpf.loader import OWN_SOCKET, query_loader
 from lvskeeper.kernel.bpf.objects import OBJECTS, PROXY_PROTOCOL, TOA
 
 pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
@@ -102,7 +102,7 @@ def test_a_second_loader_replaces_the_first(place: Place) -> None:
     place.start_loader()
     place.start_loader()
     wait_until(lambda: place.loaders() == 1, "the first one stays")
-    ask_loader(TOA, place.run_dir).close()
+    query_loader(TOA, place.run_dir).close()
 
 
 @pytest.mark.parametrize(
@@ -121,9 +121,9 @@ def test_it_loads_only_the_objects_of_the_director(place: Place, text: bytes) ->
 def test_only_the_map_of_handshakes_is_taken_over(place: Place) -> None:
     place.start_loader()
     name = PROXY_PROTOCOL.inherits
-    first = ask_loader(PROXY_PROTOCOL, place.run_dir)
-    heir = ask_loader(PROXY_PROTOCOL, place.run_dir, first.number(name))
-    other = ask_loader(PROXY_PROTOCOL, place.run_dir, first.number("servers"))
+    first = query_loader(PROXY_PROTOCOL, place.run_dir)
+    heir = query_loader(PROXY_PROTOCOL, place.run_dir, first.number(name))
+    other = query_loader(PROXY_PROTOCOL, place.run_dir, first.number("servers"))
     assert heir.number(name) == first.number(name)
     assert heir.number("servers") != first.number("servers")
     assert other.number(name) not in {first.number(name), first.number("servers")}
@@ -133,7 +133,7 @@ def test_only_the_map_of_handshakes_is_taken_over(place: Place) -> None:
 
 def test_a_map_of_another_version_is_refused(place: Place) -> None:
     place.start_loader()
-    loaded = ask_loader(TOA, place.run_dir)
+    loaded = query_loader(TOA, place.run_dir)
     with pytest.raises(OperatorError, match="another version"):
         loaded.table("local", 20, 4)
     assert not loaded.maps

@@ -14,7 +14,7 @@ from lvskeeper.kernel.conntrack.conntrackd import Conntrackd, Request
 async def test_a_walk_through_a_table_may_take_longer_than_any_other_answer(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(conntrackd, "ANSWER_TIME", 0.02)
+    monkeypatch.setattr(conntrackd, "ANSWER_TIMEOUT", 0.02)
     ready = asyncio.Event()
 
     async def answer(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -27,7 +27,7 @@ async def test_a_walk_through_a_table_may_take_longer_than_any_other_answer(
         control = Conntrackd(path)
         walks = (Request.SEND_BULK, Request.FLUSH_OWN, Request.RESYNC)
         walking = [asyncio.create_task(control.query(request)) for request in walks]
-        for request in (Request.STATS, Request.ASK_PEER):
+        for request in (Request.STATS, Request.PULL_FROM_PEER):
             with pytest.raises(OperatorError, match="it does not answer"):
                 await control.query(request)
         # They have waited for longer than the others.

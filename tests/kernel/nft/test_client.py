@@ -295,7 +295,7 @@ async def test_a_run_of_nft_has_a_deadline(tmp_path: Path, monkeypatch: pytest.M
     gate = NftGate(tmp_path)
     with empty_namespace(), gate.in_path(), closing(Nft(library=None)) as nft:
         gate.close("-f")
-        monkeypatch.setattr(nft_module, "NFT_DEADLINE", 0.02)
+        monkeypatch.setattr(nft_module, "NFT_TIMEOUT", 0.02)
         with pytest.raises(OperatorError, match="nft did not answer"):
             await nft.apply(render(EVERY_KIND))
         assert not nft.table_is_there()

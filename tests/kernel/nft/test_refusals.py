@@ -19,7 +19,7 @@ from support.fullnat_net import (
 )
 from support.waiting import LIMIT
 
-from lvskeeper.kernel.nft.refusals import MOST_SINGLE, TABLE, RefusalWatch, table_text
+from lvskeeper.kernel.nft.refusals import MAX_SINGLE_ADDRESSES, TABLE, RefusalWatch, table_text
 from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.units import parse_address
 
@@ -37,7 +37,7 @@ def refused(network: Network, vip: str) -> None:
         sock.connect((vip, 80))
 
 
-@pytest.mark.parametrize("others", [0, MOST_SINGLE])
+@pytest.mark.parametrize("others", [0, MAX_SINGLE_ADDRESSES])
 def test_refusals_of_known_servers_are_reported_once_a_second(others: int) -> None:
     found = []
     servers = {parse_address(SERVER4), parse_address(SERVER6)} | {
@@ -77,6 +77,6 @@ def test_refusals_of_known_servers_are_reported_once_a_second(others: int) -> No
 
 
 def test_a_big_farm_is_listed_by_its_networks() -> None:
-    farm = [b"\xc6\x12" + number.to_bytes(2) for number in range(MOST_SINGLE + 1)]
-    assert table_text(farm[:-1]).count("198.18.") == MOST_SINGLE
+    farm = [b"\xc6\x12" + number.to_bytes(2) for number in range(MAX_SINGLE_ADDRESSES + 1)]
+    assert table_text(farm[:-1]).count("198.18.") == MAX_SINGLE_ADDRESSES
     assert "{ 198.18.0.0, 198.18.1.0, 198.18.2.0, 198.18.3.0 }" in table_text(farm)

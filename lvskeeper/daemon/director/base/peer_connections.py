@@ -45,9 +45,9 @@ def count_tracked(
 
 def _tally(entries: Iterable[Tracked], silent: range) -> Counter[tuple[int, DestKey, int]]:
     return Counter(
-        (entry.protocol, entry.asked, entry.server.port)
+        (entry.protocol, entry.service, entry.server.port)
         for entry in entries
-        if entry.asked.address != entry.server.address  # not a check
+        if entry.service.address != entry.server.address  # not a check
         and not (entry.protocol == Protocol.TCP and entry.timeout in silent)
     )
 

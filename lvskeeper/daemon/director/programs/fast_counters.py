@@ -13,7 +13,7 @@ from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.fast_traffic import Counts, Server, Subject, Tally
 from lvskeeper.ipvs.types import ServiceKey
-from lvskeeper.kernel.bpf.fast_path import MOST_SERVERS, FastPathPrograms
+from lvskeeper.kernel.bpf.fast_path import MAX_SERVERS, FastPathPrograms
 from lvskeeper.kernel.ipvs.client import IpvsClient
 
 
@@ -37,10 +37,10 @@ class FastCounters:
 
     def place(self, servers: Iterable[Server], programs: FastPathPrograms) -> dict[Server, int]:
         """Return the places of *servers*; known ones keep theirs, and the surplus gets none."""
-        wanted = list(islice(servers, MOST_SERVERS))
+        wanted = list(islice(servers, MAX_SERVERS))
         places = {server: self._places[server] for server in wanted if server in self._places}
         taken = set(places.values())
-        free = (place for place in range(MOST_SERVERS) if place not in taken)
+        free = (place for place in range(MAX_SERVERS) if place not in taken)
         for server, place in zip(
             (server for server in wanted if server not in places), free, strict=False
         ):

@@ -22,7 +22,7 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.fullnat.client_resets import TABLE, FailedServer, changes_text, resets_text
 from lvskeeper.ipvs.types import DestKey, Entry, Protocol, ServiceKey
 from lvskeeper.kernel.conntrack.client import ConntrackClient
-from lvskeeper.kernel.ipvs.proc import LISTING_TIME, clients_of
+from lvskeeper.kernel.ipvs.proc import LISTING_TIMEOUT, clients_of
 from lvskeeper.kernel.network.rtnetlink import ways_out
 from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
 from lvskeeper.kernel.nft.client_resets import nudge
@@ -218,7 +218,7 @@ class ClientResets(Component):
     ) -> dict[FailedServer, list[DestKey]]:
         began = time.monotonic()
         clients = await self._list_clients(failed)
-        was_quick = time.monotonic() - began < LISTING_TIME / 2
+        was_quick = time.monotonic() - began < LISTING_TIMEOUT / 2
         if await self._wake(clients):
             await asyncio.sleep(ANSWER_TIMEOUT)
         # The lists skip entries while others come and go, so read a quick one twice. Clients of

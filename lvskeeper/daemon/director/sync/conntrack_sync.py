@@ -324,7 +324,7 @@ class ConntrackSync(Component):
         self._received += self._figures.injected + self._figures.updated
         await self._register_own()
         # Request what the peer sent while this conntrackd was not running.
-        await self._process.control.query(Request.ASK_PEER)
+        await self._process.control.query(Request.PULL_FROM_PEER)
 
     async def _follow_part(self, spec: StateSyncSpec, now: float) -> None:
         part = self._part(spec)
@@ -342,7 +342,7 @@ class ConntrackSync(Component):
             self._sentinel.remove()
         elif self._sentinel.was_flushed():
             self._outlook.on_refill(now, flushed=True)
-            await self._process.control.query(Request.ASK_PEER)
+            await self._process.control.query(Request.PULL_FROM_PEER)
 
     async def _register_own(self) -> None:
         """Make conntrackd take the right connections for its own, and send them to the peer."""
@@ -375,7 +375,7 @@ class ConntrackSync(Component):
             if self._process.part is Part.BACKUP:
                 self._outlook.on_refill(now)
                 if was_silent:  # the request at the start was lost
-                    await self._process.control.query(Request.ASK_PEER)
+                    await self._process.control.query(Request.PULL_FROM_PEER)
         elif news is False:
             self._emit(events.StateSyncPeerLost(format_duration(PEER_TIMEOUT), figures.own))
         self._report_errors(figures, now)

@@ -291,7 +291,7 @@ def test_a_killed_conntrackd_is_restarted_and_sends_everything_to_its_peer(pair:
 def test_a_conntrackd_that_answers_no_more_is_replaced(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(kernel, "ANSWER_TIME", 0.3)
+    monkeypatch.setattr(kernel, "ANSWER_TIMEOUT", 0.3)
     monkeypatch.setattr(conntrackd_process, "STUCK_TIMEOUT", 1.0)
     monkeypatch.setattr(conntrackd_process, "PAUSES", (0.1, 0.2))
 
