@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final, Literal, Self, final
 
 from lvskeeper.daemon.runtime.runtime_dir import KEEP_MARK
-from lvskeeper.lab.daemon import START_DEADLINE, Daemon
+from lvskeeper.lab.daemon import START_TIMEOUT, Daemon
 from lvskeeper.lab.frr import Frr
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.lab.servers import Server, start_servers
@@ -27,10 +27,10 @@ CONF: Final = Path(__file__).parents[2] / "conf/cluster"
 VIP: Final = "198.51.100.1"
 WEB: Final = 8080
 """Port of the real servers."""
-ROUTE_LIMIT: Final = 90.0
+ROUTE_TIMEOUT: Final = 90.0
 """Seconds. Time limit of a change of routes; it usually takes less than one."""
 
-CHANGE_TIME: Final = 0.05
+ROUTE_POLL_INTERVAL: Final = 0.05
 """Seconds. How exactly the time of a change of routes is known."""
 
 Protocol = Literal["ospf", "bgp"]
@@ -94,7 +94,8 @@ class RouteChanges:
         The rest of its connection may then have gone to a director that does not know it.
         """
         return any(
-            answer.started - CHANGE_TIME <= at <= answer.ended + CHANGE_TIME for at in self._times
+            answer.started - ROUTE_POLL_INTERVAL <= at <= answer.ended + ROUTE_POLL_INTERVAL
+            for at in self._times
         )
 
     def _read(self) -> None:
@@ -185,7 +186,7 @@ class Cluster:
                 self.daemons[number] = self.open.enter_context(daemon)
             self.daemons[number].start(wait=False)
         for number in numbers:
-            self.daemons[number].wait_for("daemon_ready", since=began, timeout=START_DEADLINE)
+            self.daemons[number].wait_for("daemon_ready", since=began, timeout=START_TIMEOUT)
 
     def stop(self, number: int, *, upgrade: bool = False) -> int:
         """Stop lvskeeper on a director and return its exit status.
@@ -199,14 +200,14 @@ class Cluster:
     def wait_for(self, *numbers: int) -> None:
         """Wait until the router sends clients to exactly these directors."""
         fronts = frozenset(director_front(number)[0] for number in numbers)
-        self.router.wait_for_next_hops(VIP, fronts, ROUTE_LIMIT)
+        self.router.wait_for_next_hops(VIP, fronts, ROUTE_TIMEOUT)
 
     def wait_for_bfd(self) -> None:
         """Wait until the router has a BFD session with every director.
 
         Before that, it notices a silent director only after the hold time.
         """
-        deadline = time.monotonic() + ROUTE_LIMIT
+        deadline = time.monotonic() + ROUTE_TIMEOUT
         while True:
             peers = self.router.query("show bfd peers json")
             if sum(peer["status"] == "up" for peer in peers) == len(self.numbers):

@@ -15,11 +15,11 @@ from typing import Any, Final, Literal, Self, final
 
 from lvskeeper.lab.netns import Namespace
 
-START_DEADLINE: Final = 180.0
+START_TIMEOUT: Final = 180.0
 """Seconds until the first configuration is applied; Python's imports are slow under emulation."""
 
-STOP_DEADLINE: Final = 60.0
-EVENT_DEADLINE: Final = 60.0
+STOP_TIMEOUT: Final = 60.0
+EVENT_TIMEOUT: Final = 60.0
 
 
 @final
@@ -123,14 +123,14 @@ class Daemon:
         self._process = self.namespace.python(*arguments, stderr=subprocess.PIPE)
         self._reader = threading.Thread(target=self._read, args=(self._process,), daemon=True)
         self._reader.start()
-        return self.wait_for("daemon_ready", since=mark, timeout=START_DEADLINE) if wait else None
+        return self.wait_for("daemon_ready", since=mark, timeout=START_TIMEOUT) if wait else None
 
     def wait_for(
         self,
         name: str,
         *,
         since: float = float("-inf"),
-        timeout: float = EVENT_DEADLINE,
+        timeout: float = EVENT_TIMEOUT,
         **fields: object,
     ) -> LoggedEvent:
         """Return the first event *name* with the given *fields* that was logged since a mark.
@@ -166,7 +166,7 @@ class Daemon:
         """Request a reload; return the time of the request."""
         return self.signal(signal.SIGHUP)
 
-    def ask_for_reports(self) -> float:
+    def request_reports(self) -> float:
         """Make every VRRP instance report its state; return the time of the request."""
         return self.signal(signal.SIGUSR1)
 
@@ -206,15 +206,15 @@ class Daemon:
         """Stop it with SIGTERM and return its exit status."""
         assert self._process is not None
         self._process.terminate()
-        status = self._process.wait(STOP_DEADLINE)
+        status = self._process.wait(STOP_TIMEOUT)
         self._finish()
         return status
 
     def _finish(self) -> None:
         if self._process is not None:
-            self._process.wait(STOP_DEADLINE)
+            self._process.wait(STOP_TIMEOUT)
         if self._reader is not None:
-            self._reader.join(STOP_DEADLINE)
+            self._reader.join(STOP_TIMEOUT)
         self._process = None
 
     def _read(self, process: subprocess.Popen[str]) -> None:

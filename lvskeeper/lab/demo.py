@@ -19,7 +19,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.libbpf import Programs
 from lvskeeper.kernel.bpf.toa_server import enable
 from lvskeeper.kernel.ipvs.client import IpvsClient
-from lvskeeper.lab.daemon import START_DEADLINE, Daemon
+from lvskeeper.lab.daemon import START_TIMEOUT, Daemon
 from lvskeeper.lab.demo_cluster import third_act
 from lvskeeper.lab.demo_pair import second_act
 from lvskeeper.lab.kernels import inside_vm
@@ -35,14 +35,14 @@ VIP: Final = VIPS4[0]
 LIPS: Final = tuple(f"10.0.0.{number}" for number in range(10, 14))
 RATE: Final = 10.0
 """Requests per second, each on a new connection. More slow down an emulated machine's daemon."""
-PATIENCE: Final = 6.0
+REQUEST_TIMEOUT: Final = 6.0
 """Seconds. Time limit of a request.
 
 While a daemon starts, it uses the whole CPU of an emulated machine. Requests took more than a
 second there, although their SYN was answered within a millisecond. In this time a lost SYN is sent
 again twice.
 """
-RELOAD_LIMIT: Final = 120.0
+RELOAD_TIMEOUT: Final = 120.0
 """Seconds. Python's imports are slow under emulation."""
 MODULES: Final = (
     "veth", "bridge", "nf_tables", "nft_chain_nat", "nft_ct", "nft_nat", "nft_hash", "nft_fib_inet",
@@ -104,7 +104,7 @@ class Demonstration:
         # A connection that began while the rules were flushed has a conntrack entry without a LIP.
         # For two minutes, that entry would also stop a request of a later step with the same port.
         self.traffic = Traffic(
-            lab.client, f"http://{VIP}/", rate=RATE, timeout=PATIENCE, fresh_ports=True
+            lab.client, f"http://{VIP}/", rate=RATE, timeout=REQUEST_TIMEOUT, fresh_ports=True
         )
         self._counted = 0.0
         """Requests that began before this time belong to earlier steps."""
@@ -160,7 +160,7 @@ class Demonstration:
             "FULLNAT on a stock kernel",
             "IPVS translates the destination, nftables the source to a LIP",
         )
-        self.traffic.wait_for(lambda seen: bool(seen.servers), timeout=START_DEADLINE)
+        self.traffic.wait_for(lambda seen: bool(seen.servers), timeout=START_TIMEOUT)
         self._show_answer()
         counts = self.traffic.wait_for(lambda seen: len(seen.servers) == 3 and seen.sent >= 20)
         self.stage.say(f"   LIPs seen: {', '.join(sorted(counts.peers))}")
@@ -217,12 +217,12 @@ class Demonstration:
         )
         self.file.write_text(configuration(4, 1, 1))
         mark = self.daemon.reload()
-        applied = self.daemon.wait_for("reload_applied", since=mark, timeout=RELOAD_LIMIT)
+        applied = self.daemon.wait_for("reload_applied", since=mark, timeout=RELOAD_TIMEOUT)
         self.stage.quote(applied, "operations", "took")
         counts = self._more(24)
         self.stage.say(f"   {counts}")
-        most = max(counts.servers, key=lambda name: counts.servers[name])
-        self._close(held=applied.fields["operations"] == 1 and most == "rs1")
+        busiest = max(counts.servers, key=lambda name: counts.servers[name])
+        self._close(held=applied.fields["operations"] == 1 and busiest == "rs1")
 
     def _broken_file(self) -> None:
         self.stage.open(
@@ -231,7 +231,7 @@ class Demonstration:
         good = self.file.read_text()
         self.file.write_text(good.replace("lb_algo wrr", "lb_algo fastest"))
         mark = self.daemon.reload()
-        refused = self.daemon.wait_for("reload_refused", since=mark, timeout=RELOAD_LIMIT)
+        refused = self.daemon.wait_for("reload_refused", since=mark, timeout=RELOAD_TIMEOUT)
         for line in self.daemon.noise.splitlines()[-5:]:
             self.stage.say(f"   | {re.sub(r'^.*/', '', line)}")
         self.file.write_text(good)

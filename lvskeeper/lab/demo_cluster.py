@@ -12,7 +12,7 @@ from lvskeeper.lab.topology import BACK
 from lvskeeper.lab.traffic import Counts
 
 RATE: Final = 10.0
-PATIENCE: Final = 2.0
+REQUEST_TIMEOUT: Final = 2.0
 """Seconds that a client waits for a response."""
 ENOUGH: Final = 20
 """Requests that are watched after each change."""
@@ -29,7 +29,7 @@ class ClusterDemonstration:
     def run(self) -> bool:
         """Run all steps; return whether every failed request is explained."""
         self._start()
-        with self.cluster.traffic(RATE, PATIENCE) as traffic:
+        with self.cluster.traffic(RATE, REQUEST_TIMEOUT) as traffic:
             self.traffic = traffic
             self._distribute()
             self._restart()

@@ -15,7 +15,7 @@ from lvskeeper.lab.pair import (
     BFD,
     CONF,
     PRIORITIES,
-    START_LIMIT,
+    START_TIMEOUT,
     VIP4,
     Pair,
     TakeOver,
@@ -27,9 +27,9 @@ from lvskeeper.lab.stage import Stage
 from lvskeeper.lab.synced import SyncedPair
 from lvskeeper.lab.traffic import count
 
-SLACK: Final = 1.5
+MAX_EXTRA_DELAY: Final = 1.5
 """Seconds that a busy or emulated machine may add."""
-ANNOUNCE_LIMIT: Final = 0.5
+ANNOUNCE_TIMEOUT: Final = 0.5
 """Seconds from the first advert of a new master to its first announcement."""
 _SCRIPTS: Final = re.compile(r"^ *(?:(?:track|vrrp)_script\b[^}]*\}|notify .*)\n", re.MULTILINE)
 
@@ -41,7 +41,7 @@ class Row:
 
     title: str
     seen: TakeOver
-    lost_at_most: float
+    max_lost: float
 
 
 @final
@@ -60,7 +60,7 @@ class PairDemonstration:
         with contextlib.ExitStack() as stack:
             with higher_priority():
                 self.traffic = stack.enter_context(self.pair.traffic())
-            self.traffic.wait_for(lambda seen: seen.sent >= 3, START_LIMIT)
+            self.traffic.wait_for(lambda seen: seen.sent >= 3, START_TIMEOUT)
             self._fullnat(active)
             self._kill(active, other)
             self._revive(active, other)
@@ -104,7 +104,7 @@ class PairDemonstration:
             self.pair.daemons[active].kill,
             expected=f"after 3 adverts and the skew: {master_down(other):.2f} s",
             takes=master_down(other),
-            lost_at_most=SLACK,
+            lost_at_most=MAX_EXTRA_DELAY,
             cause="no advert within the master-down time",
         )
 
@@ -131,7 +131,7 @@ class PairDemonstration:
             lambda: self.pair.lab.cut(active),
             expected=f"after 3 adverts and the skew: {master_down(other):.2f} s",
             takes=master_down(other),
-            lost_at_most=master_down(other) + SLACK,
+            lost_at_most=master_down(other) + MAX_EXTRA_DELAY,
             cause="no advert within the master-down time",
         )
         self.stage.open("its links are up again", "it leaves FAULT by itself and stays backup")
@@ -154,7 +154,7 @@ class PairDemonstration:
             self.pair.daemons[active].stop,
             expected=f"after the skew: {skew(other):.2f} s",
             takes=skew(other),
-            lost_at_most=skew(other) + SLACK,
+            lost_at_most=skew(other) + MAX_EXTRA_DELAY,
             cause="the master resigned",
         )
 
@@ -174,7 +174,7 @@ class PairDemonstration:
             lambda: self.pair.lab.cut(active),
             expected=f"after the BFD packets and the skew: {bfd_down(other):.2f} s",
             takes=bfd_down(other),
-            lost_at_most=bfd_down(other) + SLACK,
+            lost_at_most=bfd_down(other) + MAX_EXTRA_DELAY,
             cause="no BFD packet from the master",
             bfd=True,
         )
@@ -187,7 +187,7 @@ class PairDemonstration:
         *,
         expected: str,
         takes: float,
-        lost_at_most: float,
+        max_lost: float,
         cause: str,
         bfd: bool = False,
     ) -> None:
@@ -221,16 +221,16 @@ class PairDemonstration:
         for event in logged:
             self.stage.quote(event, "instance", "old", "new", "cause")
         self.stage.say(
-            f"   lost {seen.lost:.2f} s, at most {lost_at_most:.2f} s were expected;"
+            f"   lost {seen.lost:.2f} s, at most {max_lost:.2f} s were expected;"
             f" {seen.counts.failed} of {seen.counts.sent} requests failed"
         )
-        self.rows.append(Row(title, seen, lost_at_most))
+        self.rows.append(Row(title, seen, max_lost))
         self.stage.close(
             counts=seen.counts,
             held=seen.took > takes - 0.1
-            and silent_for < takes + SLACK
-            and 0 <= seen.announced.at - seen.first.at < ANNOUNCE_LIMIT
-            and seen.lost < lost_at_most
+            and silent_for < takes + MAX_EXTRA_DELAY
+            and 0 <= seen.announced.at - seen.first.at < ANNOUNCE_TIMEOUT
+            and seen.lost < max_lost
             and cause in causes
             and not {self.pair.director_of(peer) for peer in seen.counts.peers} - {1, 2},
         )
@@ -243,7 +243,7 @@ class PairDemonstration:
             seen = row.seen
             garp = (seen.announced.at - seen.first.at) * 1000
             print(
-                f"{row.title:26} {seen.lost:5.2f} s {row.lost_at_most:6.2f} s"
+                f"{row.title:26} {seen.lost:5.2f} s {row.max_lost:6.2f} s"
                 f" {seen.counts.failed:7} {seen.counts.sent:5} {garp:8.1f} ms"
             )
         print(

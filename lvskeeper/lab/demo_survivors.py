@@ -8,15 +8,15 @@ import time
 from collections.abc import Mapping
 from typing import Final, final
 
-from lvskeeper.lab.pair import START_LIMIT, VIP4
+from lvskeeper.lab.pair import START_TIMEOUT, VIP4
 from lvskeeper.lab.stage import Stage
-from lvskeeper.lab.survivors import PATIENCE
+from lvskeeper.lab.survivors import TIMEOUT
 from lvskeeper.lab.synced import COOKIES, OpenConnections, SyncedPair
 
 EACH: Final = 5
 USES: Final = ("chatty", "idle", "download", "upload")
 KINDS: Final = tuple(use + cookies for cookies in ("", COOKIES) for use in USES)
-LOST_AFTER: Final = 15.0
+LOST_TIMEOUT: Final = 15.0
 """Seconds after which a connection without new data counts as lost."""
 
 
@@ -55,7 +55,7 @@ class Survivors:
             self.site.pair.lab.client.run(["ss", "--kill", "--tcp", "dst", VIP4], check=False)
         self.stage.close(held=not any(survivors[use + COOKIES] for use in USES))
         mark_other = self.site.pair.daemons[other].reload()
-        self.site.pair.daemons[other].wait_for("reload_applied", since=mark_other, timeout=PATIENCE)
+        self.site.pair.daemons[other].wait_for("reload_applied", since=mark_other, timeout=TIMEOUT)
         self.site.pair.ready(active, mark)
         self.site.pair.follows(active, mark)
         return survivors
@@ -66,7 +66,7 @@ class Survivors:
         self._write(synced=False)
         marks = {daemon: daemon.reload() for daemon in pair.daemons.values()}
         for daemon, mark in marks.items():
-            daemon.wait_for("reload_applied", since=mark, timeout=START_LIMIT)
+            daemon.wait_for("reload_applied", since=mark, timeout=START_TIMEOUT)
         self.site.served_by(active)
         mark = time.monotonic()
         self.site.mend(3 - active)
@@ -86,14 +86,14 @@ class Survivors:
         )
         active = self.site.active
         for daemon in self.site.pair.daemons.values():
-            daemon.wait_for("state_sync_peer_found", timeout=PATIENCE)
+            daemon.wait_for("state_sync_peer_found", timeout=TIMEOUT)
         with self.site.open_connections(KINDS, EACH) as connections:
             self.site.knows(3 - active, connections)
             mark = time.monotonic()
             self._die(active, connections)
             survivors = self._count(connections)
             event = self.site.pair.daemons[3 - active].wait_for(
-                "state_sync_took_over", since=mark, timeout=PATIENCE
+                "state_sync_took_over", since=mark, timeout=TIMEOUT
             )
             self.stage.quote(event, "known", "own", "ipvs", "hold")
         self.stage.close(held=all(count == EACH for count in survivors.values()))
@@ -109,7 +109,7 @@ class Survivors:
         self.stage.say(f"   {took:.2f} s later {VIP4} and all LIPs are on director{3 - active}")
 
     def _count(self, connections: OpenConnections) -> Mapping[str, int]:
-        survivors = connections.survivors(LOST_AFTER)
+        survivors = connections.survivors(LOST_TIMEOUT)
         self.stage.say(f"   {sum(survivors.values())} of {len(connections)} connections go on")
         return survivors
 

@@ -14,7 +14,7 @@ from lvskeeper.lab.netns import Namespace
 
 USER: Final = "frr"
 """The daemons change to this user."""
-START_LIMIT: Final = 60.0
+START_TIMEOUT: Final = 60.0
 """Seconds that a daemon may take to start; an emulated machine is slow."""
 _PLACES: Final = "/usr/lib/frr:/usr/libexec/frr"
 _OWN_RUN: Final = 'mkdir -p /run/frr; mount --bind "$0" /run/frr; exec "$@"'
@@ -86,7 +86,7 @@ class Frr:
             child.wait()
         self._running.clear()
 
-    def ask(self, command: str) -> Any:
+    def query(self, command: str) -> Any:
         """Return the JSON output of a command such as ``show ip route json``."""
         with contextlib.suppress(ValueError):
             return json.loads(self._vtysh("-c", command).stdout)
@@ -143,7 +143,7 @@ class Frr:
             command += control_socket(program, folder)
         with (folder / "log").open("a") as log:
             child = self._running[name] = self._host.popen(command, stdout=log, stderr=log)
-        deadline = time.monotonic() + START_LIMIT
+        deadline = time.monotonic() + START_TIMEOUT
         while not vty.exists():
             if child.poll() is not None or time.monotonic() > deadline:
                 raise RuntimeError(f"{name} does not start:\n{self.log}")

@@ -29,9 +29,9 @@ PORT: Final = "lvskeeper.lab"
 HEADER: Final = struct.Struct(">BI")
 """Frame header: kind and length of the payload."""
 READ_SIZE: Final = 1 << 16
-PORT_WAIT: Final = 60.0
+PORT_TIMEOUT: Final = 60.0
 """Seconds that the port may take to appear."""
-LAST_WORDS: Final = 1.0
+LAST_OUTPUT_TIMEOUT: Final = 1.0
 """Seconds to wait for more output after the command has ended, from processes that it left."""
 
 
@@ -74,7 +74,7 @@ def write_all(descriptor: int, data: bytes) -> None:
 
 def open_port() -> int:
     """Open the virtio-serial port, and wait for it if the kernel has not created it yet."""
-    deadline = time.monotonic() + PORT_WAIT
+    deadline = time.monotonic() + PORT_TIMEOUT
     while time.monotonic() < deadline:
         for name in Path("/sys/class/virtio-ports").glob("*/name"):
             if name.read_text().strip() == PORT:
@@ -119,7 +119,7 @@ def pump(port: int, streams: dict[int, Kind], child: subprocess.Popen[bytes]) ->
                 raise EOFError("the host is gone")
             if descriptor == ended:
                 poll.unregister(ended)
-                deadline = time.monotonic() + LAST_WORDS
+                deadline = time.monotonic() + LAST_OUTPUT_TIMEOUT
             elif kind := streams.get(descriptor):
                 try:
                     data = os.read(descriptor, READ_SIZE)

@@ -8,7 +8,7 @@ from typing import Final, Self, final
 
 from lvskeeper.lab.netns import Namespace, inside
 
-PAUSE: Final = 0.1
+REQUEST_INTERVAL: Final = 0.1
 """Seconds between a response and the next request."""
 
 
@@ -27,14 +27,14 @@ class LongLived:
         address: str,
         port: int,
         *,
-        patience: float = 10.0,
-        pause: float = PAUSE,
+        timeout: float = 10.0,
+        pause: float = REQUEST_INTERVAL,
     ) -> None:
         """Set the time limit of a response (*patience*) and the *pause* after it, in seconds."""
         self._pause = pause
-        self._where = (namespace, address, port, patience)
+        self._where = (namespace, address, port, timeout)
         self._stop = threading.Event()
-        self._thread = threading.Thread(target=self._ask, daemon=True)
+        self._thread = threading.Thread(target=self._send_requests, daemon=True)
         self.answers = 0
         self.longest = 0.0
         """Longest time for one response, in seconds."""
@@ -58,7 +58,7 @@ class LongLived:
         """Whether it has had responses and still gets them."""
         return self.answers > 0 and not self.error
 
-    def _ask(self) -> None:
+    def _send_requests(self) -> None:
         while not self._stop.wait(self._pause):
             started = time.monotonic()
             try:

@@ -23,23 +23,23 @@ VIP6: Final = "2001:db8:c::100"
 WEB, ECHO = 8080, 5353
 """Ports of the real servers, TCP and UDP."""
 PRIORITIES: Final = {1: 150, 2: 100}
-FENCE: Final = 6.0
+FENCE_TIMEOUT: Final = 6.0
 DIRECTOR_TIMEOUT: Final = 5.0
 """The values in the configuration files."""
 RATE: Final = 5.0
 """Requests per second, each on a new connection. More would slow down the daemons of an emulated
 machine."""
-PATIENCE: Final = 2.0
+REQUEST_TIMEOUT: Final = 2.0
 """Seconds that a client waits for a response."""
 BFD: Final = (0.1, 5)
 """Interval in seconds and multiplier of fast fail-over: an emulated machine may delay packets for
 longer than the default allows.
 """
-TAKE_OVER_LIMIT: Final = 30.0
+TAKE_OVER_TIMEOUT: Final = 30.0
 """Seconds. Time limit of a take-over."""
-SETTLED: Final = 2.0
+ELECTION_END_DELAY: Final = 2.0
 """Seconds without a state change after which an election is over: two advert intervals."""
-START_LIMIT: Final = 180.0
+START_TIMEOUT: Final = 180.0
 """Seconds for a daemon to start or to join again. Python's imports are slow under emulation."""
 
 
@@ -144,7 +144,7 @@ class Pair:
             daemon.start(wait=False)
         for number in self.daemons:
             self.ready(number, mark)
-        deadline = time.monotonic() + START_LIMIT
+        deadline = time.monotonic() + START_TIMEOUT
         # If both stop waiting at the same moment, both are master until they receive an advert.
         while not (active := self._settled()):
             if time.monotonic() > deadline:
@@ -160,7 +160,7 @@ class Pair:
             last = {
                 event.fields["instance"]: event for event in daemon.events("vrrp_state_changed")
             }
-            if any(now - event.seen < SETTLED for event in last.values()):
+            if any(now - event.seen < ELECTION_END_DELAY for event in last.values()):
                 return 0
             states = {event.fields["new"] for event in last.values()}
             if states == {"MASTER"}:
@@ -171,7 +171,7 @@ class Pair:
 
     def ready(self, number: int, mark: float) -> None:
         """Wait until the director *number* serves the configuration that it got since *mark*."""
-        self.daemons[number].wait_for("daemon_ready", since=mark, timeout=START_LIMIT)
+        self.daemons[number].wait_for("daemon_ready", since=mark, timeout=START_TIMEOUT)
 
     def revive(self, number: int) -> None:
         """Start a director again while the other one is master; wait until it is backup."""
@@ -186,27 +186,27 @@ class Pair:
             with (self._conf / f"{name}.conf").open("a", encoding="utf-8") as file:
                 file.write(f"fast_failover {interval * 1000:g} {multiplier}\n")
         mark = self.daemons[active].reload()
-        self.daemons[active].wait_for("reload_applied", since=mark, timeout=START_LIMIT)
+        self.daemons[active].wait_for("reload_applied", since=mark, timeout=START_TIMEOUT)
         self.revive(number)
         address = director_front(active)[0]
         self.daemons[number].wait_for(
-            "bfd_session_up", since=mark, timeout=START_LIMIT, neighbour=address
+            "bfd_session_up", since=mark, timeout=START_TIMEOUT, neighbour=address
         )
 
     def follows(self, number: int, since: float) -> None:
         """Wait until the director *number* receives a master's adverts in both families."""
         for instance in ("web4", "web6"):
             self.daemons[number].wait_for(
-                "vrrp_master_learned", since=since, timeout=START_LIMIT, instance=instance
+                "vrrp_master_learned", since=since, timeout=START_TIMEOUT, instance=instance
             )
 
     def traffic(
-        self, vip: str = VIP4, *, rate: float = RATE, patience: float = PATIENCE
+        self, vip: str = VIP4, *, rate: float = RATE, timeout: float = REQUEST_TIMEOUT
     ) -> Traffic:
         """Return requests to a VIP; enough run in parallel that an outage delays none."""
         host = f"[{vip}]" if ":" in vip else vip
         return Traffic(
-            self.lab.client, f"http://{host}/", rate=rate, concurrency=100, timeout=patience
+            self.lab.client, f"http://{host}/", rate=rate, concurrency=100, timeout=timeout
         )
 
     def director_of(self, lip: str) -> int:
@@ -228,7 +228,7 @@ class Pair:
         act()
         first = self.wire.wait_for(
             lambda seen: _from_a_master(seen) and self._sender(seen) == taker,
-            TAKE_OVER_LIMIT,
+            TAKE_OVER_TIMEOUT,
             since=mark,
         )
         announced = self.wire.wait_for(
@@ -237,7 +237,7 @@ class Pair:
                 and seen.address == VIP4
                 and self._macs.get(seen.mac) == taker
             ),
-            TAKE_OVER_LIMIT,
+            TAKE_OVER_TIMEOUT,
             since=mark,
         )
         assert isinstance(first, Advert)

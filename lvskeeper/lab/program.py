@@ -24,14 +24,14 @@ class Program:
         arguments: Sequence[str],
         take: Callable[[str], None],
         *,
-        patience: float,
+        timeout: float,
     ) -> None:
         self.changed: Final = threading.Condition()
         """Held while *take* runs; hold it to read what *take* has stored."""
         self._namespace: Final = namespace
         self._arguments: Final = tuple(arguments)
         self._take: Final = take
-        self._patience: Final = patience
+        self._timeout: Final = timeout
         self._process: subprocess.Popen[str] | None = None
         self._reader = threading.Thread(target=self._read, daemon=True)
 
@@ -46,13 +46,13 @@ class Program:
         if self._process.poll() is None:
             self._process.terminate()
             try:
-                self._process.wait(self._patience)
+                self._process.wait(self._timeout)
             except subprocess.TimeoutExpired:
                 self._process.kill()
-        self._reader.join(self._patience)
+        self._reader.join(self._timeout)
 
     def wait_for(
-        self, look: Callable[[], Value], wanted: Callable[[Value], bool], timeout: float
+        self, poll: Callable[[], Value], wanted: Callable[[Value], bool], timeout: float
     ) -> Value:
         """Return the result of *look* as soon as *wanted* accepts it.
 
@@ -60,7 +60,7 @@ class Program:
         """
         deadline = time.monotonic() + timeout
         with self.changed:
-            while not wanted(seen := look()):
+            while not wanted(seen := poll()):
                 left = deadline - time.monotonic()
                 if left <= 0:
                     raise TimeoutError(f"not seen within {timeout:g} s: {seen}")

@@ -25,10 +25,10 @@ if TYPE_CHECKING:
     from asyncio_dgram.aio import DatagramServer
 
 READY: Final = "ready"
-START_DEADLINE: Final = 60.0
+START_TIMEOUT: Final = 60.0
 """Seconds that a server may take to start; Python alone takes several on an emulated machine."""
 BACKLOG: Final = 1024
-DATAGRAM_LIMIT: Final = 65507
+MAX_DATAGRAM_SIZE: Final = 65507
 CHUNK: Final = b"400\r\n" + b"." * 1023 + b"\n\r\n"
 
 
@@ -107,7 +107,7 @@ async def _echo(name: str, stream: "DatagramServer") -> None:
         with contextlib.suppress(OSError):  # an ICMP error of an earlier answer
             data, peer = await stream.recv()
             assert isinstance(peer, tuple)
-            await stream.send((facts(name, peer, local) + data)[:DATAGRAM_LIMIT], peer)
+            await stream.send((facts(name, peer, local) + data)[:MAX_DATAGRAM_SIZE], peer)
 
 
 async def serve(name: str, http: Sequence[int], udp: Sequence[int]) -> None:
@@ -154,7 +154,7 @@ class Server:
         """Wait until the ports are open; raise ``TimeoutError`` if that takes too long."""
         assert self._process is not None
         assert self._process.stdout is not None
-        readable, _, _ = select.select([self._process.stdout], [], [], START_DEADLINE)
+        readable, _, _ = select.select([self._process.stdout], [], [], START_TIMEOUT)
         if not readable or self._process.stdout.readline().strip() != READY:
             raise TimeoutError(f"the server {self.name} did not start")
 

@@ -17,18 +17,18 @@ from lvskeeper.lab.longlived import LongLived, connect_in
 from lvskeeper.lab.netns import Namespace, inside
 
 BLOCK: Final = 500
-CHAT_PAUSE: Final = 2.0
+CHAT_INTERVAL: Final = 2.0
 """Seconds between a response and the next request of a :class:`Chatty` connection."""
-DOWNLOAD_PACE: Final = 0.5
+DOWNLOAD_INTERVAL: Final = 0.5
 """Seconds between two blocks of a download. An emulated machine can serve dozens of downloads."""
-UPLOAD_PACE: Final = 1.0
+UPLOAD_INTERVAL: Final = 1.0
 """Seconds between two blocks of an upload."""
 FOR_EVER: Final = 1e9
-PATIENCE: Final = 90.0
-ANSWER_TIME: Final = 45.0
+TIMEOUT: Final = 90.0
+ANSWER_TIMEOUT: Final = 45.0
 """Seconds that one response of a :class:`Chatty` connection may take, across a take-over."""
-POLL: Final = 0.2
-ASK_AGAIN: Final = 1.0
+POLL_INTERVAL: Final = 0.2
+RESEND_DELAY: Final = 1.0
 """Seconds without a response after which a datagram is sent again."""
 RIGHT, WRONG = b"+", b"-"
 """The answers of a :class:`Sink` to a correct and to a wrong block."""
@@ -82,7 +82,7 @@ class Source(_Server):
                 selector.register(listening, selectors.EVENT_READ)
             due = time.monotonic() + self._pace
             while not self._stop.is_set():
-                for key, _ in selector.select(min(POLL, self._pace)):
+                for key, _ in selector.select(min(POLL_INTERVAL, self._pace)):
                     sock = key.fileobj
                     assert isinstance(sock, socket.socket)
                     with self._lock:
@@ -117,7 +117,7 @@ class Sink(_Server):
             for listening in self._listening:
                 selector.register(listening, selectors.EVENT_READ)
             while not self._stop.is_set():
-                for key, _ in selector.select(POLL):
+                for key, _ in selector.select(POLL_INTERVAL):
                     sock = key.fileobj
                     assert isinstance(sock, socket.socket)
                     if sock in self._bytes:
@@ -151,7 +151,7 @@ class Stream:
     """A client of a :class:`Source`, which sends nothing itself."""
 
     def __init__(self, namespace: Namespace, address: str, port: int) -> None:
-        self._socket = connect_in(namespace, address, port, PATIENCE)
+        self._socket = connect_in(namespace, address, port, TIMEOUT)
         self._socket.setblocking(False)
         self._got = self._mark = 0
         self._error = ""
@@ -188,14 +188,14 @@ class Idle:
     """A connection that got one response and is then silent until :meth:`begin`."""
 
     def __init__(self, namespace: Namespace, address: str, port: int) -> None:
-        self._socket = connect_in(namespace, address, port, PATIENCE)
+        self._socket = connect_in(namespace, address, port, TIMEOUT)
         self._answer = b""
         self.begin()
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         while not self.works():
             if time.monotonic() > deadline:
                 raise TimeoutError("no first answer")
-            time.sleep(POLL / 10)
+            time.sleep(POLL_INTERVAL / 10)
 
     def close(self) -> None:
         """Close the connection."""
@@ -217,32 +217,34 @@ class Idle:
 
 @final
 class Chatty:
-    """A connection that sends a request every :data:`CHAT_PAUSE` seconds."""
+    """A connection that sends a request every :data:`CHAT_INTERVAL` seconds."""
 
     def __init__(self, namespace: Namespace, address: str, port: int) -> None:
-        self._talk = LongLived(namespace, address, port, patience=ANSWER_TIME, pause=CHAT_PAUSE)
-        self._talk.__enter__()
+        self._connection = LongLived(
+            namespace, address, port, timeout=ANSWER_TIMEOUT, pause=CHAT_INTERVAL
+        )
+        self._connection.__enter__()
         self._mark = 0
 
     def close(self) -> None:
         """Close the connection."""
-        self._talk.__exit__()
+        self._connection.__exit__()
 
     def begin(self) -> None:
         """Count responses from now on."""
-        self._mark = self._talk.answers
+        self._mark = self._connection.answers
 
     def works(self) -> bool:
         """Return whether two responses came since :meth:`begin`, so one is to a new request."""
-        return self._talk.alive and self._talk.answers >= self._mark + 2
+        return self._connection.alive and self._connection.answers >= self._mark + 2
 
 
 @final
 class Upload:
-    """Sends a block to a :class:`Sink` every :data:`UPLOAD_PACE` seconds."""
+    """Sends a block to a :class:`Sink` every :data:`UPLOAD_INTERVAL` seconds."""
 
     def __init__(self, namespace: Namespace, address: str, port: int) -> None:
-        self._socket = connect_in(namespace, address, port, PATIENCE)
+        self._socket = connect_in(namespace, address, port, TIMEOUT)
         self._socket.setblocking(False)
         self._sent = self._right = self._mark = 0
         self._error = ""
@@ -265,7 +267,7 @@ class Upload:
         return self._right > self._mark and not self._error
 
     def _send(self) -> None:
-        while not self._stop.wait(UPLOAD_PACE) and not self._error:
+        while not self._stop.wait(UPLOAD_INTERVAL) and not self._error:
             try:
                 with contextlib.suppress(BlockingIOError):
                     self._sent += self._socket.send(_pattern(self._sent, BLOCK))
@@ -288,7 +290,7 @@ class Datagrams:
         self._socket.setblocking(False)
         self._through: tuple[str, str, int] | None = None
         self._right = self._wrong = False
-        self._asked = 0.0
+        self._sent_at = 0.0
 
     def close(self) -> None:
         """Close the socket."""
@@ -297,12 +299,12 @@ class Datagrams:
     def begin(self) -> None:
         """Send a new datagram with the next :meth:`works`."""
         self._read()
-        self._right, self._asked = False, 0.0
+        self._right, self._sent_at = False, 0.0
 
     def works(self) -> bool:
         """Return whether a response came since :meth:`begin`, and all had the same addresses."""
-        if not self._right and time.monotonic() - self._asked > ASK_AGAIN:
-            self._asked = time.monotonic()
+        if not self._right and time.monotonic() - self._sent_at > RESEND_DELAY:
+            self._sent_at = time.monotonic()
             with contextlib.suppress(OSError):  # an ICMP error for an earlier datagram
                 self._socket.send(b"?\n")
         self._read()

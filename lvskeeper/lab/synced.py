@@ -19,8 +19,8 @@ from lvskeeper.lab.longlived import LongLived
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.pair import ECHO, PRIORITIES, VIP4, VIP6, WEB, Pair
 from lvskeeper.lab.survivors import (
-    DOWNLOAD_PACE,
-    PATIENCE,
+    DOWNLOAD_INTERVAL,
+    TIMEOUT,
     Chatty,
     Connection,
     Datagrams,
@@ -38,12 +38,12 @@ SYNC_ADDRESSES: Final = {1: "10.255.0.1", 2: "10.255.0.2"}
 SPEAKER, DOWNLOAD, UPLOAD = 8082, 8083, 8086
 """Ports of the real servers."""
 PERSISTENT: Final = 85
-REFRESH: Final = 3
+REFRESH_INTERVAL: Final = 3
 """Seconds after which IPVS sends a connection to its peer again. The peer's timeouts are short too,
 and an expired IPVS entry there also removes the entry of connection tracking."""
 IPVS_TIMEOUTS: Final = (900, 120, 300)
 """Seconds for TCP, closing TCP and UDP: the kernel's defaults."""
-LOST_AFTER: Final = 40.0
+LOST_TIMEOUT: Final = 40.0
 """Seconds after which a connection without new data is lost: by then TCP has retried six times."""
 MODULES: Final = (
     "ip_vs_rr",
@@ -126,7 +126,7 @@ def configuration(number: int, leave: Path, *, synced: bool = True, hold: float 
         f"global_defs {{\n  vrrp_version 3\n  vrrp_rt_priority 50\n  vrrp_no_swap\n"
         f"  vrrp_fence 6\n"
         f"  lvs_sync_daemon {SYNC} web4\n"
-        f"  ipvs_sysctls {{\n    sync_refresh_period {REFRESH}\n  }}\n}}\n"
+        f"  ipvs_sysctls {{\n    sync_refresh_period {REFRESH_INTERVAL}\n  }}\n}}\n"
         f"local_address_group lips {{\n  {lips[0][0]}-13\n  {lips[1][0]}-13\n}}\n"
         f"track_file leave {{\n  file {leave}\n  weight 0\n}}\n"
         f"vrrp_sync_group web {{\n  group {{\n    web4\n    web6\n  }}\n"
@@ -162,13 +162,13 @@ class OpenConnections:
         """Number of TCP connections."""
         return sum(not isinstance(member, Datagrams) for _, member in self.members)
 
-    def survivors(self, patience: float = LOST_AFTER) -> dict[str, int]:
+    def survivors(self, timeout: float = LOST_TIMEOUT) -> dict[str, int]:
         """Return how many connections of each kind work from now on."""
         for _, member in self.members:
             member.begin()
         for speaker in self.speakers:
             speaker.speak()
-        deadline = time.monotonic() + patience
+        deadline = time.monotonic() + timeout
         while True:
             alive = [member.works() for _, member in self.members]
             if all(alive) or time.monotonic() > deadline:
@@ -185,7 +185,7 @@ class SyncedPair:
     """A context manager with both directors, which are not started, and with all servers."""
 
     def __init__(
-        self, folder: Path, *, synced: bool = True, hold: float = 3, pace: float = DOWNLOAD_PACE
+        self, folder: Path, *, synced: bool = True, hold: float = 3, pace: float = DOWNLOAD_INTERVAL
     ) -> None:
         """Set *hold* of ``state_sync`` and the *pace* of downloads, both in seconds."""
         self.folder: Final = folder
@@ -228,7 +228,7 @@ class SyncedPair:
         """Start both directors, and wait until their conntrackds are connected."""
         self.pair.start()
         for daemon in self.pair.daemons.values():
-            daemon.wait_for("state_sync_peer_found", timeout=PATIENCE)
+            daemon.wait_for("state_sync_peer_found", timeout=TIMEOUT)
 
     @property
     def active(self) -> int:
@@ -274,9 +274,9 @@ class SyncedPair:
 
     def server_of_client(self, vip: str = VIP4) -> str:
         """Return the real server that a new connection to the persistent service gets."""
-        with LongLived(self.pair.lab.client, vip, PERSISTENT, patience=PATIENCE) as talk:
-            wait_until(lambda: talk.answers > 0, "a real server answers")
-            return talk.server
+        with LongLived(self.pair.lab.client, vip, PERSISTENT, timeout=TIMEOUT) as connection:
+            wait_until(lambda: connection.answers > 0, "a real server answers")
+            return connection.server
 
     def tracked(self, number: int) -> int:
         """Return the number of established connections to the VIPs in a director's conntrack."""
@@ -377,7 +377,7 @@ class SyncedPair:
         return Conntrackd(folder / "conntrackd.ctl").process()
 
 
-def wait_until(condition: Callable[[], bool], what: str, limit: float = PATIENCE) -> None:
+def wait_until(condition: Callable[[], bool], what: str, limit: float = TIMEOUT) -> None:
     """Wait until *condition* is true; raise ``TimeoutError`` after *limit* seconds."""
     deadline = time.monotonic() + limit
     while not condition():

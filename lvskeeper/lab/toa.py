@@ -18,7 +18,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.toa_server import root_cgroup
 from lvskeeper.lab.warm import own_cgroup
 
-PATIENCE: Final = 60.0
+CGROUP_TIMEOUT: Final = 60.0
 """Seconds until the processes of the cgroup have ended."""
 
 
@@ -70,7 +70,7 @@ def _join(cgroup: Path) -> None:
 
 def _remove(cgroup: Path) -> None:
     """Remove the cgroup; killed processes leave it a little later."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + CGROUP_TIMEOUT
     while True:
         try:
             cgroup.rmdir()

@@ -24,7 +24,7 @@ from urllib.parse import SplitResult, urlsplit
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.lab.program import Program
 
-STOP_DEADLINE: Final = 60.0
+STOP_TIMEOUT: Final = 60.0
 PAGE_LIMIT: Final = 1 << 20
 SLOW_RATE: Final = 0.5
 """Requests per second from SIGUSR1 until SIGUSR2."""
@@ -233,7 +233,7 @@ class Traffic:
         self._pid: int | None = None
         self._complete = float("-inf")
         """All requests that started before this time have ended."""
-        self._program = Program(namespace, arguments, self._take, patience=STOP_DEADLINE)
+        self._program = Program(namespace, arguments, self._take, timeout=STOP_TIMEOUT)
 
     def __enter__(self) -> Self:
         self._program.start()
@@ -291,7 +291,7 @@ class Traffic:
 
         Raises ``TimeoutError``.
         """
-        limit = self.timeout + STOP_DEADLINE
+        limit = self.timeout + STOP_TIMEOUT
         self._program.wait_for(lambda: self._complete, lambda complete: complete >= end, limit)
         with self._program.changed:
             return [answer for answer in self._answers if begin <= answer.started < end]

@@ -32,7 +32,7 @@ from lvskeeper.lab.signals import signals_unwind
 
 ACCELERATOR_VARIABLE: Final = "LVSKEEPER_ACCELERATOR"
 """Environment variable that allows only ``emulation``, or only ``kvm``."""
-BOOT_DEADLINE: Final = 600.0
+BOOT_TIMEOUT: Final = 600.0
 """Seconds. Under emulation a VM is up within 15 s on an idle machine, on a busy one much later."""
 
 
@@ -144,7 +144,7 @@ def _run_in_vm(argv: list[str], machine: Machine) -> int:
 
 
 def _first_up(machines: Sequence[Vm], image: Path) -> Vm:
-    booting, deadline, problem = list(machines), time.monotonic() + BOOT_DEADLINE, ""
+    booting, deadline, problem = list(machines), time.monotonic() + BOOT_TIMEOUT, ""
     while booting and time.monotonic() < deadline:
         for vm in tuple(booting):
             try:

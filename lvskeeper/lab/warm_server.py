@@ -39,7 +39,7 @@ LOADED_WHEN_IDLE: Final = (
     "cli.status", "cli.explain", "cli.reload", "lab.survivors", "doctor.needs",
 )  # fmt: skip
 """A fork imports all other modules itself, which only takes longer."""
-IDLE: Final = 2.0
+IDLE_DELAY: Final = 2.0
 """Seconds without a caller. An import makes the next caller wait."""
 ORDER_BYTES: Final = 1 << 20
 STREAMS: Final = 3
@@ -92,10 +92,10 @@ def _serve(listener: socket.socket, owner: int) -> NoReturn:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     _preload()
-    rest, pause = list(LOADED_WHEN_IDLE), IDLE
+    rest, pause = list(LOADED_WHEN_IDLE), IDLE_DELAY
     watched = [listener.fileno(), owner]
     while owner not in (ready := select.select(watched, [], [], pause if rest else None)[0]):
-        pause = IDLE if ready else 0
+        pause = IDLE_DELAY if ready else 0
         if not ready:
             _load(rest.pop(0))
             continue

@@ -16,7 +16,7 @@ from lvskeeper.lab.netns import Namespace, inside
 ETH_P_ALL: Final = 3
 SO_TIMESTAMPNS: Final = 35
 TIMESPEC: Final = Struct("@qq")
-LONGEST: Final = 2048
+MAX_FRAME_SIZE: Final = 2048
 CLOCK_READINGS: Final = 3
 """Readings of the clocks. Two clocks cannot be read at the same moment: on a busy machine another
 program may run in between for 30 ms and more. The closest pair of readings counts."""
@@ -30,7 +30,7 @@ FILTER: Final = (
     (0x30, 0, 0, 20),  # ldb: the next header of IPv6
     (0x15, 1, 0, 112),
     (0x15, 0, 1, 58),
-    (0x06, 0, 0, LONGEST),
+    (0x06, 0, 0, MAX_FRAME_SIZE),
     (0x06, 0, 0, 0),
 )
 """Classic BPF filter for ARP, VRRP and ICMPv6, so that the clients' requests cause no work here."""
@@ -132,7 +132,7 @@ class Wire:
         while not self._done.is_set():
             if not select.select([self._socket], [], [], 0.1)[0]:
                 continue
-            data, ancillary, _, _ = self._socket.recvmsg(LONGEST, 64)
+            data, ancillary, _, _ = self._socket.recvmsg(MAX_FRAME_SIZE, 64)
             seconds, nanoseconds = TIMESPEC.unpack(ancillary[0][2])
             at = seconds + nanoseconds / 1e9 - _day_ahead()
             if (seen := read_frame(data, at)) is not None:

@@ -11,7 +11,7 @@ from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
 from lvskeeper.lab import netns
-from lvskeeper.lab.daemon import START_DEADLINE, Daemon
+from lvskeeper.lab.daemon import START_TIMEOUT, Daemon
 from lvskeeper.lab.netns import Namespace, inside, run_ip, set_sysctls
 from lvskeeper.lab.syscalls import mount, umount
 from lvskeeper.lab.topology import QUICK, VIP_NETWORKS, VIPS4
@@ -114,7 +114,7 @@ class Site:
                 director.deny_file.write_text(DENIED)
                 stack.enter_context(director.daemon).start(wait=False)
             for director in self.directors:
-                director.daemon.wait_for("daemon_ready", timeout=START_DEADLINE)
+                director.daemon.wait_for("daemon_ready", timeout=START_TIMEOUT)
             wait_until(lambda: any(map(Director.is_master, self.directors)), pause=POLL)
             self.clients = stack.enter_context(contextlib.closing(Clients(self.client)))
             yield self

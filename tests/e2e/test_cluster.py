@@ -123,7 +123,7 @@ def test_connections_survive_a_handover(cluster: Cluster) -> None:
 
     with contextlib.ExitStack() as stack:
         clients = [
-            stack.enter_context(LongLived(cluster.lab.client, VIP, 80, patience=LIMIT))
+            stack.enter_context(LongLived(cluster.lab.client, VIP, 80, timeout=LIMIT))
             for _ in range(CLIENTS)
         ]
 

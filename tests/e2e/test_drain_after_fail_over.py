@@ -7,7 +7,7 @@ from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
 from lvskeeper.lab.pair import PRIORITIES, VIP4
-from lvskeeper.lab.survivors import PATIENCE
+from lvskeeper.lab.survivors import TIMEOUT
 from lvskeeper.lab.synced import SyncedPair
 from lvskeeper.lab.topology import real_server
 from lvskeeper.observe.status.views import OverridesView
@@ -43,4 +43,4 @@ def test_a_drain_waits_for_the_connections_that_came_from_the_peer(tmp_path):
             assert (override().state, override().connections) == ("draining", EACH)
             assert clients.survivors() == {"idle": 3 * EACH}
             assert not daemon.events("drain_ended")
-        daemon.wait_for("drain_ended", timeout=PATIENCE)
+        daemon.wait_for("drain_ended", timeout=TIMEOUT)

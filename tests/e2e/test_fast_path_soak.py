@@ -20,7 +20,7 @@ from support.exchanges import PORT, Datagrams, Servers, Stream
 from support.fast_site import PLAIN, Twins, route_replies, tallies_of
 
 from lvskeeper.lab.pair import VIP4, VIP6
-from lvskeeper.lab.survivors import PATIENCE
+from lvskeeper.lab.survivors import TIMEOUT
 from lvskeeper.lab.synced import SyncedPair, configuration
 from lvskeeper.lab.topology import real_server
 
@@ -176,7 +176,7 @@ class Soak:
     def reload(self):
         self.write()
         for daemon, mark in [(one, one.reload()) for one in self.site.pair.daemons.values()]:
-            daemon.wait_for("reload_applied", since=mark, timeout=PATIENCE)
+            daemon.wait_for("reload_applied", since=mark, timeout=TIMEOUT)
 
     def weigh(self):
         self.weights[1] = (self.weights[1] + 1) % 3
@@ -202,7 +202,7 @@ class Soak:
         self.site.destroy(2)
         self.site.served_by(1)
         self.site.revive(2)
-        self.site.pair.daemons[2].wait_for("state_sync_peer_found", since=mark, timeout=PATIENCE)
+        self.site.pair.daemons[2].wait_for("state_sync_peer_found", since=mark, timeout=TIMEOUT)
 
     def switch_off(self):
         for self.fast in (False, True):
@@ -241,7 +241,7 @@ async def test_no_connection_ends_or_hangs_only_with_the_fast_path(tmp_path):
         soak.prepare()
         site.start()
         for daemon in site.pair.daemons.values():  # rather now than after two hours
-            daemon.wait_for("fast_path_attached", timeout=PATIENCE)
+            daemon.wait_for("fast_path_attached", timeout=TIMEOUT)
         soak.began = time.monotonic()
         async with asyncio.TaskGroup() as tasks:
             for number in range(TWINS):

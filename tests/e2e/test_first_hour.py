@@ -85,7 +85,7 @@ def real_machine(folder: Path) -> Iterator[Machine]:
     with keepalived_site(folder, configuration(), KEPT) as site:
         others = [SERVER[number] for number in SERVER if number != KEPT]
         site.wait_for(lambda now: SERVER[KEPT] in now and not any(one in now for one in others))
-        with LongLived(site.lab.client, VIP, 80, patience=PATIENCE) as client:
+        with LongLived(site.lab.client, VIP, 80, timeout=PATIENCE) as client:
             wait_until(lambda: client.answers, lambda: client.error, limit=PATIENCE)
             start_server(site.lab, MOVING, folder)
             site.wait_for(lambda now: SERVER[MOVING] in now)

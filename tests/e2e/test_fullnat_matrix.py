@@ -342,7 +342,7 @@ def test_a_drained_and_a_removed_server_keep_their_connections(site: Site) -> No
     with contextlib.ExitStack() as stack:
         lives = [
             stack.enter_context(
-                LongLived(site.lab.client, site.vip(family), 80, patience=200, pause=0.5)
+                LongLived(site.lab.client, site.vip(family), 80, timeout=200, pause=0.5)
             )
             for family in (0, 1)
             for _ in SERVERS

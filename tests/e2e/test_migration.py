@@ -125,7 +125,7 @@ def site() -> Iterator[Site]:
         theirs.wait_for(lambda table: table.count("-> ") == 1 + len(SERVICES) and DEAD not in table)
         wait_until(lambda: NAT in addresses(lab.director), limit=PATIENCE)
         clients = {
-            vip: stack.enter_context(LongLived(lab.client, vip, 80, patience=GAP, pause=0.5))
+            vip: stack.enter_context(LongLived(lab.client, vip, 80, timeout=GAP, pause=0.5))
             for vip in VIPS4
         }
         wait_until(lambda: all(one.answers for one in clients.values()), limit=PATIENCE)

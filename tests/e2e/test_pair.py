@@ -15,7 +15,7 @@ from support.vip_times import VipTimes
 
 from lvskeeper.lab.pair import (
     DIRECTOR_TIMEOUT,
-    FENCE,
+    FENCE_TIMEOUT,
     VIP4,
     VIP6,
     Pair,
@@ -51,7 +51,7 @@ class Site:
     @property
     def active(self) -> int:
         """The one director that holds all VIPs; it is waited for."""
-        deadline = time.monotonic() + FENCE + SLACK
+        deadline = time.monotonic() + FENCE_TIMEOUT + SLACK
         while True:
             four, six = (self.pair.holders(vip) for vip in VIPS)
             if len(four) == 1 and four == six:
@@ -100,8 +100,8 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         pair.start()
         settled = time.time()
         with (
-            pair.traffic(VIP4, rate=RATE, patience=PATIENCE) as four,
-            pair.traffic(VIP6, rate=RATE, patience=PATIENCE) as six,
+            pair.traffic(VIP4, rate=RATE, timeout=PATIENCE) as four,
+            pair.traffic(VIP6, rate=RATE, timeout=PATIENCE) as six,
         ):
             for traffic in (four, six):
                 traffic.wait_for(lambda seen: seen.sent - seen.failed >= 10, 60)
@@ -175,7 +175,11 @@ def test_a_killed_director_serves_until_its_peer_has_taken_over(site: Site) -> N
     site.judge(seen, mark, takes=master_down(taker), lost_at_most=SLACK)
     assert site.active == taker, "the fence takes the VIPs from a dead director"
     # From its last refresh on; the kernel looks every now and then.
-    assert 0 < site.times.both(VIP4, day) < FENCE - (master_down(taker) - ADVERT_INTERVAL) + SLACK
+    assert (
+        0
+        < site.times.both(VIP4, day)
+        < FENCE_TIMEOUT - (master_down(taker) - ADVERT_INTERVAL) + SLACK
+    )
     site.pair.revive(active)
     assert site.active == taker
     assert site.through(site.more()) == {taker}

@@ -13,7 +13,7 @@ from support.scraping import Metrics, scrape
 
 from lvskeeper.lab.netns import Namespace, inside
 from lvskeeper.lab.pair import ECHO, PRIORITIES, VIP4, WEB
-from lvskeeper.lab.survivors import PATIENCE
+from lvskeeper.lab.survivors import TIMEOUT
 from lvskeeper.lab.synced import COOKIES, OVER6, SyncedPair
 from lvskeeper.lab.topology import CLIENT4, real_server
 from lvskeeper.observe.metrics.catalogue import METRICS
@@ -96,7 +96,7 @@ class Site:
 
         What is wrong still is shown.
         """
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         while wrong := insane(director, self.scrape(director.number)):
             assert time.monotonic() < deadline, wrong
             time.sleep(0.5)
@@ -106,7 +106,7 @@ class Site:
         mark = time.monotonic()
         server = f"{real_server(1)[0]}:{WEB}"
         self.pair.run(number, "ipvsadm", "-d", "-t", f"{VIP4}:{TCP_PORT}", "-r", server)
-        self.pair.pair.daemons[number].wait_for("drift_repaired", since=mark, timeout=PATIENCE)
+        self.pair.pair.daemons[number].wait_for("drift_repaired", since=mark, timeout=TIMEOUT)
 
 
 @pytest.fixture

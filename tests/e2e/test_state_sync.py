@@ -11,7 +11,7 @@ from typing import Final
 import pytest
 
 from lvskeeper.lab import warm
-from lvskeeper.lab.survivors import PATIENCE
+from lvskeeper.lab.survivors import TIMEOUT
 from lvskeeper.lab.synced import COOKIES, OVER6, SyncedPair, wait_until
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(600)]
@@ -70,11 +70,11 @@ def test_all_connections_outlive_the_death_of_their_director_and_the_way_back(
         site.served_by(taker)
         assert clients.survivors() == ALL
         log = site.pair.daemons[taker]
-        took_over = log.wait_for("state_sync_took_over", since=mark, timeout=PATIENCE)
+        took_over = log.wait_for("state_sync_took_over", since=mark, timeout=TIMEOUT)
         assert took_over.fields["known"] >= len(clients)
         assert took_over.fields["ipvs"] == "backup"
-        log.wait_for("state_sync_hold_ended", since=mark, timeout=PATIENCE)
-        log.wait_for("state_sync_cuts", since=mark, timeout=PATIENCE)
+        log.wait_for("state_sync_hold_ended", since=mark, timeout=TIMEOUT)
+        log.wait_for("state_sync_cuts", since=mark, timeout=TIMEOUT)
         # IPVS would take one server after the other, but for what its sync daemon has brought.
         assert {site.server_of_client() for _ in range(3)} == {server}
 
@@ -95,7 +95,7 @@ def test_without_state_sync_the_same_death_cuts_what_ipvs_cannot_keep(site: Sync
     taker = 3 - active
     site.write(synced=False)
     mark = site.pair.daemons[active].reload()
-    site.pair.daemons[active].wait_for("reload_applied", since=mark, timeout=PATIENCE)
+    site.pair.daemons[active].wait_for("reload_applied", since=mark, timeout=TIMEOUT)
     if site.pair.daemons[taker].pids:
         site.pair.daemons[taker].stop()
     site.pair.revive(taker)

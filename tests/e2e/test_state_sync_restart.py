@@ -5,7 +5,7 @@ from typing import Final
 
 import pytest
 
-from lvskeeper.lab.survivors import PATIENCE
+from lvskeeper.lab.survivors import TIMEOUT
 from lvskeeper.lab.synced import KINDS, SyncedPair
 
 pytestmark = [
@@ -23,7 +23,7 @@ def test_both_directors_are_restarted_in_turn_and_no_connection_is_lost(tmp_path
         site.start()
         active = site.active
         with (
-            site.pair.traffic(rate=RATE, patience=PATIENCE) as traffic,
+            site.pair.traffic(rate=RATE, timeout=TIMEOUT) as traffic,
             site.open_connections(list(KINDS), EACH) as clients,
         ):
             # The backup first, as an operator would; then the active director, which stays backup.

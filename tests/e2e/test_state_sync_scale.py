@@ -14,7 +14,7 @@ from typing import Final
 import pytest
 
 from lvskeeper.lab.pair import PRIORITIES
-from lvskeeper.lab.survivors import PATIENCE
+from lvskeeper.lab.survivors import TIMEOUT
 from lvskeeper.lab.synced import COOKIES, OVER6, SYNC, SyncedPair
 
 pytestmark = [
@@ -105,7 +105,7 @@ def test_all_survive_faults_of_the_backup_a_lossy_link_and_a_fail_over(site: Syn
         for fault in (flush, restart, reboot):
             mark = time.monotonic()
             fault(site, taker)
-            site.pair.daemons[taker].wait_for("state_sync_keeps", since=mark, timeout=PATIENCE)
+            site.pair.daemons[taker].wait_for("state_sync_keeps", since=mark, timeout=TIMEOUT)
             site.knows(taker, clients)
             assert site.tracked(active) == MANY, fault.__name__
         mark = time.monotonic()

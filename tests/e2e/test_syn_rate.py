@@ -213,7 +213,7 @@ def test_connections_outlive_the_begin_and_the_end_of_a_flood(site: Site) -> Non
     with contextlib.ExitStack() as stack:
 
         def open_connections() -> list[LongLived]:
-            made = (LongLived(site.lab.client, one.vip, one.port, patience=60) for one in webs)
+            made = (LongLived(site.lab.client, one.vip, one.port, timeout=60) for one in webs)
             return list(map(stack.enter_context, made))
 
         lasting = open_connections()

@@ -212,7 +212,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         )
         daemon.wait_for("daemon_ready", timeout=180)
         veterans = [
-            stack.enter_context(LongLived(lab.client, vip, 80, patience=PATIENCE))
+            stack.enter_context(LongLived(lab.client, vip, 80, timeout=PATIENCE))
             for vip in (PROXIED4, PROXIED6, NAT4, PLAIN4)
         ]
         counter = SynCounter(lab.servers, (8080, 2525))
@@ -366,7 +366,7 @@ def test_connections_outlive_reloads_that_turn_cookies_off_and_on(
         pass
     wait_until(lambda: site.syns_at_servers() - before >= 51)
     site.all_live()
-    with LongLived(site.lab.client, PROXIED4, 80, patience=PATIENCE) as plain:
+    with LongLived(site.lab.client, PROXIED4, 80, timeout=PATIENCE) as plain:
         site.reload(configuration())
         site.all_live()
         before, answers = site.syns_at_servers(), plain.answers

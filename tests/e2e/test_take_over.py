@@ -65,7 +65,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     folder = tmp_path_factory.mktemp("take-over")
     with keepalived_site(folder, CONFIG, 3) as theirs:
         theirs.wait_for(lambda table: VIP in table and DEAD not in table)
-        with LongLived(theirs.lab.client, VIP, 80, patience=PATIENCE) as client:
+        with LongLived(theirs.lab.client, VIP, 80, timeout=PATIENCE) as client:
             wait_until(lambda: client.answers, lambda: client.error, limit=PATIENCE)
             yield Site(theirs, folder / "run", client)
 

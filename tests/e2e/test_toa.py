@@ -16,7 +16,7 @@ from support.asking import TIMEOUT, Page, ask
 from support.toa import NEEDS_PROGRAMS, place, without_ipvs
 
 from lvskeeper.kernel.bpf.toa_server import enable, status
-from lvskeeper.lab.daemon import START_DEADLINE, Daemon
+from lvskeeper.lab.daemon import START_TIMEOUT, Daemon
 from lvskeeper.lab.netns import set_sysctls
 from lvskeeper.lab.pair import VIP4
 from lvskeeper.lab.servers import Server, nginx_server
@@ -133,7 +133,7 @@ def site(
         with room.joined():
             nginx_server(lab.servers[0], "rs1", 8080, folder / "nginx")
             Server(lab.servers[1], "rs2", http=[8080]).start()
-        daemon.wait_for("daemon_ready", timeout=START_DEADLINE)
+        daemon.wait_for("daemon_ready", timeout=START_TIMEOUT)
         yield made
 
 

@@ -21,7 +21,7 @@ from lvskeeper.access.rules import TABLE, Present, Table
 from lvskeeper.access.spec import Access, Networks
 from lvskeeper.fullnat.nft_parts import removal
 from lvskeeper.ipvs.types import Family, Protocol, ServiceKey
-from lvskeeper.lab.daemon import START_DEADLINE, Daemon
+from lvskeeper.lab.daemon import START_TIMEOUT, Daemon
 from lvskeeper.lab.netns import Namespace, inside, set_sysctls
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import (
@@ -217,7 +217,7 @@ def start_director(lab: Laboratory, folder: Path) -> Iterator[Daemon]:
         make_direct_server(lab.direct)
         for port in (HTTP, TUNNEL):
             nginx_server(lab.direct, "direct", port, folder / f"direct{port}")
-        daemon.wait_for("daemon_ready", timeout=START_DEADLINE)
+        daemon.wait_for("daemon_ready", timeout=START_TIMEOUT)
         yield daemon
 
 

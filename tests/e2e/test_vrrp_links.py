@@ -42,7 +42,7 @@ def _make_and_wait(it: Site) -> None:
     it.wait("MASTER", since=since)
     it.wait_for_holders(OWN)
     assert VIP in it.addresses(LATE)
-    it.daemon.ask_for_reports()
+    it.daemon.request_reports()
     event = it.daemon.wait_for("vrrp_report", since=since)
     assert event.fields["sent"] > 0
     assert event.fields["announced"].startswith(f"{VIP} "), event

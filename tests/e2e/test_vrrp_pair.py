@@ -92,7 +92,7 @@ def received_one_way(folder: Path) -> None:
         assert began.fields["weaker"] == "192.0.2.2 (priority 100, every 0.1 s)"
         assert began.fields["why"] == "higher priority"
         it.wait_for_holders(OWN, THEIRS)
-        asked = it.daemon.ask_for_reports()
+        asked = it.daemon.request_reports()
         why = it.daemon.wait_for("vrrp_report", since=asked).fields["why"]
         assert re.search(
             r"contention for [\d.]+ m?s between 192\.0\.2\.1 .* and 192\.0\.2\.2 .*: "

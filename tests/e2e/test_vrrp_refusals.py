@@ -13,7 +13,7 @@ from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, Site, instance, site
 from support.waiting import wait_until
 
-from lvskeeper.lab.daemon import START_DEADLINE
+from lvskeeper.lab.daemon import START_TIMEOUT
 from lvskeeper.units import parse_address
 
 pytestmark = pytest.mark.root
@@ -145,7 +145,7 @@ def ipv6_switched_off(folder: Path) -> None:
             ),
             "the cause is not named",
         )
-        it.daemon.ask_for_reports()
+        it.daemon.request_reports()
         why = it.daemon.wait_for("vrrp_report", since=since).fields["why"]
         assert cause in why, why
         # Without IPv6 on both, the IPv4 address stays
@@ -178,7 +178,7 @@ def without_the_privilege(folder: Path) -> None:
             events = [json.loads(line) for line in log.read_text().splitlines()]
             return [line["faults"] for line in events if line["event"] == "vrrp_faults_changed"]
 
-        wait_until(lambda: bool(faults()), log.read_text, limit=START_DEADLINE)
+        wait_until(lambda: bool(faults()), log.read_text, limit=START_TIMEOUT)
         assert faults() == [
             f"refused by the kernel (add address {VIP}/32 dev {DEVICE}: Operation not permitted)"
         ]

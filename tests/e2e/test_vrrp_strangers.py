@@ -57,7 +57,7 @@ def test_differences_are_logged_once_and_counted(tmp_path: Path) -> None:
         # once as a backup, once more as the master that it became
         assert len(it.daemon.events("vrrp_advert_rejected")) <= 2
         it.wait_for_holders(OWN, THEIRS, vip="192.0.2.106")
-        asked = it.daemon.ask_for_reports()
+        asked = it.daemon.request_reports()
         report = it.daemon.wait_for("vrrp_report", since=asked, instance="secret")
         (count,) = re.findall(r"(\d+)$", report.fields["rejected"])
         assert int(count) >= 3, report

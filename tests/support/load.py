@@ -230,7 +230,7 @@ class Load:
         for address, port in targets:
             arguments += ["--target", address, str(port)]
         self._score = Score()
-        self._program = Program(namespace, arguments, self._take, patience=STOP_DEADLINE)
+        self._program = Program(namespace, arguments, self._take, timeout=STOP_DEADLINE)
 
     def __enter__(self) -> Self:
         self._program.start()

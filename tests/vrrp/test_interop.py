@@ -331,7 +331,7 @@ def _they_are_deaf(pair: Match, stronger: Duel, lower: Duel, higher: Duel) -> No
         assert began.fields["stronger"].startswith(f"{format_address(duel.source)} (priority")
         assert began.fields["weaker"].startswith(f"{format_address(duel.peer)} (priority")
         assert began.fields["why"] == why
-        asked = pair.daemon.ask_for_reports()
+        asked = pair.daemon.request_reports()
         logged = pair.await_event(duel, "vrrp_report", since=asked).fields["why"]
         assert re.search(r"contention for [0-9.]+ m?s between", logged), logged
     pair.lan.heal(pair.lan.theirs)
