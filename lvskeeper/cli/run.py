@@ -116,7 +116,7 @@ def run(args: argparse.Namespace) -> int:
     file = LogFile(args.log_file)
     writer, pid = start_writer(file, lambda: name_process("log"))
     try:
-        return _serve(args, writer, file.trouble)
+        return _serve(args, writer, file.open_error)
     finally:
         os.close(writer)
         await_writer(pid)

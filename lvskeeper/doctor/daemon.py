@@ -7,7 +7,7 @@ from lvskeeper.daemon.compile.service import UNIT, Service
 from lvskeeper.doctor.findings import Finding, carried, problem
 from lvskeeper.doctor.weights import weights
 from lvskeeper.observe.status.kernel_state import misplaced_vips
-from lvskeeper.observe.status.snapshot import DEATHS_KEPT, Snapshot
+from lvskeeper.observe.status.snapshot import DEATH_TIMEOUT, Snapshot
 from lvskeeper.units import format_count, format_duration
 
 OFTEN: Final = 3
@@ -22,7 +22,7 @@ def running(snapshot: Snapshot, unit: str = UNIT) -> Iterator[Finding]:
     for role in daemon.roles:
         if role.deaths >= OFTEN:
             text = f"the {role.name} process has died {role.deaths} times in the last"
-            yield problem("daemon", f"{text} {format_duration(DEATHS_KEPT)}", log)
+            yield problem("daemon", f"{text} {format_duration(DEATH_TIMEOUT)}", log)
     yield from (problem("daemon", reported.message, log) for reported in snapshot.problems)
     for refusal in snapshot.refusals:
         yield problem(
@@ -47,7 +47,7 @@ def restarts(service: Service, age: float | None) -> Iterator[Finding]:
     elif state.sub == "auto-restart" or (state.active in _BETWEEN and state.restarts):
         text = f"{unit} is not up after {format_count(state.restarts, 'restart')} by systemd"
         yield problem("service", text, log)
-    elif state.active == "active" and state.restarts >= OFTEN and (age or 0.0) < DEATHS_KEPT:
+    elif state.active == "active" and state.restarts >= OFTEN and (age or 0.0) < DEATH_TIMEOUT:
         text = f"systemd has restarted {unit} {state.restarts} times, last a moment ago"
         yield problem("service", text, log)
 

@@ -17,7 +17,7 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.fullnat.sync_readiness import FAILURE_TIMEOUT
 from lvskeeper.kernel.ipvs.proc import parse_backends
 from lvskeeper.lab.netns import inside
-from lvskeeper.observe.page.overview import troubles
+from lvskeeper.observe.page.overview import problem_lines
 
 WATCHED = 2 * PAUSE
 """Seconds after the allowed outage for which a fault still holds."""
@@ -144,7 +144,7 @@ class Trials:
                 with contextlib.suppress(OperatorError):  # `status` says that it does not answer
                     snapshot = director.snapshot()
                     found.update(_untruths(director, snapshot))
-                    shown = str(list(troubles(snapshot)))
+                    shown = str(list(problem_lines(snapshot)))
                     unseen -= {(director, words) for _, words in unseen if words in shown}
             assert not found & before, found & before
             before = found
@@ -169,7 +169,7 @@ class Trials:
             yield "there is not one master"
         for director in self._site.directors:
             snapshot = director.snapshot()
-            yield from ((director.name, trouble) for trouble in troubles(snapshot))
+            yield from ((director.name, trouble) for trouble in problem_lines(snapshot))
             yield from _untruths(director, snapshot)
             sync = snapshot.director and snapshot.director.state_sync
             if not (sync and sync.keeps):

@@ -21,7 +21,7 @@ from lvskeeper.daemon.runtime.gc_pause import GC
 from lvskeeper.kernel.ipvs.proc import read_traffic
 from lvskeeper.observe.metrics.metric import Facts, Suite
 from lvskeeper.observe.status.snapshot import Snapshot
-from lvskeeper.observe.status.views import STALE_AFTER
+from lvskeeper.observe.status.views import STALE_TIMEOUT
 
 if TYPE_CHECKING:
     from lvskeeper.observe.page.history import History
@@ -121,7 +121,7 @@ class Pages:
         silent = [
             f"the {role.name} role has been silent for {role.beat_age:.1f} s\n"
             for role in snapshot.daemon.roles
-            if role.beat_age is not None and role.beat_age > STALE_AFTER
+            if role.beat_age is not None and role.beat_age > STALE_TIMEOUT
         ]
         return _answer(503 if silent else 200, "".join(silent or ["ok\n"]).encode())
 

@@ -72,7 +72,7 @@ def event_of(  # noqa: C901, PLR0911, PLR0912 - one case an effect
         case fx.LowerDiscarded() | fx.LowerHeard():
             return _lower(effect, runtime, state)
         case fx.OwnAddressHeard():
-            return events.VrrpOwnAddressHeard(name)
+            return events.VrrpOwnAddressReceived(name)
         case fx.OwnerConflict(rival=rival):
             return events.VrrpOwnerConflict(name, format_address(rival))
         case fx.PreemptDelayStarted(until=until):
@@ -92,7 +92,7 @@ def event_of(  # noqa: C901, PLR0911, PLR0912 - one case an effect
 
 def _lower(
     effect: fx.LowerDiscarded | fx.LowerHeard, runtime: InstanceRuntime, state: State
-) -> events.VrrpLowerHeard | events.VrrpLowerUntold | None:
+) -> events.VrrpLowerReceived | events.VrrpLowerUntold | None:
     """Return the event for a weaker router, if it is new; the last event covers all that follow."""
     known, source = runtime.insisted, effect.source
     if source in known or len(known) >= MAX_COMPLAINTS:
@@ -101,7 +101,7 @@ def _lower(
     peer = format_address(source)
     if len(known) == MAX_COMPLAINTS:
         return events.VrrpLowerUntold(runtime.name, state.value, MAX_COMPLAINTS, peer)
-    return events.VrrpLowerHeard(runtime.name, state.value, peer, effect.priority)
+    return events.VrrpLowerReceived(runtime.name, state.value, peer, effect.priority)
 
 
 def report(

@@ -65,7 +65,7 @@ class VrrpNotifier:
             self._on_script, runner, on_waiting=lambda *wait: emit(waiting_event(*wait))
         )
         self._pipes = Fifos(
-            lambda text: emit(notify_events.NotifyTroubled(text)), runner, reader_pause=reader_pause
+            lambda text: emit(notify_events.NotifyProblem(text)), runner, reader_pause=reader_pause
         )
 
     def configure(self, spec: RouterSpec) -> None:
@@ -276,7 +276,7 @@ class VrrpNotifier:
             case news.ScriptUnstarted(name, reason):
                 self._report_problem(TrackKind.SCRIPT, name, f"could not be started: {reason}")
             case news.ScriptHostLost(reason):
-                self._emit(vrrp_events.TrackTroubled("all scripts", f"started anew: {reason}"))
+                self._emit(vrrp_events.TrackProblem("all scripts", f"started anew: {reason}"))
             case news.FileChanged(name, old, new):
                 self._report_track(TrackKind.FILE, name, str(new), f"was {old}")
             case news.FileUnwatched(name, path, reason):
@@ -290,7 +290,7 @@ class VrrpNotifier:
                 self._report_track(TrackKind.PROCESS, name, status, f"{count} processes")
             case news.ProcessesPolled(reason):
                 detail = f"counted once a second: {reason}"
-                self._emit(vrrp_events.TrackTroubled("all processes", detail))
+                self._emit(vrrp_events.TrackProblem("all processes", detail))
             case _:
                 assert_never(item)
 
@@ -298,4 +298,4 @@ class VrrpNotifier:
         self._emit(vrrp_events.TrackChanged(str(TrackId(kind, name)), status, detail))
 
     def _report_problem(self, kind: TrackKind, name: str, detail: str) -> None:
-        self._emit(vrrp_events.TrackTroubled(str(TrackId(kind, name)), detail))
+        self._emit(vrrp_events.TrackProblem(str(TrackId(kind, name)), detail))

@@ -42,7 +42,7 @@ from lvskeeper.observe.events.event_ring import EventsView
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.nodes import DirectorHealth
 from lvskeeper.observe.status.snapshot import (
-    DEATHS_KEPT,
+    DEATH_TIMEOUT,
     DaemonView,
     Problem,
     RecordingView,
@@ -309,7 +309,7 @@ def _view_of_idle(question: RoleQuestion) -> msgspec.Struct | None:
 
 
 def _role_view(slot: RoleSlot, now: float, *, needed: bool) -> RoleView:
-    role, deaths = slot.role, sum(now - death < DEATHS_KEPT for death in slot.deaths)
+    role, deaths = slot.role, sum(now - death < DEATH_TIMEOUT for death in slot.deaths)
     if role is None:
         return RoleView(slot.name, None, None, None, needed, deaths)
     return RoleView(slot.name, role.pid, now - role.born, now - role.last_sign, needed, deaths)

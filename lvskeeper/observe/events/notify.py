@@ -59,7 +59,7 @@ class ScriptFailed(Event, frozen=True):
 
 
 @final
-class NotifyTroubled(Event, frozen=True):
+class NotifyProblem(Event, frozen=True):
     """A notify FIFO or its reader does not work as configured; VRRP itself is not affected."""
 
     NAME: ClassVar = "notify_troubled"

@@ -66,7 +66,7 @@ class StateSyncPeerFound(Event, frozen=True):
 
 
 @final
-class StateSyncTroubled(Event, frozen=True):
+class StateSyncProblem(Event, frozen=True):
     """Some connections were not copied between the directors; a fail-over now may cut them."""
 
     NAME: ClassVar = "state_sync_troubled"

@@ -194,7 +194,7 @@ class VrrpIntervalLearned(Event, frozen=True):
 
 
 @final
-class VrrpLowerHeard(Event, frozen=True):
+class VrrpLowerReceived(Event, frozen=True):
     """Another router advertises with a lower priority than this router has.
 
     Logged once for each router until the next transition.
@@ -227,7 +227,7 @@ class VrrpLowerUntold(Event, frozen=True):
 
 
 @final
-class VrrpOwnAddressHeard(Event, frozen=True):
+class VrrpOwnAddressReceived(Event, frozen=True):
     """An advert arrived with this router's own address and priority."""
 
     NAME: ClassVar = "vrrp_own_address_heard"
@@ -401,7 +401,7 @@ class TrackChanged(Event, frozen=True):
 
 
 @final
-class TrackTroubled(Event, frozen=True):
+class TrackProblem(Event, frozen=True):
     """A tracked item cannot be monitored as configured; not repeated until that changes."""
 
     NAME: ClassVar = "track_troubled"

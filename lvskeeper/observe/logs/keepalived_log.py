@@ -73,17 +73,17 @@ def _of_vrrp(event: Event) -> Iterator[str]:  # noqa: C901, PLR0912 - one case a
         case v.VrrpPreemptDelay():
             word = "start" if event.change == "began" else "stop"
             yield f"({event.instance}) {word} preempt delay"
-        case v.VrrpLowerHeard(state="MASTER"):
+        case v.VrrpLowerReceived(state="MASTER"):
             yield (
                 f"({event.instance}) Received advert from {event.peer} with lower priority "
                 f"{event.peer_priority}, forcing new election"
             )
-        case v.VrrpLowerHeard():
+        case v.VrrpLowerReceived():
             yield (
                 f"({event.instance}) received lower priority ({event.peer_priority}) advert from "
                 f"{event.peer} - discarding"
             )
-        case v.VrrpOwnAddressHeard():
+        case v.VrrpOwnAddressReceived():
             yield (
                 f"({event.instance}) WARNING - equal priority advert received from remote host "
                 "with our IP address."

@@ -18,7 +18,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.older_kernels import open_exit_descriptor
 from lvskeeper.kernel.system.safe_paths import open_file
 
-LOOK: Final = 1.0
+ROTATION_CHECK_INTERVAL: Final = 1.0
 """Seconds between checks that the path still refers to the open file."""
 
 READ_SIZE: Final = 1 << 16
@@ -26,7 +26,7 @@ MAX_KEPT: Final = 1 << 20
 """Bytes kept while the file cannot be written, for example on a full disk. Older ones are lost."""
 
 MODE: Final = 0o640
-DISK_TROUBLE: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EIO})
+DISK_ERRORS: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EIO})
 """Errors that are no mistake in the options, and may end."""
 
 
@@ -36,7 +36,7 @@ class LogFile:
 
     def __init__(self, path: Path) -> None:
         """Open *path*; raise :class:`OperatorError` if that fails on a sound disk."""
-        self.trouble: OperatorError | None = None
+        self.open_error: OperatorError | None = None
         """Why it could not be opened at first; each write tries again."""
         self._path = path
         self._number = -1
@@ -46,9 +46,9 @@ class LogFile:
             self._open()
         except OSError as error:
             message = f"cannot open the log file {path}: {error.strerror}"
-            if error.errno in DISK_TROUBLE:
+            if error.errno in DISK_ERRORS:
                 hint = f"{path.parent} must be writable and have free space."
-                self.trouble = OperatorError(message, status=ExitStatus.KERNEL, hint=hint)
+                self.open_error = OperatorError(message, status=ExitStatus.KERNEL, hint=hint)
                 return
             raise OperatorError(
                 message,
@@ -60,7 +60,7 @@ class LogFile:
         """Append *data*, after any data that could not be written before."""
         self._kept = (self._kept + data)[-MAX_KEPT:]
         with contextlib.suppress(OSError):
-            self._look()
+            self._check_rotation()
             while self._kept:
                 self._kept = self._kept[os.write(self._number, self._kept) :]
 
@@ -77,9 +77,9 @@ class LogFile:
         self.close()
         self._number = number
 
-    def _look(self) -> None:
+    def _check_rotation(self) -> None:
         now = time.monotonic()
-        if self._number >= 0 and now - self._looked < LOOK:
+        if self._number >= 0 and now - self._looked < ROTATION_CHECK_INTERVAL:
             return
         self._looked = now
         try:
@@ -110,11 +110,11 @@ def start_writer(file: LogFile, on_start: Callable[[], None] = lambda: None) -> 
     return writer, pid
 
 
-def await_writer(pid: int, patience: float = 2.0) -> None:
+def await_writer(pid: int, timeout: float = 2.0) -> None:
     """Wait until the process of :func:`start_writer` has written all; kill it if it hangs."""
     descriptor = open_exit_descriptor(pid)
     try:
-        if not select.select([descriptor], [], [], patience)[0]:
+        if not select.select([descriptor], [], [], timeout)[0]:
             os.kill(pid, signal.SIGKILL)
         os.waitpid(pid, 0)
     finally:

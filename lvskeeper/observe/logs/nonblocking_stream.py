@@ -33,7 +33,7 @@ class RoleStream:
             self._socket = socket.socket(fileno=os.dup(number))
             self._number = self._socket.fileno()
         else:
-            self._number = _open_anew(number)
+            self._number = _reopen(number)
 
     def isatty(self) -> bool:
         """Return whether this is a terminal."""
@@ -127,7 +127,7 @@ class RoleStream:
             self._wait_no_more()
 
 
-def _open_anew(number: int) -> int:
+def _reopen(number: int) -> int:
     """Return a non-blocking descriptor of the same pipe or terminal."""
     flags = os.O_WRONLY | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
     if stat.S_ISREG(os.fstat(number).st_mode):

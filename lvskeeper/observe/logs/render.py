@@ -135,9 +135,9 @@ def without_repeats(emit: Emit) -> Emit:
     repeats = Repeats()
     timer: list[asyncio.TimerHandle] = []
 
-    def settle() -> None:
+    def report_repeats() -> None:
         timer.clear()
-        for event in repeats.settle(time.monotonic()):
+        for event in repeats.summaries(time.monotonic()):
             emit(event)
         arm()
 
@@ -147,7 +147,7 @@ def without_repeats(emit: Emit) -> Emit:
         with contextlib.suppress(RuntimeError):
             loop = asyncio.get_running_loop()
             wait = max(0.0, repeats.deadline - time.monotonic())
-            timer.append(loop.call_later(wait, settle))
+            timer.append(loop.call_later(wait, report_repeats))
 
     def emit_or_count(event: Event) -> None:
         for summary in repeats.admit(event, time.monotonic()):

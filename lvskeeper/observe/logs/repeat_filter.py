@@ -13,7 +13,7 @@ from lvskeeper.units import format_duration
 MAX_LOGGED: Final = 5
 """How often the same event is logged in one window."""
 
-WINDOW: Final = 60.0
+SUMMARY_DELAY: Final = 60.0
 """Seconds from the first occurrence until the number of suppressed repeats is logged."""
 
 MAX_KINDS: Final = 4096
@@ -44,7 +44,7 @@ class Repeats:
 
     def admit(self, event: Event, now: float) -> list[Event]:
         """Return the events to log now; *event* is not among them if it repeats too often."""
-        events = self.settle(now)
+        events = self.summaries(now)
         key = _key(event)
         seen = self._seen.get(key)
         if seen is None:
@@ -55,13 +55,13 @@ class Repeats:
         seen.latest = event
         return [*events, event] if seen.times <= MAX_LOGGED else events
 
-    def settle(self, now: float) -> list[Event]:
+    def summaries(self, now: float) -> list[Event]:
         """Return a summary event for each window that has ended with suppressed repeats."""
         events: list[Event] = []
         # Sorted by the time of the first occurrence
         while self._seen:
             key, seen = next(iter(self._seen.items()))
-            if now - seen.first < WINDOW:
+            if now - seen.first < SUMMARY_DELAY:
                 break
             del self._seen[key]
             events += _summary(seen, now)
@@ -75,8 +75,8 @@ class Repeats:
 
     @property
     def deadline(self) -> float:
-        """When to call :meth:`settle` next."""
-        return next(iter(self._seen.values())).first + WINDOW if self._seen else inf
+        """When to call :meth:`summaries` next."""
+        return next(iter(self._seen.values())).first + SUMMARY_DELAY if self._seen else inf
 
 
 def _summary(seen: _Seen, now: float) -> list[Event]:

@@ -61,9 +61,9 @@ class Log:
     def flush(self) -> None:
         """Do nothing: :meth:`write` has already written what it could."""
 
-    def finish(self, patience: float) -> None:
+    def finish(self, timeout: float) -> None:
         """Write buffered lines, for at most *patience* seconds, and close the streams."""
-        deadline = time.monotonic() + patience
+        deadline = time.monotonic() + timeout
         for stream in self.streams:
             while stream.waiting and (left := deadline - time.monotonic()) > 0:
                 select.select([], [stream.fileno()], [], left)

@@ -11,7 +11,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 
 SOCKET: Final = Path("/dev/log")
 
-PAUSE: Final = 1.0
+RECONNECT_DELAY: Final = 1.0
 """Seconds between attempts to reconnect to syslog."""
 
 MAX_LINE: Final = 8192
@@ -116,7 +116,7 @@ class SyslogStream:
                     self._socket = made
                     return made
                 made.close()
-            self._again = time.monotonic() + PAUSE
+            self._again = time.monotonic() + RECONNECT_DELAY
         return self._socket
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Final
 
-from lvskeeper.observe.metrics.metric import Facts, Kind, Metric, Sample, one
+from lvskeeper.observe.metrics.metric import Facts, Kind, Metric, Sample, single
 from lvskeeper.observe.status.access_views import AccessView
 
 
@@ -26,7 +26,7 @@ def _busiest(facts: Facts) -> Iterable[Sample]:
 
 
 def _denials(facts: Facts) -> Iterable[Sample]:
-    return one(len(_access(facts).denials) if facts.snapshot.director else None)
+    return single(len(_access(facts).denials) if facts.snapshot.director else None)
 
 
 ACCESS_METRICS: Final = (

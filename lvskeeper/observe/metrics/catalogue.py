@@ -7,7 +7,7 @@ from lvskeeper.observe.metrics.access import ACCESS_METRICS
 from lvskeeper.observe.metrics.bfd import BFD_METRICS
 from lvskeeper.observe.metrics.cluster import CLUSTER_METRICS
 from lvskeeper.observe.metrics.compat import COMPAT_METRICS
-from lvskeeper.observe.metrics.metric import Facts, Metric, Sample, one
+from lvskeeper.observe.metrics.metric import Facts, Metric, Sample, single
 from lvskeeper.observe.metrics.services import SERVICE_METRICS
 from lvskeeper.observe.metrics.vrrp import VRRP_METRICS
 from lvskeeper.observe.status.snapshot import RoleView
@@ -70,32 +70,32 @@ DAEMON_METRICS: Final = (
         "Contradictions between the kernel and the state that the roles report, for example a "
         "missing virtual address. `lvskeeper status` lists them.",
         (),
-        lambda facts: one(len(facts.snapshot.mismatches)),
+        lambda facts: single(len(facts.snapshot.mismatches)),
     ),
     Metric(
         "lvskeeper_kernel_refusals",
         "Addresses, rules, sysctls and other settings that the kernel refuses, besides changes of "
         "the IPVS table. `lvskeeper status` lists them.",
         (),
-        lambda facts: one(len(facts.snapshot.refusals)),
+        lambda facts: single(len(facts.snapshot.refusals)),
     ),
     Metric(
         "lvskeeper_uptime_seconds",
         "Seconds since the daemon started.",
         (),
-        lambda facts: one(facts.snapshot.daemon.age),
+        lambda facts: single(facts.snapshot.daemon.age),
     ),
     Metric(
         "lvskeeper_configuration_generation",
         "Number of the active configuration; it increases whenever one is applied to a role.",
         (),
-        lambda facts: one(facts.snapshot.daemon.generation),
+        lambda facts: single(facts.snapshot.daemon.generation),
     ),
     Metric(
         "lvskeeper_configuration_age_seconds",
         "Seconds since a configuration was last applied.",
         (),
-        lambda facts: one(facts.snapshot.daemon.applied_age),
+        lambda facts: single(facts.snapshot.daemon.applied_age),
     ),
     Metric(
         "lvskeeper_last_reload_successful",
@@ -110,7 +110,7 @@ DAEMON_METRICS: Final = (
         "lvskeeper_last_reload_age_seconds",
         "Seconds since the last reload ended.",
         (),
-        lambda facts: one(facts.snapshot.daemon.reload_age),
+        lambda facts: single(facts.snapshot.daemon.reload_age),
     ),
     Metric(
         "lvskeeper_role_answers",

@@ -11,7 +11,7 @@ from itertools import zip_longest
 from typing import Final
 
 from lvskeeper.kernel.ipvs.proc import Backend, Totals
-from lvskeeper.observe.metrics.metric import Facts, Kind, Metric, Sample, Suite, one
+from lvskeeper.observe.metrics.metric import Facts, Kind, Metric, Sample, Suite, single
 from lvskeeper.observe.status.router_views import InstanceView
 from lvskeeper.vrrp.packet_verdict import RejectKind
 
@@ -37,7 +37,7 @@ def _instances(facts: Facts) -> tuple[InstanceView, ...]:
 
 
 def _up(facts: Facts) -> Iterable[Sample]:
-    return one(1.0 if facts.snapshot.problem_of("router") is None else 0.0)
+    return single(1.0 if facts.snapshot.problem_of("router") is None else 0.0)
 
 
 def _states(facts: Facts, *, excluded: bool) -> Iterable[Sample]:
@@ -101,7 +101,7 @@ def _backends(name: str, text: str, value: Callable[[Backend], int]) -> Metric:
 
 def _totals(name: str, text: str, value: Callable[[Totals], int]) -> Metric:
     def read(facts: Facts) -> Iterable[Sample]:
-        return one(value(facts.traffic.totals)) if facts.traffic else ()
+        return single(value(facts.traffic.totals)) if facts.traffic else ()
 
     return Metric(f"node_ipvs_{name}_total", text, (), read, Kind.COUNTER, Suite.NODE)
 

@@ -70,7 +70,7 @@ class Metric(Struct, frozen=True):
 NO_LABELS: Final[tuple[str, ...]] = ()
 
 
-def one(value: float | None) -> Iterable[Sample]:
+def single(value: float | None) -> Iterable[Sample]:
     """Yield a sample without labels, or nothing if the value is unknown."""
     if value is not None:
         yield NO_LABELS, float(value)

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Final
 
-from lvskeeper.observe.metrics.metric import Facts, Histogram, Kind, Metric, Sample, one
+from lvskeeper.observe.metrics.metric import Facts, Histogram, Kind, Metric, Sample, single
 from lvskeeper.observe.status.kernel_state import placed_addresses
 from lvskeeper.observe.status.views import (
     CheckView,
@@ -114,7 +114,7 @@ def _sync(
     def read(facts: Facts) -> Iterable[Sample]:
         director = facts.snapshot.director
         sync = director.state_sync if director else None
-        return one(value(sync)) if sync else ()
+        return single(value(sync)) if sync else ()
 
     return Metric(f"lvskeeper_state_sync_{name}", text, (), read, kind)
 
@@ -179,7 +179,7 @@ def _counters(field: str, facts: Facts) -> Iterable[Sample]:
 def _number(field: str, facts: Facts) -> Iterable[Sample]:
     """Yield the number in one *field* of the director's view."""
     director = facts.snapshot.director
-    return one(getattr(director, field) if director else None)
+    return single(getattr(director, field) if director else None)
 
 
 def _starting(facts: Facts) -> Iterable[Sample]:

@@ -12,7 +12,7 @@ STEADY: Final = 4
 """Slots before a drop that show what was normal."""
 DROP: Final = 0.5
 """A value below this share of the normal one is a drop."""
-LEAST: Final = 1000.0
+MIN_TRAFFIC: Final = 1000.0
 """Bytes per second; less traffic is too irregular to call anything a drop."""
 
 
@@ -44,7 +44,7 @@ def last_drop(values: Sequence[float]) -> Drop | None:
         normal = min(sample for _, sample in known[index - STEADY : index])
         # A fall that takes two slots is one drop.
         same = found is not None and slot - found.slot <= STEADY
-        if normal >= LEAST and value < normal * DROP and not same:
+        if normal >= MIN_TRAFFIC and value < normal * DROP and not same:
             found = Drop(slot, normal, value, known[-1][1] < normal * DROP)
     return found
 

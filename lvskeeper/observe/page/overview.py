@@ -27,7 +27,7 @@ _NOT_UP: Final = {
 
 
 @final
-class Trouble(NamedTuple):
+class ProblemLine(NamedTuple):
     """One line in the list of problems."""
 
     subject: str
@@ -53,7 +53,7 @@ def verdict(snapshot: Snapshot) -> tuple[str, str]:
     of_servers = f"{sum(servers)} of {count(len(servers), 'real server')} up"
     if lost:
         return f"{lost} of {count(len(virtuals), 'service')} not served; {of_servers}", "bad"
-    found = sum(1 for _ in troubles(snapshot))
+    found = sum(1 for _ in problem_lines(snapshot))
     parts = [f"{count(len(virtuals), 'service')} up; {of_servers}"] * bool(virtuals)
     parts.append(count(found, "problem") if found else "no problem")
     text = "; ".join(parts)
@@ -103,7 +103,7 @@ def _role(role: str, instances: list[InstanceView], *, since: bool = False) -> E
 
 def problems(snapshot: Snapshot) -> Element:
     """Return the list of problems, the worst first."""
-    found = troubles(snapshot)
+    found = problem_lines(snapshot)
     items = [_item(problem) for problem in islice(found, MAX_PROBLEMS)]
     if more := sum(1 for _ in found):
         items.append(tag("li", f"and {more} more: see the services below"))
@@ -111,7 +111,7 @@ def problems(snapshot: Snapshot) -> Element:
     return tag("section", *listed, id="problems")
 
 
-def _item(problem: Trouble) -> Element:
+def _item(problem: ProblemLine) -> Element:
     """Return what is wrong and since when, then its cause, then its remedy."""
     lasted = None if problem.lasted is None else tag("small", f" for {format_age(problem.lasted)}")
     lines = (_with_code(text) for text in (problem.cause, problem.remedy) if text)
@@ -123,9 +123,9 @@ def _with_code(text: str) -> Element:
     return tag("p", *(tag("code", part) if number % 2 else part for number, part in parts))
 
 
-def troubles(snapshot: Snapshot) -> Iterator[Trouble]:
+def problem_lines(snapshot: Snapshot) -> Iterator[ProblemLine]:
     """Yield all that is wrong."""
-    yield from (Trouble("daemon:", problem.message) for problem in snapshot.problems)
+    yield from (ProblemLine("daemon:", problem.message) for problem in snapshot.problems)
     here = f"On {snapshot.daemon.host}"
     yield from _of_kernel(snapshot, here)
     if snapshot.router:
@@ -136,42 +136,44 @@ def troubles(snapshot: Snapshot) -> Iterator[Trouble]:
         for session in snapshot.bfd.sessions:
             if session.purpose == "configured" and session.state != "UP":
                 name = f"BFD session {session.name}"
-                yield Trouble(name, "is down", session.for_seconds, session.reason)
+                yield ProblemLine(name, "is down", session.for_seconds, session.reason)
     for lack in snapshot.refusals:
-        yield Trouble(lack.heading, lack.text, remedy=lack.hint and f"{here}: {lack.hint}")
+        yield ProblemLine(lack.heading, lack.text, remedy=lack.hint and f"{here}: {lack.hint}")
     for line in cluster_lines(snapshot.cluster):
-        yield Trouble("cluster:", line.removeprefix("PROBLEM: "))
+        yield ProblemLine("cluster:", line.removeprefix("PROBLEM: "))
     daemon = snapshot.daemon
     if daemon.reload_result not in {"", "applied"}:
-        yield Trouble("last reload:", daemon.last_reload, daemon.reload_age)
+        yield ProblemLine("last reload:", daemon.last_reload, daemon.reload_age)
 
 
-def _of_kernel(snapshot: Snapshot, here: str) -> Iterator[Trouble]:
+def _of_kernel(snapshot: Snapshot, here: str) -> Iterator[ProblemLine]:
     blocking = snapshot.director.blocking if snapshot.director else ()
     rules = {f"{rule}: {rule.advice}": rule for rule in blocking}
     for text in snapshot.mismatches:
         if rule := rules.get(text):
-            yield Trouble("A firewall", "stops clients", None, str(rule), f"{here}, {rule.advice}")
+            yield ProblemLine(
+                "A firewall", "stops clients", None, str(rule), f"{here}, {rule.advice}"
+            )
         else:
-            yield Trouble("kernel:", text)
+            yield ProblemLine("kernel:", text)
 
 
-def _of_router(router: RouterView) -> Iterator[Trouble]:
+def _of_router(router: RouterView) -> Iterator[ProblemLine]:
     for instance in router.instances:
         if instance.faults or instance.impairments or instance.contention:
             lasted = instance.contention_for if instance.contention else instance.for_seconds
-            yield Trouble(instance.name, f"is {instance.state}", lasted, why_instance(instance))
+            yield ProblemLine(instance.name, f"is {instance.state}", lasted, why_instance(instance))
 
 
-def _of_director(director: DirectorView) -> Iterator[Trouble]:
+def _of_director(director: DirectorView) -> Iterator[ProblemLine]:
     virtuals = director.virtual_servers
     for virtual in virtuals:
         if virtual.state != "up":
-            yield Trouble(virtual.name, _NOT_UP[virtual.state], virtual_age(virtual))
+            yield ProblemLine(virtual.name, _NOT_UP[virtual.state], virtual_age(virtual))
         if virtual.flooded and (cookies := virtual.cookies):
             cause = f"More than {cookies.above} SYNs arrive a second, so all clients get cookies."
-            yield Trouble(virtual.name, "is in a SYN flood", cookies.for_seconds, cause)
-        yield from (Trouble(f"{virtual.name}:", cause) for cause in causes(virtual))
+            yield ProblemLine(virtual.name, "is in a SYN flood", cookies.for_seconds, cause)
+        yield from (ProblemLine(f"{virtual.name}:", cause) for cause in causes(virtual))
     down = [
         (virtual, server) for virtual in virtuals for server in virtual.servers if not server.up
     ]
@@ -180,13 +182,17 @@ def _of_director(director: DirectorView) -> Iterator[Trouble]:
     for virtual, server in sorted(down, key=lambda pair: pair[1].for_seconds):
         if number := services.pop((server.name, why_down(server)), 0):
             where = virtual.name + (f" and {number - 1} more" if number > 1 else "")
-            yield Trouble(server.name, f"is down in {where}", server.for_seconds, *_why(server))
-    yield from (Trouble("checks", text) for text in late_checks(director))
+            yield ProblemLine(server.name, f"is down in {where}", server.for_seconds, *_why(server))
+    yield from (ProblemLine("checks", text) for text in late_checks(director))
     for pool in director.pools:
         if pool.state != "roomy":
-            yield Trouble(f"local addresses {pool.name}", f"are {pool.state} toward {pool.place}")
+            yield ProblemLine(
+                f"local addresses {pool.name}", f"are {pool.state} toward {pool.place}"
+            )
     if director.state_sync is not None and director.state_sync.keeps is False:
-        yield Trouble("a fail-over would cut connections:", "; ".join(director.state_sync.doubts))
+        yield ProblemLine(
+            "a fail-over would cut connections:", "; ".join(director.state_sync.doubts)
+        )
 
 
 def _why(server: ServerView) -> tuple[str, str]:

@@ -14,7 +14,7 @@ from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.text_bfd import bfd_section
 from lvskeeper.observe.status.text_table import Rows, Section, format_age
 
-REFRESH: Final = 15
+REFRESH_INTERVAL: Final = 15
 """Seconds after which a browser without scripts loads the page again."""
 BAD_COUNTERS: Final = frozenset({"MISSING", "NO CONNTRACK"})
 """They count clients whose address did not reach the real server."""
@@ -55,7 +55,7 @@ def _page(name: str, line: str, color: str, *parts: Element | None) -> bytes:
         tag("title", f"{name}: {line}"),
         tag("link", rel="stylesheet", href="status.css"),
         tag("script", src="status.js", defer=""),
-        tag("noscript", tag("meta", http_equiv="refresh", content=str(REFRESH))),
+        tag("noscript", tag("meta", http_equiv="refresh", content=str(REFRESH_INTERVAL))),
     )
     main = tag(
         "main", tag("h1", name), tag("p", line, id="verdict", role="status", kind=color), *parts
@@ -80,7 +80,7 @@ def _tables(snapshot: Snapshot) -> Iterator[Section]:
     refused = text.access_section(snapshot, now)
     rows = [row for row in refused.rows if row[1] != "0"]
     yield Section(refused.title, refused.head, rows[:MAX_SHOWN], refused.age)
-    yield text.denial_section(snapshot, now, most=MAX_SHOWN)
+    yield text.denial_section(snapshot, now, limit=MAX_SHOWN)
     yield from (make(snapshot, now) for make in (text.pool_section, text.state_sync_section))
 
 

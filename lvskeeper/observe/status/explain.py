@@ -168,8 +168,8 @@ def _check(check: CheckView, delay: float) -> Reason:
     else:
         state = f"fails: {check.detail}"
         because += [Reason(text) for text in (check.cause, check.remedy) if text]
-    asked = f"last probe {format_age(check.age + delay)} ago"
-    return Reason(f"{check.name} {state}; {asked}", tuple(because))
+    last_probe = f"last probe {format_age(check.age + delay)} ago"
+    return Reason(f"{check.name} {state}; {last_probe}", tuple(because))
 
 
 def _said(word: str, seconds: float) -> Reason:
@@ -236,7 +236,7 @@ def _what_gains(virtual: VirtualView, delay: float) -> Iterable[str]:
             yield f"real servers with a total weight of {missing} come up: the quorum is reached"
     down = [server for server in virtual.servers if not server.up]
     for server in down[:MAX_SERVERS]:
-        yield f"{server.name} comes up (weight {server.effective}): {_when_asked(server, delay)}"
+        yield f"{server.name} comes up (weight {server.effective}): {_probe_times(server, delay)}"
     if virtual.blocked:
         yield "its connections get their header again"
     elif not down and virtual.state == "down":
@@ -249,7 +249,7 @@ def _what_loses(virtual: VirtualView) -> Iterable[str]:
         yield f"real servers with a total weight of {spare + 1} go down: the quorum is lost"
 
 
-def _when_asked(server: ServerView, delay: float) -> str:
+def _probe_times(server: ServerView, delay: float) -> str:
     failing = list(server.failing)
     if server.refused:
         return "lvskeeper tries again and again until the kernel accepts it"
@@ -318,7 +318,7 @@ def _traffic(traffic: TrafficView) -> str:
 
 def _server_changes(server: ServerView, virtual: VirtualView, delay: float) -> Iterable[str]:
     if not server.up:
-        yield f"it comes up: {_when_asked(server, delay)}"
+        yield f"it comes up: {_probe_times(server, delay)}"
     elif virtual.sorry_serves:
         yield (
             f"the quorum is reached: the total weight of the real servers that are up must rise "

@@ -189,7 +189,7 @@ def _backup(instance: InstanceView, router: RouterView, delay: float) -> Iterabl
         yield Reason("BFD does not watch the master, so a fail-over relies on adverts")
     for track in instance.tracks:
         if (gain := _gain(track)) > 0:
-            yield Reason(f"{_troubled(track)}, which lowers the priority by {gain}")
+            yield Reason(f"{_describe_failure(track)}, which lowers the priority by {gain}")
     if instance.contention:
         yield Reason(f"two masters advertise: {instance.contention}")
 
@@ -291,7 +291,7 @@ def _gain(track: TrackView) -> int:
     return 0 if well else abs(track.weight)
 
 
-def _troubled(track: TrackView) -> str:
+def _describe_failure(track: TrackView) -> str:
     return f"{track.name} {'succeeds (`reverse`)' if track.reverse else 'has failed'}"
 
 

@@ -15,7 +15,7 @@ from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.observe.status.views import ServerView, TrafficView, VirtualView
 
-SETTLED: Final = 1.0
+KERNEL_UPDATE_TIMEOUT: Final = 1.0
 """Seconds in a state after which the kernel must agree with it."""
 LOCAL_ROUTE: Final = "local route"
 """Shown instead of an interface if a route assigns a whole network to this machine."""
@@ -92,7 +92,10 @@ def misplaced_vips(snapshot: Snapshot) -> Iterator[str]:
     """Yield a sentence for each VRRP instance that lacks addresses, or has them as a backup."""
     if snapshot.router:
         for instance in snapshot.router.instances:
-            if instance.devices is not None and (instance.for_seconds or 0.0) >= SETTLED:
+            if (
+                instance.devices is not None
+                and (instance.for_seconds or 0.0) >= KERNEL_UPDATE_TIMEOUT
+            ):
                 yield from _of_instance(instance, instance.devices)
 
 

@@ -11,7 +11,7 @@ from lvskeeper.observe.status.router_views import InstanceView, RouterView
 from lvskeeper.observe.status.snapshot import ServedChange
 from lvskeeper.observe.status.views import ProblemView
 
-MARGIN: Final = 1.5
+EXTRA_ELECTION_DELAY: Final = 1.5
 """Seconds that an election may take in addition to its timer."""
 
 
@@ -68,7 +68,7 @@ def served_instances(view: RouterView) -> list[Served]:
             why=_why_not_master(instance),
             decided=_is_decided(instance),
             # The first result of a script can take much longer than an election
-            limit=inf if instance.pending else instance.master_down + MARGIN,
+            limit=inf if instance.pending else instance.master_down + EXTRA_ELECTION_DELAY,
             priority=instance.priority,
             age=instance.for_seconds,
         )

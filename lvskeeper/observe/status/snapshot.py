@@ -15,7 +15,7 @@ from lvskeeper.observe.status.views import DirectorView, ProblemView
 API_VERSION: Final = 1
 """Version in the paths of the control socket; it increases when a field changes its meaning."""
 
-DEATHS_KEPT: Final = 300.0
+DEATH_TIMEOUT: Final = 300.0
 """Seconds for which the death of a role counts."""
 
 SOCKET_NAME: Final = "control.sock"
@@ -36,7 +36,7 @@ class RoleView(msgspec.Struct, frozen=True):
     needed: bool = True
     """Whether the configuration has something for it to do."""
     deaths: int = 0
-    """How often it has died in the last :data:`DEATHS_KEPT` seconds."""
+    """How often it has died in the last :data:`DEATH_TIMEOUT` seconds."""
 
 
 @final

@@ -46,13 +46,13 @@ def render_status(
         parts.append(str(virtual_section(snapshot, now, wide=wide)))
     if (down := down_section(snapshot, now)).rows:
         parts.append(str(down))
-    if (trouble := trouble_section(snapshot, now)).rows:
-        parts.append(str(trouble))
+    if (problem := problem_section(snapshot, now)).rows:
+        parts.append(str(problem))
     if director is not None and any(map(_has_override, director.virtual_servers)):
         parts.append(str(override_section(snapshot, now, wide=wide)))
     access = (
         access_section(snapshot, now, wide=wide),
-        denial_section(snapshot, now, most=MAX_DOWN),
+        denial_section(snapshot, now, limit=MAX_DOWN),
     )
     parts += (str(section) for section in access if section.rows)
     if director is not None and director.pools:
@@ -266,7 +266,7 @@ def down_section(snapshot: Snapshot, now: float) -> Section:
     return Section(title, head, rows[:MAX_DOWN], age)
 
 
-def trouble_section(snapshot: Snapshot, now: float) -> Section:
+def problem_section(snapshot: Snapshot, now: float) -> Section:
     """Return why virtual servers may not respond to clients although real servers are up."""
     rows = [[virtual.name, cause] for virtual in _virtuals(snapshot) for cause in causes(virtual)]
     title = "Virtual servers that may not respond to clients"
@@ -515,12 +515,12 @@ def access_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Sec
 
 
 def denial_section(
-    snapshot: Snapshot, now: float, *, wide: bool = False, most: int | None = None
+    snapshot: Snapshot, now: float, *, wide: bool = False, limit: int | None = None
 ) -> Section:
     """Return the table of the orders of ``lvskeeper deny``; unless *wide*, *most* of them."""
     director = snapshot.director
     view = director.access if director else None
-    return denial_table(view, _age(director, now), None if wide else most)
+    return denial_table(view, _age(director, now), None if wide else limit)
 
 
 SECTIONS: Final[dict[str, Callable[..., Section]]] = {

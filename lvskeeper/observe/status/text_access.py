@@ -39,12 +39,12 @@ def refused_table(view: AccessView | None, age: float | None, *, wide: bool = Fa
     return Section("Refused packets", head, rows, age, "no virtual server has access rules")
 
 
-def denial_table(view: AccessView | None, age: float | None, most: int | None = None) -> Section:
+def denial_table(view: AccessView | None, age: float | None, limit: int | None = None) -> Section:
     """Return the table of the orders of ``lvskeeper deny``; with *most*, only the latest ones."""
     denials, delay = view.denials if view else (), age or 0.0
     title = "Denied clients"
-    if most is not None and len(denials) > most:
-        title, denials = f"{title}, the last {most} of {len(denials)}", denials[-most:]
+    if limit is not None and len(denials) > limit:
+        title, denials = f"{title}, the last {limit} of {len(denials)}", denials[-limit:]
     rows = [
         [
             denial.network,

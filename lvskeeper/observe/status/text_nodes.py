@@ -16,7 +16,7 @@ from lvskeeper.observe.status.text_table import count, format_age, in_words, ren
 
 UNKNOWN: Final = "?"
 """Shown for a node that does not answer."""
-MOST_ORDERS: Final = 5
+MAX_ORDERS: Final = 5
 """Differences of orders in the overview of one node."""
 
 
@@ -85,16 +85,16 @@ def difference_lines(cluster: ClusterSummary) -> Iterator[str]:
     if not reported and len({node.configuration for node in cluster.nodes}) > 1:
         files = ", ".join(f"{node.configuration} on {node.name}" for node in cluster.nodes)
         yield f"files differ: {files}"
-    yield from order_lines(cluster.orders, MOST_ORDERS)
+    yield from order_lines(cluster.orders, MAX_ORDERS)
 
 
-def order_lines(differences: Sequence[OrderDifference], most: int | None = None) -> Iterator[str]:
+def order_lines(differences: Sequence[OrderDifference], limit: int | None = None) -> Iterator[str]:
     """Yield a line for each of the first *most* differences."""
-    for difference in differences[:most]:
+    for difference in differences[:limit]:
         subject = " of ".join(filter(None, (difference.real_server, difference.virtual_server)))
         yield f"orders differ: {subject}: {_by_value(difference.nodes)}"
-    if most is not None and len(differences) > most:
-        yield f"orders differ: {len(differences) - most} more; see `lvskeeper status --cluster`"
+    if limit is not None and len(differences) > limit:
+        yield f"orders differ: {len(differences) - limit} more; see `lvskeeper status --cluster`"
 
 
 def _by_value(nodes: Mapping[str, Sequence[str]]) -> str:

@@ -5,7 +5,7 @@ from typing import Final, TypeAlias, final
 
 from msgspec import Struct
 
-from lvskeeper.observe.status.views import STALE_AFTER
+from lvskeeper.observe.status.views import STALE_TIMEOUT
 
 GAP: Final = "  "
 """Space between two columns."""
@@ -80,7 +80,7 @@ class Section(Struct, frozen=True):
     def __str__(self) -> str:
         if self.age is None:
             return f"{self.title}: unknown\n"
-        stale = ", STALE" if self.age > STALE_AFTER else ""
+        stale = ", STALE" if self.age > STALE_TIMEOUT else ""
         title = f"{self.title} (as of {format_age(self.age)} ago{stale})"
         if not self.rows:
             return f"{title}: {self.empty}\n"

@@ -13,7 +13,7 @@ from msgspec import Struct
 from lvskeeper.firewall.blocking_rule import BlockingRule
 from lvskeeper.observe.status.access_views import AccessView
 
-STALE_AFTER: Final = 5.0
+STALE_TIMEOUT: Final = 5.0
 """Seconds after which a view counts as outdated."""
 
 

@@ -6,7 +6,7 @@ from lvskeeper.daemon.router.events import event_of
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.daemon.specs.router import InstanceConfig
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.events.vrrp import VrrpLowerHeard, VrrpLowerUntold
+from lvskeeper.observe.events.vrrp import VrrpLowerReceived, VrrpLowerUntold
 from lvskeeper.units import NO_ADDRESS, Address, parse_address
 from lvskeeper.vrrp import effects as fx
 from lvskeeper.vrrp.auth import Authentication, AuthKind
@@ -83,7 +83,7 @@ def test_weaker_masters_are_reported_up_to_a_limit_and_so_is_the_limit() -> None
         return [event_of(effect, runtime, State.MASTER, 1.0) for effect in received]
 
     reported = report()
-    kinds = [VrrpLowerHeard] * (MAX_COMPLAINTS - 1) + [VrrpLowerUntold]
+    kinds = [VrrpLowerReceived] * (MAX_COMPLAINTS - 1) + [VrrpLowerUntold]
     assert [*map(type, reported[:MAX_COMPLAINTS])] == kinds
     assert reported[MAX_COMPLAINTS:] == [None] * MAX_COMPLAINTS
     assert len(runtime.insisted) == MAX_COMPLAINTS

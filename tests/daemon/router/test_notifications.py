@@ -23,7 +23,7 @@ from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.common import Fifo, Script
 from lvskeeper.daemon.specs.router import GroupConfig, InstanceConfig, Notifies, RouterSpec
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.events.notify import NotifyTroubled
+from lvskeeper.observe.events.notify import NotifyProblem
 from lvskeeper.vrrp.spec import GroupSpec, InstanceSpec
 from lvskeeper.vrrp.states import State
 from lvskeeper.vrrp.types import InstanceKey
@@ -72,7 +72,7 @@ class Bench:
         return script_events(outcome)
 
     def _report(self, event: Event) -> None:
-        if isinstance(event, NotifyTroubled):
+        if isinstance(event, NotifyProblem):
             self.problems.append(event.detail)
 
     async def close(self, patience: float) -> None:

@@ -10,7 +10,7 @@ from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.health import QuorumLost, RealServerDown
 from lvskeeper.observe.logs import render as log
 from lvskeeper.observe.logs import repeat_filter as repeats
-from lvskeeper.observe.logs.repeat_filter import MAX_KINDS, MAX_LOGGED, WINDOW, Repeats
+from lvskeeper.observe.logs.repeat_filter import MAX_KINDS, MAX_LOGGED, SUMMARY_DELAY, Repeats
 
 
 def down(server: str = "10.0.0.1:80", took: str = "1 ms") -> Event:
@@ -27,14 +27,14 @@ def test_further_repeats_are_counted_and_the_count_is_logged_when_the_window_is_
     machine = Repeats()
     for number in range(MAX_LOGGED + 7):
         machine.admit(down(took=f"{number} ms"), number * 0.1)
-    assert machine.deadline == WINDOW
-    assert machine.settle(WINDOW - 0.01) == []
-    (summary,) = machine.settle(WINDOW)
+    assert machine.deadline == SUMMARY_DELAY
+    assert machine.summaries(SUMMARY_DELAY - 0.01) == []
+    (summary,) = machine.summaries(SUMMARY_DELAY)
     assert isinstance(summary, RepeatsSuppressed)
     assert (summary.of, summary.times) == ("real_server_down", 7)
     assert "10.0.0.1:80" in summary.latest
     assert "11 ms" in summary.latest
-    assert machine.admit(down(), WINDOW + 1) == [down()], "a new window begins"
+    assert machine.admit(down(), SUMMARY_DELAY + 1) == [down()], "a new window begins"
 
 
 def test_what_differs_in_more_than_measures_is_another_event() -> None:
@@ -48,7 +48,7 @@ def test_a_count_comes_with_the_next_event_too() -> None:
     for _ in range(MAX_LOGGED + 1):
         machine.admit(down(), 0.0)
     other = QuorumLost("tcp 192.0.2.1:80", 0, 1, "")
-    summary, logged = machine.admit(other, WINDOW)
+    summary, logged = machine.admit(other, SUMMARY_DELAY)
     assert isinstance(summary, RepeatsSuppressed)
     assert logged == other
 
@@ -61,7 +61,7 @@ def test_nothing_grows_without_bound() -> None:
     assert [machine.admit(more, 0.0) for _ in range(MAX_LOGGED + 2)] == [[more]] * (
         MAX_LOGGED + 2
     ), "what is not remembered is told"
-    assert machine.settle(WINDOW) == []
+    assert machine.summaries(SUMMARY_DELAY) == []
 
 
 def test_nothing_is_left_untold_at_the_end() -> None:
@@ -79,7 +79,7 @@ def test_nothing_is_left_untold_at_the_end() -> None:
 async def test_the_loop_logs_a_count_without_another_event(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(repeats, "WINDOW", 0.2)
+    monkeypatch.setattr(repeats, "SUMMARY_DELAY", 0.2)
     logged: list[Event] = []
     summarized = asyncio.Event()
 

@@ -81,7 +81,7 @@ def test_a_syslog_that_does_not_read_never_blocks_and_learns_of_its_losses(
 def test_a_syslog_that_was_started_again_is_found(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("lvskeeper.observe.logs.syslog.PAUSE", 0.0)
+    monkeypatch.setattr("lvskeeper.observe.logs.syslog.RECONNECT_DELAY", 0.0)
     stream = SyslogStream(3, "lvskeeper", tmp_path / "log")
     stream.write("<6>nobody is there\n")
     with syslog(tmp_path / "log") as reader:

@@ -61,7 +61,7 @@ class FileProber:
                 detail = f"{path} cannot be written: {reason}"
             case _:
                 return  # a change: its effects are reported elsewhere
-        self._emit(vrrp_events.TrackTroubled("a file of FILE_CHECK", detail))
+        self._emit(vrrp_events.TrackProblem("a file of FILE_CHECK", detail))
 
 
 def result_for(file: FileNumber, number: int) -> ProbeResult:

@@ -37,7 +37,7 @@ from lvskeeper.health.spec import QuorumSpec
 from lvskeeper.ipvs.types import DestKey
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.events.notify import NotifyTroubled
+from lvskeeper.observe.events.notify import NotifyProblem
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
 
@@ -60,7 +60,7 @@ class DirectorNotifier:
             self._on_script_done, self._runner, on_waiting=lambda *wait: emit(waiting_event(*wait)),
             limit=MAX_RUNNING,
         )  # fmt: skip
-        self._pipes = Fifos(lambda text: emit(NotifyTroubled(text)), self._runner)
+        self._pipes = Fifos(lambda text: emit(NotifyProblem(text)), self._runner)
         self._waiting: list[Callable[[], None]] | None = None
         """Scripts, pipe lines and mails that wait for :meth:`release`, in order."""
 

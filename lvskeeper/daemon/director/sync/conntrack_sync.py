@@ -401,7 +401,7 @@ class ConntrackSync(Component):
             figures.errors - before.errors,
         )
         if any(number > 0 for number in grown) and now - self._reported_at >= ERROR_REPORT_INTERVAL:
-            self._emit(events.StateSyncTroubled(*grown))
+            self._emit(events.StateSyncProblem(*grown))
             self._reported, self._reported_at = figures, now
 
 

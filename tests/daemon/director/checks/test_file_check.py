@@ -8,7 +8,7 @@ from support.waiting import LIMIT
 
 from lvskeeper.daemon.director.checks.file_check import FileProber, result_for
 from lvskeeper.health.spec import CheckKind, CheckSpec, FileNumber, Phase, ProbeResult
-from lvskeeper.observe.events.vrrp import TrackTroubled
+from lvskeeper.observe.events.vrrp import TrackProblem
 from lvskeeper.units import parse_address
 
 LARGEST = 2**31 - 1
@@ -86,5 +86,5 @@ async def test_a_file_that_cannot_be_watched_is_reported_and_counts_as_0(tmp_pat
     file = FileNumber(str(tmp_path / "none" / "load"))
     prober.follow([check(file)])
     assert await prober.probe(check(file)) == ProbeResult(Phase.DONE, shift=0)
-    assert [type(event) for event in reported] == [TrackTroubled]
+    assert [type(event) for event in reported] == [TrackProblem]
     prober.close()
