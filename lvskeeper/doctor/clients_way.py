@@ -19,7 +19,7 @@ from lvskeeper.kernel.network.addresses import Network
 from lvskeeper.kernel.network.rtnetlink import ways_out
 from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
 from lvskeeper.kernel.network.tc_codec import INGRESS
-from lvskeeper.probes.ask import ask
+from lvskeeper.probes.ask import run_checks
 from lvskeeper.units import Address, format_address
 
 MAX_SERVERS: Final = 200
@@ -128,14 +128,16 @@ async def _examine(
         programs.fill(marks)
         await asyncio.to_thread(programs.attach_to, devices, ONCE_HOOK)
         await asyncio.to_thread(programs.attach_where_possible, others, ONCE_HOOK)
-        results = dict(zip(checks, await ask(checks, marks, offers=True), strict=True))
+        results = dict(zip(checks, await run_checks(checks, marks, offers=True), strict=True))
         failed = [check for check, result in results.items() if not result.ok]
         for obstacle in find_obstacles(ONCE_HOOK, devices, read_filters()):
             # It may hide the replies
             behind = (results[check] for check in checks if obstacle.device in ways[check.address])
             if obstacle.side == INGRESS and not any(result.ok for result in behind):
                 raise OperatorError(obstacle.text, status=ExitStatus.KERNEL, hint=obstacle.hint)
-        compared = await ask([other for check in failed for other in comparisons(check)], marks)
+        compared = await run_checks(
+            [other for check in failed for other in comparisons(check)], marks
+        )
         causes = {
             check: find_cause(check, results[check], usual, ping, refused=_refuses(programs, check))
             for check, usual, ping in zip(failed, compared[::2], compared[1::2], strict=True)

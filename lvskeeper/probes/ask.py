@@ -7,7 +7,7 @@ from lvskeeper.health.spec import CheckSpec, ClientsWay, ProbeResult
 from lvskeeper.probes.runner import ProbeRunner
 
 
-async def ask(
+async def run_checks(
     checks: Iterable[CheckSpec], marks: Mapping[ClientsWay, int], *, offers: bool = False
 ) -> tuple[ProbeResult, ...]:
     """Return the results of *checks*, which run at the same time; *marks* as for ProbeRunner.

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Hashable
 from typing import Final, final
 
-GREETING_TIME: Final = 0.1
+GREETING_TIMEOUT: Final = 0.1
 """Seconds. Time that a greeting has to arrive."""
 MAX_CLOSING: Final = 512
 """Most connections that wait for a greeting; others are closed at once."""
@@ -38,9 +38,9 @@ class ClosingSockets:
         """Close *sock* for sending, and completely a little later."""
         with contextlib.suppress(OSError):  # the server has already closed it
             sock.shutdown(socket.SHUT_WR)
-        self._waiting.append((self._loop.time() + GREETING_TIME, server, sock))
+        self._waiting.append((self._loop.time() + GREETING_TIMEOUT, server, sock))
         if self._timer is None:
-            self._timer = self._loop.call_later(GREETING_TIME, self._sweep)
+            self._timer = self._loop.call_later(GREETING_TIMEOUT, self._sweep)
 
     def forget_servers(self) -> None:
         """Find out again which servers send a greeting."""
@@ -55,7 +55,7 @@ class ClosingSockets:
 
     def _sweep(self) -> None:
         # Include the next few milliseconds, so that many connections share a timer.
-        soon = self._loop.time() + GREETING_TIME / 4
+        soon = self._loop.time() + GREETING_TIMEOUT / 4
         while self._waiting and self._waiting[0][0] <= soon:
             _, server, sock = self._waiting.popleft()
             greeting = b""

@@ -46,7 +46,7 @@ class Question(Protocol):
         """Whether the probe fails if no reply arrives in time."""
         ...
 
-    def ask(self) -> bytes:
+    def query(self) -> bytes:
         """Return the datagram to send."""
         ...
 
@@ -102,20 +102,20 @@ class DatagramFlow(Flow):
         """Handle the timeout of a reply."""
         if self._silence and self.spec.way is not None and not self._at_own_address:
             self._at_own_address = True
-            self._ask_host()
+            self._ping_host()
         elif self._silence:
             self.end(Phase.SILENT, self._silence)
         elif self._question.needs_answer or self.phase is not Phase.STATUS:
             super().expire()
         else:
-            self._ask_host()
+            self._ping_host()
 
     def _begin(self) -> None:
         spec = self.spec
         self._engine.limit(self, spec.connect_timeout)
         self._start(open_ping(spec) if spec.kind is CheckKind.PING else open_udp(spec))
 
-    def _ask_host(self) -> None:
+    def _ping_host(self) -> None:
         """Find out by a ping whether the host of a silent server is up."""
         spec = self.spec
         if self._at_own_address:
@@ -145,13 +145,13 @@ class DatagramFlow(Flow):
         sock.connect(endpoint(spec.address, spec.port))  # only sets the peer
         self.phase, self.doing = Phase.SEND, "sending"
         try:
-            self._ask(sock)
+            self._send_query(sock)
         except BlockingIOError:
             self._watch(sock, WRITE)
         else:
             self._watch(sock, READ)
 
-    def _ask(self, sock: socket.SocketType) -> None:
+    def _send_query(self, sock: socket.SocketType) -> None:
         try:
             sock.send(self._question.query())
         except OSError as error:
@@ -164,7 +164,7 @@ class DatagramFlow(Flow):
         sock = self._sock
         assert sock is not None
         if self.phase is Phase.SEND:
-            self._ask(sock)
+            self._send_query(sock)
             self._watch_for(READ)
             return
         for _ in range(MAX_STRANGE):

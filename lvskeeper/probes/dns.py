@@ -31,7 +31,7 @@ class DnsQuestion:
         self.truncated = False
         """Whether the required records may be in the missing part of the reply."""
 
-    def ask(self) -> bytes:
+    def query(self) -> bytes:
         """Return the query."""
         return encode_question(self._number, self._dns.name, self._dns.type)
 
@@ -60,8 +60,8 @@ class DnsQuestion:
 
 
 @final
-class DnsTalk:
-    """A :class:`~lvskeeper.probes.talk.Talk` with the same query over TCP."""
+class DnsProtocol:
+    """A :class:`~lvskeeper.probes.talk.ProbeProtocol` with the same query over TCP."""
 
     def __init__(self, question: DnsQuestion) -> None:
         self.phase = Phase.STATUS
@@ -103,8 +103,8 @@ class DnsTalk:
 
 def dns_steps(spec: CheckSpec, number: int) -> list[Step]:
     """Return the step that repeats the query of *spec* over TCP."""
-    talk = DnsTalk(DnsQuestion(spec.dns or Dns(), number))
-    return [Step(spec.address, spec.port, spec.source, spec.connect_timeout, talk)]
+    protocol = DnsProtocol(DnsQuestion(spec.dns or Dns(), number))
+    return [Step(spec.address, spec.port, spec.source, spec.connect_timeout, protocol)]
 
 
 def load_reader() -> None:

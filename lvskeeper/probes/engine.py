@@ -28,12 +28,12 @@ MAX_EVENTS: Final = 64
 MAX_BEGINS: Final = 64
 """Most probes that begin in one turn."""
 
-RUSH: Final = 0.001
+BURST_INTERVAL: Final = 0.001
 """Seconds. If the next socket is ready this soon after the last, expect more."""
-PAUSE: Final = 0.002
+BATCH_DELAY: Final = 0.002
 """Seconds. Time to collect ready sockets then, instead of waking the loop for each."""
 
-STALL: Final = 0.1
+STALL_DELAY: Final = 0.1
 """Seconds. If a timer fires later than this, lvskeeper was stalled, and the server may be fine."""
 MAX_GRANTS: Final = 8
 """How often a timeout is extended because data arrived that lvskeeper had no time to read."""
@@ -261,7 +261,7 @@ class Engine:
     def watch(self, flow: Flow) -> None:
         """Wake *flow* when its socket, which is not in epoll, is ready."""
         if not self._fresh:
-            self._loop.call_soon(self._look)
+            self._loop.call_soon(self._poll_new_sockets)
         self._fresh.append(flow)
 
     def change(self, number: int, mask: int) -> None:
@@ -309,9 +309,9 @@ class Engine:
     def _on_ready(self) -> None:
         """Handle the ready sockets; during a burst, collect them for a moment first."""
         now = monotonic()
-        if now - self._woken < RUSH:
+        if now - self._woken < BURST_INTERVAL:
             self._loop.remove_reader(self._epoll.fileno())
-            self._pause = self._loop.call_at(now + PAUSE, self._on_pause)
+            self._pause = self._loop.call_at(now + BATCH_DELAY, self._on_pause)
         else:
             self._woken = now
             if self._wake_ready() == MAX_EVENTS:
@@ -320,16 +320,18 @@ class Engine:
 
     def _on_pause(self) -> None:
         if self._wake_ready():
-            self._pause = self._loop.call_later(0 if self._more_ready else PAUSE, self._on_pause)
+            self._pause = self._loop.call_later(
+                0 if self._more_ready else BATCH_DELAY, self._on_pause
+            )
         else:
             self._pause = None
             self._loop.add_reader(self._epoll.fileno(), self._on_ready)
 
-    def _look(self) -> None:
+    def _poll_new_sockets(self) -> None:
         """Wake the probes whose new sockets are ready already, and add the others to epoll."""
         group, self._fresh = self._fresh[:MAX_EVENTS], self._fresh[MAX_EVENTS:]
         if self._fresh:
-            self._loop.call_soon(self._look)
+            self._loop.call_soon(self._poll_new_sockets)
         poll = select.poll()
         flows: dict[int, Flow] = {}
         for flow in group:
@@ -411,21 +413,21 @@ class Engine:
             if not flows:
                 del self._limits[seconds]
         for flow in late:
-            self._judge(flow, stall)
+            self._expire_if_due(flow, stall)
         if following < self._alarm_at:
             self._set_alarm(following)
 
-    def _judge(self, flow: Flow, stall: float) -> None:
+    def _expire_if_due(self, flow: Flow, stall: float) -> None:
         """Let *flow* expire, unless lvskeeper itself was late by *stall* seconds.
 
         Data that has arrived but was not read yet counts as arrived in time, after a stall or among
         many others. A probe without data gets the time of the stall once more.
         """
         mask = flow.ready_for()
-        if not (flow.granted < MAX_GRANTS if mask else stall > STALL and not flow.granted):
+        if not (flow.granted < MAX_GRANTS if mask else stall > STALL_DELAY and not flow.granted):
             flow.expire()
         elif flow.result is None:
             # Only if it did not end when it was woken earlier: by that it may have a new timeout.
-            self.limit(flow, max(stall, STALL), flow.granted + 1)
+            self.limit(flow, max(stall, STALL_DELAY), flow.granted + 1)
             if mask:
                 self._wake([(flow.number, mask)], {flow.number: flow})

@@ -64,9 +64,9 @@ def timeout_detail(doing: str, limit: float) -> str:
     return f"timed out after {format_duration(limit)} while {doing}"
 
 
-def one_line(text: str, most: int = 80) -> str:
+def one_line(text: str, limit: int = 80) -> str:
     """Return the start of *text* as one line for the log, with ``?`` for unprintable characters."""
-    line = " ".join(text[: 4 * most].split())[:most].rstrip(": ^")
+    line = " ".join(text[: 4 * limit].split())[:limit].rstrip(": ^")
     return "".join(char if char.isprintable() else "?" for char in line)
 
 

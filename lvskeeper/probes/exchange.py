@@ -17,8 +17,8 @@ MAX_ANSWER: Final = 65_536
 
 
 @final
-class ExchangeTalk:
-    """A :class:`~lvskeeper.probes.talk.Talk` that ends with the expected answer."""
+class ExchangeProtocol:
+    """A :class:`~lvskeeper.probes.talk.ProbeProtocol` that ends with the expected answer."""
 
     def __init__(self, exchange: Exchange) -> None:
         self.phase = Phase.STATUS
@@ -82,10 +82,10 @@ def _shown(text: str) -> str:
 
 def exchange_steps(spec: CheckSpec, exchange: Exchange) -> list[Step]:
     """Return the one step of *spec*."""
-    talk = ExchangeTalk(exchange)
+    protocol = ExchangeProtocol(exchange)
     return [
         Step(
-            spec.address, spec.port, spec.source, spec.connect_timeout, talk,
-            regex=exchange.regex, text=talk.answer, first_line=talk.first_line,
+            spec.address, spec.port, spec.source, spec.connect_timeout, protocol,
+            regex=exchange.regex, text=protocol.answer, first_line=protocol.first_line,
         )
     ]  # fmt: skip

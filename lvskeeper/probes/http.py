@@ -6,7 +6,7 @@ Connections are never reused: an idle one would not show whether the server stil
 from socket import AF_INET, inet_ntop
 
 from lvskeeper.health.spec import CheckSpec, Url
-from lvskeeper.probes.http_answer import HttpTalk
+from lvskeeper.probes.http_answer import HttpProtocol
 from lvskeeper.probes.stream import Step
 from lvskeeper.units import Address, format_address, format_endpoint
 
@@ -17,7 +17,7 @@ def http_steps(spec: CheckSpec) -> list[Step]:
     steps = []
     for url in spec.urls or (Url(),):
         host = url.virtualhost or _host(spec.probed_address, spec.port)
-        talk = HttpTalk(url, host, spec.http_version, spec.user_agent)
+        protocol = HttpProtocol(url, host, spec.http_version, spec.user_agent)
         name = url.sni
         if not name and spec.tls is not None and spec.tls.verify:
             name = format_address(spec.probed_address)
@@ -26,11 +26,11 @@ def http_steps(spec: CheckSpec) -> list[Step]:
             spec.port,
             spec.source,
             spec.connect_timeout,
-            talk,
+            protocol,
             spec.tls,
             name or None,
             url.regex,
-            talk.searched,
+            protocol.searched,
             url.path if several else "",
         )
         steps.append(step)

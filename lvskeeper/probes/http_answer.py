@@ -35,8 +35,8 @@ _NO_BODY: Final = frozenset({204, 304})
 
 
 @final
-class HttpTalk:
-    """A :class:`~lvskeeper.probes.talk.Talk` for *url*, with the ``Host`` header *host*."""
+class HttpProtocol:
+    """A :class:`~lvskeeper.probes.talk.ProbeProtocol` for *url*, with the ``Host`` header *host*."""
 
     def __init__(
         self, url: Url, host: str, version: HttpVersion, user_agent: str = USER_AGENT
@@ -81,7 +81,7 @@ class HttpTalk:
         self._head = data
         if self._heads + len(self._head) > MAX_HEAD:
             raise ProbeError(Phase.STATUS, f"no HTTP answer: more than {MAX_HEAD} bytes of headers")
-        self._look_at_status()
+        self._check_status_line()
         return b""
 
     def end(self) -> None:
@@ -109,7 +109,7 @@ class HttpTalk:
         url = self._url
         return self.phase is Phase.BODY and not url.digest and url.regex is None
 
-    def _look_at_status(self) -> None:
+    def _check_status_line(self) -> None:
         """Reject a first line that is not HTTP at once, instead of waiting for more."""
         line, found, _ = self._head.partition(b"\n")
         if found:

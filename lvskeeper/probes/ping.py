@@ -32,7 +32,7 @@ class PingQuestion:
         self._ipv6 = ipv6
         self._request, self._reply = (_REQUEST6, _REPLY6) if ipv6 else (_REQUEST, _REPLY)
 
-    def ask(self) -> bytes:
+    def query(self) -> bytes:
         """Return the message; the kernel sets the ICMPv6 checksum."""
         message = _HEAD.pack(self._request, 0, 0, 0, 1) + self._token
         checksum = 0xFFFF - internet_sum(message)

@@ -6,10 +6,10 @@ from msgspec.structs import replace
 
 from lvskeeper.health.spec import CheckKind, CheckSpec, Exchange, Phase, Regex
 from lvskeeper.ipvs.types import DestKey
-from lvskeeper.probes.ask import ask
+from lvskeeper.probes.ask import run_checks
 from lvskeeper.probes.proxy_header import SIGNATURE
 
-PATIENCE: Final = 1.0
+CLOSE_TIMEOUT: Final = 1.0
 """Seconds in which a server that does not know the header closes the connection."""
 _NO_ANSWER: Final = Exchange(expect=b"\0no server sends this\0")
 _ANY_ANSWER: Final = Exchange(regex=Regex("."))
@@ -42,14 +42,14 @@ MISSED_BY_CHECK: Final = Mismatch(
 
 async def refuses_header(server: DestKey) -> Mismatch | None:
     """Examine a server that gets headers. They contain QUIT, so that other servers close."""
-    check = CheckSpec(CheckKind.TCP, *server, PATIENCE, exchange=_NO_ANSWER, proxy_header=True)
-    (result,) = await ask([check], {})
+    check = CheckSpec(CheckKind.TCP, *server, CLOSE_TIMEOUT, exchange=_NO_ANSWER, proxy_header=True)
+    (result,) = await run_checks([check], {})
     if result.phase not in {Phase.STATUS, Phase.BODY}:
         return None
     # Some servers greet and close. If they read headers, they do not greet after a broken one.
     right = replace(check, exchange=_ANY_ANSWER)
     broken = replace(check, exchange=replace(_ANY_ANSWER, send=_BROKEN), proxy_header=False)
-    after_right, after_broken = await ask([right, broken], {})
+    after_right, after_broken = await run_checks([right, broken], {})
     return None if after_right.ok and not after_broken.ok else UNEXPECTED
 
 
@@ -60,8 +60,8 @@ async def misses_header(check: CheckSpec, *, of_clients: bool) -> Mismatch | Non
     """
     if check.way is not None or not (check.kind in _TALKING or check.exchange):
         return None
-    (result,) = await ask([check], {})
+    (result,) = await run_checks([check], {})
     if result.ok or result.phase in {Phase.CONNECT, Phase.INTERNAL}:
         return None
-    (result,) = await ask([replace(check, proxy_header=True)], {})
+    (result,) = await run_checks([replace(check, proxy_header=True)], {})
     return (MISSED if of_clients else MISSED_BY_CHECK) if result.ok else None

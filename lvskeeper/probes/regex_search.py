@@ -45,7 +45,7 @@ class Searcher:
 
         def work() -> ProbeError | None:
             loop.call_soon_threadsafe(begin)
-            return _judge(regex, texts, lambda: wanted)
+            return _verdict(regex, texts, lambda: wanted)
 
         def done(future: "asyncio.Future[ProbeError | None]") -> None:
             if wanted:
@@ -61,7 +61,7 @@ class Searcher:
         return cancel
 
 
-def _judge(regex: Regex, texts: Sequence[bytes], wanted: Callable[[], bool]) -> ProbeError | None:
+def _verdict(regex: Regex, texts: Sequence[bytes], wanted: Callable[[], bool]) -> ProbeError | None:
     try:
         found = any(_search(regex, text, wanted) for text in texts)
     except PcreError as error:

@@ -34,7 +34,7 @@ MAX_PROBES: Final = 16_384
 A healthy farm needs far fewer: of 2,000 probes per second, 400 are running after 0.2 s. But probes
 of dead servers last until their timeout, and the others must not wait for them.
 """
-GRACE: Final = 1.0
+CANCEL_DELAY: Final = 1.0
 """Seconds. A task that exceeds its own timeout by more than this is cancelled as stuck."""
 
 Id = TypeVar("Id", bound=Hashable)
@@ -231,7 +231,7 @@ class ProbeRunner(Generic[Id]):
             self._launch(next_id, self._waiting.pop(next_id))
 
     async def _probe(self, spec: CheckSpec) -> ProbeResult:
-        limit = spec.longest + GRACE
+        limit = spec.longest + CANCEL_DELAY
         if (prober := self._others.get(spec.kind)) is None:
             return ProbeResult(Phase.INTERNAL, f"no probe is registered for {spec.kind.value}")
         try:

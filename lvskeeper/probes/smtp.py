@@ -25,8 +25,8 @@ class _Stage(Enum):
 
 
 @final
-class SmtpTalk:
-    """A :class:`~lvskeeper.probes.talk.Talk` with a mail server."""
+class SmtpProtocol:
+    """A :class:`~lvskeeper.probes.talk.ProbeProtocol` with a mail server."""
 
     def __init__(self, helo: str) -> None:
         self.phase = Phase.STATUS
@@ -113,7 +113,7 @@ def smtp_steps(spec: CheckSpec) -> list[Step]:
             host.port,
             host.source,
             host.connect_timeout,
-            SmtpTalk(smtp.helo),
+            SmtpProtocol(smtp.helo),
             about=format_endpoint(address, host.port) if smtp.hosts else "",
             own=address == spec.address,
         )

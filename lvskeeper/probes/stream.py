@@ -17,14 +17,14 @@ from lvskeeper.probes.errors import ProbeError, timeout_detail
 from lvskeeper.probes.proxy_header import header_for
 from lvskeeper.probes.regex_search import Searcher
 from lvskeeper.probes.sockets import open_socket
-from lvskeeper.probes.talk import Talk
+from lvskeeper.probes.talk import ProbeProtocol
 from lvskeeper.probes.tcp_options import read_offer
-from lvskeeper.probes.tls import Contexts, TlsTalk
+from lvskeeper.probes.tls import Contexts, TlsProtocol
 from lvskeeper.units import Address
 
 READ_SIZE: Final = 65_536
 """Bytes. Most that is read at a time, before other probes continue."""
-LONGEST: Final = 600.0
+MAX_PROBE_TIMEOUT: Final = 600.0
 """Seconds. Time limit of a whole probe without a ``check_timeout``: a slow answer must end, too."""
 
 _UNDER_WAY: Final = frozenset({0, errno.EINPROGRESS})
@@ -39,7 +39,7 @@ class Step(msgspec.Struct, eq=False):
     source: Source
     limit: float
     """Seconds. Timeout of the connection, of each wait for data, and of the regex search."""
-    talk: Talk
+    protocol: ProbeProtocol
     tls: Tls | None = None
     name: str | None = None
     """Server name for TLS."""
@@ -133,7 +133,7 @@ class StreamFlow(ConnectedFlow):
     """When a response whose rest cannot change the result counts as complete."""
 
     _step: Step
-    _talk: Talk
+    _protocol: ProbeProtocol
     _unsent: bytes
     """The rest of what the socket did not take at once."""
 
@@ -142,10 +142,10 @@ class StreamFlow(ConnectedFlow):
     ) -> None:
         """*longest* is the time limit of the whole probe in seconds; 0 means the default."""
         super().__init__(engine, key)
-        self._longest = longest or LONGEST
+        self._longest = longest or MAX_PROBE_TIMEOUT
         self._steps = steps
         self._tools = tools
-        self._secure: TlsTalk | None = None
+        self._secure: TlsProtocol | None = None
         self._cancel_search: Callable[[], None] | None = None
 
     def expire(self) -> None:
@@ -155,7 +155,7 @@ class StreamFlow(ConnectedFlow):
         """
         if self.phase is Phase.INTERNAL:
             self.end(Phase.INTERNAL, f"{self.doing} takes too long")
-        elif self._step.first_line and self._sock is not None and self._talk.may_pass:
+        elif self._step.first_line and self._sock is not None and self._protocol.may_pass:
             self._disconnect()  # the server keeps the connection open
         elif monotonic() >= self._ends:
             number = errno.ETIMEDOUT if self.is_unanswered else 0
@@ -192,33 +192,33 @@ class StreamFlow(ConnectedFlow):
             return
         try:
             context = self._tools.contexts.take(step.tls)
-            self._secure = TlsTalk(step.talk, context, step.name, step.tls)
+            self._secure = TlsProtocol(step.protocol, context, step.name, step.tls)
             self._go(step)
         except Exception as error:  # noqa: BLE001 - as in all code that the engine does not call
             self.fail(error)
 
     def _go(self, step: Step) -> None:
         self.phase, self.doing = Phase.CONNECT, "connecting"
-        self._talk = self._secure or step.talk
+        self._protocol = self._secure or step.protocol
         self._connect(step.to, step.port, step.source)
 
     def ready(self, mask: int) -> None:
         """Continue the probe; *mask* says what the socket is ready for."""
-        sock, talk = self._sock, self._talk
+        sock, protocol = self._sock, self._protocol
         assert sock is not None
         if self.mask == READ:
-            self._receive(sock, talk)
+            self._receive(sock, protocol)
         elif self.phase is Phase.CONNECT:
             if mask & FAILED:
                 self._raise_error(sock)
             if self._engine.reads_offers and self._step.own:
                 self.offer = read_offer(sock)
             header = header_for(sock) if self._step.header else b""
-            self._send(sock, talk, header + talk.start())
+            self._send(sock, protocol, header + protocol.start())
         else:
-            self._send(sock, talk, self._unsent)
+            self._send(sock, protocol, self._unsent)
 
-    def _send(self, sock: socket.SocketType, talk: Talk, data: bytes) -> None:
+    def _send(self, sock: socket.SocketType, protocol: ProbeProtocol, data: bytes) -> None:
         """Send *data*, then wait for the server's reply."""
         if data:
             self.phase, self.doing = Phase.SEND, "sending"
@@ -231,36 +231,43 @@ class StreamFlow(ConnectedFlow):
                 if self.mask != WRITE:
                     self._watch_for(WRITE)
                 return
-        if talk.done:
+        if protocol.done:
             self._disconnect()
             return
-        self.phase, self.doing = talk.phase, talk.doing
-        if talk.phase is not Phase.TLS:  # the handshake belongs to the connection
+        self.phase, self.doing = protocol.phase, protocol.doing
+        if protocol.phase is not Phase.TLS:  # the handshake belongs to the connection
             self._wait()
         if self.mask != READ:
             self._watch_for(READ)
 
-    def _receive(self, sock: socket.SocketType, talk: Talk) -> None:
+    def _receive(self, sock: socket.SocketType, protocol: ProbeProtocol) -> None:
         try:
             data = sock.recv(READ_SIZE)
         except (ConnectionResetError, BrokenPipeError):
             # A server that replies and closes without reading the request sends a reset.
-            if not talk.may_end:
+            if not protocol.may_end:
                 raise
             data = b""
         if not data:
-            talk.end()
-        elif (answer := talk.receive(data)) or not (talk.done or self._has_enough(talk)):
-            self._send(sock, talk, answer)
+            protocol.end()
+        elif (answer := protocol.receive(data)) or not (
+            protocol.done or self._has_enough(protocol)
+        ):
+            self._send(sock, protocol, answer)
             self._search_first_line()
             return
-        if talk.done or data:
+        if protocol.done or data:
             self._disconnect()
 
     def _search_first_line(self) -> None:
         """Begin that search once, and go on reading meanwhile."""
         step = self._step
-        if step.regex and step.first_line and self._cancel_search is None and self._talk.may_pass:
+        if (
+            step.regex
+            and step.first_line
+            and self._cancel_search is None
+            and self._protocol.may_pass
+        ):
             self._cancel_search = self._tools.searcher.search(
                 step.regex, [step.first_line()], lambda: None, self._on_first_line
             )
@@ -270,12 +277,12 @@ class StreamFlow(ConnectedFlow):
         if regex is not None and (error is None) is not regex.forbidden:
             self._on_found(error)
 
-    def _has_enough(self, talk: Talk) -> bool:
+    def _has_enough(self, protocol: ProbeProtocol) -> bool:
         """Return whether an answer has gone on for so long that its end does not matter.
 
         That needs another read after the timeout of a step, so a server that stalls still fails.
         """
-        if not talk.may_pass:
+        if not protocol.may_pass:
             return False
         now = monotonic()
         self._enough_at = min(self._enough_at, now + self._step.limit)
@@ -284,7 +291,7 @@ class StreamFlow(ConnectedFlow):
     def _disconnect(self) -> None:
         """Disconnect, because the server has sent all that is needed."""
         step = self._step
-        self.remark = self.remark or self._talk.remark
+        self.remark = self.remark or self._protocol.remark
         if self._secure is not None:
             if (end := self._secure.expires) is not None:
                 self.expires = end if self.expires is None else min(end, self.expires)
@@ -319,7 +326,7 @@ class StreamFlow(ConnectedFlow):
         except Exception as caught:  # noqa: BLE001 - as in all code that the engine does not call
             self.fail(caught)
 
-    def _say_farewell(self, secure: TlsTalk) -> None:
+    def _say_farewell(self, secure: TlsProtocol) -> None:
         """End TLS, just before the socket is closed."""
         self._secure = None
         if self._sock is not None:

@@ -5,7 +5,7 @@ from typing import Protocol
 from lvskeeper.health.spec import Phase
 
 
-class Talk(Protocol):
+class ProbeProtocol(Protocol):
     """The state machine of one conversation: processes bytes, and returns what to send.
 
     It has no socket. Each method raises :class:`ProbeError` if the server does not answer as it

@@ -13,7 +13,7 @@ from lvskeeper.health.spec import Phase, Tls
 from lvskeeper.probes.errors import ProbeError, one_line
 
 if TYPE_CHECKING:
-    from lvskeeper.probes.talk import Talk
+    from lvskeeper.probes.talk import ProbeProtocol
 
 _VERSIONS: Final = {
     "1.0": ssl.TLSVersion.TLSv1,
@@ -64,20 +64,22 @@ class Contexts:
 
 
 @final
-class TlsTalk:
-    """A :class:`~lvskeeper.probes.talk.Talk` that runs another one over TLS, in memory.
+class TlsProtocol:
+    """A :class:`~lvskeeper.probes.talk.ProbeProtocol` that runs another one over TLS, in memory.
 
     *name* is the server name to request.
     """
 
-    def __init__(self, talk: "Talk", context: ssl.SSLContext, name: str | None, tls: Tls) -> None:
+    def __init__(
+        self, protocol: "ProbeProtocol", context: ssl.SSLContext, name: str | None, tls: Tls
+    ) -> None:
         self.phase = Phase.TLS
         self.doing = "making the TLS connection"
         self.done = False
         self.remark = ""
         self.expires: float | None = None
         """When the server's certificate expires, in seconds of the system clock."""
-        self._talk: Final = talk
+        self._protocol: Final = protocol
         self._tls: Final = tls
         self._in: Final = ssl.MemoryBIO()
         self._out: Final = ssl.MemoryBIO()
@@ -101,12 +103,12 @@ class TlsTalk:
     @property
     def may_end(self) -> bool:
         """Whether the connection may end, even without a TLS close_notify, as in keepalived."""
-        return self._talk.phase is Phase.BODY and not self._tls.strict_close
+        return self._protocol.phase is Phase.BODY and not self._tls.strict_close
 
     @property
     def may_pass(self) -> bool:
         """Whether the rest of the inner conversation cannot change the result."""
-        return self._talk.may_pass
+        return self._protocol.may_pass
 
     def farewell(self) -> bytes:
         """Return the last message: an alert, or close_notify."""
@@ -126,30 +128,34 @@ class TlsTalk:
             self._shaken = True
             if self._tls.expiry:
                 self.expires = not_after(self._object.getpeercert(binary_form=True) or b"")
-            self._say(self._talk.start())
-        while not self._talk.done:
+            self._say(self._protocol.start())
+        while not self._protocol.done:
             try:
                 data = self._object.read(_READ_SIZE)
             except ssl.SSLWantReadError:
                 break
             except ssl.SSLError as error:
-                data = self._judge_end(error)
+                data = self._accept_end(error)
             if data:
-                self._say(self._talk.receive(data))
+                self._say(self._protocol.receive(data))
             else:
-                self._talk.end()
-        self.phase, self.doing, self.done = self._talk.phase, self._talk.doing, self._talk.done
-        self.remark = self._talk.remark
+                self._protocol.end()
+        self.phase, self.doing, self.done = (
+            self._protocol.phase,
+            self._protocol.doing,
+            self._protocol.done,
+        )
+        self.remark = self._protocol.remark
         return self._out.read()
 
-    def _judge_end(self, error: ssl.SSLError) -> bytes:
+    def _accept_end(self, error: ssl.SSLError) -> bytes:
         """Return nothing, as at the end of the connection, if it may end this way."""
         if not _is_end(error):
             # TLS 1.3 rejects the client's certificate, or its absence, only after the handshake.
             raise ProbeError(Phase.TLS, describe_tls_error(error)) from error
         if self._tls.strict_close:
             detail = "the connection ended without a TLS close_notify"
-            raise ProbeError(self._talk.phase, detail) from error
+            raise ProbeError(self._protocol.phase, detail) from error
         return b""
 
     def _say(self, data: bytes) -> None:

@@ -19,7 +19,7 @@ class UdpQuestion:
         self._udp = udp
         self.needs_answer = udp.require_reply
 
-    def ask(self) -> bytes:
+    def query(self) -> bytes:
         """Return the payload."""
         return self._udp.payload
 
@@ -28,8 +28,8 @@ class UdpQuestion:
         udp = self._udp
         if not udp.require_reply:
             return True
-        most = udp.longest if udp.longest is not None else len(data)
-        if not udp.shortest <= len(data) <= most:
+        max_length = udp.longest if udp.longest is not None else len(data)
+        if not udp.shortest <= len(data) <= max_length:
             raise ProbeError(Phase.BODY, f"the answer has an unexpected length: {len(data)} bytes")
         pairs = zip(data, udp.reply, udp.mask, strict=False)
         if len(data) < len(udp.reply) or any((got ^ want) & mask for got, want, mask in pairs):

@@ -39,7 +39,7 @@ from lvskeeper.lab.netns import Namespace, inside, set_sysctls
 from lvskeeper.lab.pair import VIP4
 from lvskeeper.lab.synced import SyncedPair
 from lvskeeper.lab.topology import VIPS4, VIPS6, Laboratory, Plan, real_server
-from lvskeeper.probes.ask import ask
+from lvskeeper.probes.ask import run_checks
 from lvskeeper.probes.proxy_mismatch import UNEXPECTED, Mismatch, refuses_header
 from lvskeeper.units import parse_address
 
@@ -233,7 +233,7 @@ def test_the_header_of_a_check_comes_before_tls(site: Site) -> None:
         CheckSpec(CheckKind.SSL, server, rs.TLS, 20, tls=Tls(), proxy_header=header)
         for header in (True, False)
     ]
-    results = inside(site.lab.director.name, lambda: asyncio.run(ask(checks, {})))
+    results = inside(site.lab.director.name, lambda: asyncio.run(run_checks(checks, {})))
     assert [one.ok for one in results] == [True, False]
 
 

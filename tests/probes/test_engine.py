@@ -115,8 +115,8 @@ async def test_an_end_is_reported_after_all_ready_flows_are_woken() -> None:
 async def test_those_that_come_one_after_the_other_are_left_to_gather(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(engine_module, "RUSH", 1.0)
-    monkeypatch.setattr(engine_module, "PAUSE", 0.1)
+    monkeypatch.setattr(engine_module, "BURST_INTERVAL", 1.0)
+    monkeypatch.setattr(engine_module, "BATCH_DELAY", 0.1)
     ended: list[float] = []
     engine = Engine(lambda _: ended.append(time.monotonic()))
     pairs = [pair() for _ in range(3)]
@@ -265,7 +265,7 @@ async def test_an_answer_that_waits_behind_many_others_has_come_in_time(
 async def test_who_never_comes_to_an_end_has_no_time_without_end(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(engine_module, "STALL", 0.02)
+    monkeypatch.setattr(engine_module, "STALL_DELAY", 0.02)
     ended: list[Flow] = []
     engine = Engine(ended.append)
     one, two = pair()

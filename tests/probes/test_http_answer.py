@@ -13,7 +13,7 @@ from support.waiting import until
 
 from lvskeeper.health.spec import HttpVersion, Phase, Regex, Url
 from lvskeeper.probes.errors import ProbeError
-from lvskeeper.probes.http_answer import MAX_SEARCHED, HttpTalk
+from lvskeeper.probes.http_answer import MAX_SEARCHED, HttpProtocol
 from lvskeeper.probes.pcre import PcreError, compiled
 
 BODY = b"a body\r\n\r\nwith lines"
@@ -30,8 +30,8 @@ GOOD = {
 }
 
 
-def fed(data: bytes, step: int, url: Url | None = None) -> HttpTalk:
-    talk = HttpTalk(url or Url(digest=MD5), "h", HttpVersion.V10)
+def fed(data: bytes, step: int, url: Url | None = None) -> HttpProtocol:
+    talk = HttpProtocol(url or Url(digest=MD5), "h", HttpVersion.V10)
     for at in range(0, len(data), step):
         if not talk.done:
             assert talk.receive(data[at : at + step]) == b""
@@ -81,7 +81,7 @@ def test_bad_answers(data: bytes, phase: Phase, detail: str) -> None:
 @pytest.mark.parametrize("status", [204, 304, 101])
 def test_answers_without_a_body_end_with_their_headers(status: int) -> None:
     url = Url(statuses=((100, 399),))
-    talk = HttpTalk(url, "h", HttpVersion.V11)
+    talk = HttpProtocol(url, "h", HttpVersion.V11)
     talk.receive(b"HTTP/1.1 %d X\r\nContent-Length: 9\r\n\r\n" % status)
     assert talk.done
 
@@ -89,7 +89,7 @@ def test_answers_without_a_body_end_with_their_headers(status: int) -> None:
 @given(st.lists(st.binary(max_size=80), max_size=6))
 def test_no_answer_breaks_the_machine(parts: list[bytes]) -> None:
     for start in (b"", OK + b"\r\n", OK + b"Transfer-Encoding: chunked\r\n\r\n"):
-        talk = HttpTalk(Url(), "h", HttpVersion.V10)
+        talk = HttpProtocol(Url(), "h", HttpVersion.V10)
         failure = None
         try:
             for part in (start, *parts):
@@ -196,7 +196,7 @@ def test_patterns_that_are_wrong() -> None:
 
 
 def test_a_request_may_have_credentials() -> None:
-    request = HttpTalk(Url(credentials="user:pässword"), "h", HttpVersion.V10).start()
+    request = HttpProtocol(Url(credentials="user:pässword"), "h", HttpVersion.V10).start()
     assert b"\r\nAuthorization: Basic dXNlcjpww6Rzc3dvcmQ=\r\n\r\n" in request
     assert "pässword" not in repr(Url(credentials="user:pässword"))
-    assert b"Authorization" not in HttpTalk(Url(), "h", HttpVersion.V10).start()
+    assert b"Authorization" not in HttpProtocol(Url(), "h", HttpVersion.V10).start()

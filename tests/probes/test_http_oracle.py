@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from lvskeeper.health.spec import HttpVersion, Regex, Url
 from lvskeeper.probes.errors import ProbeError
-from lvskeeper.probes.http_answer import HttpTalk
+from lvskeeper.probes.http_answer import HttpProtocol
 
 ANY: Final = ((100, 999),)
 TOKEN: Final = st.text("abcXYZ-09", min_size=1, max_size=12).map(str.encode)
@@ -29,7 +29,7 @@ class Seen:
 
 
 def own_parse(data: bytes, step: int) -> Seen:
-    talk = HttpTalk(Url(statuses=ANY, regex=Regex("x")), "h", HttpVersion.V11)
+    talk = HttpProtocol(Url(statuses=ANY, regex=Regex("x")), "h", HttpVersion.V11)
     try:
         for at in range(0, len(data), step):
             if not talk.done:
@@ -148,7 +148,7 @@ def test_a_digest_is_that_of_the_body_which_h11_reads(body: bytes, step: int) ->
     data = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body)
     other = theirs(data, step)
     assert other.body is not None
-    talk = HttpTalk(Url(digest=hashlib.md5(other.body).hexdigest()), "h", HttpVersion.V10)
+    talk = HttpProtocol(Url(digest=hashlib.md5(other.body).hexdigest()), "h", HttpVersion.V10)
     for at in range(0, len(data), step):
         talk.receive(data[at : at + step])
     assert talk.done

@@ -8,7 +8,7 @@ import pytest
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.health.spec import CheckKind, CheckSpec
-from lvskeeper.probes.ask import ask
+from lvskeeper.probes.ask import run_checks
 from lvskeeper.units import parse_address
 
 SERVICE = """virtual_server 192.0.2.1 {0} {{
@@ -31,7 +31,7 @@ SERVICE = """virtual_server 192.0.2.1 {0} {{
 def test_it_has_the_command_proxy_and_the_addresses_of_the_check(host, family, head):
     with socket.create_server((host, 0), family=family) as server:
         address, port = parse_address(host), server.getsockname()[1]
-        asyncio.run(ask([CheckSpec(CheckKind.TCP, address, port, proxy_header=True)], {}))
+        asyncio.run(run_checks([CheckSpec(CheckKind.TCP, address, port, proxy_header=True)], {}))
         sock, peer = server.accept()
         with sock:
             ends = 2 * address + peer[1].to_bytes(2) + port.to_bytes(2)

@@ -142,7 +142,7 @@ async def test_a_probe_that_is_stuck_or_cancelled_by_others_is_reported(
         await asyncio.sleep(60)
         return ProbeResult(Phase.DONE)
 
-    monkeypatch.setattr(runner_module, "GRACE", 0.05)
+    monkeypatch.setattr(runner_module, "CANCEL_DELAY", 0.05)
     results = Results()
     runner = ProbeRunner[str](results, others={CheckKind.FILE: odd})
     runner.start("a", replace(tcp(1, limit=0.05), kind=CheckKind.FILE))

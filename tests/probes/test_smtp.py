@@ -12,7 +12,7 @@ from support.replacing import replace
 
 from lvskeeper.health.spec import CheckKind, CheckSpec, Host, Phase, Smtp, Source
 from lvskeeper.probes.errors import ProbeError
-from lvskeeper.probes.smtp import MAX_LINE, MAX_REPLY, SmtpTalk
+from lvskeeper.probes.smtp import MAX_LINE, MAX_REPLY, SmtpProtocol
 from lvskeeper.units import NO_ADDRESS, parse_address
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
@@ -149,7 +149,7 @@ async def test_each_phase_has_the_limit() -> None:
 
 @pytest.mark.parametrize("step", [1, 2, 7, 1000])
 async def test_replies_come_whole_and_in_pieces(step: int) -> None:
-    talk = SmtpTalk("me")
+    talk = SmtpProtocol("me")
     said = talk.start()
     for reply in GOOD:
         for at in range(0, len(reply), step):
@@ -161,7 +161,7 @@ async def test_replies_come_whole_and_in_pieces(step: int) -> None:
 async def test_an_end_before_quit_fails_at_each_byte() -> None:
     whole = GOOD[0] + GOOD[1]
     for end in range(len(whole)):
-        talk = SmtpTalk("me")
+        talk = SmtpProtocol("me")
         talk.receive(whole[:end])
         with pytest.raises(ProbeError, match="closed the connection"):
             talk.end()

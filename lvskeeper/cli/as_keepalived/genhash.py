@@ -9,7 +9,7 @@ from ipaddress import ip_address
 from typing import Final
 
 from lvskeeper.health.spec import CheckKind, CheckSpec, HttpVersion, Source, Tls, Url
-from lvskeeper.probes.ask import ask
+from lvskeeper.probes.ask import run_checks
 
 _NO_DIGEST: Final = "-"
 """No page has it, so the check itself names the digest that it would accept."""
@@ -25,7 +25,7 @@ def main(words: Sequence[str]) -> int:
         connect_timeout=args.timeout, source=Source(mark=args.fwmark), urls=(url,),
         http_version=HttpVersion(args.protocol), tls=Tls() if args.use_ssl else None,
     )  # fmt: skip
-    (result,) = asyncio.run(ask([check], {}))
+    (result,) = asyncio.run(run_checks([check], {}))
     if found := re.search(rf"digest (\w+), wanted {_NO_DIGEST}", result.detail):
         print(found[1])
         return 0

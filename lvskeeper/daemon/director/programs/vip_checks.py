@@ -24,7 +24,7 @@ from lvskeeper.kernel.network.tc_codec import INGRESS
 from lvskeeper.observe.events import vips as events
 from lvskeeper.observe.events.programs import ProgramsBypassed, ProgramsPassed
 from lvskeeper.observe.status.views import ProblemView
-from lvskeeper.probes.ask import ask
+from lvskeeper.probes.ask import run_checks
 from lvskeeper.typing_compat import override
 
 MAX_CONCURRENT_PROBES: Final = 32
@@ -113,7 +113,7 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
                 for check in server.checks
                 if check.way is not None and obstacle.device in self._ways.get(check.address, ())
             )
-            results = await ask(list(islice(checks, MAX_CONCURRENT_PROBES)), self._marks)
+            results = await run_checks(list(islice(checks, MAX_CONCURRENT_PROBES)), self._marks)
             if any(result.phase is Phase.DONE for result in results):
                 self._proven += (obstacle,)
                 self._on_way_changed()
@@ -159,7 +159,7 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
         spec, failure, started = checker.spec, checker.last, time.monotonic()
         if failure is None or spec.way is None:
             return
-        usual, ping = await ask(comparisons(spec), self._marks)
+        usual, ping = await run_checks(comparisons(spec), self._marks)
         refused = self._refuses(spec, started - failure.elapsed)
         found = find_cause(spec, failure, usual, ping, refused=refused)
         if found is None or checker.up:

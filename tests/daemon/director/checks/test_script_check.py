@@ -248,7 +248,7 @@ async def test_a_host_that_is_not_there_in_time_says_nothing_of_the_server(
     slow.chmod(0o755)
     monkeypatch.setattr(sys, "executable", str(slow))
     monkeypatch.setattr(spec_module, "EXTRA_SCRIPT_TIMEOUT", 0.1)
-    monkeypatch.setattr(runner_module, "GRACE", 0.1)
+    monkeypatch.setattr(runner_module, "CANCEL_DELAY", 0.1)
     monkeypatch.setattr(script_link, "CLOSE_TIMEOUT", 0.1)
     results: asyncio.Queue[ProbeResult] = asyncio.Queue()
     runner = ProbeRunner[str](
