@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from lvskeeper.daemon.snmp.master_socket import SOCKET_TIMEOUT, connect
 from lvskeeper.doctor.findings import Finding, ok, problem
 from lvskeeper.observe.events.notify import SnmpFailed
-from lvskeeper.snmp.agentx import LONGEST, InvalidMessageError
+from lvskeeper.snmp.agentx import MAX_BODY_SIZE, InvalidMessageError
 from lvskeeper.snmp.session import Session
 
 
@@ -24,7 +24,7 @@ def snmpd(socket: str, user: str) -> Iterator[Finding]:
             session = Session((), lambda _start, _end: (), deque())
             master.sendall(session.tick(time.monotonic()))
             while not session.settled:
-                if not (data := master.recv(LONGEST)):
+                if not (data := master.recv(MAX_BODY_SIZE)):
                     raise ConnectionError("snmpd has closed the connection")
                 session.receive(data, time.monotonic())
     except PermissionError:

@@ -15,13 +15,13 @@ CLEANUP_SET, NOTIFY, PING, RESPONSE = 11, 12, 13, 18
 TOO_BIG, GENERAL_ERROR, NOT_WRITABLE = 1, 5, 17
 UNSUPPORTED_CONTEXT, DUPLICATE_REGISTRATION = 262, 263
 HAS_CONTEXT, BIG_ENDIAN = 0x08, 0x10
-LONGEST: Final = 2**20
+MAX_BODY_SIZE: Final = 2**20
 """Bytes of a message's body. SNMP's have 64 KiB, and AgentX needs up to 16 times as much."""
-LONGEST_RESPONSE: Final = 65_000
+MAX_RESPONSE_SIZE: Final = 65_000
 """Bytes. snmpd ignores a message above 64 KiB, and then ends the session for lack of an answer."""
-MOST_NUMBERS: Final = 128
+MAX_OID_LENGTH: Final = 128
 """Of an OID."""
-MOST_BINDINGS: Final = 1000
+MAX_BINDINGS: Final = 1000
 """No further repetition of GetBulk begins after so many."""
 
 _INTERNET: Final = (1, 3, 6, 1)
@@ -81,7 +81,7 @@ def split(data: bytes) -> tuple[list[Message], bytes]:
     while len(data) - start >= _HEAD:
         head = _HEADS[">" if data[start + 2] & BIG_ENDIAN else "<"]
         version, kind, flags, session, transaction, packet, size = head.unpack_from(data, start)
-        if version != 1 or size > LONGEST or size % 4 or not OPEN <= kind <= RESPONSE:
+        if version != 1 or size > MAX_BODY_SIZE or size % 4 or not OPEN <= kind <= RESPONSE:
             raise InvalidMessageError(f"a header has version {version}, type {kind}, {size} bytes")
         if (end := start + _HEAD + size) > len(data):
             break
@@ -122,7 +122,7 @@ def answer(request: Message, trees: Trees) -> bytes:
             found = _search(request, trees)
         except _UnreadableError:
             error = GENERAL_ERROR  # "no such object" would mean to a monitor that the row is gone
-    while len(bindings := _encode_bindings(found)) > LONGEST_RESPONSE:
+    while len(bindings := _encode_bindings(found)) > MAX_RESPONSE_SIZE:
         # Only the repetitions of GetBulk may be left out; otherwise the manager asks for less.
         error, found = (0, found[: len(found) // 2]) if request.kind == GET_BULK else (TOO_BIG, [])
     body = (struct.pack(">4xHH", error, 1) if error else _NO_ERROR) + bindings
@@ -151,7 +151,7 @@ def _search(request: Message, trees: Trees) -> list[Binding]:
     for _ in range(repetitions):
         row = [_after(trees, *search_range) for search_range in ranges]
         found += row
-        if len(found) >= MOST_BINDINGS or all(value == END_OF_VIEW for _, value in row):
+        if len(found) >= MAX_BINDINGS or all(value == END_OF_VIEW for _, value in row):
             break
         ranges = [(oid, False, end) for (oid, _), (_, _, end) in zip(row, ranges, strict=True)]
     return found
@@ -185,7 +185,7 @@ def _ranges(body: bytes, order: str) -> list[Range]:
 
 def _oid(body: bytes, at: int, order: str) -> tuple[Oid, int]:
     """Return the OID at the offset *at*, and the offset after it."""
-    if at + 4 > len(body) or (count := body[at]) > MOST_NUMBERS or at + 4 + 4 * count > len(body):
+    if at + 4 > len(body) or (count := body[at]) > MAX_OID_LENGTH or at + 4 + 4 * count > len(body):
         raise InvalidMessageError("an OID is cut off or too long")
     numbers = _numbers(order, count).unpack_from(body, at + 4)
     prefix = body[at + 1]

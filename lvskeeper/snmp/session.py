@@ -8,11 +8,11 @@ from lvskeeper.snmp import agentx
 from lvskeeper.snmp.agentx import Message, Trees
 from lvskeeper.snmp.values import Oid
 
-PATIENCE: Final = 10.0
+RESPONSE_TIMEOUT: Final = 10.0
 """Seconds for a response of the master."""
-PAUSE: Final = 5.0
+PING_INTERVAL: Final = 5.0
 """Seconds between two pings, or two attempts to register what another agent has."""
-MOST_TRAPS: Final = 1000
+MAX_TRAPS: Final = 1000
 """That wait for the master; further ones replace the oldest."""
 
 
@@ -35,7 +35,7 @@ class Session:
         self.master_start = 0.0
         """When the master's ``sysUpTime`` was 0."""
         self._id: int | None = None
-        self._asked: Message | None = None
+        self._pending: Message | None = None
         self._packet = 0
         self._rest = b""
 
@@ -53,14 +53,14 @@ class Session:
                 raise ConnectionError("snmpd has ended the session")
             if message.kind != agentx.RESPONSE:
                 out += agentx.answer(message, self._trees)
-            elif self._asked is not None and message.packet == self._asked.packet:
-                self._on_response(self._asked, message, now)
-                self._asked, self.due = None, now + PAUSE
+            elif self._pending is not None and message.packet == self._pending.packet:
+                self._on_response(self._pending, message, now)
+                self._pending, self.due = None, now + PING_INTERVAL
         return out
 
     def tick(self, now: float) -> bytes:
         """Make the next request, if there is one."""
-        if self._asked is not None:
+        if self._pending is not None:
             if now >= self.due:
                 raise ConnectionError("snmpd does not answer")
             return b""
@@ -77,19 +77,22 @@ class Session:
         else:
             return b""
         self._packet = (self._packet + 1) % 2**32
-        self._asked, self.due = Message(kind, body, self._id or 0, 0, self._packet), now + PATIENCE
-        return self._asked.encode()
+        self._pending, self.due = (
+            Message(kind, body, self._id or 0, 0, self._packet),
+            now + RESPONSE_TIMEOUT,
+        )
+        return self._pending.encode()
 
-    def _on_response(self, asked: Message, response: Message, now: float) -> None:
-        if asked.kind == agentx.REGISTER:
+    def _on_response(self, request: Message, response: Message, now: float) -> None:
+        if request.kind == agentx.REGISTER:
             subtree = self._unregistered.pop(0)
             self.refused.pop(subtree, None)
             if response.error:
                 self.refused[subtree] = response.error
-        elif asked.kind == agentx.NOTIFY:
-            if self._traps and self._traps[0] is asked.body:
+        elif request.kind == agentx.NOTIFY:
+            if self._traps and self._traps[0] is request.body:
                 self._traps.popleft()
         elif response.error:
             raise ConnectionError(f"snmpd refuses the session: AgentX error {response.error}")
-        elif asked.kind == agentx.OPEN:
+        elif request.kind == agentx.OPEN:
             self._id, self.master_start = response.session, now - response.up_time

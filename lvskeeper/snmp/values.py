@@ -14,7 +14,7 @@ NO_OBJECT: Final[Value] = 128, b""
 NO_INSTANCE: Final[Value] = 129, b""
 END_OF_VIEW: Final[Value] = 130, b""
 EMPTY_TEXT: Final[Value] = 4, bytes(4)
-LONGEST_TEXT: Final = 255
+MAX_TEXT_SIZE: Final = 255
 """Bytes of a DisplayString."""
 _WORD: Final = 2**32
 
@@ -46,7 +46,7 @@ def octets(data: bytes | None) -> Value | None:
 
 def text(words: str | None) -> Value | None:
     """Return a DisplayString; nothing for an empty one."""
-    return octets((words or "").encode(errors="replace")[:LONGEST_TEXT])
+    return octets((words or "").encode(errors="replace")[:MAX_TEXT_SIZE])
 
 
 def identifier(oid: Oid) -> Value:

@@ -11,7 +11,7 @@ from msgspec.structs import astuple, replace
 
 from lvskeeper.snmp import agentx, values
 from lvskeeper.snmp.agentx import InvalidMessageError, Message
-from lvskeeper.snmp.session import PATIENCE, PAUSE, Session
+from lvskeeper.snmp.session import PING_INTERVAL, RESPONSE_TIMEOUT, Session
 from lvskeeper.snmp.tables import Table, Tree
 
 ROOT = (1, 3, 6, 1, 4)
@@ -127,9 +127,9 @@ def test_a_trap_stays_until_the_master_has_it_and_silence_ends_the_session():
         (agentx.OPEN, 0, 2), (agentx.REGISTER, 7, 2), (agentx.NOTIFY, 7, 1), (agentx.NOTIFY, 7, 0),
     ]  # fmt: skip
     assert not session.tick(1)
-    assert exchange(PAUSE)[0] == agentx.PING
+    assert exchange(PING_INTERVAL)[0] == agentx.PING
     traps.append(bytes(4))
-    assert session.tick(PAUSE)
+    assert session.tick(PING_INTERVAL)
     with pytest.raises(ConnectionError):
-        session.tick(PAUSE + PATIENCE)
+        session.tick(PING_INTERVAL + RESPONSE_TIMEOUT)
     assert traps

@@ -30,7 +30,7 @@ from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.errors import ExitStatus
 from lvskeeper.kernel.system.namespace import outside_ipvs, separate_ipvs
 from lvskeeper.snmp.agentx import DUPLICATE_REGISTRATION, InvalidMessageError, notification
-from lvskeeper.snmp.session import MOST_TRAPS, Session
+from lvskeeper.snmp.session import MAX_TRAPS, Session
 from lvskeeper.snmp.tables import Tree
 from lvskeeper.snmp.values import Oid
 
@@ -71,7 +71,7 @@ class Agent:
         self._read_traffic = partial(read_traffic, run_dir=run_dir)
         self._decoder: msgspec.json.Decoder[ToSnmp] = msgspec.json.Decoder(ToSnmp)
         self._changes = Changes()
-        self._traps: deque[bytes] = deque(maxlen=MOST_TRAPS)
+        self._traps: deque[bytes] = deque(maxlen=MAX_TRAPS)
         self._sources = {ROUTER: _Source(), DIRECTOR: _Source()}
         self._master: tuple[socket.socket, Session] | None = None
         self._connect_at = 0.0

@@ -23,7 +23,7 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.observe.status.router_views import RouterView
 from lvskeeper.observe.status.views import DirectorView
-from lvskeeper.snmp.session import MOST_TRAPS
+from lvskeeper.snmp.session import MAX_TRAPS
 from lvskeeper.snmp.tables import Filled, Tree
 
 ROUTER, DIRECTOR = RoleName.ROUTER, RoleName.DIRECTOR
@@ -44,7 +44,7 @@ class Changes:
         """Keep *change*, and a limited number of earlier ones."""
         changes = self.waiting.setdefault(role, [])
         changes.append(change)
-        del changes[:-MOST_TRAPS]
+        del changes[:-MAX_TRAPS]
 
 
 @final
