@@ -16,7 +16,7 @@ from lvskeeper.trace.steps import (
 )
 from lvskeeper.units import NO_ADDRESS, Address
 
-MOST: Final = 1000
+MAX_CONNECTIONS: Final = 1000
 """Connections that are kept; a trace is over long before."""
 
 
@@ -86,7 +86,11 @@ class Connections:
         from_client = step.place is Place.RECEIVED and step.source == key[1] and not step.error
         opens = from_client and step.flags & (Flag.SYN | Flag.ACK) == Flag.SYN
         if found is None or (opens and found.closed):
-            if not from_client or len(self._all) >= MOST or not self._wanted(step.target):
+            if (
+                not from_client
+                or len(self._all) >= MAX_CONNECTIONS
+                or not self._wanted(step.target)
+            ):
                 return
             found = self._open[key] = Connection(*key, step.target, step.at)
             self._all.append(found)
@@ -100,7 +104,7 @@ class Connections:
         found.steps.append(step)
         found.last = max(found.last, step.at)
 
-    def judge(self, verdict: Verdict) -> None:
+    def add_verdict(self, verdict: Verdict) -> None:
         """Give *verdict* to its connection."""
         ends = Ends(verdict.protocol, verdict.source, verdict.target)
         key = self._key(ends, 0, verdict.packet)
@@ -115,7 +119,7 @@ class Connections:
     def track(self, entry: TrackedConnection) -> None:
         """Give an entry of conntrack to its connection, which may be one without steps."""
         key = (entry.protocol, entry.client)
-        if key not in self._open and self._wanted(entry.asked) and len(self._all) < MOST:
+        if key not in self._open and self._wanted(entry.asked) and len(self._all) < MAX_CONNECTIONS:
             self._open[key] = Connection(*key, entry.asked, 0)
             self._all.append(self._open[key])
         if found := self._open.get(key):

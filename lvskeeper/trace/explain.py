@@ -11,10 +11,10 @@ from lvskeeper.trace.path import Path
 from lvskeeper.trace.steps import SCTP, TCP, UDP, Flag, Machine
 
 PROTOCOLS: Final = {TCP: "TCP", UDP: "UDP", SCTP: "SCTP"}
-PATIENCE: Final = 4.0
+SILENCE_TIMEOUT: Final = 4.0
 """Seconds after the first packet until silence is a cause. A client repeats its SYN after 1 and 3
 seconds, and Linux gives up a silent next hop after 3."""
-QUIET: Final = 0.5
+VERDICT_DELAY: Final = 0.5
 """Seconds after the last packet until the other causes are final."""
 
 
@@ -36,9 +36,9 @@ def explain(connection: Connection, machine: Machine) -> Explanation:
 
 def is_settled(connection: Connection, explanation: Explanation, now: float) -> bool:
     """Return whether *explanation* will hold, so that there is no reason to wait longer."""
-    if explanation.final and now - connection.last >= QUIET:
+    if explanation.final and now - connection.last >= VERDICT_DELAY:
         return True
-    return now - connection.began >= PATIENCE
+    return now - connection.began >= SILENCE_TIMEOUT
 
 
 def _progress(path: Path) -> Iterator[str]:

@@ -103,7 +103,7 @@ def follow(news: Iterable[Any]) -> Connections:
             case Step():
                 connections.add(replace(one, at=float(number)))
             case Verdict():
-                connections.judge(replace(one, at=float(number)))
+                connections.add_verdict(replace(one, at=float(number)))
             case IpvsConnection():
                 connections.enter(one)
             case TrackedConnection():

@@ -6,7 +6,7 @@ from typing import Final
 
 from lvskeeper.kernel.trace.tracer import Tracer
 from lvskeeper.trace.connections import Connection, Connections
-from lvskeeper.trace.explain import PATIENCE, QUIET, explain, is_settled
+from lvskeeper.trace.explain import SILENCE_TIMEOUT, VERDICT_DELAY, explain, is_settled
 from lvskeeper.trace.findings import Explanation
 from lvskeeper.trace.steps import Machine, Step
 
@@ -36,8 +36,8 @@ def follow(
             if isinstance(news, Step):
                 connections.add(news)
             else:
-                connections.judge(news)
-        if not tracer.sees_packets and now - looked >= PATIENCE:
+                connections.add_verdict(news)
+        if not tracer.sees_packets and now - looked >= SILENCE_TIMEOUT:
             looked, machine = now, tracer.complete(connections)
         settled = [
             connection
@@ -71,6 +71,6 @@ def follow(
 
 def _is_settled(connection: Connection, machine: Machine) -> bool:
     now = time.monotonic()
-    if now - connection.last < QUIET and now - connection.began < PATIENCE:
+    if now - connection.last < VERDICT_DELAY and now - connection.began < SILENCE_TIMEOUT:
         return False
     return is_settled(connection, explain(connection, machine), now)
