@@ -24,9 +24,9 @@ SLICE: Final = 32
 """Announcements that one call returns at most: about a millisecond of system calls."""
 RATE: Final = 2000.0
 """Announcements per second, for all instances together."""
-FRESH: Final = 60.0
+NEW_LINK_TIMEOUT: Final = 60.0
 """Seconds after a link comes up during which its switch port may still drop all frames."""
-FRESH_REFRESH: Final = 1.0
+NEW_LINK_INTERVAL: Final = 1.0
 """Seconds. Refresh period on such a link."""
 BURST: Final = 256.0
 """Announcements that may be sent at once before the rate applies."""
@@ -126,11 +126,11 @@ class Planner:
 
     def on_link(self, interface: str, now: float) -> None:
         """Refresh announcements on *interface* more often for a while: its link came up."""
-        self._fresh[interface] = now + FRESH
+        self._fresh[interface] = now + NEW_LINK_TIMEOUT
 
     def _next_refresh(self, plan: _Plan, now: float) -> float:
         if any(self._fresh.get(place.interface, -inf) > now for place in plan.places):
-            return now + min(FRESH_REFRESH, plan.spec.refresh or inf)
+            return now + min(NEW_LINK_INTERVAL, plan.spec.refresh or inf)
         return now + plan.spec.refresh if plan.spec.refresh else inf
 
     def stop(self, key: InstanceKey) -> None:

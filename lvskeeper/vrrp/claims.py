@@ -21,21 +21,21 @@ from msgspec import Struct
 from lvskeeper.vrrp.announce import Place
 from lvskeeper.vrrp.contention import SILENT_AFTER
 
-GRACE: Final = 0.2
+FIRST_ANSWER_DELAY: Final = 0.2
 """Seconds. Time before the first answer: some routers announce a new master before its advert."""
-PAUSE: Final = 0.5
+MIN_ANSWER_INTERVAL: Final = 0.5
 """Seconds. Shortest time between two answers for one address."""
-REPLY: Final = 2.0
+REPLY_TIMEOUT: Final = 2.0
 """Seconds after an answer in which a claim counts as a reply to it."""
 ANSWERS: Final = 2
 """Answers that need only the short pause, although the other machine replies to each."""
-LONGEST_PAUSE: Final = 10.0
+MAX_ANSWER_INTERVAL: Final = 10.0
 """Seconds. Pause before the last answer to such a machine."""
-ECHO: Final = GRACE + 0.1
+ECHO: Final = FIRST_ANSWER_DELAY + 0.1
 """Seconds after an advert of this master in which a claim may be a rival's reply to it."""
-RIVAL_AFTER: Final = 1.5
+RIVAL_DELAY: Final = 1.5
 """A rival has replied to all adverts for so many advert intervals, and for so many seconds."""
-CALM: Final = 60.0
+CLAIM_TIMEOUT: Final = 60.0
 """Seconds without a claim after which the next claim is reported as new."""
 MAX_CLAIMANTS: Final = 64
 """Machines remembered; the machine that was silent for longest is removed first."""
@@ -86,11 +86,11 @@ class _Defence(Struct):
         """The time of the next answer; infinite for none."""
         if self.claimed <= self.answered or self.replies > ANSWERS:
             return inf
-        pause = LONGEST_PAUSE if self.replies == ANSWERS else PAUSE
-        return max(self.since + GRACE, self.answered + pause, self.wait)
+        pause = MAX_ANSWER_INTERVAL if self.replies == ANSWERS else MIN_ANSWER_INTERVAL
+        return max(self.since + FIRST_ANSWER_DELAY, self.answered + pause, self.wait)
 
     def note_claim(self, now: float) -> None:
-        is_reply = now - self.answered <= REPLY
+        is_reply = now - self.answered <= REPLY_TIMEOUT
         if self.claimed <= self.answered:
             self.since, self.replies = now, self.replies + 1 if is_reply else 0
         elif self.replies > ANSWERS and not is_reply:
@@ -102,7 +102,7 @@ class _Defence(Struct):
             self.suspect = Rival(mac, advert.sent)
         elif mac != self.suspect.mac:
             return
-        self.proven = advert.sent - self.suspect.since >= RIVAL_AFTER * max(advert.interval, 1.0)
+        self.proven = advert.sent - self.suspect.since >= RIVAL_DELAY * max(advert.interval, 1.0)
         if self.proven:
             self.replies = 0
         self.wait = advert.sent + advert.interval * (SILENT_AFTER if self.proven else 1) + ECHO
@@ -116,7 +116,7 @@ class Claims:
         self._defences: dict[Place, _Defence] = {}
         self._claimants: dict[tuple[Place, bytes], float] = {}
 
-    def hear(
+    def on_claim(
         self, place: Place, mac: bytes, now: float, advert: LastAdvert | None = None
     ) -> Verdict:
         """Record a claim of *place* by the machine with *mac*; return what to do about it.
@@ -131,7 +131,7 @@ class Claims:
         self._claimants[place, mac] = now
         if len(self._claimants) > MAX_CLAIMANTS:
             del self._claimants[next(iter(self._claimants))]
-        return Verdict(_answers(defence, now), now - last_claim > CALM)
+        return Verdict(_answers(defence, now), now - last_claim > CLAIM_TIMEOUT)
 
     def rivals(self) -> dict[Place, Rival]:
         """Return the rivals that claim addresses; one ends with the answer to its last claim."""

@@ -77,7 +77,7 @@ class ContentionWatch:
         self._claims: dict[Address, Claim] = {}
         self.current: Contention | None = None
 
-    def hear(self, claim: Claim, holder: Claim | None) -> Contention | None:
+    def on_claim(self, claim: Claim, holder: Claim | None) -> Contention | None:
         """Record *claim*; return the contention with *holder* if it began with this claim.
 
         *holder* is the master known so far: this router itself, or the sender of the last advert.

@@ -1,6 +1,6 @@
 """Effects that the VRRP state machines return: one class per effect, applied in list order.
 
-The first four are work for the kernel, :class:`LookAgain` is work for the event loop, and
+The first four are work for the kernel, :class:`RecheckTimer` is work for the event loop, and
 :class:`WatchMaster` is work for BFD. The others report what happened, for logs, notify scripts and
 counters.
 """
@@ -51,7 +51,7 @@ class Announce(Struct, frozen=True):
 
 
 @final
-class LookAgain(Struct, frozen=True):
+class RecheckTimer(Struct, frozen=True):
     """Read all waiting packets, then call ``on_timer`` immediately: an advert may be among them."""
 
     key: InstanceKey
@@ -166,7 +166,7 @@ class LowerDiscarded(Struct, frozen=True):
 
 
 @final
-class LowerHeard(Struct, frozen=True):
+class LowerReceived(Struct, frozen=True):
     """A master received an advert from a weaker master, which must yield."""
 
     key: InstanceKey
@@ -175,7 +175,7 @@ class LowerHeard(Struct, frozen=True):
 
 
 @final
-class OwnAddressHeard(Struct, frozen=True):
+class OwnAddressReceived(Struct, frozen=True):
     """A master received its own priority from its own address, a duplicate; sent once per state."""
 
     key: InstanceKey
@@ -244,7 +244,7 @@ Effect: TypeAlias = (
     | HoldAddresses
     | ReleaseAddresses
     | Announce
-    | LookAgain
+    | RecheckTimer
     | WatchMaster
     | StateChanged
     | Late
@@ -256,8 +256,8 @@ Effect: TypeAlias = (
     | PeerResigned
     | IntervalLearned
     | LowerDiscarded
-    | LowerHeard
-    | OwnAddressHeard
+    | LowerReceived
+    | OwnAddressReceived
     | OwnerConflict
     | PreemptDelayStarted
     | PreemptDelayEnded

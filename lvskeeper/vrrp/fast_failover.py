@@ -13,11 +13,11 @@ from lvskeeper.units import NO_ADDRESS, Address
 from lvskeeper.vrrp.contention import Claim
 from lvskeeper.vrrp.timers import LOWEST
 
-PAUSE: Final = 60.0
+DISTRUST_TIMEOUT: Final = 60.0
 """Seconds that BFD is ignored after a false alarm; each further one soon after doubles the pause.
 """
-PAUSE_MAX: Final = 3600.0
-ANSWER: Final = 1.0
+MAX_DISTRUST_TIMEOUT: Final = 3600.0
+MIN_ADVERT_TIMEOUT: Final = 1.0
 """Seconds. A live master gets at least this long to send an advert; a dead one returns later."""
 
 
@@ -39,7 +39,7 @@ class Suspicion(NamedTuple):
 
         At the time *taken*, the backup takes over.
         """
-        until = taken + max(interval, ANSWER)
+        until = taken + max(interval, MIN_ADVERT_TIMEOUT)
         return self._replace(address=master.address, until=until, priority=master.priority)
 
     def limit(self, priority: int, now: float) -> int:
@@ -52,5 +52,5 @@ class Suspicion(NamedTuple):
         if now > self.until:
             return self._replace(address=NO_ADDRESS)
         again = now < self.paused_until + self.pause
-        pause = min(2 * self.pause, PAUSE_MAX) if again else PAUSE
+        pause = min(2 * self.pause, MAX_DISTRUST_TIMEOUT) if again else DISTRUST_TIMEOUT
         return Suspicion(paused_until=now + pause, pause=pause)

@@ -115,19 +115,19 @@ class SyncGroup:
     def on(self, key: InstanceKey, event: ev.Event, now: float) -> list[fx.Effect]:
         """Apply *event* to member *key*, then update the other members."""
         effects = self._apply(key, event, now)
-        return effects + self._echo(key, effects, now) + self.settle(now)
+        return effects + self._echo(key, effects, now) + self.apply_rules(now)
 
     def on_all(self, event: ev.Event, now: float) -> list[fx.Effect]:
         """Apply *event* to all members before the rules compare them: start, stop, ..."""
         effects = [effect for key in self._members for effect in self._apply(key, event, now)]
-        return effects + self.settle(now)
+        return effects + self.apply_rules(now)
 
     def take_touched(self) -> Iterable[Instance]:
         """Return the members that got an event since the last call."""
         touched, self._touched = self._touched, {}
         return touched.values()
 
-    def settle(self, now: float) -> list[fx.Effect]:
+    def apply_rules(self, now: float) -> list[fx.Effect]:
         """Apply the rules until none returns an event."""
         effects: list[fx.Effect] = []
         if self._settled:
@@ -177,7 +177,9 @@ class SyncGroup:
 
     def _echo(self, key: InstanceKey, effects: list[fx.Effect], now: float) -> list[fx.Effect]:
         """Announce the other members' addresses too if one member had to defend its own."""
-        if now == self._echoed or not any(isinstance(effect, fx.LowerHeard) for effect in effects):
+        if now == self._echoed or not any(
+            isinstance(effect, fx.LowerReceived) for effect in effects
+        ):
             return []
         self._echoed = now  # the adverts of a whole group arrive together
         due = ev.AnnouncementDue(Occasion.LOWER_PRIORITY)

@@ -33,14 +33,14 @@ from lvskeeper.vrrp import backup, lifecycle, master
 from lvskeeper.vrrp import effects as fx
 from lvskeeper.vrrp import events as ev
 from lvskeeper.vrrp.contention import Claim, Contention
-from lvskeeper.vrrp.instance_state import LATE_FLOOR, Record
+from lvskeeper.vrrp.instance_state import TOLERATED_LOOP_DELAY, InstanceState
 from lvskeeper.vrrp.recording import Checkpoint
 from lvskeeper.vrrp.spec import InstanceSpec
 from lvskeeper.vrrp.states import Cause, Fault, FaultKind, IllegalTransitionError, State
-from lvskeeper.vrrp.tracking import PrioritySum, Verdict, judge
+from lvskeeper.vrrp.tracking import PrioritySum, Verdict, evaluate
 from lvskeeper.vrrp.types import Advert, InstanceKey
 
-Handler: TypeAlias = Callable[[Record, Any, float], None]
+Handler: TypeAlias = Callable[[InstanceState, Any, float], None]
 """``Any``, because the table pairs each handler with the event classes that it accepts."""
 
 
@@ -66,7 +66,7 @@ TRANSITIONS: Final[dict[tuple[State, type[ev.Event]], Transition]] = {
     (_I, ev.AdvertHeard): _to(lifecycle.ignore, _I),
     (_I, ev.Faulted): _to(lifecycle.on_fault, _I, _F),
     (_I, ev.Healed): _to(lifecycle.on_fault, _I),
-    (_I, ev.Judged): _to(lifecycle.on_judged, _I, _B, _F),
+    (_I, ev.Judged): _to(lifecycle.on_tracking_result, _I, _B, _F),
     (_I, ev.SourceChanged): _to(lifecycle.on_source, _I, _F),
     (_I, ev.AddressesLost): _to(lifecycle.ignore, _I),
     (_I, ev.AnnouncementDue): _to(lifecycle.ignore, _I),
@@ -79,7 +79,7 @@ TRANSITIONS: Final[dict[tuple[State, type[ev.Event]], Transition]] = {
     (_B, ev.TimerFired): _to(backup.on_timer, _B, _M),
     (_B, ev.Faulted): _to(lifecycle.on_fault, _B, _F),
     (_B, ev.Healed): _to(lifecycle.on_fault, _B),
-    (_B, ev.Judged): _to(lifecycle.on_judged, _B, _F),
+    (_B, ev.Judged): _to(lifecycle.on_tracking_result, _B, _F),
     (_B, ev.SourceChanged): _to(lifecycle.on_source, _B, _F),
     (_B, ev.AddressesLost): _to(lifecycle.ignore, _B),
     (_B, ev.AddressesElsewhere): _to(backup.on_addresses_elsewhere, _B),
@@ -96,7 +96,7 @@ TRANSITIONS: Final[dict[tuple[State, type[ev.Event]], Transition]] = {
     (_M, ev.TimerFired): _to(master.on_timer, _M, _B),
     (_M, ev.Faulted): _to(lifecycle.on_fault, _M, _F),
     (_M, ev.Healed): _to(lifecycle.on_fault, _M),
-    (_M, ev.Judged): _to(lifecycle.on_judged, _M, _F),
+    (_M, ev.Judged): _to(lifecycle.on_tracking_result, _M, _F),
     (_M, ev.SourceChanged): _to(lifecycle.on_source, _M, _F),
     (_M, ev.AddressesLost): _to(master.on_addresses_lost, _M),
     (_M, ev.AnnouncementDue): _to(master.on_announcement_due, _M),
@@ -110,7 +110,7 @@ TRANSITIONS: Final[dict[tuple[State, type[ev.Event]], Transition]] = {
     (_F, ev.AdvertHeard): _to(lifecycle.ignore, _F),
     (_F, ev.Faulted): _to(lifecycle.on_fault, _F),
     (_F, ev.Healed): _to(lifecycle.on_fault, _F, _B),
-    (_F, ev.Judged): _to(lifecycle.on_judged, _F, _B),
+    (_F, ev.Judged): _to(lifecycle.on_tracking_result, _F, _B),
     (_F, ev.SourceChanged): _to(lifecycle.on_source, _F, _B),
     (_F, ev.AddressesLost): _to(lifecycle.ignore, _F),
     (_F, ev.AnnouncementDue): _to(lifecycle.ignore, _F),
@@ -146,8 +146,8 @@ class Instance:
         *verdict* is the result of tracking, if there is one. A *joining* member of a sync group
         waits for its first master-down time while the other members are masters.
         """
-        verdict = verdict or judge(spec.priority, spec.tracks, {})
-        self._record = Record(spec, grouped, verdict, spec.source, spec.interval)
+        verdict = verdict or evaluate(spec.priority, spec.tracks, {})
+        self._record = InstanceState(spec, grouped, verdict, spec.source, spec.interval)
         self._record.faults.update(faults)
         self._record.joining = joining
         if spec.source == NO_ADDRESS:
@@ -168,7 +168,7 @@ class Instance:
             sent=_some(record.sent),
             known=record.known,
             faults=tuple(record.faults),
-            master=record.heard_master(),
+            master=record.current_master(),
             cause=record.cause,
             joining=record.joining,
             waits_for_group=record.waits_for_group,
@@ -183,7 +183,7 @@ class Instance:
             suspicion=record.suspicion,
             stalled=record.stalled,
             offer_ends=_some(record.offer_ends),
-            weaker_heard=_some(record.weaker_heard),
+            weaker_advert_at=_some(record.weaker_advert_at),
             former=record.former,
             former_until=_some(record.former_until),
         )
@@ -211,7 +211,7 @@ class Instance:
         r.preempt_at, r.owner_since = _past(saved.preempt_at), saved.owner_since
         r.installing, r.installed = saved.installing, saved.installed
         r.watched, r.suspicion, r.stalled = saved.watched, saved.suspicion, saved.stalled
-        r.offer_ends, r.weaker_heard = _past(saved.offer_ends), _past(saved.weaker_heard)
+        r.offer_ends, r.weaker_advert_at = _past(saved.offer_ends), _past(saved.weaker_advert_at)
         r.former, r.former_until = saved.former, _past(saved.former_until)
         return made
 
@@ -301,7 +301,7 @@ class Instance:
     @property
     def master(self) -> Claim | None:
         """The current master, as a backup knows it."""
-        return self._record.heard_master()
+        return self._record.current_master()
 
     @property
     def watched(self) -> Address:
@@ -373,7 +373,7 @@ class Instance:
         if record.repetition is None:
             return None
         interval, late = record.spec.interval, now - record.deadline
-        if not 0 <= late < LATE_FLOOR or late >= interval / 2:
+        if not 0 <= late < TOLERATED_LOOP_DELAY or late >= interval / 2:
             return None
         record.seen = record.sent = now
         record.deadline += interval
@@ -394,7 +394,7 @@ class Instance:
             raise IllegalTransitionError(f"{self.key}: time went back by {record.seen - now:g} s")
         if type(event) in _REFUSABLE:
             self._refuse(event)
-        record.settle()
+        record.end_repetitions()
         record.seen = now
         transition.handler(record, event, now)
         record.follow_master()

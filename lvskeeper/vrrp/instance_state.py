@@ -18,11 +18,11 @@ from lvskeeper.vrrp.types import Advert, InstanceKey
 
 MAX_COMPLAINTS: Final = 32
 """Peers reported until a transition; the limit matters when somebody forges source addresses."""
-OFFER_PAUSE: Final = 10.0
+OFFER_INTERVAL: Final = 10.0
 """Seconds between two offers of an impaired master. They are for healthy routers with
 ``nopreempt``; all others take over anyway.
 """
-LATE_FLOOR: Final = 0.010
+TOLERATED_LOOP_DELAY: Final = 0.010
 """Seconds. Any event loop may be this late, even where the skew time is shorter."""
 
 
@@ -42,7 +42,7 @@ class Renewal(NamedTuple):
 
 
 @final
-class Record(Struct, eq=False):
+class InstanceState(Struct, eq=False):
     """State of one instance. Only the handlers write it; others read it through ``Instance``."""
 
     spec: InstanceSpec
@@ -62,7 +62,7 @@ class Record(Struct, eq=False):
     sent: float = -inf
     """When the last advert as master went out."""
     master: Claim | None = None
-    """The master of a backup; :meth:`heard_master` includes repeated adverts."""
+    """The master of a backup; :meth:`current_master` includes repeated adverts."""
     renewal: Renewal | None = None
     """Set while only repetitions arrive; the master's last one came at ``seen``."""
     cause: Cause = Cause.SILENCE
@@ -91,9 +91,9 @@ class Record(Struct, eq=False):
     former: Address = NO_ADDRESS
     """The router that yields to the present master, and has one last advert to send."""
     former_until: float = -inf
-    weaker_heard: float = -inf
+    weaker_advert_at: float = -inf
     """When the last advert of a master of lower priority came, which this backup will replace."""
-    told: set[Address] = field(default_factory=set)
+    reported_peers: set[Address] = field(default_factory=set)
     """Peers reported since the last transition, at most :data:`MAX_COMPLAINTS`."""
     watched: Address = NO_ADDRESS
     """The router that BFD watches."""
@@ -188,13 +188,13 @@ class Record(Struct, eq=False):
         """The master-down time in force."""
         return self.spec.down_timer_adverts * self.known + self.skew
 
-    def settle(self) -> None:
+    def end_repetitions(self) -> None:
         """Stop counting repetitions, because another event arrived."""
         if self.renewal is not None:
-            self.master = self.heard_master()
+            self.master = self.current_master()
             self.renewal = None
 
-    def heard_master(self) -> Claim | None:
+    def current_master(self) -> Claim | None:
         """Return the master of a backup, with the time of its last repeated advert."""
         if self.renewal is None or self.master is None:
             return self.master
@@ -239,9 +239,9 @@ class Record(Struct, eq=False):
             self.installed
         ) = False
         self.joining = self.joining and new is State.BACKUP
-        self.preempt_at = self.offer_ends = self.weaker_heard = -inf
+        self.preempt_at = self.offer_ends = self.weaker_advert_at = -inf
         self.former = NO_ADDRESS
-        self.told.clear()
+        self.reported_peers.clear()
         self.out.append(
             fx.StateChanged(self.key, old, new, cause, self.priority, peer, peer_priority)
         )
@@ -291,13 +291,13 @@ class Record(Struct, eq=False):
 
     def is_new(self, source: Address) -> bool:
         """Return whether *source* has not been reported yet, and the limit allows it."""
-        return source not in self.told and len(self.told) < MAX_COMPLAINTS
+        return source not in self.reported_peers and len(self.reported_peers) < MAX_COMPLAINTS
 
     def complains(self, source: Address) -> bool:
         """Return whether to report *source*, and mark it as reported."""
         new = self.is_new(source)
         if new:
-            self.told.add(source)
+            self.reported_peers.add(source)
         return new
 
     def learn(self, interval: float) -> float:
@@ -311,7 +311,7 @@ class Record(Struct, eq=False):
             self.known = interval
         return self.master_down
 
-    def looks_again(self, now: float) -> bool:
+    def needs_recheck(self, now: float) -> bool:
         """Return whether to read the sockets before acting on the timer.
 
         A backup always does, because the missing advert may be waiting in a socket. A master does
@@ -321,12 +321,12 @@ class Record(Struct, eq=False):
             self.reread_sockets = False
             return False
         late = now - self.deadline
-        if late > LATE_FLOOR and late > self.skew:
+        if late > TOLERATED_LOOP_DELAY and late > self.skew:
             self.out.append(fx.Late(self.key, self.state, late))
         elif self.state is State.MASTER:
             return False
         self.reread_sockets = True
-        self.out.append(fx.LookAgain(self.key))
+        self.out.append(fx.RecheckTimer(self.key))
         return True
 
     def own_claim(self) -> Claim:
@@ -337,7 +337,7 @@ class Record(Struct, eq=False):
         """Record that *source* advertises besides *holder*."""
         claim = Claim(source, advert.priority, advert.interval, now)
         self.report_end(self.watch.end(now), now)
-        if began := self.watch.hear(claim, holder):
+        if began := self.watch.on_claim(claim, holder):
             self.out.append(fx.ContentionBegan(self.key, began))
 
     def report_end(self, ended: Contention | None, now: float) -> None:

@@ -11,13 +11,13 @@ from lvskeeper.units import NO_ADDRESS
 from lvskeeper.vrrp import effects as fx
 from lvskeeper.vrrp import events as ev
 from lvskeeper.vrrp.fast_failover import Suspicion
-from lvskeeper.vrrp.instance_state import Record
+from lvskeeper.vrrp.instance_state import InstanceState
 from lvskeeper.vrrp.spec import Start
 from lvskeeper.vrrp.states import Cause, Fault, FaultKind, State
 from lvskeeper.vrrp.timers import OWNER, skew_time
 
 
-def on_start(r: Record, event: ev.Started, now: float) -> None:
+def on_start(r: InstanceState, event: ev.Started, now: float) -> None:
     """Start as backup or in FAULT, or later if tracking results are missing.
 
     The successor of a master does not wait for the master-down time, because its clients would wait
@@ -25,11 +25,16 @@ def on_start(r: Record, event: ev.Started, now: float) -> None:
     """
     r.started = True
     _leave_init(r, now)
-    if event.succeeds and r.state is State.BACKUP and r.spec.preempts and not r.spec.patience:
+    if (
+        event.succeeds
+        and r.state is State.BACKUP
+        and r.spec.preempts
+        and not r.spec.effective_preempt_delay
+    ):
         r.deadline, r.cause = now, Cause.START
 
 
-def _leave_init(r: Record, now: float) -> None:
+def _leave_init(r: InstanceState, now: float) -> None:
     if not r.started:
         return
     if r.blocking:
@@ -40,7 +45,7 @@ def _leave_init(r: Record, now: float) -> None:
         r.deadline = now + _first_wait(r)
 
 
-def _first_wait(r: Record) -> float:
+def _first_wait(r: InstanceState) -> float:
     spec = r.spec
     if spec.start is Start.BACKUP or r.impaired:
         return r.master_down
@@ -49,7 +54,7 @@ def _first_wait(r: Record) -> float:
     return spec.interval + skew_time(spec.version, OWNER, spec.interval)
 
 
-def on_stop(r: Record, _event: ev.Stopped, now: float) -> None:
+def on_stop(r: InstanceState, _event: ev.Stopped, now: float) -> None:
     """Stop; a master resigns, so that its peers need not wait."""
     if r.state is State.MASTER:
         r.give_up(resign=True)
@@ -58,33 +63,33 @@ def on_stop(r: Record, _event: ev.Stopped, now: float) -> None:
         r.change(State.INIT, Cause.STOP, now)
 
 
-def on_fault(r: Record, event: ev.Faulted | ev.Healed, now: float) -> None:
+def on_fault(r: InstanceState, event: ev.Faulted | ev.Healed, now: float) -> None:
     """Add or remove a fault."""
     before = _standing(r)
     if isinstance(event, ev.Faulted):
         r.faults.add(event.fault)
     else:
         r.faults.discard(event.fault)
-    _settle(r, before, now)
+    _apply_faults(r, before, now)
 
 
-def on_source(r: Record, event: ev.SourceChanged, now: float) -> None:
+def on_source(r: InstanceState, event: ev.SourceChanged, now: float) -> None:
     """Change the source address of sent adverts; a missing address is a fault."""
     before = _standing(r)
     r.source = event.source
     change = r.faults.add if event.source == NO_ADDRESS else r.faults.discard
     change(Fault(FaultKind.NO_SOURCE))
-    _settle(r, before, now)
+    _apply_faults(r, before, now)
 
 
-def on_judged(r: Record, event: ev.Judged, now: float) -> None:
+def on_tracking_result(r: InstanceState, event: ev.Judged, now: float) -> None:
     """Apply the result of tracking: priority, faults, missing results."""
     before = _standing(r)
     r.verdict = event.verdict
-    _settle(r, before, now)
+    _apply_faults(r, before, now)
 
 
-def _shift(r: Record, by: float, now: float) -> None:
+def _shift(r: InstanceState, by: float, now: float) -> None:
     """Extend a running master-down timer *by* seconds; its start stays the same."""
     if r.state is State.BACKUP and r.deadline != inf and not r.installing:
         r.deadline = max(now, r.deadline + by)
@@ -100,11 +105,11 @@ class _Standing(NamedTuple):
     master_down: float
 
 
-def _standing(r: Record) -> _Standing:
+def _standing(r: InstanceState) -> _Standing:
     return _Standing(r.blocking, r.impairments, r.priority, r.master_down)
 
 
-def _settle(r: Record, before: _Standing, now: float) -> None:
+def _apply_faults(r: InstanceState, before: _Standing, now: float) -> None:
     """Report what changed, and enter or leave FAULT if the faults require it."""
     impairments = r.impairments
     if impairments != before.impairments:
@@ -130,7 +135,7 @@ def _settle(r: Record, before: _Standing, now: float) -> None:
         r.deadline = now if r.spec.owner and not r.impaired else now + r.master_down
 
 
-def on_reconfigured(r: Record, event: ev.Reconfigured, now: float) -> None:
+def on_reconfigured(r: InstanceState, event: ev.Reconfigured, now: float) -> None:
     """Apply another configuration; what did not change continues undisturbed."""
     down = r.master_down
     learned = r.known != r.spec.interval
@@ -150,10 +155,10 @@ def on_reconfigured(r: Record, event: ev.Reconfigured, now: float) -> None:
         r.deadline = now
     if event.spec.source != old.source:
         on_source(r, ev.SourceChanged(event.spec.source), now)
-    on_judged(r, ev.Judged(event.verdict), now)
+    on_tracking_result(r, ev.Judged(event.verdict), now)
 
 
-def on_resumed(r: Record, _event: ev.Resumed, now: float) -> None:
+def on_resumed(r: InstanceState, _event: ev.Resumed, now: float) -> None:
     """Continue as backup after a suspension, because the known state is out of date."""
     if r.state is State.MASTER:
         r.give_up(resign=False)
@@ -163,5 +168,5 @@ def on_resumed(r: Record, _event: ev.Resumed, now: float) -> None:
     r.deadline = now + r.master_down
 
 
-def ignore(_record: Record, _event: ev.Event, _now: float) -> None:
+def ignore(_record: InstanceState, _event: ev.Event, _now: float) -> None:
     """Ignore an event that may come at any time and has no meaning in this state."""

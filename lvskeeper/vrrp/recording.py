@@ -58,7 +58,7 @@ class Checkpoint(NamedTuple):
     suspicion: Suspicion = Suspicion()
     stalled: float = 0.0
     offer_ends: float | None = None
-    weaker_heard: float | None = None
+    weaker_advert_at: float | None = None
     former: Address = NO_ADDRESS
     former_until: float | None = None
 

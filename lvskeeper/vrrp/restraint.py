@@ -9,16 +9,16 @@ from enum import Enum, auto
 from math import inf
 from typing import Final, NamedTuple, final
 
-LONGEST_WAIT: Final = 60.0
+CATCH_UP_TIMEOUT: Final = 60.0
 """Seconds. The port of a switch with spanning tree may need 50 to forward."""
-PAUSE: Final = 0.25
+DECISION_INTERVAL: Final = 0.25
 """Seconds between two decisions while it waits."""
 PROBES: Final = 3
-PROBE_TIME: Final = 0.1
+PROBE_TIMEOUT: Final = 0.1
 """Seconds for the answer to one probe."""
-ANSWERED_PAUSE: Final = 1.0
+PROBE_INTERVAL: Final = 1.0
 """Seconds from an answer to the next probe."""
-GAP: Final = 1.0
+MAX_DECISION_DELAY: Final = 1.0
 """Seconds. A decision that comes so much later than planned belongs to another take-over."""
 
 
@@ -41,7 +41,7 @@ class Master(Enum):
 class Obstacles(NamedTuple):
     """What speaks against this director, in words."""
 
-    trouble: str = ""
+    problem: str = ""
     lacking: str = ""
     """What it does not have of the master yet."""
     may_miss_adverts: bool = False
@@ -68,34 +68,36 @@ class Restraint:
 
     def reason(self, now: float) -> str:
         """Return why it waits; empty if it does not."""
-        return self._wait.reason if now < self._wait.until + GAP else ""
+        return self._wait.reason if now < self._wait.until + MAX_DECISION_DELAY else ""
 
     def decide(self, master: Master, obstacles: Obstacles, now: float) -> Wait | None:
         """Return the wait of a take-over that is due; ``None`` lets it happen."""
-        if now >= self._wait.until + GAP:
+        if now >= self._wait.until + MAX_DECISION_DELAY:
             self._wait, self._lacking_since, self._probes = Wait(-inf), inf, 0
         wait = self._choose(master, obstacles, now)
         self._wait = wait or Wait(-inf)
         return wait
 
     def _choose(self, master: Master, obstacles: Obstacles, now: float) -> Wait | None:
-        trouble, lacking, may_miss_adverts = obstacles
+        problem, lacking, may_miss_adverts = obstacles
         match master:
-            case Master.WELL if trouble:
-                return Wait(now + PAUSE, trouble)
+            case Master.WELL if problem:
+                return Wait(now + DECISION_INTERVAL, problem)
             case Master.WELL if lacking:
                 self._lacking_since = min(self._lacking_since, now)
                 reason = f"it does not have the master's {lacking} yet"
                 return (
-                    Wait(now + PAUSE, reason) if now - self._lacking_since < LONGEST_WAIT else None
+                    Wait(now + DECISION_INTERVAL, reason)
+                    if now - self._lacking_since < CATCH_UP_TIMEOUT
+                    else None
                 )
-            case Master.UNKNOWN if trouble or lacking:
-                return Wait(now + PROBE_TIME)
+            case Master.UNKNOWN if problem or lacking:
+                return Wait(now + PROBE_TIMEOUT)
             case Master.ANSWERING if may_miss_adverts:
                 self._probes = 0
-                return Wait(now + ANSWERED_PAUSE, f"{trouble}, and another machine has the address")
+                return Wait(now + PROBE_INTERVAL, f"{problem}, and another machine has the address")
             case Master.SILENT if may_miss_adverts and self._probes < PROBES:
                 self._probes += 1
-                return Wait(now + PROBE_TIME, self._wait.reason, probes=True)
+                return Wait(now + PROBE_TIMEOUT, self._wait.reason, probes=True)
             case _:
                 return None

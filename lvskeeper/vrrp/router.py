@@ -29,7 +29,7 @@ from lvskeeper.vrrp.recording import TIMER, Kind, Raw, Start, Tape
 from lvskeeper.vrrp.spec import GroupSpec, InstanceSpec
 from lvskeeper.vrrp.states import Fault, State
 from lvskeeper.vrrp.timers import Deadlines
-from lvskeeper.vrrp.tracking import UNKNOWN, Status, Track, TrackId, Verdict, in_group, judge
+from lvskeeper.vrrp.tracking import UNKNOWN, Status, Track, TrackId, Verdict, evaluate, in_group
 from lvskeeper.vrrp.types import Advert, InstanceKey
 
 Effects: TypeAlias = list[fx.Effect]
@@ -77,16 +77,16 @@ class Router:
         made = Instance(
             spec,
             grouped=group is not None,
-            verdict=self._judge(spec, group),
+            verdict=self._evaluate_tracks(spec, group),
             faults=faults.get(spec.key, ()),
             joining=joined is not None and joined.state is State.MASTER,
         )
         self._instances[spec.key] = made
         return made
 
-    def _judge(self, spec: InstanceSpec, group: GroupSpec | None) -> Verdict:
+    def _evaluate_tracks(self, spec: InstanceSpec, group: GroupSpec | None) -> Verdict:
         self._tracks[spec.key] = _tracks(spec, group)
-        return judge(spec.priority, self._tracks[spec.key], self._statuses)
+        return evaluate(spec.priority, self._tracks[spec.key], self._statuses)
 
     def _couple(self, group_of: Mapping[InstanceKey, GroupSpec]) -> None:
         """Create the groups again from the present instances."""
@@ -130,7 +130,7 @@ class Router:
             if old and (group is None or group.name != old.spec.name):
                 effects += instance.on(ev.Healed(old.fault), now)
                 effects += instance.on(ev.Healed(old.impairment), now)
-            verdict = self._judge(spec, group)
+            verdict = self._evaluate_tracks(spec, group)
             changed = ev.Reconfigured(spec, verdict, grouped=group is not None)
             effects += instance.on(changed, now)
         for key, spec in wanted.items():
@@ -139,7 +139,7 @@ class Router:
                 effects += self._make(spec, group_of.get(key), faults or {}).on(started, now)
         self._couple(group_of)
         for coupled in self._groups.values():
-            effects += coupled.settle(now)
+            effects += coupled.apply_rules(now)
         self._arm(self._instances.values())
         if self.tape is not None:
             self.tape.cut()
@@ -252,7 +252,7 @@ class Router:
         effects: Effects = []
         for key, instance in self._instances.items():
             if any(own.id == track for own in self._tracks[key]):
-                verdict = judge(instance.spec.priority, self._tracks[key], self._statuses)
+                verdict = evaluate(instance.spec.priority, self._tracks[key], self._statuses)
                 effects += self._on(key, ev.Judged(verdict), now)
         return effects
 

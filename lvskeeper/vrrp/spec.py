@@ -106,7 +106,7 @@ class InstanceSpec(Struct, frozen=True):
         return self.preempt or self.owner
 
     @property
-    def patience(self) -> float:
+    def effective_preempt_delay(self) -> float:
         """The effective ``preempt_delay``: keepalived applies it with ``state BACKUP`` only."""
         return self.preempt_delay if self.preempts and self.start is Start.BACKUP else 0.0
 

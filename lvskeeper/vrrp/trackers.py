@@ -13,16 +13,16 @@ from msgspec import Struct
 from lvskeeper.vrrp.states import IllegalTransitionError
 from lvskeeper.vrrp.tracking import FAILED, UNKNOWN, WELL, Status
 
-KILL_AFTER: Final = 2.0
+KILL_DELAY: Final = 2.0
 """Seconds from SIGTERM to SIGKILL for a script that timed out (keepalived)."""
-STALL: Final = 0.1
+STALL_DELAY: Final = 0.1
 """Seconds. If a timeout fires later than this, lvskeeper was blocked, and the script gets more
 time.
 """
-FLAP_HOLD: Final = 1.0
+FLAP_DELAY: Final = 1.0
 """Seconds that a flapping link must stay up at first; the time doubles with each flap."""
-FLAP_HOLD_MAX: Final = 60.0
-FLAP_MEMORY: Final = 60.0
+MAX_FLAP_DELAY: Final = 60.0
+FLAP_TIMEOUT: Final = 60.0
 """Seconds. After this time up, a link's earlier flaps no longer count."""
 
 
@@ -93,7 +93,7 @@ class ScriptTracker:
             actions.append(self._end[1])
             if self._end[1] is ScriptAction.TERMINATE:
                 self._count(well=False)
-                self._end = (now + KILL_AFTER, ScriptAction.KILL)
+                self._end = (now + KILL_DELAY, ScriptAction.KILL)
             else:
                 self._end = None
         if self._due <= now:
@@ -111,7 +111,7 @@ class ScriptTracker:
         if self._end is None or self._end[1] is not ScriptAction.TERMINATE or self._granted:
             return
         late = now - self._end[0]
-        if late > STALL:
+        if late > STALL_DELAY:
             self._granted = True
             self._end = (now + min(late, self._limit), ScriptAction.TERMINATE)
 
@@ -173,7 +173,7 @@ class LinkTracker:
         self._up = up
         if not up:
             lasted = now - self._up_since
-            self._flaps = self._flaps + 1 if lasted < FLAP_MEMORY else 0
+            self._flaps = self._flaps + 1 if lasted < FLAP_TIMEOUT else 0
             self._well = False
             return
         self._up_since = now
@@ -190,7 +190,7 @@ class LinkTracker:
             return self._hold
         # The limit avoids an overflow on a link that flaps for days
         doublings = min(self._flaps - 1, 30)
-        return max(self._hold, min(FLAP_HOLD * 2.0**doublings, FLAP_HOLD_MAX))
+        return max(self._hold, min(FLAP_DELAY * 2.0**doublings, MAX_FLAP_DELAY))
 
 
 @final
@@ -242,8 +242,8 @@ class ProcessTracker:
             self._well = self._seen
 
     def _suffices(self, count: int) -> bool:
-        most = self._spec.quorum_max or inf
-        return self._spec.quorum <= count <= most
+        quorum_max = self._spec.quorum_max or inf
+        return self._spec.quorum <= count <= quorum_max
 
 
 def file_status(content: str) -> Status:

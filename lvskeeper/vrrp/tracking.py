@@ -144,7 +144,7 @@ class Verdict(Struct, frozen=True):
         return self.pending | self.undecided
 
 
-def judge(base: int, tracks: Iterable[Track], statuses: Mapping[TrackId, Status]) -> Verdict:
+def evaluate(base: int, tracks: Iterable[Track], statuses: Mapping[TrackId, Status]) -> Verdict:
     """Return the result of *tracks* for an instance with the configured priority *base*."""
     terms: list[Term] = []
     possible: list[Term] = []
@@ -159,8 +159,8 @@ def judge(base: int, tracks: Iterable[Track], statuses: Mapping[TrackId, Status]
         term = _term(track, status)
         if status.well is None:
             (undecided if track.weight else pending).add(track.id)
-            if (most := max(_term(track, result) or 0 for result in (WELL, FAILED))) > 0:
-                possible.append(Term(track.id, most))
+            if (highest := max(_term(track, result) or 0 for result in (WELL, FAILED))) > 0:
+                possible.append(Term(track.id, highest))
         elif term is None:
             fault = Fault(_FAULTS[track.id.kind], track.id.name)
             (impairments if track.impairs else faults).add(fault)

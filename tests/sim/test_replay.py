@@ -13,7 +13,7 @@ from support.paths import GOLDEN
 
 from lvskeeper.observe.status.recording import read_flight
 from lvskeeper.vrrp import effects as fx
-from lvskeeper.vrrp.instance_state import Record
+from lvskeeper.vrrp.instance_state import InstanceState
 from lvskeeper.vrrp.recording import Checkpoint, Segment, Tape
 from lvskeeper.vrrp.replay import differences, replay
 from lvskeeper.vrrp.router import Router
@@ -109,7 +109,7 @@ def test_a_recording_of_a_version_that_took_over_in_one_step_replays() -> None:
 
 def test_a_checkpoint_has_all_of_an_instance_that_a_transition_depends_on() -> None:
     left_out = {"verdict", "renewal", "told", "watch", "out", "own_advert", "repetition"}
-    assert set(Record.__struct_fields__) - set(Checkpoint._fields) == left_out
+    assert set(InstanceState.__struct_fields__) - set(Checkpoint._fields) == left_out
 
 
 def test_a_resumed_backup_still_expects_the_last_advert_of_the_former_master() -> None:

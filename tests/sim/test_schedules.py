@@ -25,8 +25,8 @@ from sim.world import (
 
 from lvskeeper.units import Address
 from lvskeeper.vrrp import effects as fx
-from lvskeeper.vrrp.fast_failover import ANSWER, PAUSE
-from lvskeeper.vrrp.instance_state import OFFER_PAUSE
+from lvskeeper.vrrp.fast_failover import DISTRUST_TIMEOUT, MIN_ADVERT_TIMEOUT
+from lvskeeper.vrrp.instance_state import OFFER_INTERVAL
 from lvskeeper.vrrp.spec import AnnounceSpec, FastFailover, InstanceSpec, Start
 from lvskeeper.vrrp.states import State
 from lvskeeper.vrrp.types import InstanceKey
@@ -190,7 +190,7 @@ def test_an_impaired_router_serves_only_while_there_is_no_healthy_one(
     world: World, schedule: list[Step]
 ) -> None:
     play(world, schedule)
-    world.run(OFFER_PAUSE)
+    world.run(OFFER_INTERVAL)
     masters = world.masters(FIRST)
     able = [node for node in world.nodes if node.able]
     healthy = [node.name for node in able if not node.impaired]
@@ -205,7 +205,7 @@ def test_an_impaired_group_gives_way_as_a_whole(
 ) -> None:
     world = pair(seed, group=True, preempt=preempt)
     play(world, schedule)
-    world.run(OFFER_PAUSE)
+    world.run(OFFER_INTERVAL)
     masters = world.masters(FIRST)
     able = [node for node in world.nodes if node.able]
     healthy = [node.name for node in able if not node.impaired]
@@ -299,11 +299,13 @@ def test_lost_bfd_packets_alone_move_nothing_for_long(seed: int, schedule: list[
         take(world, step)
         world.run(world.bound)
         if len(world.masters(FIRST)) > 1:
-            world.run(ANSWER)  # a false alarm at this moment, which the master's advert ends
+            world.run(
+                MIN_ADVERT_TIMEOUT
+            )  # a false alarm at this moment, which the master's advert ends
         assert world.masters(FIRST) == ["n1"]
     taken = [at for at, effect in world.nodes[1].emitted if isinstance(effect, fx.StateChanged)
              and effect.new is State.MASTER]  # fmt: skip
-    assert all(later - earlier >= PAUSE for earlier, later in pairwise(taken))
+    assert all(later - earlier >= DISTRUST_TIMEOUT for earlier, later in pairwise(taken))
 
 
 @given(

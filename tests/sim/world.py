@@ -23,9 +23,9 @@ from lvskeeper.units import Address
 from lvskeeper.vrrp import effects as fx
 from lvskeeper.vrrp import events as ev
 from lvskeeper.vrrp.announce import Place
-from lvskeeper.vrrp.claims import CALM, ECHO, LONGEST_PAUSE, LastAdvert
+from lvskeeper.vrrp.claims import CLAIM_TIMEOUT, ECHO, MAX_ANSWER_INTERVAL, LastAdvert
 from lvskeeper.vrrp.instance import TRANSITIONS
-from lvskeeper.vrrp.instance_state import OFFER_PAUSE
+from lvskeeper.vrrp.instance_state import OFFER_INTERVAL
 from lvskeeper.vrrp.spec import InstanceSpec
 from lvskeeper.vrrp.states import Fault, FaultKind, Occasion, State
 from lvskeeper.vrrp.timers import LOWEST, master_down_time
@@ -290,7 +290,7 @@ class World:
                 last = LastAdvert(node.sent.get(key, -inf), instance.spec.interval)
                 if name == STRANGER and self.now - last.sent <= ECHO:
                     self._echoes[key] = self.now
-                verdict = node.claims.hear(
+                verdict = node.claims.on_claim(
                     place_of(key), name.encode(), self.now, None if instance.contention else last
                 )
                 if place_of(key) in node.claims.rivals():
@@ -337,7 +337,7 @@ class World:
                 self.apply(node, node.router.on(key, ev.Faulted(fault), self.now))
         if held:
             self.apply(node, node.router.on_timer(self.now))
-        if any(isinstance(effect, fx.LookAgain) for effect in effects):
+        if any(isinstance(effect, fx.RecheckTimer) for effect in effects):
             self.drain(node)
             self.apply(node, node.router.on_timer(self.now))
 
@@ -489,7 +489,9 @@ class World:
             self._weak.pop(part, None)
             return
         lasted = now - self._weak.setdefault(part, now)
-        assert lasted <= OFFER_PAUSE + self.bound, f"{now - 1000:.3f}: {part[0]} held by {holders}"
+        assert lasted <= OFFER_INTERVAL + self.bound, (
+            f"{now - 1000:.3f}: {part[0]} held by {holders}"
+        )
 
     def _watch_groups(self, node: Node) -> None:
         for group in node.router.groups.values():
@@ -509,9 +511,9 @@ class World:
     def _patience(self, key: InstanceKey, now: float) -> float:
         """Return how long the neighbour may be wrong."""
         specs = [spec for spec in self.specs if spec.key == key]
-        claims = [at for at in self._strangers.get(key, ()) if now - at <= CALM]
+        claims = [at for at in self._strangers.get(key, ()) if now - at <= CLAIM_TIMEOUT]
         if len(claims) > 2:
-            return LONGEST_PAUSE  # who insists is answered more rarely
+            return MAX_ANSWER_INTERVAL  # who insists is answered more rarely
         if all(spec.higher_prio_send_advert for spec in specs):
             # A stranger's claim just after an advert may be a rival's, until the next advert.
             waits = max(spec.interval for spec in specs) + ECHO + LOOP_LAG

@@ -178,7 +178,7 @@ class Incident:
             self.now = max(self.now, due)
             effects = core.on_timer(self.now)
             self.apply(effects)
-            if any(isinstance(effect, fx.LookAgain) for effect in effects):
+            if any(isinstance(effect, fx.RecheckTimer) for effect in effects):
                 self.apply(core.on_timer(self.now))
         self.driver.planner.on_timer(end)
         self.now = end

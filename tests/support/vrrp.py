@@ -31,7 +31,7 @@ def expire(vi: Instance) -> list[fx.Effect]:
     """Let the timer fire in time, over an empty socket; return what follows."""
     at = vi.deadline()
     effects = vi.on_timer(at)
-    if effects == [fx.LookAgain(vi.key)]:
+    if effects == [fx.RecheckTimer(vi.key)]:
         effects = vi.on_timer(at)
     if effects == [fx.HoldAddresses(vi.key)]:
         effects += vi.on_timer(at)

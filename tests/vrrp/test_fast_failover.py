@@ -6,7 +6,7 @@ from support.vrrp import HIGH, KEY, LOW, START, advert, backup, expire, spec
 from lvskeeper.units import NO_ADDRESS, Address
 from lvskeeper.vrrp import effects as fx
 from lvskeeper.vrrp import events as ev
-from lvskeeper.vrrp.fast_failover import PAUSE, PAUSE_MAX
+from lvskeeper.vrrp.fast_failover import DISTRUST_TIMEOUT, MAX_DISTRUST_TIMEOUT
 from lvskeeper.vrrp.instance import Instance
 from lvskeeper.vrrp.router import Router
 from lvskeeper.vrrp.spec import FastFailover, GroupSpec
@@ -81,7 +81,7 @@ def test_an_advert_during_the_skew_prevents_the_take_over_and_pauses_bfd() -> No
     vi = watching()
     lose(vi, LAST_ADVERT + 0.5)
     effects = vi.on_advert(advert(200), HIGH, LAST_ADVERT + 0.51)
-    assert fx.FalseAlarm(KEY, HIGH, PAUSE) in effects
+    assert fx.FalseAlarm(KEY, HIGH, DISTRUST_TIMEOUT) in effects
     assert vi.deadline() == pytest.approx(LAST_ADVERT + 0.51 + vi.master_down)
     before = vi.deadline()
     lose(vi, LAST_ADVERT + 0.6)
@@ -94,16 +94,16 @@ def test_a_master_that_was_alive_after_all_wins_and_bfd_pauses() -> None:
     expire(vi)
     assert vi.state is State.MASTER
     effects = vi.on_advert(advert(200), HIGH, LAST_ADVERT + 0.6)
-    assert fx.FalseAlarm(KEY, HIGH, PAUSE) in effects
+    assert fx.FalseAlarm(KEY, HIGH, DISTRUST_TIMEOUT) in effects
     assert vi.state is State.BACKUP
     # It follows the master again, but the next report within the pause does not count
     vi.on_advert(advert(200), HIGH, LAST_ADVERT + 1.6)
     before = vi.deadline()
     lose(vi, LAST_ADVERT + 2)
     assert vi.deadline() == before
-    vi.on_advert(advert(200), HIGH, LAST_ADVERT + 0.6 + PAUSE)
-    lose(vi, LAST_ADVERT + 0.7 + PAUSE)
-    assert vi.deadline() < LAST_ADVERT + 0.8 + PAUSE
+    vi.on_advert(advert(200), HIGH, LAST_ADVERT + 0.6 + DISTRUST_TIMEOUT)
+    lose(vi, LAST_ADVERT + 0.7 + DISTRUST_TIMEOUT)
+    assert vi.deadline() < LAST_ADVERT + 0.8 + DISTRUST_TIMEOUT
 
 
 def test_a_master_that_comes_back_later_was_dead() -> None:
@@ -123,7 +123,17 @@ def test_each_further_false_alarm_doubles_the_pause() -> None:
         pauses += [effect.pause for effect in effects if isinstance(effect, fx.FalseAlarm)]
         now += 1 + pauses[-1]
         vi.on_advert(advert(200), HIGH, now)
-    assert pauses == [60, 120, 240, 480, 960, 1920, PAUSE_MAX, PAUSE_MAX, PAUSE_MAX]
+    assert pauses == [
+        60,
+        120,
+        240,
+        480,
+        960,
+        1920,
+        MAX_DISTRUST_TIMEOUT,
+        MAX_DISTRUST_TIMEOUT,
+        MAX_DISTRUST_TIMEOUT,
+    ]
 
 
 def test_a_backup_that_was_blocked_waits_for_an_advert_first() -> None:

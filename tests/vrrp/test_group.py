@@ -239,7 +239,7 @@ def test_all_that_expire_together_look_at_the_sockets_once() -> None:
     made = Router([spec(key=key) for key in keys])
     made.start(100.0)
     at = made.deadline()
-    assert made.on_timer(at) == [fx.LookAgain(key) for key in keys]
+    assert made.on_timer(at) == [fx.RecheckTimer(key) for key in keys]
     assert made.on_timer(at) == [fx.HoldAddresses(key) for key in keys]
     sent = [e.key for e in made.on_timer(at) if isinstance(e, fx.SendAdvert)]
     assert sorted(sent) == keys

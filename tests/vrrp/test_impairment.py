@@ -6,7 +6,7 @@ from support.vrrp import HIGH, KEY, LOW, OWN_IP, advert, backup, expire, master,
 from lvskeeper.vrrp import effects as fx
 from lvskeeper.vrrp import events as ev
 from lvskeeper.vrrp.instance import Instance
-from lvskeeper.vrrp.instance_state import OFFER_PAUSE
+from lvskeeper.vrrp.instance_state import OFFER_INTERVAL
 from lvskeeper.vrrp.router import Router
 from lvskeeper.vrrp.spec import GroupSpec, Start
 from lvskeeper.vrrp.states import Fault, FaultKind, State
@@ -26,7 +26,7 @@ def offering() -> Instance:
     vi = backup(spec())
     now = vi.deadline()
     (look,) = vi.on_timer(now)
-    assert isinstance(look, fx.LookAgain)
+    assert isinstance(look, fx.RecheckTimer)
     assert vi.on_timer(now) == [fx.HoldAddresses(KEY)]
     vi.on(ev.Faulted(ROUTE), now)
     assert sent(vi.on_timer(now)) == [0]
@@ -38,7 +38,7 @@ def test_it_keeps_the_addresses_where_no_healthy_router_takes_them() -> None:
     vi = offering()
     began = vi.since
     reported: list[tuple[float, int]] = []
-    while vi.deadline() < began + OFFER_PAUSE + 4:
+    while vi.deadline() < began + OFFER_INTERVAL + 4:
         at = vi.deadline()
         reported += [(at - began, priority) for priority in sent(expire(vi))]
     assert vi.state is State.MASTER

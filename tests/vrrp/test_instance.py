@@ -11,14 +11,14 @@ from lvskeeper.vrrp import events as ev
 from lvskeeper.vrrp.instance import TRANSITIONS, Instance
 from lvskeeper.vrrp.spec import Start
 from lvskeeper.vrrp.states import Cause, Fault, FaultKind, IllegalTransitionError, Occasion, State
-from lvskeeper.vrrp.tracking import FAILED, Track, TrackId, TrackKind, judge
+from lvskeeper.vrrp.tracking import FAILED, Track, TrackId, TrackKind, evaluate
 from lvskeeper.vrrp.types import InstanceKey
 
 DOWN = Fault(FaultKind.INTERFACE_DOWN)
 IMPAIRED = Fault(FaultKind.DIRECTOR)
 SCRIPT = TrackId(TrackKind.SCRIPT, "chk")
-GOOD = judge(100, (), {})
-BAD = judge(100, (Track(SCRIPT),), {SCRIPT: FAILED})
+GOOD = evaluate(100, (), {})
+BAD = evaluate(100, (Track(SCRIPT),), {SCRIPT: FAILED})
 HIGHER, EQUAL, LOWER, RESIGNED = advert(200), advert(100), advert(50), advert(0)
 
 
@@ -129,15 +129,15 @@ CASES: list[tuple[State, ev.Event, State, list[Any]]] = [
         M,
         advert_from(100, LOW),
         M,
-        [fx.ContentionBegan, fx.LowerHeard(KEY, LOW, 100), SEND, LOWER_PRIO],
+        [fx.ContentionBegan, fx.LowerReceived(KEY, LOW, 100), SEND, LOWER_PRIO],
     ),
     (
         M,
         advert_from(50, HIGH),
         M,
-        [fx.ContentionBegan, fx.LowerHeard(KEY, HIGH, 50), SEND, LOWER_PRIO],
+        [fx.ContentionBegan, fx.LowerReceived(KEY, HIGH, 50), SEND, LOWER_PRIO],
     ),
-    (M, advert_from(100, OWN_IP), M, [fx.OwnAddressHeard(KEY)]),
+    (M, advert_from(100, OWN_IP), M, [fx.OwnAddressReceived(KEY)]),
     (M, ev.MasterLost(HIGH, 100.0), M, []),
     (M, advert_from(0, HIGH), M, [fx.PeerResigned(KEY, HIGH, obeyed=False), SEND]),
     (M, ev.TimerFired(), M, [SEND]),

@@ -9,7 +9,7 @@ from lvskeeper.vrrp import events as ev
 from lvskeeper.vrrp.instance_state import MAX_COMPLAINTS
 from lvskeeper.vrrp.spec import Start
 from lvskeeper.vrrp.states import Cause, Occasion, State
-from lvskeeper.vrrp.tracking import Status, Track, TrackId, TrackKind, judge
+from lvskeeper.vrrp.tracking import Status, Track, TrackId, TrackKind, evaluate
 
 FOURTH = parse_address("192.0.2.4")
 
@@ -24,7 +24,7 @@ def kinds(effects: list[fx.Effect]) -> list[type]:
 def test_a_backup_looks_at_its_sockets_before_it_takes_over() -> None:
     vi = backup(spec())
     at = vi.deadline()
-    assert vi.on_timer(at) == [fx.LookAgain(KEY)]
+    assert vi.on_timer(at) == [fx.RecheckTimer(KEY)]
     vi.on_advert(advert(200), HIGH, at)
     assert vi.on_timer(at) == []
     assert vi.deadline() == pytest.approx(at + 3.609375)
@@ -35,10 +35,10 @@ def test_a_backup_that_was_late_says_so_and_waits_once_more() -> None:
     vi = backup(spec())
     due = vi.deadline()
     late = due + 5
-    assert vi.on_timer(late) == [fx.Late(KEY, State.BACKUP, 5), fx.LookAgain(KEY)]
+    assert vi.on_timer(late) == [fx.Late(KEY, State.BACKUP, 5), fx.RecheckTimer(KEY)]
     assert vi.on_timer(late) == [fx.Extended(KEY, late + 1.609375)]
     later = vi.deadline() + 5
-    assert kinds(vi.on_timer(later)) == [fx.Late, fx.LookAgain]
+    assert kinds(vi.on_timer(later)) == [fx.Late, fx.RecheckTimer]
     assert vi.on_timer(later) == [fx.HoldAddresses(KEY)]
     assert fx.StateChanged(KEY, State.BACKUP, State.MASTER, Cause.SILENCE, 100) in (
         vi.on_timer(later)
@@ -66,7 +66,7 @@ def test_a_backup_that_was_deaf_early_waits_no_longer_than_ever() -> None:
 def test_a_little_late_costs_nothing() -> None:
     vi = backup(spec())
     at = vi.deadline() + 0.45
-    assert vi.on_timer(at) == [fx.LookAgain(KEY)]
+    assert vi.on_timer(at) == [fx.RecheckTimer(KEY)]
     assert vi.on_timer(at) == [fx.HoldAddresses(KEY)]
     assert kinds(vi.on_timer(at))[0] is fx.SendAdvert
 
@@ -86,7 +86,7 @@ def test_a_resigned_master_needs_no_second_wait() -> None:
 def test_a_thawed_master_looks_first_and_announces_again() -> None:
     vi = master(spec(priority=200))
     at = vi.deadline() + 5
-    assert vi.on_timer(at) == [fx.Late(KEY, State.MASTER, 5), fx.LookAgain(KEY)]
+    assert vi.on_timer(at) == [fx.Late(KEY, State.MASTER, 5), fx.RecheckTimer(KEY)]
     assert vi.on_timer(at) == [fx.SendAdvert(KEY, 200), fx.Announce(KEY, Occasion.STALL)]
     assert vi.deadline() == pytest.approx(at + 1)
 
@@ -218,7 +218,7 @@ def test_the_last_advert_of_a_master_that_yields_is_no_contention() -> None:
         fx.Announce(KEY, Occasion.LOWER_PRIORITY)
     ]
     emitted = vi.on_advert(advert(50), LOW, vi.since + 0.5)
-    assert kinds(emitted)[:2] == [fx.ContentionBegan, fx.LowerHeard]
+    assert kinds(emitted)[:2] == [fx.ContentionBegan, fx.LowerReceived]
 
 
 def test_a_last_advert_that_comes_late_shows_a_second_master() -> None:
@@ -226,7 +226,7 @@ def test_a_last_advert_that_comes_late_shows_a_second_master() -> None:
     vi.on_advert(advert(50), LOW, 101.0)
     expire(vi)
     emitted = vi.on_advert(advert(50), LOW, vi.since + 1.01)
-    assert kinds(emitted)[:2] == [fx.ContentionBegan, fx.LowerHeard]
+    assert kinds(emitted)[:2] == [fx.ContentionBegan, fx.LowerReceived]
 
 
 def test_a_third_router_follows_the_winner_after_the_last_advert_of_the_other() -> None:
@@ -315,7 +315,7 @@ def test_a_changed_priority_moves_the_running_timer() -> None:
     vi = backup(spec())
     vi.on_advert(advert(200), HIGH, 100.0)
     track = Track(TrackId(TrackKind.SCRIPT, "chk"), 50)
-    emitted = vi.on(ev.Judged(judge(100, [track], {track.id: Status(well=True)})), 101.0)
+    emitted = vi.on(ev.Judged(evaluate(100, [track], {track.id: Status(well=True)})), 101.0)
     assert isinstance(emitted[0], fx.PriorityChanged)
     assert (emitted[0].old, str(emitted[0].new)) == (100, "100 + 50 (script chk) = 150")
     assert vi.deadline() == pytest.approx(100 + 3 + 106 / 256)
@@ -324,22 +324,22 @@ def test_a_changed_priority_moves_the_running_timer() -> None:
 def test_a_reload_goes_on_with_the_running_timer() -> None:
     vi = backup(spec())
     vi.on_advert(advert(200), HIGH, 100.0)
-    assert vi.on(ev.Reconfigured(spec(), judge(100, (), {})), 101.0) == []
+    assert vi.on(ev.Reconfigured(spec(), evaluate(100, (), {})), 101.0) == []
     assert vi.deadline() == pytest.approx(103.609375)
-    vi.on(ev.Reconfigured(spec(interval=2.0), judge(100, (), {})), 101.0)
+    vi.on(ev.Reconfigured(spec(interval=2.0), evaluate(100, (), {})), 101.0)
     assert vi.deadline() == pytest.approx(100 + 6 + 2 * 156 / 256)
 
 
 def test_a_reload_keeps_a_learned_interval() -> None:
     vi = backup(spec())
     vi.on_advert(advert(200, 3.0), HIGH, 100.0)
-    vi.on(ev.Reconfigured(spec(interval=2.0), judge(100, (), {})), 101.0)
+    vi.on(ev.Reconfigured(spec(interval=2.0), evaluate(100, (), {})), 101.0)
     assert vi.master_interval == 3.0
 
 
 def test_a_reloaded_master_informs_its_peers_at_once() -> None:
     vi = master(spec())
     now = vi.since + 0.5
-    emitted = vi.on(ev.Reconfigured(spec(priority=150), judge(150, (), {})), now)
+    emitted = vi.on(ev.Reconfigured(spec(priority=150), evaluate(150, (), {})), now)
     assert kinds(emitted) == [fx.PriorityChanged]
     assert vi.on_timer(now) == [fx.SendAdvert(KEY, 150)]

@@ -2,11 +2,11 @@
 
 import pytest
 
-from lvskeeper.vrrp.restraint import LONGEST_WAIT, PROBES, Master, Obstacles, Restraint
+from lvskeeper.vrrp.restraint import CATCH_UP_TIMEOUT, PROBES, Master, Obstacles, Restraint
 
 LACKING = Obstacles(lacking="orders")
-TROUBLE = Obstacles(trouble="no ports")
-FULL = Obstacles(trouble="a full table", may_miss_adverts=True)
+TROUBLE = Obstacles(problem="no ports")
+FULL = Obstacles(problem="a full table", may_miss_adverts=True)
 FOR_EVER = 1000.0
 
 
@@ -25,7 +25,7 @@ def waited(master, obstacles, restraint=None, start=0.0):
         (Master.SILENT, LACKING, 0),
         (Master.SILENT, TROUBLE, 0),
         (Master.SILENT, FULL, 0.3),
-        (Master.WELL, LACKING, LONGEST_WAIT),
+        (Master.WELL, LACKING, CATCH_UP_TIMEOUT),
         (Master.WELL, TROUBLE, FOR_EVER),
         (Master.ANSWERING, FULL, FOR_EVER),
     ],
@@ -39,7 +39,7 @@ def test_a_later_take_over_gets_the_whole_time_again():
     assert restraint.decide(Master.WELL, LACKING, 0.0)
     assert "orders" in restraint.reason(0.1)
     assert not restraint.reason(50.0)
-    assert waited(Master.WELL, LACKING, restraint, 50.0) == LONGEST_WAIT
+    assert waited(Master.WELL, LACKING, restraint, 50.0) == CATCH_UP_TIMEOUT
 
 
 def test_one_answer_among_lost_probes_is_enough():

@@ -24,8 +24,8 @@ from lvskeeper.vrrp.tracking import (
     Track,
     TrackId,
     TrackKind,
+    evaluate,
     in_group,
-    judge,
 )
 
 SCRIPT = TrackId(TrackKind.SCRIPT, "chk")
@@ -55,7 +55,7 @@ FILE = TrackId(TrackKind.FILE, "load")
     ],
 )
 def test_a_weight(weight: int, reverse: bool, status: Status, priority: int, faults: int) -> None:
-    verdict = judge(100, [Track(SCRIPT, weight, reverse)], {SCRIPT: status})
+    verdict = evaluate(100, [Track(SCRIPT, weight, reverse)], {SCRIPT: status})
     assert verdict.priority.total == priority
     assert len(verdict.faults) == faults
     assert not verdict.pending
@@ -76,12 +76,12 @@ def test_a_weight(weight: int, reverse: bool, status: Status, priority: int, fau
     ],
 )
 def test_a_file(weight: int, value: int, priority: int, faults: int) -> None:
-    verdict = judge(100, [Track(FILE, weight)], {FILE: Status(well=True, value=value)})
+    verdict = evaluate(100, [Track(FILE, weight)], {FILE: Status(well=True, value=value)})
     assert (verdict.priority.total, len(verdict.faults)) == (priority, faults)
 
 
 def test_a_result_that_is_missing_and_could_be_a_fault_is_waited_for() -> None:
-    verdict = judge(100, [Track(SCRIPT), Track(LINK, 5)], {})
+    verdict = evaluate(100, [Track(SCRIPT), Track(LINK, 5)], {})
     assert verdict.pending == {SCRIPT}
     assert not verdict.faults
 
@@ -143,16 +143,16 @@ def test_in_a_group_the_worse_result_of_a_failure_counts():
 
 def test_an_owner_takes_no_weights_but_has_faults() -> None:
     tracks = [Track(SCRIPT, -50), Track(LINK)]
-    verdict = judge(255, tracks, {SCRIPT: FAILED, LINK: FAILED})
+    verdict = evaluate(255, tracks, {SCRIPT: FAILED, LINK: FAILED})
     assert verdict.priority.total == 255
     assert verdict.faults == {Fault(FaultKind.TRACKED_INTERFACE, "eth1")}
 
 
 def test_the_sum_shows_its_terms() -> None:
     tracks = [Track(SCRIPT, 20), Track(LINK, -150)]
-    up = judge(100, tracks, {SCRIPT: WELL, LINK: WELL})
-    down = judge(100, tracks, {SCRIPT: WELL, LINK: FAILED})
-    assert str(judge(100, (), {}).priority) == "100"
+    up = evaluate(100, tracks, {SCRIPT: WELL, LINK: WELL})
+    down = evaluate(100, tracks, {SCRIPT: WELL, LINK: FAILED})
+    assert str(evaluate(100, (), {}).priority) == "100"
     assert str(up.priority) == "100 + 20 (script chk) = 120"
     assert str(down.priority) == (
         "100 + 20 (script chk) - 150 (interface eth1) = -30, bounded to 1"

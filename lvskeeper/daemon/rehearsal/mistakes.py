@@ -16,7 +16,7 @@ from lvskeeper.daemon.rehearsal.play import Outcome, Played
 from lvskeeper.units import NO_ADDRESS, format_address
 from lvskeeper.vrrp.packet_verdict import Reject, RejectKind
 from lvskeeper.vrrp.timers import OWNER
-from lvskeeper.vrrp.tracking import MAX_TERM, Track, TrackKind, judge
+from lvskeeper.vrrp.tracking import MAX_TERM, Track, TrackKind, evaluate
 
 _SOURCE: Final = ("unicast_src_ip", "mcast_src_ip")
 _BLOCKS: Final = {
@@ -295,7 +295,7 @@ def _without(member: Member, track: Track) -> int:
         if (other.id.kind, other.id.name) != (track.id.kind, track.id.name)
     ]
     statuses = {other.id: status_of(other, failed=False) for other in tracks}
-    return judge(member.config.spec.priority, tracks, statuses).priority.total
+    return evaluate(member.config.spec.priority, tracks, statuses).priority.total
 
 
 def _any_number_is_a_fault(outcome: Outcome, owner: Member, track: Track) -> Mistake:

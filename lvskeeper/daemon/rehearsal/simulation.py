@@ -59,7 +59,9 @@ class Simulation:
         specs = [member.config.spec for member in part.members]
         longest = max(spec.interval for spec in specs)
         wait = max(master_down_time(3, LOWEST, longest, spec.down_timer_adverts) for spec in specs)
-        self._timeout: Final = ROUNDS * (wait + 1) + max(spec.patience for spec in specs)
+        self._timeout: Final = ROUNDS * (wait + 1) + max(
+            spec.effective_preempt_delay for spec in specs
+        )
         self._now = self._changed = self._began = 0.0
         self._packets: Final[deque[tuple[Member, int]]] = deque()
         self.routers: dict[Node, Router] = {}
@@ -214,7 +216,7 @@ class Simulation:
         for effect in effects:
             if isinstance(effect, fx.SendAdvert):
                 self._packets.append((members[effect.key], effect.priority))
-            elif isinstance(effect, fx.LookAgain):
+            elif isinstance(effect, fx.RecheckTimer):
                 again = True
             elif isinstance(effect, Happening):
                 member = members[effect.key]

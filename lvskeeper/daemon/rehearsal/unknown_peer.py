@@ -9,7 +9,7 @@ from lvskeeper.daemon.rehearsal.node import Member, Node, members_of, status_of,
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.units import format_address
 from lvskeeper.vrrp.timers import LOWEST, OWNER
-from lvskeeper.vrrp.tracking import Track, in_group, judge
+from lvskeeper.vrrp.tracking import Track, evaluate, in_group
 
 
 def peer_notes(config: Config) -> list[str]:
@@ -50,12 +50,12 @@ def _fitting(own: int, tracks: tuple[Track, ...], failing: Track) -> range | Non
     failed = well | {failing.id: status_of(failing, failed=True)}
 
     def healthy(priority: int) -> int:
-        return judge(priority, tracks, well).priority.total
+        return evaluate(priority, tracks, well).priority.total
 
     def lowered(priority: int) -> int:
-        return judge(priority, tracks, failed).priority.total
+        return evaluate(priority, tracks, failed).priority.total
 
-    if judge(own, tracks, failed).faults or lowered(own) == healthy(own):
+    if evaluate(own, tracks, failed).faults or lowered(own) == healthy(own):
         return None
     possible = range(LOWEST, OWNER)
     first = bisect_left(possible, lowered(own) + 1, key=healthy)

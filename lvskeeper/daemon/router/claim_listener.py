@@ -113,7 +113,7 @@ class ClaimListener:
                 continue
             instance = self._driver.core.instances[runtime.key]
             last = None if instance.contention else LastAdvert(runtime.sent, instance.spec.interval)
-            verdict = self._claims.hear(place, claim.mac, now, last)
+            verdict = self._claims.on_claim(place, claim.mac, now, last)
             if verdict.announce:
                 again.append(place)
             if verdict.report:

@@ -460,7 +460,7 @@ class VrrpDriver:
                     runtime = self.runtimes[key]
                     spec = runtime.config.spec.announce
                     self.planner.announce(key, spec, runtime.places, occasion, now)
-                case fx.LookAgain(key):
+                case fx.RecheckTimer(key):
                     due.append(key)
                 case _:
                     self._report_effect(effect, now)

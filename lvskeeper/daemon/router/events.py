@@ -69,9 +69,9 @@ def event_of(  # noqa: C901, PLR0911, PLR0912 - one case an effect
         case fx.IntervalLearned(old=old_interval, new=new_interval):
             old_text, new_text = format_duration(old_interval), format_duration(new_interval)
             return events.VrrpIntervalLearned(name, old_text, new_text)
-        case fx.LowerDiscarded() | fx.LowerHeard():
+        case fx.LowerDiscarded() | fx.LowerReceived():
             return _lower(effect, runtime, state)
-        case fx.OwnAddressHeard():
+        case fx.OwnAddressReceived():
             return events.VrrpOwnAddressReceived(name)
         case fx.OwnerConflict(rival=rival):
             return events.VrrpOwnerConflict(name, format_address(rival))
@@ -83,7 +83,7 @@ def event_of(  # noqa: C901, PLR0911, PLR0912 - one case an effect
             return events.VrrpGroupChanged(effect.name, old_state.value, new_state.value)
         case (
             fx.SendAdvert() | fx.HoldAddresses() | fx.ReleaseAddresses() | fx.Announce()
-            | fx.LookAgain() | fx.WatchMaster()
+            | fx.RecheckTimer() | fx.WatchMaster()
         ):  # fmt: skip
             return None
         case _:
@@ -91,7 +91,7 @@ def event_of(  # noqa: C901, PLR0911, PLR0912 - one case an effect
 
 
 def _lower(
-    effect: fx.LowerDiscarded | fx.LowerHeard, runtime: InstanceRuntime, state: State
+    effect: fx.LowerDiscarded | fx.LowerReceived, runtime: InstanceRuntime, state: State
 ) -> events.VrrpLowerReceived | events.VrrpLowerUntold | None:
     """Return the event for a weaker router, if it is new; the last event covers all that follow."""
     known, source = runtime.insisted, effect.source

@@ -136,7 +136,7 @@ class VrrpNotifier:
         """Report an effect that is no transition but has its own notification."""
         notifies = runtime.config.notifies
         match effect:
-            case fx.LowerHeard() if state is State.MASTER:
+            case fx.LowerReceived() if state is State.MASTER:
                 self.lower_received(runtime.name, runtime.config.spec.priority, notifies)
             case fx.PriorityChanged(new=new):
                 self.priority_changed(runtime.name, state, new.total, notifies)

@@ -12,7 +12,7 @@ from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
 from lvskeeper.vrrp.instance import Instance
-from lvskeeper.vrrp.restraint import LONGEST_WAIT, Master, Obstacles
+from lvskeeper.vrrp.restraint import CATCH_UP_TIMEOUT, Master, Obstacles
 from lvskeeper.vrrp.states import Cause
 from lvskeeper.vrrp.timers import LOWEST
 
@@ -48,7 +48,7 @@ class TakeoverRestraint:
         wait = runtime.restraint.decide(master, obstacles, now)
         if wait is None:
             if master is Master.WELL and obstacles.lacking:
-                waited = format_duration(LONGEST_WAIT)
+                waited = format_duration(CATCH_UP_TIMEOUT)
                 self._emit(events.VrrpWaitExpired(runtime.name, obstacles.lacking, waited))
             return None
         if wait.reason and wait.reason != before:

@@ -79,7 +79,7 @@ def test_weaker_masters_are_reported_up_to_a_limit_and_so_is_the_limit() -> None
     forged = [parse_address(f"198.51.100.{last}") for last in range(2 * MAX_COMPLAINTS)]
 
     def report() -> list[Event | None]:
-        received = (fx.LowerHeard(runtime.key, source, 50) for source in forged)
+        received = (fx.LowerReceived(runtime.key, source, 50) for source in forged)
         return [event_of(effect, runtime, State.MASTER, 1.0) for effect in received]
 
     reported = report()
