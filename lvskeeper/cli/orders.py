@@ -319,7 +319,8 @@ def wait_for_nodes(client: Client, given: Sequence[OrderView], *, quiet: bool = 
             break
         time.sleep(POLL_INTERVAL)
     if unknown:
-        message = f"drained here, but {', '.join(unknown)} has not reported the order for {RESTART_TIMEOUT:g} s"
+        names = ", ".join(unknown)
+        message = f"drained here, but {names} has not reported the order for {RESTART_TIMEOUT:g} s"
         hint = "If it is down, it has no connections. See `lvskeeper status --cluster`."
         raise OperatorError(message, status=ExitStatus.TIMED_OUT, hint=hint)
     return ExitStatus.OK

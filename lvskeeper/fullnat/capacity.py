@@ -1,8 +1,8 @@
 """How many connections the pools of LIPs have room for, and when a pool or conntrack fills up.
 
 A LIP holds as many connections to one real server's address and port as it has source ports. When
-they run out, the kernel drops new connections silently. So the :class:`ExhaustionDetector` reports that a pool
-is nearly full.
+they run out, the kernel drops new connections silently. So the :class:`ExhaustionDetector` reports
+that a pool is nearly full.
 """
 
 from collections.abc import Iterable, Iterator, Mapping

@@ -71,7 +71,10 @@ def _of_family(proof: Proof, servers: Mapping[DestKey, bool], size: int) -> list
     finding = [
         *([] if proof.refuses else ["ct status & snat == 0 accept"]),
         f"{server} @plain{size} accept",
-        f"{server} @ports{size} {to_service} . ct original proto-dst != @ports{size} goto judge{size}",
+        (
+            f"{server} @ports{size} {to_service} . ct original proto-dst != @ports{size} "
+            f"goto judge{size}"
+        ),
         f"{family} saddr @whole{size} {to_service} != @whole{size} goto judge{size}",
     ]
     judging = [

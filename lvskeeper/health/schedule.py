@@ -129,7 +129,7 @@ class Wheel(Generic[Id]):
         return inf
 
     def pop_due(self, now: float, limit: int) -> list[Id]:
-        """Remove and return the items due at *now*, earliest first, *most* at most."""
+        """Remove and return the items due at *now*, earliest first, *limit* at most."""
         items: list[Id] = []
         while self._ticks and len(items) < limit and self.next_due() <= now:
             slot = self._slots[self._heap[0]]

@@ -104,7 +104,7 @@ class PairDemonstration:
             self.pair.daemons[active].kill,
             expected=f"after 3 adverts and the skew: {master_down(other):.2f} s",
             takes=master_down(other),
-            lost_at_most=MAX_EXTRA_DELAY,
+            max_lost=MAX_EXTRA_DELAY,
             cause="no advert within the master-down time",
         )
 
@@ -131,7 +131,7 @@ class PairDemonstration:
             lambda: self.pair.lab.cut(active),
             expected=f"after 3 adverts and the skew: {master_down(other):.2f} s",
             takes=master_down(other),
-            lost_at_most=master_down(other) + MAX_EXTRA_DELAY,
+            max_lost=master_down(other) + MAX_EXTRA_DELAY,
             cause="no advert within the master-down time",
         )
         self.stage.open("its links are up again", "it leaves FAULT by itself and stays backup")
@@ -154,7 +154,7 @@ class PairDemonstration:
             self.pair.daemons[active].stop,
             expected=f"after the skew: {skew(other):.2f} s",
             takes=skew(other),
-            lost_at_most=skew(other) + MAX_EXTRA_DELAY,
+            max_lost=skew(other) + MAX_EXTRA_DELAY,
             cause="the master resigned",
         )
 
@@ -174,7 +174,7 @@ class PairDemonstration:
             lambda: self.pair.lab.cut(active),
             expected=f"after the BFD packets and the skew: {bfd_down(other):.2f} s",
             takes=bfd_down(other),
-            lost_at_most=bfd_down(other) + MAX_EXTRA_DELAY,
+            max_lost=bfd_down(other) + MAX_EXTRA_DELAY,
             cause="no BFD packet from the master",
             bfd=True,
         )

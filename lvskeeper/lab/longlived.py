@@ -30,7 +30,7 @@ class LongLived:
         timeout: float = 10.0,
         pause: float = REQUEST_INTERVAL,
     ) -> None:
-        """Set the time limit of a response (*patience*) and the *pause* after it, in seconds."""
+        """Set the time limit of a response (*timeout*) and the *pause* after it, in seconds."""
         self._pause = pause
         self._where = (namespace, address, port, timeout)
         self._stop = threading.Event()

@@ -15,7 +15,7 @@ Value = TypeVar("Value")
 class Program:
     """Runs a Python program in *namespace*; *take* gets each line of its output.
 
-    The program has *patience* seconds to end after SIGTERM.
+    The program has *timeout* seconds to end after SIGTERM.
     """
 
     def __init__(
@@ -54,7 +54,7 @@ class Program:
     def wait_for(
         self, poll: Callable[[], Value], wanted: Callable[[Value], bool], timeout: float
     ) -> Value:
-        """Return the result of *look* as soon as *wanted* accepts it.
+        """Return the result of *poll* as soon as *wanted* accepts it.
 
         Raises ``TimeoutError`` with the last result after *timeout* seconds.
         """

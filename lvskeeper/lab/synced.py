@@ -257,7 +257,7 @@ class SyncedPair:
 
     @contextlib.contextmanager
     def open_connections(self, kinds: Sequence[str], per_kind: int) -> Iterator[OpenConnections]:
-        """Open *each* connections of every one of *kinds*."""
+        """Open *per_kind* connections of every one of *kinds*."""
         assert self._speaker is not None
         with contextlib.ExitStack() as stack:
             connections = OpenConnections([], (self._speaker,))

@@ -36,7 +36,7 @@ _NO_BODY: Final = frozenset({204, 304})
 
 @final
 class HttpProtocol:
-    """A :class:`~lvskeeper.probes.talk.ProbeProtocol` for *url*, with the ``Host`` header *host*."""
+    """The protocol of a request for *url*, with the ``Host`` header *host*."""
 
     def __init__(
         self, url: Url, host: str, version: HttpVersion, user_agent: str = USER_AGENT

@@ -123,9 +123,17 @@ class StreamFlow(ConnectedFlow):
     """Executes the steps in turn; the first failure ends the probe."""
 
     __slots__ = (
-        "_cancel_search", "_ends", "_enough_at", "_longest", "_secure", "_step", "_steps", "_talk",
-        "_tools", "_unsent",
-    )  # fmt: skip
+        "_cancel_search",
+        "_ends",
+        "_enough_at",
+        "_longest",
+        "_protocol",
+        "_secure",
+        "_step",
+        "_steps",
+        "_tools",
+        "_unsent",
+    )
 
     _ends: float
     """When the whole probe must have ended."""

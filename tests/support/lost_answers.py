@@ -30,7 +30,7 @@ class LostAnswers:
             return answer
 
         monkeypatch.setattr(NetlinkChannel, "_recv", receive_or_lose)
-        monkeypatch.setattr(Generation, "_ask_once", ask_or_lose)
+        monkeypatch.setattr(Generation, "_query_once", ask_or_lose)
 
     def lose(self, first: int, number: int = 1) -> None:
         """Lose *number* answers from now on, after the next *first* ones."""

@@ -63,7 +63,7 @@ class TableWriter:
 
     def value(self, block: str, keyword: Keyword) -> str:
         """Return the words behind a keyword."""
-        if keyword.block and keyword.least == 2 and keyword.max_words == 2:
+        if keyword.block and keyword.min_words == 2 and keyword.max_words == 2:
             self.names += 1
             return self.random.choice((f"name{self.names}", f'"{self.names} # a: b"'))
         values = line_examples(block, keyword)

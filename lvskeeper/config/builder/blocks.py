@@ -31,7 +31,7 @@ def _least(keyword: Keyword, words: Sequence[str]) -> int:
     if keyword.bare:
         return 1
     # Without its wrong user, a script would run as root. `script` has no user, only arguments.
-    return len(words) if "USER" in keyword.args else max(2, keyword.least)
+    return len(words) if "USER" in keyword.args else max(2, keyword.min_words)
 
 
 class BlockReader(FindingCollector):
@@ -61,7 +61,7 @@ class BlockReader(FindingCollector):
                 continue
             # Shortcut for the normal case: fits() takes three times as long.
             usual = (
-                keyword.least <= len(words) <= keyword.max_words
+                keyword.min_words <= len(words) <= keyword.max_words
                 and keyword.block is (directive.inner is not None)
                 and keyword.status is served
                 and not keyword.instead
@@ -110,7 +110,7 @@ class BlockReader(FindingCollector):
             self.refuse(directive, keyword)
             return False
         count = len(directive.words)
-        if count < keyword.least:
+        if count < keyword.min_words:
             message = f"'{keyword.name}' needs a value: {keyword.name} {keyword.args}"
             logged = keyword.name in OPTIONAL.get(block, "").split()
             self.error(Code.NO_VALUE, directive, 0, message, logged=logged)

@@ -85,7 +85,7 @@ def _own_devices(instances: list[VrrpInstance]) -> list[VrrpInstance]:
 
 
 def _instance(instance: VrrpInstance, settings: VrrpGlobals) -> VrrpInstance:
-    """Return *one* without duplicate addresses and with an interval that its version supports."""
+    """Return *instance* without duplicate addresses, and with an interval of its version."""
     interval = max(1.0, math.floor(instance.advert_int + 0.5))
     if version_of(instance, settings) == 3:
         interval = min(math.floor(instance.advert_int * 100 + 0.5), MAX_CENTISECONDS) / 100

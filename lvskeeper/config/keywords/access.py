@@ -17,12 +17,12 @@ GROUPS: Final = {
 
 def _group(name: str, users: str) -> Keyword:
     doc = f"Clients for {users}; one `ADDRESS`, `ADDRESS/PREFIX` or `ADDRESS-LAST` per line."
-    return Keyword(name, "NAME", doc, "D", v.text, least=2, block=True, entries=a.group_entry)
+    return Keyword(name, "NAME", doc, "D", v.text, min_words=2, block=True, entries=a.group_entry)
 
 
 def _clients(name: str, doc: str) -> Keyword:
     args = "GROUP|NETWORK ... | file PATH"
-    return Keyword(name, args, doc, "L", a.clients, least=2, max_words=99, many=True)
+    return Keyword(name, args, doc, "L", a.clients, min_words=2, max_words=99, many=True)
 
 
 ROOT_BLOCKS: Final = (
@@ -44,7 +44,7 @@ VIRTUAL: Final = (
     ),
     *(
         Keyword(name, "NAME", f"The same as `{same} NAME`.", "L" if name[0] == "b" else "D",
-                a.group_name, least=2, many=True, key=same)
+                a.group_name, min_words=2, many=True, key=same)
         for name, same in a.DPVS_NAMES.items()
     ),
     k.value(

@@ -17,7 +17,7 @@ _RTTIME: Final = k.value(
 
 ROOT_BLOCK: Final = k.block(
     "bfd_instance", "NAME", "A BFD session to a neighbour, for `track_bfd` and `BFD_CHECK`.",
-    read=b.name, least=2, max_words=2, key="bfd_instances",
+    read=b.name, min_words=2, max_words=2, key="bfd_instances",
 )  # fmt: skip
 
 PROCESS: Final = (
@@ -26,7 +26,7 @@ PROCESS: Final = (
     k.value("bfd_rt_priority", "N", "Real-time priority of the BFD process (SCHED_RR).",
             v.integer(1, 99), default="50 with fast_failover, otherwise off"),
     Keyword("bfd_cpu_affinity", "CPU ...", "CPUs for the BFD process.", "K", w.cpus,
-            least=2, max_words=99, default="all"),
+            min_words=2, max_words=99, default="all"),
     _RTTIME,
     k.old(_RTTIME, "bfd_rlimit_rtime"),
 )  # fmt: skip
@@ -51,7 +51,7 @@ CHECK: Final = (
 
 _INSTANCE: Final = (
     k.value("neighbor_ip", "ADDRESS", "Address of the neighbour; required.", v.address),
-    Keyword("neighbour_ip", "ADDRESS", "The same as `neighbor_ip`.", "K", v.address, least=2,
+    Keyword("neighbour_ip", "ADDRESS", "The same as `neighbor_ip`.", "K", v.address, min_words=2,
             key="neighbor_ip"),
     k.value("source_ip", "ADDRESS", "Source address of packets.", v.address,
             default="the kernel chooses it"),
@@ -66,12 +66,13 @@ _INSTANCE: Final = (
     k.bare("passive", "Wait for the first packet of the neighbour."),
     k.value("ttl", "N", "TTL or hop limit of keepalived's packets; lvskeeper sends 255 and accepts "
             "both.", _TTL, default="255; 64 for IPv6"),
-    Keyword("hoplimit", "N", "The same as `ttl`.", "K", _TTL, least=2, key="ttl"),
+    Keyword("hoplimit", "N", "The same as `ttl`.", "K", _TTL, min_words=2, key="ttl"),
     k.value("max_hops", "N", "Maximum number of routers that received packets may have passed; -1: "
             "any.", w.signed(-1, 255), default="0; -1 with `multihop`"),
     k.flag("multihop", "The neighbour is behind routers: use UDP port 4784 instead of 3784."),
     Keyword("weight", "N|impaired [reverse]", f"Change of the priority, -253 to 253. {w.IMPAIRS}",
-            "K", w.weight(w.MAX_WEIGHT), least=2, max_words=3, default="0: a failure causes FAULT"),
+            "K", w.weight(w.MAX_WEIGHT), min_words=2, max_words=3,
+            default="0: a failure causes FAULT"),
     k.bare("vrrp", "Only VRRP instances use the session, unless `checker` is set too."),
     k.bare("checker", "Only checks use the session, unless `vrrp` is set too."),
 )  # fmt: skip

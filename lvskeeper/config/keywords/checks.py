@@ -54,7 +54,7 @@ _TIMES: Final = (
 _DAMPING: Final = Keyword(
     "flap_damping", "COUNT SECONDS", "If a check takes its server down COUNT times within SECONDS, "
     "it must succeed for SECONDS before the server serves again.", "L", c.damping,
-    least=3, max_words=3, default="off",
+    min_words=3, max_words=3, default="off",
 )  # fmt: skip
 TIMING: Final = (_TIMEOUT, *_TIMES, _DAMPING)
 _START: Final = (
@@ -86,13 +86,13 @@ _CHECK: Final = (*_CONNECTION, *TIMING, *_START)
 
 _HEADER: Final = Keyword(
     "proxy_protocol", "v2|no", "Begin with a PROXY header that has the check's own addresses.", "L",
-    v.proxy_protocol, least=2, default="as the file says for the checked address and port",
+    v.proxy_protocol, min_words=2, default="as the file says for the checked address and port",
 )  # fmt: skip
 
 _REGEX: Final = (
     Keyword(
         "regex_options", "OPTION ...", "PCRE2 options in lower case, for example `caseless`, "
-        "`multiline`, `dotall` or `utf`.", "K", c.regex_options, least=2, max_words=99,
+        "`multiline`, `dotall` or `utf`.", "K", c.regex_options, min_words=2, max_words=99,
     ),
     k.flag("regex_no_match", "The pattern must not match."),
 )  # fmt: skip
@@ -102,17 +102,17 @@ _TCP: Final = (
     _HEADER,
     Keyword(
         "send", "TEXT", r"Text to send after connecting, for example `\"PING\r\n\"`. `\x0a` is a "
-        "byte in hexadecimal. Messages show stars in its place.", "L", c.data, least=2,
+        "byte in hexadecimal. Messages show stars in its place.", "L", c.data, min_words=2,
         default="nothing", whole=True,
     ),
     Keyword(
         "expect", "TEXT", "Text that the server must send, written as in `send`. Text before and "
-        "after it does not matter.", "L", c.data, least=2, default="nothing", whole=True,
+        "after it does not matter.", "L", c.data, min_words=2, default="nothing", whole=True,
     ),
     Keyword(
         "regex", "PATTERN", "Regular expression (PCRE2) that must match the server's first line, "
         "or else its whole answer. That ends with the connection, after `connect_timeout`, or at "
-        "64 KiB. Write each backslash twice.", "L", c.regex, least=2,
+        "64 KiB. Write each backslash twice.", "L", c.regex, min_words=2,
         default="any line", whole=True,
     ),
     *(replace(keyword, origin="L") for keyword in _REGEX),
@@ -122,7 +122,7 @@ _HTTP: Final = (
     *_CHECK,
     _HEADER,
     _WHOLE,
-    Keyword("nb_get_retry", "N", "Old name of `retry`.", "K", _RETRY, least=2, key="retry",
+    Keyword("nb_get_retry", "N", "Old name of `retry`.", "K", _RETRY, min_words=2, key="retry",
             instead="retry"),
     k.text("virtualhost", "NAME", "`Host` header of URLs without one.", v.header,
           default="the real server's"),
@@ -132,7 +132,7 @@ _HTTP: Final = (
     ),
     Keyword(
         "user_agent", "TEXT", "`User-Agent` of the requests; keepalived sends `KeepAliveClient`.",
-        "L", c.user_agent, least=2, default="lvskeeper", whole=True,
+        "L", c.user_agent, min_words=2, default="lvskeeper", whole=True,
     ),
     k.flag(
         "fast_recovery", "Has no effect: every probe requests all URLs.",
@@ -167,19 +167,19 @@ _TLS: Final = (
           default="in the certificate's file"),
     Keyword(
         "tls_minimum", "1.0|1.1|1.2|1.3", "Lowest accepted TLS version.", "L",
-        v.choice("1.0", "1.1", "1.2", "1.3"), least=2, default="the library's",
+        v.choice("1.0", "1.1", "1.2", "1.3"), min_words=2, default="the library's",
     ),
     Keyword(
         "expiry_warning", "DAYS", "Log `certificate_expires` once a day if the server's "
         "certificate "
         "expires within this many days. Works without `verify`.", "L",
-        v.integer(1, 3650, "days"), least=2, default="never",
+        v.integer(1, 3650, "days"), min_words=2, default="never",
     ),
 )  # fmt: skip
 
 _URL: Final = (
     k.text("path", "PATH", "Path to request.", v.path),
-    Keyword("status_code", "N[-M] ...", "Accepted status codes.", "K", v.status_codes, least=2,
+    Keyword("status_code", "N[-M] ...", "Accepted status codes.", "K", v.status_codes, min_words=2,
             max_words=99, default="200-299"),
     k.value("digest", "MD5", "Required MD5 sum of the body.", v.digest, default="any body"),
     k.text("virtualhost", "NAME", "`Host` header of this request.", v.header,
@@ -202,13 +202,13 @@ _URL: Final = (
 
 _MISC: Final = (
     Keyword("misc_path", '"CMD ARGS"', "Command to run, without a shell; required.", "K", w.script,
-            least=2, max_words=99, whole=True),
+            min_words=2, max_words=99, whole=True),
     k.value("misc_timeout", "SECONDS", "Time limit of a run. Then its process group gets SIGTERM, "
             "and SIGKILL 2 s later.", _SECONDS, default="delay_loop"),
     k.bare("misc_dynamic", "An exit status N from 2 to 255 also means success, and sets the "
            "weight to "
            "N - 2."),
-    Keyword("user", "USER [GROUP]", "User that runs it.", "K", v.user, least=2, max_words=3,
+    Keyword("user", "USER [GROUP]", "User that runs it.", "K", v.user, min_words=2, max_words=3,
             default="script_user"),
     *_TIMES,
     _DAMPING,
@@ -217,7 +217,7 @@ _MISC: Final = (
 
 _UDP: Final = (
     *_CHECK,
-    Keyword("payload", "HEX ...", "Data to send.", "K", c.payload, least=2, max_words=999,
+    Keyword("payload", "HEX ...", "Data to send.", "K", c.payload, min_words=2, max_words=999,
             default="a text"),
     Keyword(
         "require_reply", "[HEX ...]", "Require a response; with HEX, it must begin with these "
@@ -279,7 +279,7 @@ _AGENT: Final = (
     *(replace(keyword, origin="L", **_OF_AGENTS.get(keyword.name, {})) for keyword in _CHECK),
     Keyword(
         "send", "TEXT", "Text to send to the agent, written as in TCP_CHECK.", "L", c.data,
-        least=2, default="nothing", whole=True,
+        min_words=2, default="nothing", whole=True,
     ),
 )  # fmt: skip
 
@@ -288,7 +288,8 @@ _FILE: Final = (
     Keyword(
         "weight", "N [reverse|noreverse]", "The number in the file, multiplied by N, is added to "
         "the server's weight. A sum of -2147483647 or less takes it down. If N is 0, any number "
-        "except 0 takes it down, or with `reverse` only 0.", "K", c.file_weight, least=2, max_words=3,
+        "except 0 takes it down, or with `reverse` only 0.", "K", c.file_weight,
+        min_words=2, max_words=3,
         default="the track_file's",
     ),
     *_TIMES,

@@ -25,7 +25,7 @@ KEYWORDS: Final = (
         "node", "NAME NUMBER [ADDRESS]",
         "A node. NAME is its host name up to the first dot, or what it gets as `--config-id`. "
         "A node must keep its NUMBER when others leave. At ADDRESS it answers the other nodes.",
-        "L", c.node, least=3, max_words=4, key="nodes", many=True,
+        "L", c.node, min_words=3, max_words=4, key="nodes", many=True,
     ),
     k.value("port", "1024..65535", "TCP port at which each node answers the others, by HTTPS.",
             v.integer(1024, 65_535), default="7443", origin="L"),

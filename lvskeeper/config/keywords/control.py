@@ -33,5 +33,5 @@ CONTROL_SOCKET: Final = Keyword(
     "control_socket", "MODE [GROUP]",
     "Octal mode and group of the control socket `control.sock` in the runtime directory. Users who "
     "may write to it can drain servers, reload and read the daemon's state.",
-    "L", control_socket, least=2, max_words=3, default="0600: only the daemon's user",
+    "L", control_socket, min_words=2, max_words=3, default="0600: only the daemon's user",
 )  # fmt: skip

@@ -62,7 +62,7 @@ VIRTUAL: Final = (
         "laddr_ports", "FIRST-LAST",
         "FNAT: range of source ports of the LIPs, on stock kernels. FULLNAT kernels have "
         "`fullnat_lport_min` and `fullnat_lport_max` in `ipvs_sysctls` for all virtual servers.",
-        "L", v.local_ports, least=2, default="1024-65535",
+        "L", v.local_ports, min_words=2, default="1024-65535",
     ),
     Keyword(
         "toa", "[yes|no|253|254]",
@@ -77,7 +77,7 @@ VIRTUAL: Final = (
         "FNAT and NAT: begin each TCP connection to a real server with a header of the PROXY "
         "protocol, which has the client's address. Checks of such a port send one too. "
         "The other values of DPVS are not supported.",
-        "D", v.proxy_protocol, least=2, default="no",
+        "D", v.proxy_protocol, min_words=2, default="no",
     ),
     k.flag(
         "fast_path",
@@ -93,7 +93,7 @@ REAL: Final = (
             "L", v.toa, default="the virtual server's"),
     Keyword("proxy_protocol", "v2|no",
             "`proxy_protocol` of this real server, if different from the virtual server's.",
-            "L", v.proxy_protocol, least=2, default="the virtual server's"),
+            "L", v.proxy_protocol, min_words=2, default="the virtual server's"),
 )  # fmt: skip
 
 GLOBALS: Final = (
@@ -131,7 +131,7 @@ SYSCTL_BLOCK: Final = (
     *(
         Keyword(
             sysctl.name, f"{sysctl.low}..{sysctl.high}", f"{sysctl.meaning} {_kernels(sysctl)}",
-            "L", v.signed(sysctl.low, sysctl.high), least=2, default=sysctl.default,
+            "L", v.signed(sysctl.low, sysctl.high), min_words=2, default=sysctl.default,
         )
         for sysctl in SYSCTLS.values()
     ),

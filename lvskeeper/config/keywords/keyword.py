@@ -31,7 +31,7 @@ class Keyword(Struct, frozen=True):
     origin: str
     """Programs with this keyword: K keepalived, T Taobao fork, D DPVS, L lvskeeper."""
     read: v.Reader | None = None
-    least: int = 1
+    min_words: int = 1
     """Minimum number of words, including the keyword."""
     max_words: int = 2
     default: str = ""
@@ -104,28 +104,35 @@ def value(
     key: str = "",
 ) -> Keyword:  # fmt: skip
     """Return a keyword with one value."""
-    return Keyword(name, args, doc, origin, read, least=2, default=default, key=key)
+    return Keyword(name, args, doc, origin, read, min_words=2, default=default, key=key)
 
 
 def text(name: str, args: str, doc: str, read: v.Reader, *, default: str = "") -> Keyword:
     """Return a keyword with a text; in YAML, the text may contain spaces."""
-    return Keyword(name, args, doc, "K", read, least=2, default=default, whole=True)
+    return Keyword(name, args, doc, "K", read, min_words=2, default=default, whole=True)
 
 
 def command(name: str, doc: str) -> Keyword:
     """Return a keyword with a command and its user."""
     return Keyword(
-        name, '"CMD ARGS" [USER [GROUP]]', doc, "K", v.command, least=2, max_words=99, whole=True
+        name,
+        '"CMD ARGS" [USER [GROUP]]',
+        doc,
+        "K",
+        v.command,
+        min_words=2,
+        max_words=99,
+        whole=True,
     )
 
 
 def block(
     name: str, args: str, doc: str, origin: str = "K", *, read: v.Reader | None = None,
-    least: int = 1, max_words: int = 1, key: str = "",
+    min_words: int = 1, max_words: int = 1, key: str = "",
 ) -> Keyword:  # fmt: skip
     """Return a keyword that opens a block."""
     return Keyword(
-        name, args, doc, origin, read, least=least, max_words=max_words, block=True,
+        name, args, doc, origin, read, min_words=min_words, max_words=max_words, block=True,
         key=key,
     )  # fmt: skip
 

@@ -43,19 +43,19 @@ _ROOT: Final = (
         "A pool of local addresses (LIPs) for FNAT; one `ADDRESS[-LAST] [DEVICE]` per line. LAST "
         "is the last byte, decimal for IPv4 and hexadecimal for IPv6. If DEVICE is set, lvskeeper "
         "adds the addresses to it.",
-        "TD", read=v.name, least=2, max_words=2, key="local_address_groups",
+        "TD", read=v.name, min_words=2, max_words=2, key="local_address_groups",
     ),
     k.block(
         "virtual_server_group", "NAME",
         "Services that share their real servers; one `ADDRESS[-LAST] PORT`, "
         "`NETWORK PORT` or `fwmark N [inet|inet6]` per line. LAST is the last byte in decimal for "
         "IPv4, or the last 16 bits in hexadecimal for IPv6.",
-        read=v.name, least=2, max_words=2, key="virtual_server_groups",
+        read=v.name, min_words=2, max_words=2, key="virtual_server_groups",
     ),
     k.block(
         "virtual_server", "ADDRESS [PORT] | fwmark N | group NAME",
         "A virtual server. Without a port, or with port 0, it accepts all ports.",
-        read=v.virtual_server, least=2, max_words=3, key="virtual_servers",
+        read=v.virtual_server, min_words=2, max_words=3, key="virtual_servers",
     ),
     *access.ROOT_BLOCKS,
     checks.ROOT_BLOCK,
@@ -84,7 +84,7 @@ _GLOBAL: Final = (
     Keyword(
         "script_user", "USER [GROUP]", "User that runs scripts without a user of their own.", "K",
         v.user,
-        least=2, max_words=3,
+        min_words=2, max_words=3,
         default="the daemon's user; under the name `keepalived`, `keepalived_script` if it exists",
     ),
     k.value(
@@ -122,13 +122,14 @@ _GLOBAL: Final = (
         "lvs_timeouts", "[tcp N] [tcpfin N] [udp N]",
         "Seconds after which IPVS forgets a connection without packets: of TCP, of TCP after a "
         "FIN, and of UDP. A reload without the line leaves the kernel's values as they are.", "K",
-        v.timeouts, least=3, max_words=7, default="the kernel's: 900, 120 and 300",
+        v.timeouts, min_words=3, max_words=7, default="the kernel's: 900, 120 and 300",
     ),
     Keyword(
         "include_check", "[[+|-]CHECK ...]",
         "Checks for each following `include`. `wildcard_match`: a pattern must match a file. "
         "`brace_match`: each choice in braces must match a file. `read` and `match` are always on. "
-        "Without a value, all are on; `+` and `-` add and remove one.", "K", include_check, max_words=9,
+        "Without a value, all are on; `+` and `-` add and remove one.", "K", include_check,
+        max_words=9,
         many=True, key="include_checks",
     ),
     k.value(
@@ -140,7 +141,7 @@ _GLOBAL: Final = (
     Keyword(
         "warnings_off", "CODE ...", "Warnings to suppress, for example LK0324. Errors are always "
         "shown.",
-        "L", codes_off, least=2, max_words=99, many=True,
+        "L", codes_off, min_words=2, max_words=99, many=True,
     ),
     CONTROL_SOCKET,
     *own_names.GLOBALS,
@@ -166,24 +167,25 @@ _VIRTUAL: Final = (
     ),
     Keyword(
         "lb_algo", "SCHEDULER", f"Scheduler: {', '.join(SCHEDULERS)}.", "K", v.scheduler,
-        least=2, default="wlc",
+        min_words=2, default="wlc",
     ),
     Keyword(
-        "lvs_sched", "SCHEDULER", "The same as `lb_algo`.", "K", v.scheduler, least=2,
+        "lvs_sched", "SCHEDULER", "The same as `lb_algo`.", "K", v.scheduler, min_words=2,
         key="lb_algo",
     ),
     Keyword(
         "lb_kind", "NAT | DR | FNAT | TUN [type ipip|gue|gre] [port N] [nocsum|csum|remcsum]",
         "Forwarding method. FNAT (FULLNAT) also translates the client's address to a local "
         "address.",
-        "K", v.forwarding, least=2, max_words=7, default="NAT",
+        "K", v.forwarding, min_words=2, max_words=7, default="NAT",
     ),
     Keyword(
-        "lvs_method", "METHOD", "The same as `lb_kind`.", "K", v.forwarding, least=2, max_words=7,
+        "lvs_method", "METHOD", "The same as `lb_kind`.", "K", v.forwarding, min_words=2,
+        max_words=7,
         key="lb_kind",
     ),
     Keyword(
-        "laddr_group_name", "NAME", "Local-address group, for FNAT.", "TD", v.name, least=2,
+        "laddr_group_name", "NAME", "Local-address group, for FNAT.", "TD", v.name, min_words=2,
     ),
     *fullnat.VIRTUAL,
     *access.VIRTUAL,
@@ -216,11 +218,11 @@ _VIRTUAL: Final = (
         "est_timeout", "SECONDS",
         "Timeout of established connections (FULLNAT kernels v3); 0 uses the kernel's default.",
         "T",
-        v.established, least=2, default="the kernel's",
+        v.established, min_words=2, default="the kernel's",
     ),
     Keyword(
         "establish_timeout", "SECONDS", "The same as `est_timeout`.", "D",
-        v.established, least=2, key="est_timeout",
+        v.established, min_words=2, key="est_timeout",
     ),
     *checks.TIMING,
     k.bare("inhibit_on_failure", _INHIBIT),
@@ -245,13 +247,13 @@ _VIRTUAL: Final = (
     Keyword(
         "sorry_server", "ADDRESS [PORT]", "Server that clients get while the quorum is lost.", "K",
         v.endpoint,
-        least=2, max_words=3,
+        min_words=2, max_words=3,
     ),
     k.bare("sorry_server_inhibit", "Keep the sorry server in the table with weight 0 while it does "
            "not serve."),
     Keyword(
         "sorry_server_lvs_method", "METHOD", "Forwarding method of the sorry server.", "K",
-        v.forwarding, least=2, max_words=7, default="lb_kind",
+        v.forwarding, min_words=2, max_words=7, default="lb_kind",
     ),
     k.flag(
         "check_vip", "DR and TUN: checks reach each real server as clients do, at the virtual "
@@ -271,7 +273,7 @@ _VIRTUAL: Final = (
         "on_server_down", "keep|reset [SECONDS]", "What happens to the connections of a failed "
         "real server. `reset` ends them after SECONDS (default: 0), so that its clients reach "
         "another server; `keep` leaves them until their timeout. Needs Linux 5.12.", "L",
-        v.on_server_down, least=2, max_words=3, default="keep",
+        v.on_server_down, min_words=2, max_words=3, default="keep",
     ),
     k.bare("ha_suspend", "Check real servers only while an address of the virtual server is on "
            "this host."),
@@ -280,7 +282,7 @@ _VIRTUAL: Final = (
     Keyword(
         "vip_bind_dev", "DEVICE", "Add the addresses of the virtual server to this device when the "
         "quorum is reached, and remove them when it is lost, so that a routing daemon announces "
-        "them only if they work.", "TD", c.device, least=2,
+        "them only if they work.", "TD", c.device, min_words=2,
     ),
     k.bare(
         "announce", "Let a routing daemon announce the addresses. They are on `vip_bind_dev`, or "
@@ -290,14 +292,14 @@ _VIRTUAL: Final = (
     k.block(
         "real_server", "ADDRESS [PORT]", "A real server. Without a port, it uses the port of the "
         "service.",
-        read=v.endpoint, least=2, max_words=3, key="real_servers",
+        read=v.endpoint, min_words=2, max_words=3, key="real_servers",
     ),
     k.block(
         "backup_real_server", "ADDRESS [PORT]", "A real server that serves only in place of the "
         "others: while their quorum is lost, or `failover_threshold` of them are down. It has the "
         "keywords of `real_server`, and does not count for the quorum. This keyword and "
         "`failover_*` follow a proposal for keepalived, and may change with it.",
-        "L", read=v.endpoint, least=2, max_words=3, key="real_servers",
+        "L", read=v.endpoint, min_words=2, max_words=3, key="real_servers",
     ),
     k.value("failover_threshold", "PERCENT", "Part of the real servers that must be down before "
             "the backup servers serve.", v.integer(1, 100), default="100", origin="L"),
@@ -310,7 +312,7 @@ _REAL: Final = (
     k.value("weight", "N", "Weight.", v.integer(0, 2**31 - 1), default="1"),
     Keyword(
         "lvs_method", "METHOD", "Forwarding method, if different from the virtual server's.",
-        "K", v.forwarding, least=2, max_words=7, default="lb_kind",
+        "K", v.forwarding, min_words=2, max_words=7, default="lb_kind",
     ),
     k.value("uthreshold", "N", "Number of connections above which the server gets no new ones.",
             v.integer(0, 2**31 - 1),
@@ -324,7 +326,7 @@ _REAL: Final = (
     k.flag("inhibit_on_failure", _INHIBIT),
     Keyword(
         "on_server_down", "keep|reset [SECONDS]", "What happens to its connections when it fails.",
-        "L", v.on_server_down, least=2, max_words=3, default="that of the virtual server",
+        "L", v.on_server_down, min_words=2, max_words=3, default="that of the virtual server",
     ),
     checks.VIRTUALHOST,
     k.flag("alpha", checks.ALPHA),

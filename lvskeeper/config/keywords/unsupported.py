@@ -41,7 +41,7 @@ def _link(name: str) -> Keyword:
 
 
 def _several(name: str, args: str, doc: str, read: v.Reader) -> Keyword:
-    return Keyword(name, args, doc, "K", read, least=2, max_words=99)
+    return Keyword(name, args, doc, "K", read, min_words=2, max_words=99)
 
 
 _ROOT: Final = (
@@ -86,7 +86,7 @@ _PRIORITIES: Final = (
             k.value("checker_rt_priority", "N", "Real-time priority of the process of checks.",
                     _REAL_TIME),
             Keyword("checker_cpu_affinity", "CPU ...", "CPUs for the process of checks.", "K",
-                    w.cpus, least=2, max_words=99),
+                    w.cpus, min_words=2, max_words=99),
             k.value("checker_rlimit_rttime", "MICROSECONDS",
                     "Limit of uninterrupted real-time CPU time.",
                     _MICROSECONDS, default="10000"),
@@ -98,7 +98,7 @@ _PRIORITIES: Final = (
 
 _FIREWALL: Final = (
     noted(Keyword("vrrp_iptables", "[IN [OUT]]", "Chains of iptables for `no_accept`.", "K",
-                  u.names, least=1, max_words=3), _TABLES),
+                  u.names, min_words=1, max_words=3), _TABLES),
     noted(Keyword("vrrp_ipsets", "[NAME ...]", "Names of ipsets for `no_accept`.", "K", u.names,
                   max_words=99), _TABLES),
     noted(k.value("nftables_priority", "N", "Priority of the chains of VRRP.", w.signed(-400, 400),
@@ -152,7 +152,7 @@ _FILES: Final = (
     noted(k.value("json_version", "1|2", "Format of the JSON dump.", v.choice("1", "2"),
                   default="1"), "lvskeeper always writes version 1"),
     noted(Keyword("umask", "MASK|BIT ...", "The umask of scripts and dumps.", "K", u.umask,
-                  least=2, max_words=99, default="0177", as_keepalived=True),
+                  min_words=2, max_words=99, default="0177", as_keepalived=True),
           "it counts only under the name keepalived"),
     noted(k.value("iproute_usr_dir", "FOLDER", "Folder with the names of iproute2.", w.file_path),
           "lvskeeper accepts the kernel's names and numbers"),

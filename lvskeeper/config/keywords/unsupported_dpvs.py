@@ -24,9 +24,13 @@ def _value(name: str, args: str, doc: str, read: v.Reader) -> Keyword:
 
 
 ROOT: Final = (
-    refuse(k.block("tunnel_group", "NAME", "Tunnel devices.", "D", read=v.text, least=2, max_words=2),
-           _TUNNELS),
-)  # fmt: skip
+    refuse(
+        k.block(
+            "tunnel_group", "NAME", "Tunnel devices.", "D", read=v.text, min_words=2, max_words=2
+        ),
+        _TUNNELS,
+    ),
+)
 
 PROXY: Final = refuse(k.bare("proxy_protocol", "Send PROXY headers to real servers.", "D"), _PROXY)
 
@@ -48,7 +52,8 @@ VIRTUAL: Final = (
 
 TABLES: Final[dict[str, tuple[Keyword, ...]]] = {
     "tunnel_group": (
-        refuse(k.block("tunnel_entry", "DEVICE", "A tunnel device.", "D", read=c.device, least=2,
+        refuse(k.block("tunnel_entry", "DEVICE", "A tunnel device.", "D", read=c.device,
+        min_words=2,
                        max_words=2), _TUNNELS),
     ),
     "tunnel_entry": (

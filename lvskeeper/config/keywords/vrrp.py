@@ -20,29 +20,29 @@ def _entries(name: str, doc: str, read: v.Reader, *, key: str = "") -> Keyword:
 
 def _alias(name: str, args: str, of: str, read: v.Reader, key: str) -> Keyword:
     return Keyword(
-        name, args, f"Old name of `{of}`.", "K", read, least=2, max_words=3, key=key, instead=of
+        name, args, f"Old name of `{of}`.", "K", read, min_words=2, max_words=3, key=key, instead=of
     )
 
 
 ROOT_BLOCKS: Final = (
-    k.block("vrrp_instance", "NAME", "A virtual router.", read=v.name, least=2, max_words=2,
+    k.block("vrrp_instance", "NAME", "A virtual router.", read=v.name, min_words=2, max_words=2,
             key="instances"),
     k.block("vrrp_sync_group", "NAME", "VRRP instances that change their state together.",
-            read=v.name, least=2, max_words=2, key="groups"),
+            read=v.name, min_words=2, max_words=2, key="groups"),
     k.block("vrrp_script", "NAME", "A command to track; exit status 0 means success.",
-            read=v.name, least=2, max_words=2, key="scripts"),
+            read=v.name, min_words=2, max_words=2, key="scripts"),
     k.block("vrrp_track_process", "NAME", "Track the number of processes with a given name.",
-            read=v.name, least=2, max_words=2, key="processes"),
+            read=v.name, min_words=2, max_words=2, key="processes"),
     k.block("track_file", "NAME", "Track the number in a file. The number, multiplied by the "
             "weight, changes the priority.",
-            read=v.name, least=2, max_words=2, key="files"),
-    k.old(k.block("track_file", "NAME", "", read=v.name, least=2, max_words=2, key="files"),
+            read=v.name, min_words=2, max_words=2, key="files"),
+    k.old(k.block("track_file", "NAME", "", read=v.name, min_words=2, max_words=2, key="files"),
           "vrrp_track_file"),
     bfd.ROOT_BLOCK,
     k.block("track_group", "NAME",
             "Instances that depend on static entries with `track_group NAME`. lvskeeper restores "
             "such entries if another program removes them, without a fail-over.",
-            read=v.name, least=2, max_words=2, key="track_groups"),
+            read=v.name, min_words=2, max_words=2, key="track_groups"),
     k.block("garp_group", "", "Minimum time between announcements on one or several interfaces.",
             key="garp_groups"),
     _entries("static_ipaddress", "Addresses that are always present; same form as "
@@ -84,7 +84,7 @@ _GLOBAL_ANNOUNCE: Final = (
     k.flag("vrrp_min_garp", "Announce each address only once."),
     Keyword("vrrp_garp_extra_if", "[all] SECONDS",
             "Interval of announcements on the other interfaces of VMACs; 0: none.", "K",
-            w.extra_interfaces, least=2, max_words=3, default="0"),
+            w.extra_interfaces, min_words=2, max_words=3, default="0"),
     _alias("vrrp_vmac_garp_intvl", "[all] SECONDS", "vrrp_garp_extra_if", w.extra_interfaces,
            "vrrp_garp_extra_if"),
 )  # fmt: skip
@@ -135,7 +135,7 @@ _GLOBAL_VRRP: Final = (
             "INTERFACE [INSTANCE] [id N] [maxlen N] [port N] [ttl N] [group ADDRESS]",
             "Run the kernel's IPVS sync daemon. With an instance, it sends while the instance is "
             "master and otherwise receives. Default of the id: VRID of the instance.",
-            "K", o.sync_daemon, least=2, max_words=15, default="off"),
+            "K", o.sync_daemon, min_words=2, max_words=15, default="off"),
 )  # fmt: skip
 
 _GLOBAL_PROCESS: Final = (
@@ -145,7 +145,7 @@ _GLOBAL_PROCESS: Final = (
     k.value("vrrp_rt_priority", "N", "Real-time priority of the router process (SCHED_RR).",
             v.integer(1, 99), default="off"),
     Keyword("vrrp_cpu_affinity", "CPU ...", "CPUs for the router process.", "K", w.cpus,
-            least=2, max_words=99, default="all"),
+            min_words=2, max_words=99, default="all"),
     k.value("vrrp_rlimit_rttime", "MICROSECONDS", "Limit of uninterrupted real-time CPU time.",
             v.integer(1, 2**31 - 1, "us"), default="none; in keepalived 10000"),
     k.old(k.value("vrrp_rlimit_rttime", "MICROSECONDS", "", v.integer(1, 2**31 - 1, "us")),
@@ -159,11 +159,12 @@ _GLOBAL_PROCESS: Final = (
 
 _FIFO: Final = "Named pipe to which lvskeeper writes a line for each transition."
 _GLOBAL_NOTIFY: Final = (
-    Keyword("notify_fifo", "PATH [USER [GROUP]]", _FIFO, "K", w.fifo, least=2, max_words=4),
-    Keyword("vrrp_notify_fifo", "PATH [USER [GROUP]]", _FIFO, "K", w.fifo, least=2, max_words=4),
+    Keyword("notify_fifo", "PATH [USER [GROUP]]", _FIFO, "K", w.fifo, min_words=2, max_words=4),
+    Keyword("vrrp_notify_fifo", "PATH [USER [GROUP]]", _FIFO, "K", w.fifo, min_words=2,
+        max_words=4),
     Keyword("lvs_notify_fifo", "PATH [USER [GROUP]]",
             "Named pipe to which lvskeeper writes a line for each transition of servers.", "K",
-            w.fifo, least=2, max_words=4),
+            w.fifo, min_words=2, max_words=4),
     k.command("notify_fifo_script", "Reader of `notify_fifo`; gets its path as the last argument."),
     k.command("vrrp_notify_fifo_script", "Reader of `vrrp_notify_fifo`."),
     k.command("lvs_notify_fifo_script", "Reader of `lvs_notify_fifo`."),
@@ -175,8 +176,8 @@ _GLOBAL_NOTIFY: Final = (
              "line.",
              w.mail_addresses),
     Keyword("notification_email_from", "ADDRESS | NAME <ADDRESS>", "Sender of mail alerts.", "K",
-            w.mail_address, least=2, max_words=99, default="lvskeeper@HOST", whole=True),
-    Keyword("smtp_server", "HOST [PORT]", "Mail server.", "K", w.mail_server, least=2,
+            w.mail_address, min_words=2, max_words=99, default="lvskeeper@HOST", whole=True),
+    Keyword("smtp_server", "HOST [PORT]", "Mail server.", "K", w.mail_server, min_words=2,
             max_words=3, default="none: no mail; port 25"),
     k.value("smtp_helo_name", "NAME", "Host name to send in the SMTP greeting.", v.header,
             default="host name"),
@@ -244,7 +245,7 @@ _ANNOUNCE: Final = (
     k.value("garp_lower_prio_repeat", "N", "As `vrrp_garp_lower_prio_repeat` for this instance.",
             _BURST_OR_NONE, default="the global value"),
     Keyword("garp_extra_if", "[all] SECONDS", "As `vrrp_garp_extra_if` for this instance.", "K",
-            w.extra_interfaces, least=2, max_words=3, default="the global value"),
+            w.extra_interfaces, min_words=2, max_words=3, default="the global value"),
     _alias("vmac_garp_intvl", "[all] SECONDS", "garp_extra_if", w.extra_interfaces,
            "garp_extra_if"),
 )  # fmt: skip
@@ -381,16 +382,17 @@ _GROUP: Final = (
 
 _SCRIPT: Final = (
     Keyword("script", '"CMD ARGS"', "Command to run, without a shell; required.", "K", w.script,
-            least=2, max_words=99, whole=True),
+            min_words=2, max_words=99, whole=True),
     k.value("interval", "SECONDS", "Time between runs.", w.seconds(0.001, 86_400), default="1"),
     k.value("timeout", "SECONDS", "Time limit of a run.", v.seconds(), default="interval"),
     Keyword("weight", "N|impaired [reverse]", f"Change of the priority, -253 to 253. {w.IMPAIRS}",
-            "K", w.weight(w.MAX_WEIGHT), least=2, max_words=3, default="0: a failure causes FAULT"),
+            "K", w.weight(w.MAX_WEIGHT), min_words=2, max_words=3,
+            default="0: a failure causes FAULT"),
     k.value("rise", "N", "Consecutive successes until it counts as successful.",
             v.integer(1, 2**31 - 1), default="1"),
     k.value("fall", "N", "Consecutive failures until it counts as failed.", v.integer(1, 2**31 - 1),
             default="1"),
-    Keyword("user", "USER [GROUP]", "User that runs it.", "K", v.user, least=2, max_words=3,
+    Keyword("user", "USER [GROUP]", "User that runs it.", "K", v.user, min_words=2, max_words=3,
             default="script_user"),
     k.bare("init_fail", "Treat it as failed until the first result."),
 )  # fmt: skip
@@ -398,13 +400,14 @@ _SCRIPT: Final = (
 _PROCESS: Final = (
     Keyword("process", "PATH [ARGUMENT ...]",
             "Path and arguments of the processes to count; required.", "K", w.process,
-            least=2, max_words=99),
+            min_words=2, max_words=99),
     Keyword("param_match", "[initial|partial]",
             "How to compare arguments. Default: exactly. `partial`: the process may have more "
             "arguments. `initial`: the last one may also be longer.", "K",
             w.argument_match, default="any arguments if none are set"),
     Keyword("weight", "N|impaired [reverse]", f"Change of the priority, -254 to 254. {w.IMPAIRS}",
-            "K", w.weight(w.MAX_FILE_WEIGHT), least=2, max_words=3, default="0: a failure causes FAULT"),
+            "K", w.weight(w.MAX_FILE_WEIGHT), min_words=2, max_words=3,
+            default="0: a failure causes FAULT"),
     k.value("quorum", "N", "Minimum number of processes.", v.integer(1, 65_535), default="1"),
     k.value("quorum_max", "N", "Maximum number of processes.", v.integer(0, 65_535),
             default="0: no bound"),
@@ -423,7 +426,7 @@ _FILE: Final = (
     k.text("file", "PATH", "Path of the file; required.", w.file_path),
     Keyword("weight", "N|impaired [reverse]", "Multiplier of the number in the file, -254 to 254. "
             "With `impaired`, a number other than 0 impairs the instance.", "K",
-            w.weight(w.MAX_FILE_WEIGHT), least=2, max_words=3, default="1"),
+            w.weight(w.MAX_FILE_WEIGHT), min_words=2, max_words=3, default="1"),
     Keyword("init_file", "[N] [overwrite]", "Create the file with this number at the start.", "K",
             w.init_file, max_words=3, default="off; 0"),
 )  # fmt: skip
@@ -445,7 +448,7 @@ _HMAC: Final = (
     Keyword("key", "ID VALUE|hex:DIGITS|file:PATH",
             "A key of 32 to 64 bytes with its number; all keys are accepted. Relative paths start "
             "at the folder of the configuration.",
-            "K", o.hmac_key, least=3, max_words=3, key="keys", many=True),
+            "K", o.hmac_key, min_words=3, max_words=3, key="keys", many=True),
     k.value("active_key", "ID", "Number of the key for signing.", v.integer(1, 255),
             default="the only key"),
     k.value("time_window", "SECONDS", "Largest allowed difference between the clocks.",

@@ -58,7 +58,8 @@ def _too_many(sites: Sequence[Site]) -> Iterator[Diagnostic]:
     )
     if len(ruled) > MAX_SERVERS_WITH_RULES:
         message = (
-            f"{len(ruled):,} virtual servers have access rules; above {MAX_SERVERS_WITH_RULES:,}, the kernel "
+            f"{len(ruled):,} virtual servers have access rules; "
+            f"above {MAX_SERVERS_WITH_RULES:,}, the kernel "
             "needs long to load them, and at about 5,000 the start fails"
         )
         hint = "Join services with the same real servers in a virtual_server_group."

@@ -34,7 +34,8 @@ def _globals(settings: VrrpGlobals, origin: VrrpOrigin, *, served: bool) -> Iter
             message = "vrrp_director_timeout has no effect without a virtual server"
             yield warning(Code.DIRECTOR_TIMEOUT, at, message, "Remove the line.")
         elif 0 < timeout < MAX_HEARTBEAT_INTERVAL:
-            message = f"this is too short: a busy director may not respond for {MAX_HEARTBEAT_INTERVAL:g} s"
+            silence = f"{MAX_HEARTBEAT_INTERVAL:g} s"
+            message = f"this is too short: a busy director may not respond for {silence}"
             hint = f"Set {MAX_HEARTBEAT_INTERVAL:g} or more, or 0 to turn it off."
             yield error(Code.DIRECTOR_TIMEOUT, at, message, hint)
     for fifo in ("notify_fifo", "vrrp_notify_fifo", "lvs_notify_fifo"):

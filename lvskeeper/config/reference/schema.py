@@ -167,7 +167,7 @@ def _checks() -> Schema:
 def _value(keyword: Keyword) -> Schema:
     """Return the schema of the value of a plain keyword."""
     forms = _forms(keyword)
-    if keyword.least == 1:
+    if keyword.min_words == 1:
         forms.append(dict(_NULL))
     if keyword.max_words > 2:
         forms.append(dict(_WORDS))

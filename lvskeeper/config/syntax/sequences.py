@@ -48,7 +48,7 @@ def _name(word: str) -> str:
 def parse_sequence(head: str, limit: int) -> Rounds:
     """Read ``~SEQ(var, start, step, end)``.
 
-    Raises :class:`SequenceError` if it is invalid or has more than *most* values.
+    Raises :class:`SequenceError` if it is invalid or has more than *limit* values.
     """
     match = _SEQUENCE.fullmatch(head)
     words = [word.strip() for word in match["words"].split(",")] if match else []
@@ -97,7 +97,7 @@ def _plain(word: str) -> str:
 def parse_list(head: str, limit: int) -> Rounds:
     """Read ``~LST(v, a, b)`` or ``~LST({v, w}, {a, b})``; missing values are empty.
 
-    Raises :class:`SequenceError` if it is invalid or has more than *most* values.
+    Raises :class:`SequenceError` if it is invalid or has more than *limit* values.
     """
     match = _LIST.fullmatch(head)
     items = _items(match["words"]) if match else []

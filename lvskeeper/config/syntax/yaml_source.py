@@ -50,7 +50,7 @@ HEADS: Final[dict[str, tuple[str, ...]]] = {
         name: ("name",)
         for name, keyword in BLOCKS[ROOT].items()
         if keyword.block
-        and keyword.least == 2
+        and keyword.min_words == 2
         and keyword.max_words == 2
         and name not in ENTRY_BLOCKS
     },

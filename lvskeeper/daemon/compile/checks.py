@@ -77,7 +77,7 @@ def compile_check(
     check: AnyCheck,
     common: Common,
 ) -> health.CheckSpec:
-    """Return the spec of *check* for the real server *one*, which serves *members*.
+    """Return the spec of *check* for the real server *real*, which serves *members*.
 
     If that has no address, nor has a check that goes to the server itself.
     """
@@ -144,7 +144,7 @@ def _sends_header(check: AnyCheck, *, at_own_port: bool) -> bool | None:
 def _way(
     server: VirtualServer, real: RealServer, members: tuple[GroupMember, ...], check: AnyCheck
 ) -> health.ClientsWay | None:
-    """Return the way of clients to *one*, without the virtual address.
+    """Return the way of clients to *real*, without the virtual address.
 
     ``None`` if they use the server's own address, or if *check* goes elsewhere.
     """
@@ -183,7 +183,7 @@ def _add_specifics(
     """Return *spec* with the settings that only this kind of check has; *port* is the server's."""
     match check:
         case TcpCheck():
-            made = _talking(check, spec)
+            made = _with_exchange(check, spec)
         case HttpGet() | SslGet():
             made = replace(
                 spec,
@@ -240,7 +240,7 @@ def _add_other(
             return replace(spec, agent=agent, retry=first(check.retry, default=0))
 
 
-def _talking(check: TcpCheck, spec: health.CheckSpec) -> health.CheckSpec:
+def _with_exchange(check: TcpCheck, spec: health.CheckSpec) -> health.CheckSpec:
     if not (check.send or check.expect or check.regex):
         return spec  # the usual case
     regex = None

@@ -159,7 +159,7 @@ class _Compiler:
         return name
 
     def instance(self, instance: m.VrrpInstance) -> r.InstanceConfig:
-        """Return the spec of the instance *one*."""
+        """Return the spec of the instance *instance*."""
         settings = self.settings
         resolved = resolve(instance, settings)
         vrid = instance.virtual_router_id

@@ -222,8 +222,12 @@ def _show(unit: str) -> str:
     try:
         return subprocess.run(  # noqa: S603 - fixed arguments
             ["systemctl", "show", f"--property={','.join(_PROPERTIES)}", unit],  # noqa: S607 - as users call it
-            check=False, capture_output=True, text=True, errors="replace", timeout=SYSTEMCTL_TIMEOUT,
-        ).stdout  # fmt: skip
+            check=False,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=SYSTEMCTL_TIMEOUT,
+        ).stdout
     except (OSError, subprocess.SubprocessError):
         return ""
 

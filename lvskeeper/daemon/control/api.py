@@ -86,7 +86,8 @@ async def serve(
 ) -> None:
     """Serve the API on *listener* forever.
 
-    *ask* forwards the requests, *look* serves the pages, and *view_cluster* asks all nodes.
+    *query* forwards the requests, *get_snapshot* serves the pages, and *view_cluster* asks all
+    nodes.
     """
 
     async def cluster(_request: web.Request) -> web.Response:

@@ -62,7 +62,7 @@ class Cluster:
     """This node among the others of *spec*."""
 
     def __init__(self, spec: ClusterSpec, query: Query, complain: Complain, send: Send) -> None:
-        """Make it; *ask*, *complain* and *send* talk to the supervisor."""
+        """Make it; *query*, *complain* and *send* talk to the supervisor."""
         self._spec = spec
         self._query = query
         self._complain = complain

@@ -91,7 +91,7 @@ class _Refused(asyncio.Protocol):
 
 @final
 class BoundedHttpServer:
-    """The connections of one listener, with at most *most* at a time."""
+    """The connections of one listener, with at most *max_connections* at a time."""
 
     def __init__(self, max_connections: int) -> None:
         self._max_connections = max_connections

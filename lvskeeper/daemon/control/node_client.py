@@ -46,7 +46,7 @@ class NodeClient:
         await self._session.close()
 
     async def query(self, node: NodeSpec) -> NodeAnswer:
-        """Return the state of *node*, or why it is unknown, within :data:`ANSWER_TIMEOUT` seconds."""
+        """Return the state of *node*, or why it is unknown, within :data:`ANSWER_TIMEOUT`."""
         body, problem = await self._send(node, "GET", PATH)
         try:
             view = None if problem else msgspec.json.decode(body, type=NodeView)

@@ -48,7 +48,7 @@ Handler: TypeAlias = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 @final
 class Pages:
-    """The pages; *look* returns the snapshots."""
+    """The pages; *get_snapshot* returns the snapshots."""
 
     def __init__(self, get_snapshot: SnapshotSource) -> None:
         self._get_snapshot = get_snapshot

@@ -251,13 +251,13 @@ class DirectorRole:
         return replace(view, refusals=reconciler.problems(), checks_late=reconciler.health.late)
 
     async def _hand_over(self, request: OrderHandover, by: str) -> HandoverProgressView:
-        """Execute *asked*; return when the kernel has it. Raises :class:`RequestError`."""
+        """Execute *request*; return when the kernel has it. Raises :class:`RequestError`."""
         handover = self._reconciler.handover
         await (handover.cancel(by) if request.cancel else handover.begin(by, request.reason))
         return await handover.progress()
 
     async def _override(self, request: Override, by: str) -> OverridesView:
-        """Execute *asked*; return when the kernel has it. Raises :class:`RequestError`."""
+        """Execute *request*; return when the kernel has it. Raises :class:`RequestError`."""
         overrides, virtual_servers = self._reconciler.overrides, self._reconciler.virtual_servers
         async with self._changing_orders() as changed:
             now = asyncio.get_running_loop().time()

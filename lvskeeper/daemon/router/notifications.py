@@ -92,10 +92,10 @@ class VrrpNotifier:
         )
         self._pipes.replace(spec.fifos, secure=spec.script_security)
 
-    async def close(self, timeout: float) -> None:
-        """Give scripts *patience* seconds; stop the readers, and remove the created pipes."""
+    async def close(self, time_limit: float) -> None:
+        """Give scripts *time_limit* seconds; stop the readers, and remove the created pipes."""
         self._pipes.leave()
-        await self._scripts.close(timeout)
+        await self._scripts.close(time_limit)
         await self._pipes.ended()
 
     def on_state(self, runtime: InstanceRuntime, change: fx.StateChanged, *, deleted: bool) -> None:

@@ -46,7 +46,7 @@ class _Tracker(Struct):
 
 @final
 class ServiceTracking:
-    """Gives the tracked virtual servers their statuses; *ask* sends to the director role."""
+    """Gives the tracked virtual servers their statuses; *request_checks* starts early checks."""
 
     def __init__(self, driver: VrrpDriver, request_checks: Callable[[CheckServices], None]) -> None:
         self._driver: Final = driver

@@ -68,16 +68,16 @@ class VipFirewallManager:
         elif await self._firewall.renew():
             await asyncio.sleep(POLL_INTERVAL)
 
-    async def close(self, timeout: float) -> None:
-        """Remove the table within *patience* seconds, also that of an earlier router."""
+    async def close(self, time_limit: float) -> None:
+        """Remove the table within *time_limit* seconds, also that of an earlier router."""
         try:
-            async with asyncio.timeout(timeout):
+            async with asyncio.timeout(time_limit):
                 await self._firewall.sweep()
                 await self._firewall.close()
         except OperatorError as error:
             self._emit(events.UpkeepFailed(error.message, error.hint))
         except TimeoutError:
-            problem = f"nft did not remove our table within {format_duration(timeout)}"
+            problem = f"nft did not remove our table within {format_duration(time_limit)}"
             self._emit(events.UpkeepFailed(problem, "Run `lvskeeper cleanup`."))
         self._watch.stop()
 

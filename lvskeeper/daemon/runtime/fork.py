@@ -162,13 +162,13 @@ async def wait_for_exit(pid: int) -> int:
     return os.waitpid(pid, 0)[1]  # noqa: ASYNC222 - it has ended
 
 
-async def end_child(child: ForkedChild, timeout: float) -> int:
-    """Wait until *child* exits, kill it after *patience* seconds, and return its status.
+async def end_child(child: ForkedChild, time_limit: float) -> int:
+    """Wait until *child* exits, kill it after *time_limit* seconds, and return its status.
 
     The caller has closed its channel, which makes it exit.
     """
     waiting = asyncio.ensure_future(wait_for_exit(child.pid))
-    await asyncio.wait({waiting}, timeout=timeout)
+    await asyncio.wait({waiting}, timeout=time_limit)
     if not waiting.done():
         os.kill(child.pid, signal.SIGKILL)
     return await waiting

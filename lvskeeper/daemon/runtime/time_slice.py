@@ -13,7 +13,7 @@ WAKE_INTERVAL: Final = 0.1
 
 
 def in_step(pause: float, now: float) -> float:
-    """Return about *pause*, so that it ends at a multiple of :data:`WAKE_INTERVAL`; a short one stays."""
+    """Round *pause* so that it ends at a multiple of :data:`WAKE_INTERVAL`, unless it is short."""
     return (
         pause
         if pause < WAKE_INTERVAL

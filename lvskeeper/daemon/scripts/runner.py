@@ -114,16 +114,16 @@ class ScriptRunner:
         return result
 
     async def run_program(
-        self, argv: Sequence[str], data: bytes, timeout: float
+        self, argv: Sequence[str], data: bytes, time_limit: float
     ) -> tuple[int, bytes, str]:
         """Run a program of the system, such as nft, with *data* as its standard input.
 
         Return its exit status, an empty text, and the end of its output. Raises ``TimeoutError``
-        after *patience* seconds, and ``OperatorError`` if it cannot be run.
+        after *time_limit* seconds, and ``OperatorError`` if it cannot be run.
         """
         script = Script(tuple(argv))
-        async with asyncio.timeout(timeout):  # includes the start of a host
-            result = await self.run(script, timeout, text=data.decode(), options=TRUSTED)
+        async with asyncio.timeout(time_limit):  # includes the start of a host
+            result = await self.run(script, time_limit, text=data.decode(), options=TRUSTED)
         if result.timed_out:
             raise TimeoutError
         if result.code is None:

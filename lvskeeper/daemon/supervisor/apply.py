@@ -104,7 +104,7 @@ class ConfigApplier:
                 intact=True,
             )
         try:
-            answer = await role.query(Apply(self._generation, spec, reload), APPLY_TIMEOUT)
+            answer = await role.command(Apply(self._generation, spec, reload), APPLY_TIMEOUT)
         except (ConnectionError, TimeoutError) as error:
             answer = Failed(
                 self._generation,

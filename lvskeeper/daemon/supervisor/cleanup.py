@@ -57,7 +57,7 @@ async def _clean_up_one(name: RoleName, main: Callable[[socket.socket], int]) ->
     role = RoleProcess(name, child, await Channel.connect(child.sock), _ignore)
     living = asyncio.ensure_future(role.live(lambda _silent: None))
     try:
-        answer = await role.query(Stop(remove=True), CLEANUP_TIMEOUT)
+        answer = await role.command(Stop(remove=True), CLEANUP_TIMEOUT)
         assert isinstance(answer, Stopped)
     except (ConnectionError, TimeoutError) as error:
         role.kill()

@@ -62,7 +62,7 @@ class EventHistory:
             await self._store.close()
 
     async def read(self, request: ReadEvents) -> EventsView:
-        """Return the events that *asked* selects; wait for a new one if *asked* says so."""
+        """Return the events that *request* selects; wait for a new one if *request* says so."""
         if request.after is not None and request.after >= self.ring.last:
             await self._wait(min(request.wait, MAX_READ_TIMEOUT), request.after)
         missed = 0

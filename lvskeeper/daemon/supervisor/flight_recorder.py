@@ -56,7 +56,7 @@ class _Recording(msgspec.Struct, frozen=True):
 
 @final
 class FlightRecorder:
-    """Gets the records of the roles from *ask* (director, then router) and writes them."""
+    """Gets the records of the roles from *collect* (director, then router) and writes them."""
 
     def __init__(
         self,

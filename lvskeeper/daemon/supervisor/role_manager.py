@@ -144,9 +144,9 @@ class RoleManager:
             if slot is self.director and remove and spec != NOTHING and not role.configured:
                 # Only the configuration says whether to keep the entries, and state files may lack
                 # some of them.
-                await role.query(Apply(0, spec), STOP_TIMEOUT)
+                await role.command(Apply(0, spec), STOP_TIMEOUT)
             slot.role = None  # any earlier, and a cancelled reload would lose a running process
-            answer = await role.query(Stop(remove), STOP_TIMEOUT)
+            answer = await role.command(Stop(remove), STOP_TIMEOUT)
         except OSError:
             slot.role = None
             role.kill()

@@ -88,7 +88,7 @@ class RoleProcess:
         except ConnectionError:
             return
 
-    async def ask(self, message: Apply | Stop, limit: float) -> Answer:
+    async def command(self, message: Apply | Stop, limit: float) -> Answer:
         """Send *message* and return the answer.
 
         Raises ``ConnectionError`` if the role ends, and ``TimeoutError`` after *limit* seconds.

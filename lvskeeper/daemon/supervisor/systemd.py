@@ -121,7 +121,7 @@ class ProgressWatch(Struct):
             self.moved[role] = now
 
     def all_move(self, roles: Iterable[str], now: float, timeout: float) -> bool:
-        """Return whether each of *roles* finished a round within *patience* seconds.
+        """Return whether each of *roles* finished a round within *timeout* seconds.
 
         For a role without any heartbeat so far, the time runs from the first call that names it.
         """

@@ -125,18 +125,18 @@ class Nft:
                 return after if after - before == 1 else before
             return before
 
-    async def read(self, timeout: float | None = None) -> Content | None:
+    async def read(self, time_limit: float | None = None) -> Content | None:
         """Return the content of lvskeeper's table, ``None`` if there is no such table.
 
         nft starts again after every transaction during its work, by any program. So a big table
         cannot be listed while transactions come without a pause. No other call waits for the
-        listing. It raises ``OperatorError`` after *patience* seconds, by default the time limit of
-        a transaction.
+        listing. It raises ``OperatorError`` after *time_limit* seconds, by default the time
+        limit of a transaction.
         """
         # Request numbers only: marks may have names on this machine, and to name a protocol nft
         # opens /etc/protocols once per element.
         arguments = ("-j", "-n", "list", "table", FAMILY, numbered(TABLE))
-        status, output, errors = await self._run(arguments, b"", timeout)
+        status, output, errors = await self._run(arguments, b"", time_limit)
         if status == 0:
             # Parsing 5,000 services takes 40 ms, so do it outside the event loop.
             try:
@@ -188,19 +188,19 @@ class Nft:
             raise refusal(errors, text)
 
     async def _run(
-        self, arguments: tuple[str, ...], data: bytes, timeout: float | None = None
+        self, arguments: tuple[str, ...], data: bytes, time_limit: float | None = None
     ) -> tuple[int, bytes, str]:
-        deadline = NFT_TIMEOUT if timeout is None else timeout
+        deadline = NFT_TIMEOUT if time_limit is None else time_limit
         try:
             return await self._run_program((self._program, *arguments), data, deadline)
         except TimeoutError:
             raise _too_slow("nft", deadline) from None
 
 
-async def _run_child(argv: Sequence[str], data: bytes, timeout: float) -> tuple[int, bytes, str]:
+async def _run_child(argv: Sequence[str], data: bytes, time_limit: float) -> tuple[int, bytes, str]:
     """Run a program as a child of this process; see :data:`RunProgram`."""
     environment = {"LC_ALL": "C", "PATH": os.environ.get("PATH", SEARCH_PATH)}
-    status, output, errors = await run_program(argv, environment, data, timeout)
+    status, output, errors = await run_program(argv, environment, data, time_limit)
     return status, output, errors.decode(errors="replace")
 
 

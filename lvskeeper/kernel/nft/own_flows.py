@@ -21,6 +21,7 @@ UNTRACKED_TIMEOUT: Final = 60
 
 _FAMILIES: Final = {4: ("ip", "ipv4_addr", "ttl"), 16: ("ip6", "ipv6_addr", "hoplimit")}
 _NOTING: Final = "size 8192; flags dynamic,timeout; timeout 3s;"
+_EXPIRING: Final = f"flags timeout; timeout {UNTRACKED_TIMEOUT}s;"
 
 Pattern: TypeAlias = tuple[int, int, Address, bool]
 """Protocol, port or 0, the source or destination if that is known, and whether the TTL is 255."""
@@ -85,7 +86,7 @@ def _of_family(size: int) -> Iterator[str]:
         key += " . th sport . th dport" if ports else ""
         types, name = f"{kind} . {kind} . inet_proto{' . inet_service' * ports}", f"{size}_{ports}"
         yield f"set seen{name} {{ type {types}; {_NOTING} }}"
-        yield f"set untracked{name} {{ type {types}; flags timeout; timeout {UNTRACKED_TIMEOUT}s; }}"
+        yield f"set untracked{name} {{ type {types}; {_EXPIRING} }}"
         rules.append(f"meta l4proto {protocols} {key} @untracked{name} notrack;")
         rules.append(f"meta l4proto {protocols} update @seen{name} {{ {key} }};")
     yield f"chain flow{size} {{ {' '.join(rules)} }}"

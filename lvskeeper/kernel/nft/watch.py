@@ -44,10 +44,10 @@ class RulesetWatch:
             self._monitor.close()
             self._monitor = None
 
-    async def changed(self, timeout: float) -> bool:
-        """Return whether a transaction came since the last call; wait *patience* seconds for it."""
+    async def changed(self, time_limit: float) -> bool:
+        """Return whether a transaction came since the last call; wait up to *time_limit* seconds."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(timeout):
+            async with asyncio.timeout(time_limit):
                 await self._changed.wait()
         came = self._changed.is_set()
         self._changed.clear()

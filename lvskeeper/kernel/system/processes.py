@@ -118,7 +118,7 @@ class ProcessEvents:
         return self._socket.fileno()
 
     def read(self, limit: int) -> list[ProcessEvent]:
-        """Return the waiting events, *most* of them at most.
+        """Return the waiting events, *limit* of them at most.
 
         Raises :class:`ProcessEventsLostError`. After that the kernel silently drops further events
         until all waiting ones have been read.

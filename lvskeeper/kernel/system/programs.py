@@ -90,12 +90,12 @@ def start_program(
 
 
 async def run_program(
-    argv: Sequence[str], environment: Mapping[str, str], data: bytes, timeout: float
+    argv: Sequence[str], environment: Mapping[str, str], data: bytes, time_limit: float
 ) -> tuple[int, bytes, bytes]:
     """Run a program with *data* as its standard input; return its status, output and errors.
 
-    The status is negative if a signal ended it. A program that takes longer than *patience* seconds
-    is killed, also if the call is cancelled. Raises ``TimeoutError`` and ``OSError``.
+    The status is negative if a signal ended it. A program that takes longer than *time_limit*
+    seconds is killed, also if the call is cancelled. Raises ``TimeoutError`` and ``OSError``.
     """
     with _memory_files(data) as files:
         # A new thread, because the loop's threads may be in another network namespace.
@@ -105,7 +105,7 @@ async def run_program(
         )
         thread.shutdown(wait=False)
         try:
-            async with asyncio.timeout(timeout):
+            async with asyncio.timeout(time_limit):
                 await _exit_of(await asyncio.shield(starting))
         finally:
             await asyncio.wait({starting})

@@ -62,7 +62,7 @@ class Log:
         """Do nothing: :meth:`write` has already written what it could."""
 
     def finish(self, timeout: float) -> None:
-        """Write buffered lines, for at most *patience* seconds, and close the streams."""
+        """Write buffered lines, for at most *timeout* seconds, and close the streams."""
         deadline = time.monotonic() + timeout
         for stream in self.streams:
             while stream.waiting and (left := deadline - time.monotonic()) > 0:

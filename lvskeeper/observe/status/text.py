@@ -517,7 +517,7 @@ def access_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Sec
 def denial_section(
     snapshot: Snapshot, now: float, *, wide: bool = False, limit: int | None = None
 ) -> Section:
-    """Return the table of the orders of ``lvskeeper deny``; unless *wide*, *most* of them."""
+    """Return the table of the orders of ``lvskeeper deny``; unless *wide*, *limit* of them."""
     director = snapshot.director
     view = director.access if director else None
     return denial_table(view, _age(director, now), None if wide else limit)

@@ -40,7 +40,7 @@ def refused_table(view: AccessView | None, age: float | None, *, wide: bool = Fa
 
 
 def denial_table(view: AccessView | None, age: float | None, limit: int | None = None) -> Section:
-    """Return the table of the orders of ``lvskeeper deny``; with *most*, only the latest ones."""
+    """Return the table of the orders of ``lvskeeper deny``; with *limit*, only the latest ones."""
     denials, delay = view.denials if view else (), age or 0.0
     title = "Denied clients"
     if limit is not None and len(denials) > limit:

@@ -89,7 +89,7 @@ def difference_lines(cluster: ClusterSummary) -> Iterator[str]:
 
 
 def order_lines(differences: Sequence[OrderDifference], limit: int | None = None) -> Iterator[str]:
-    """Yield a line for each of the first *most* differences."""
+    """Yield a line for each of the first *limit* differences."""
     for difference in differences[:limit]:
         subject = " of ".join(filter(None, (difference.real_server, difference.virtual_server)))
         yield f"orders differ: {subject}: {_by_value(difference.nodes)}"

@@ -49,7 +49,7 @@ def lines(block: str, keyword: Keyword) -> Iterator[tuple[str, bool]]:
             return
         yield from ((f"{name} {value}".rstrip(), True) for value in values.good)
         yield from ((f"{name} {value}", False) for value in values.bad)
-        if keyword.least > 1:
+        if keyword.min_words > 1:
             yield name, False
         return
     head = name

@@ -135,7 +135,7 @@ class ClientAccess(Component):
         self._table.close()
 
     async def execute(self, request: Deny | MergeDenials, by: str) -> tuple[DenialView, ...]:
-        """Execute *asked*, and return the orders that it gives. Raises :class:`RequestError`."""
+        """Execute *request*, and return the orders that it gives. Raises :class:`RequestError`."""
         async with self._lock:
             now = time.time()
             if isinstance(request, MergeDenials):

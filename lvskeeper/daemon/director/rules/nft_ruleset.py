@@ -200,9 +200,9 @@ class NftRuleset:
             async with self._lock:
                 await self._serve()
 
-    async def changed(self, timeout: float) -> None:
-        """Wait for any change of the ruleset, at most *patience* seconds."""
-        await self._watch.changed(timeout)
+    async def changed(self, time_limit: float) -> None:
+        """Wait for any change of the ruleset, at most *time_limit* seconds."""
+        await self._watch.changed(time_limit)
 
     def held(self) -> tuple[int, int] | None:
         """Return the held packets of real servers and of clients at take-overs.
@@ -389,7 +389,7 @@ class NftRuleset:
         return replace(wanted, cookies=cookies, strips_toa=wanted.strips_toa and self._strip)
 
     async def _become(self, nft: Nft, requested: Ruleset) -> None:
-        """Change the table to *asked*: only elements if its content is known, else all of it."""
+        """Change the table to *requested*: only its elements if its content is known, else all."""
         wanted = await asyncio.to_thread(self._as_it_is, requested)
         generation = nft.generation()
         # Another transaction came in between, perhaps that of lvskeeper's guard. Usually it did not

@@ -36,7 +36,7 @@ def check(request: Override) -> None:
 def select(
     request: Override, virtual_servers: Iterable[VirtualServerState], *, whole: bool
 ) -> list[Subject]:
-    """Return the subjects that *asked* names. Raises :class:`RequestError` if there are none."""
+    """Return the subjects that *request* names. Raises :class:`RequestError` if there are none."""
     wanted = request.virtual_servers
     named = [virtual for virtual in virtual_servers if is_named(spec_names(virtual), wanted)]
     if unknown := first_unknown(wanted, [*map(spec_names, named)]):

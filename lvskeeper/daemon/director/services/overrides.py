@@ -96,7 +96,7 @@ class Overrides:
         now: float,
         by: str,
     ) -> list[Subject]:
-        """Add or lift the order in *asked*; return its subjects.
+        """Add or lift the order in *request*; return its subjects.
 
         The kernel does not have it yet, nor do the files: call :meth:`save`. Raises
         :class:`RequestError` if a subject does not exist, or if no server would be left to serve.
@@ -121,7 +121,7 @@ class Overrides:
         now: float,
         by: str,
     ) -> tuple[list[Subject], list[Event]]:
-        """Add or lift the order in *asked*; return its subjects and the events to report."""
+        """Add or lift the order in *request*; return its subjects and the events to report."""
         match request.action:
             case "drain" | "weight" | "disable":
                 whole = request.action == "disable"
@@ -265,8 +265,8 @@ class Overrides:
         """Delete the flows of drained servers, and report the end of each drain.
 
         Call it after the servers have left the table. With many connections it takes seconds per
-        service, and no reload may wait for that. After :data:`FINISH_TURN_TIMEOUT` the rest waits for the
-        next call.
+        service, and no reload may wait for that. After :data:`FINISH_TURN_TIMEOUT` the rest
+        waits for the next call.
         """
         began = time.monotonic()
         while self._over and time.monotonic() - began < FINISH_TURN_TIMEOUT:
@@ -387,7 +387,7 @@ class Overrides:
     def _ordered(
         self, request: Override, virtual_servers: Iterable[VirtualServerState], *, whole: bool
     ) -> list[Subject]:
-        """Return the subjects of the orders that *asked* lifts."""
+        """Return the subjects of the orders that *request* lifts."""
         configured = {virtual.spec.name: spec_names(virtual) for virtual in virtual_servers}
         held = {
             name: configured.get(name) or names_of(name)

@@ -133,15 +133,15 @@ def test_ranges_of_their_own_are_judged_apart() -> None:
     site = Site(spec(virtual(80), virtual(443, ports=(6000, 6999))))
 
     assert site.look(first=792, second=10) == []
-    (use,) = site.watch._update_fault.snapshot.pools
+    (use,) = site.watch._exhaustion.snapshot.pools
     assert (use.connections, use.state) == (2 * 818, State.ROOMY)
 
 
 def test_the_snapshot_has_connection_tracking() -> None:
     site = Site(spec(virtual(80)))
     site.look(first=1, second=1)
-    assert site.watch._update_fault.snapshot.conntrack is not None
-    assert site.watch._update_fault.snapshot.conntrack.limit > 0
+    assert site.watch._exhaustion.snapshot.conntrack is not None
+    assert site.watch._exhaustion.snapshot.conntrack.limit > 0
 
 
 def test_what_was_found_is_forgotten_with_the_last_fullnat_service() -> None:
@@ -151,20 +151,20 @@ def test_what_was_found_is_forgotten_with_the_last_fullnat_service() -> None:
     site.spec = spec(virtual(80, forward=Forward.NAT))
     for _ in range(2):
         site.look(first=1, second=1)
-    assert site.watch._update_fault.snapshot == Snapshot()
+    assert site.watch._exhaustion.snapshot == Snapshot()
 
 
 def test_without_fullnat_nothing_is_looked_at() -> None:
     site = Site(spec(virtual(80, forward=Forward.NAT)))
     assert site.look(first=9_999, second=0) == []
-    assert site.watch._update_fault.snapshot == Snapshot()
+    assert site.watch._exhaustion.snapshot == Snapshot()
 
 
 def test_a_kernel_with_fullnat_is_judged_by_its_local_addresses() -> None:
     site = Site(spec(virtual(80)), FORK_V2)
     site.kernel.locals_counted = {LIPS[0]: (0, 600), LIPS[1]: (0, 200)}
     assert site.look(first=792, second=0) == []
-    (use,) = site.watch._update_fault.snapshot.pools
+    (use,) = site.watch._exhaustion.snapshot.pools
     assert use.worst.leaning == 0.75
 
     site.kernel.locals_counted = {LIPS[0]: (3 * TRIES, 600), LIPS[1]: (0, 200)}
