@@ -45,7 +45,7 @@ services: ready-test ## the checks of 500 random services, beside keepalived (20
 	@PYTHONPATH=tests $(PYTHON) -m differential
 
 twins: ready-test ## 500 random VRRP files in keepalived and in lvskeeper (1 hour)
-	@$(AS_ROOT) LVSKEEPER_TWINS=500 $(PYTHON) -m pytest -p no:cacheprovider -s tests/vrrp/test_twins.py
+	@$(AS_ROOT) LVSKEEPER_TWINS=500 $(PYTHON) -m pytest -p no:cacheprovider -s tests/core/vrrp/test_twins.py
 
 commands: ready-test ## 500 random commands of scripts in keepalived and in lvskeeper (3 minutes)
 	@$(AS_ROOT) $(COMMANDS) -m 'not ipvs'

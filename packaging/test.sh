@@ -18,7 +18,7 @@ machines=2
 # The VMs get the files in turn. These take four fifths of the time, so they come first, in even pairs.
 slowest=(
     tests/chaos/test_trials.py tests/e2e/test_{ebpf_networks,pair,state_sync,director}.py
-    tests/snmp/test_like_keepalived.py tests/kernel/ipvs/test_client_kernel.py
+    tests/core/snmp/test_like_keepalived.py tests/kernel/ipvs/test_client_kernel.py
     tests/e2e/test_{refusals,syn_rate,unit,fast_path,joined_pair,firewalls,no_fork,secrets,access}.py
 )
 vm_limit=7200 # seconds, also on a machine that has other work

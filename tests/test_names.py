@@ -22,6 +22,9 @@ from lvskeeper.config.convert import convert, form_of, verify
 from lvskeeper.config.load import build_and_check
 from lvskeeper.config.model.config import Config
 from lvskeeper.config.syntax.tree import parse_file
+from lvskeeper.core.fullnat.ruleset import render
+from lvskeeper.core.ipvs.overrides import Book, Kind, Order, Subject
+from lvskeeper.core.vrrp.states import State
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.control.status_page import without_commands
 from lvskeeper.daemon.director.base.desired_ruleset import ruleset_of
@@ -29,8 +32,6 @@ from lvskeeper.daemon.director.services.override_file import OverrideFile
 from lvskeeper.daemon.notify.mail_message import compose, parse_mail_address
 from lvskeeper.daemon.notify.server_text import virtual_line
 from lvskeeper.daemon.notify.vrrp_text import alert, state_line
-from lvskeeper.fullnat.ruleset import render
-from lvskeeper.ipvs.overrides import Book, Kind, Order, Subject
 from lvskeeper.observe.events.health import QuorumLost
 from lvskeeper.observe.events.vrrp import VrrpPriorityChanged
 from lvskeeper.observe.logs.keepalived_log import lines_of
@@ -38,7 +39,6 @@ from lvskeeper.observe.logs.render import LogFormat, make_emit
 from lvskeeper.observe.metrics.exposition import expose
 from lvskeeper.observe.metrics.metric import Facts
 from lvskeeper.observe.status.snapshot import Snapshot
-from lvskeeper.vrrp.states import State
 
 NAMES = st.one_of(
     st.text(

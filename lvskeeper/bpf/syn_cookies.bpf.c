@@ -293,7 +293,7 @@ static __always_inline int answer(struct xdp_md *ctx, bool ipv6)
 	tcp->ack_seq = bpf_htonl(bpf_ntohl(tcp->seq) + 1);
 	tcp->seq = bpf_htonl((__u32)cookie);
 	*((__be16 *)tcp + 6) = bpf_htons(ANSWER / 4 << 12 | SYN_ACK);
-	tcp->window = bpf_htons(1); /* as in lvskeeper/fullnat/cookie_rules.py */
+	tcp->window = bpf_htons(1); /* as in lvskeeper/core/fullnat/cookie_rules.py */
 	tcp->urg_ptr = tcp->check = 0;
 	write_options((void *)(tcp + 1), &syn, offer, now);
 	tcp->check = ~folded(bpf_csum_diff(0, 0, (__be32 *)tcp, ANSWER, sum));

@@ -3,10 +3,10 @@
 import argparse
 import sys
 
-from lvskeeper.access.denials import stored
 from lvskeeper.cli import orders
 from lvskeeper.cli.client import Client
 from lvskeeper.cli.output import print_json
+from lvskeeper.core.access.denials import stored
 from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.status.access_views import DenyResult
 from lvskeeper.observe.status.text_access import ends_text

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final, final
 
 from lvskeeper.cli.ipvs_kernel import Kernel
 from lvskeeper.cli.ipvs_names import numeric
-from lvskeeper.ipvsadm.kernel_messages import explain
-from lvskeeper.ipvsadm.request import (
+from lvskeeper.core.ipvsadm.kernel_messages import explain
+from lvskeeper.core.ipvsadm.request import (
     FULLNAT,
     MASQ,
     PERSISTENT,

@@ -3,11 +3,11 @@
 from pathlib import Path
 from typing import Final, TypeAlias, final
 
+from lvskeeper.core.ipvs.fast_traffic import Tally
+from lvskeeper.core.ipvs.types import Protocol
+from lvskeeper.core.ipvsadm.request import Key
+from lvskeeper.core.ipvsadm.table import Row, Service
 from lvskeeper.daemon.runtime.fast_traffic_file import read_tallies
-from lvskeeper.ipvs.fast_traffic import Tally
-from lvskeeper.ipvs.types import Protocol
-from lvskeeper.ipvsadm.request import Key
-from lvskeeper.ipvsadm.table import Row, Service
 
 Tallies: TypeAlias = dict[tuple[Key, Row | None], Tally]
 """By service, and by the address and port of a real server as its row has them."""

@@ -5,18 +5,18 @@ import errno
 from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING, Final, final
 
-from lvskeeper.fullnat.nft_parts import is_tcp
-from lvskeeper.fullnat.ruleset import adopting, expected_content, render
-from lvskeeper.fullnat.synproxy import MSS, SynProxy
-from lvskeeper.fullnat.table_edit import Translation, read_translation, ruleset_of
-from lvskeeper.ipvs.types import Family, Protocol, ServiceKey
-from lvskeeper.ipvsadm.request import CommandLineError, Key, Request
+from lvskeeper.core.fullnat.nft_parts import is_tcp
+from lvskeeper.core.fullnat.ruleset import adopting, expected_content, render
+from lvskeeper.core.fullnat.synproxy import MSS, SynProxy
+from lvskeeper.core.fullnat.table_edit import Translation, read_translation, ruleset_of
+from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
+from lvskeeper.core.ipvsadm.request import CommandLineError, Key, Request
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.kernel.system.sysctls import ensure, required_for_fullnat
 from lvskeeper.units import Address
 
 if TYPE_CHECKING:
-    from lvskeeper.fullnat.table_content import Content
+    from lvskeeper.core.fullnat.table_content import Content
 
 _ANOTHER: Final = (
     "lvskeeper's daemon made the FULLNAT rules of this machine: change its configuration,"

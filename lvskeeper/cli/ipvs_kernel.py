@@ -11,10 +11,10 @@ from os import strerror
 from sys import byteorder
 from typing import Final, final
 
-from lvskeeper.ipvs.family import LOCAL_ADDRESS_COMMANDS, family_request, parse_family
-from lvskeeper.ipvsadm import encode
-from lvskeeper.ipvsadm.request import CommandLineError, Request
-from lvskeeper.ipvsadm.table import (
+from lvskeeper.core.ipvs.family import LOCAL_ADDRESS_COMMANDS, family_request, parse_family
+from lvskeeper.core.ipvsadm import encode
+from lvskeeper.core.ipvsadm.request import CommandLineError, Request
+from lvskeeper.core.ipvsadm.table import (
     Row,
     ServerReader,
     Service,
@@ -41,7 +41,7 @@ a dump, and two for each service."""
 CONNTRACK: Final = "/proc/sys/net/ipv4/vs/conntrack"
 """FULLNAT on a stock kernel needs the value 1."""
 TABLE: Final = "lvskeeper"
-"""The table of FULLNAT, :data:`lvskeeper.fullnat.nft_parts.TABLE`."""
+"""The table of FULLNAT, :data:`lvskeeper.core.fullnat.nft_parts.TABLE`."""
 
 _NO_IPVS: Final = (
     "Can't initialize ipvs: {}\n"

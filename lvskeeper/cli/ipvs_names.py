@@ -4,7 +4,7 @@ import contextlib
 import socket
 from typing import Any, Final, final
 
-from lvskeeper.ipvsadm.request import SCTP, TCP, UDP
+from lvskeeper.core.ipvsadm.request import SCTP, TCP, UDP
 
 _PROTOCOLS: Final = {TCP: "tcp", UDP: "udp", SCTP: "sctp"}
 

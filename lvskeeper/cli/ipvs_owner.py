@@ -5,8 +5,8 @@ import json
 import socket
 from pathlib import Path
 
+from lvskeeper.core.ipvsadm.request import Key
 from lvskeeper.daemon.runtime.saved_file import this_kernel
-from lvskeeper.ipvsadm.request import Key
 
 
 def owned_services(run_dir: str) -> set[Key] | None:

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING, Final, final
 
 from lvskeeper.cli.ipvs_changes import Changes
 from lvskeeper.cli.ipvs_kernel import Kernel
-from lvskeeper.ipvsadm.request import FULLNAT, MASQ, SYNPROXY, Request
-from lvskeeper.ipvsadm.table import FORWARD, Row, ServerReader, Service
+from lvskeeper.core.ipvsadm.request import FULLNAT, MASQ, SYNPROXY, Request
+from lvskeeper.core.ipvsadm.table import FORWARD, Row, ServerReader, Service
 
 if TYPE_CHECKING:
     from lvskeeper.cli.ipvs_fast_path import FastTraffic

@@ -11,18 +11,18 @@ from lvskeeper.cli.ipvs_changes import RUN_DIR, UNREADABLE, Changes
 from lvskeeper.cli.ipvs_kernel import BATCH, Kernel
 from lvskeeper.cli.ipvs_names import Resolver, numeric, plain_address
 from lvskeeper.cli.ipvs_table import ShownTable
+from lvskeeper.core.ipvsadm import connections, listing, rules
+from lvskeeper.core.ipvsadm.command_line import parse
+from lvskeeper.core.ipvsadm.description import Label
+from lvskeeper.core.ipvsadm.details import LOCAL_TITLE, daemon_line, local_lines
+from lvskeeper.core.ipvsadm.encode import COMMANDS
+from lvskeeper.core.ipvsadm.kernel_messages import explain
+from lvskeeper.core.ipvsadm.option_rules import check_kernel
+from lvskeeper.core.ipvsadm.option_words import refuse
+from lvskeeper.core.ipvsadm.request import CommandLineError, OptionError, Request
+from lvskeeper.core.ipvsadm.restore import RestoreReader
+from lvskeeper.core.ipvsadm.table import ServerReader
 from lvskeeper.errors import OperatorError
-from lvskeeper.ipvsadm import connections, listing, rules
-from lvskeeper.ipvsadm.command_line import parse
-from lvskeeper.ipvsadm.description import Label
-from lvskeeper.ipvsadm.details import LOCAL_TITLE, daemon_line, local_lines
-from lvskeeper.ipvsadm.encode import COMMANDS
-from lvskeeper.ipvsadm.kernel_messages import explain
-from lvskeeper.ipvsadm.option_rules import check_kernel
-from lvskeeper.ipvsadm.option_words import refuse
-from lvskeeper.ipvsadm.request import CommandLineError, OptionError, Request
-from lvskeeper.ipvsadm.restore import RestoreReader
-from lvskeeper.ipvsadm.table import ServerReader
 from lvskeeper.kernel.network.netlink import NetlinkError, NetlinkLostError
 from lvskeeper.netlink import CodecError
 
@@ -190,7 +190,7 @@ class Tool:
             write(listing.server_lines(rows, service, view, label, exact=exact))
 
     def _list_json(self, request: Request) -> None:
-        from lvskeeper.ipvsadm.json_listing import WANTED, service_text
+        from lvskeeper.core.ipvsadm.json_listing import WANTED, service_text
 
         if request.given & {"timeout", "daemon"}:
             raise CommandLineError("--json lists services or connections")
@@ -240,7 +240,7 @@ class Tool:
         with os.fdopen(descriptor, encoding="ascii", errors="replace") as file:
             reader = connections.ConnectionReader(file.readline(), self._label(request))
             if "json" in request.given:
-                from lvskeeper.ipvsadm.json_listing import connection_text
+                from lvskeeper.core.ipvsadm.json_listing import connection_text
 
                 self._json("connections", map(connection_text, reader.read(file)))
                 return

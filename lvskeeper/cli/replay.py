@@ -12,10 +12,10 @@ from lvskeeper.errors import ExitStatus, OperatorError
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
+    from lvskeeper.core.vrrp.recording import Segment
+    from lvskeeper.core.vrrp.replay import Step
     from lvskeeper.observe.status.probe_records import ProbeRecord
     from lvskeeper.observe.status.recording import Flight
-    from lvskeeper.vrrp.recording import Segment
-    from lvskeeper.vrrp.replay import Step
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -57,7 +57,7 @@ class _Replayed:
     """A segment of the recording, and its second run."""
 
     def __init__(self, segment: "Segment") -> None:
-        from lvskeeper.vrrp.replay import differences, replay
+        from lvskeeper.core.vrrp.replay import differences, replay
 
         self.start: Final = segment.start.at
         self.recorded: Final = len(segment.changes)

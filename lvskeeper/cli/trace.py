@@ -15,9 +15,9 @@ from lvskeeper.units import Address, format_address, format_count, parse_address
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from lvskeeper.core.trace.findings import Explanation
+    from lvskeeper.core.trace.steps import Endpoint
     from lvskeeper.observe.status.snapshot import Snapshot
-    from lvskeeper.trace.findings import Explanation
-    from lvskeeper.trace.steps import Endpoint
 
 DEFAULT_TIMEOUT: Final = 60.0
 CONNECTIONS: Final = 1
@@ -65,9 +65,9 @@ def run(args: argparse.Namespace) -> int:
     snapshot = _snapshot(args)
     services = _services(args.service, snapshot)
     _enter_namespace(snapshot)
+    from lvskeeper.core.trace.connections import Connections
     from lvskeeper.kernel.trace.follow import follow
     from lvskeeper.kernel.trace.tracer import Tracer
-    from lvskeeper.trace.connections import Connections
 
     client = _address(args, services)
     name = format_address(client)
@@ -168,8 +168,8 @@ def _snapshot(args: argparse.Namespace) -> "Snapshot | None":
 
 def _services(name: str, snapshot: "Snapshot | None") -> "frozenset[Endpoint]":
     """Return what clients of the virtual server *name* connect to; empty for all."""
+    from lvskeeper.core.trace.steps import Endpoint
     from lvskeeper.observe.status.virtual_names import names_of
-    from lvskeeper.trace.steps import Endpoint
 
     if not name:
         return frozenset()

@@ -6,12 +6,12 @@ from ipaddress import ip_address, ip_interface
 from itertools import islice
 from typing import Final
 
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, ClientsWay, Tunnel
+from lvskeeper.core.health.vip_findings import ANSWER_TIMEOUT, VipFinding, comparisons, find_cause
+from lvskeeper.core.ipvs.types import Forward, Protocol, TunnelType
 from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.health.spec import CheckKind, CheckSpec, ClientsWay, Tunnel
-from lvskeeper.health.vip_findings import ANSWER_TIMEOUT, VipFinding, comparisons, find_cause
-from lvskeeper.ipvs.types import Forward, Protocol, TunnelType
 from lvskeeper.kernel.bpf.device_programs import detach, read_filters
 from lvskeeper.kernel.bpf.obstacles import devices_toward, find_obstacles, receiving_devices
 from lvskeeper.kernel.bpf.vip_check import ONCE_HOOK, ONCE_MARK, VipCheckPrograms, give_marks

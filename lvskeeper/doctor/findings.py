@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final, final
 
+from lvskeeper.core.ipvs.types import Family
 from lvskeeper.daemon.specs.cluster import ClusterSpec
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.ipvs.types import Family
 from lvskeeper.observe.status.views import StateSyncView
 from lvskeeper.units import Address, format_count
 

@@ -3,10 +3,10 @@
 import asyncio
 from collections.abc import Iterator
 
+from lvskeeper.core.firewall.listing import FirewallTable
 from lvskeeper.daemon.director.rules.service_paths import find_blocking, needs_tracking, read_ways
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.firewall.listing import FirewallTable
 from lvskeeper.kernel.nft.firewalls import read_firewalls
 from lvskeeper.kernel.system.sysctls import CONNTRACK, read_number
 

@@ -13,12 +13,12 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
+from lvskeeper.core.ipvs.dialect import Dialect, Traits
+from lvskeeper.core.ipvs.types import Family
 from lvskeeper.daemon.director.base.sysctls import required_by_fast_path, required_by_udp
 from lvskeeper.doctor import linux_versions
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import OperatorError
-from lvskeeper.ipvs.dialect import Dialect, Traits
-from lvskeeper.ipvs.types import Family
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.kernel.system.capabilities import effective

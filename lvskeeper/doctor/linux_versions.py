@@ -4,9 +4,9 @@ import re
 from collections.abc import Callable
 from typing import Final, NamedTuple, TypeAlias
 
+from lvskeeper.core.ipvs.types import Forward, TunnelType
 from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec, XdpMode
 from lvskeeper.doctor.findings import Needs
-from lvskeeper.ipvs.types import Forward, TunnelType
 
 Use: TypeAlias = Callable[[Needs], object]
 

@@ -7,7 +7,9 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from lvskeeper.bfd.packet import MULTIHOP_PORT, SINGLE_HOP_PORT
+from lvskeeper.core.bfd.packet import MULTIHOP_PORT, SINGLE_HOP_PORT
+from lvskeeper.core.ipvs.types import Family, Forward
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.compile.service import Service
 from lvskeeper.daemon.director.addresses.lip_usage import wanted_entries
 from lvskeeper.daemon.director.base.desired_ruleset import needs_conntrack
@@ -33,10 +35,8 @@ from lvskeeper.doctor.proxy_protocol import proxy_servers
 from lvskeeper.doctor.scripts import scripts
 from lvskeeper.doctor.snmp import snmpd
 from lvskeeper.errors import OperatorError
-from lvskeeper.ipvs.types import Family, Forward
 from lvskeeper.kernel.network.addresses import read_network
 from lvskeeper.units import Address
-from lvskeeper.vrrp.virtual_resources import HeldAddress
 
 OTHERS: Final = frozenset({"keepalived", "ldirectord", "vrrpd", "ucarp"})
 """Process names of other programs that manage IPVS or VRRP."""

@@ -9,6 +9,8 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final
 
+from lvskeeper.core.vrrp.packet import NO_VRID
+from lvskeeper.core.vrrp.validate import Received
 from lvskeeper.daemon.compile.service import DROP_IN
 from lvskeeper.daemon.runtime.fork import PROCESS_PREFIX
 from lvskeeper.doctor.findings import Finding, Needs, Router, ok, problem, warning
@@ -20,8 +22,6 @@ from lvskeeper.kernel.network.vrrp_socket import Receiver
 from lvskeeper.kernel.system.older_kernels import network_namespace
 from lvskeeper.kernel.system.sysctls import ROOT, read_number, strict_filter
 from lvskeeper.units import Address, format_address
-from lvskeeper.vrrp.packet import NO_VRID
-from lvskeeper.vrrp.validate import Received
 
 MAX_LINKS: Final = 16
 """Highest number of interfaces to listen on if no configuration names them."""

@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.programs.proxy_headers import header_servers
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.doctor.findings import Finding, Needs, problem
-from lvskeeper.ipvs.types import DestKey
 from lvskeeper.probes.proxy_mismatch import Mismatch, misses_header, refuses_header
 
 MAX_SERVERS: Final = 200

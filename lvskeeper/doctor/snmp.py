@@ -7,11 +7,11 @@ import time
 from collections import deque
 from collections.abc import Iterator
 
+from lvskeeper.core.snmp.agentx import MAX_BODY_SIZE, InvalidMessageError
+from lvskeeper.core.snmp.session import Session
 from lvskeeper.daemon.snmp.master_socket import SOCKET_TIMEOUT, connect
 from lvskeeper.doctor.findings import Finding, ok, problem
 from lvskeeper.observe.events.notify import SnmpFailed
-from lvskeeper.snmp.agentx import MAX_BODY_SIZE, InvalidMessageError
-from lvskeeper.snmp.session import Session
 
 
 def snmpd(socket: str, user: str) -> Iterator[Finding]:

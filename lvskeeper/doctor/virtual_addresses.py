@@ -7,9 +7,9 @@ from collections.abc import Collection, Iterator, Mapping
 from itertools import islice
 from typing import Final
 
+from lvskeeper.core.ipvs.types import Forward
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import OperatorError
-from lvskeeper.ipvs.types import Forward
 from lvskeeper.kernel.network.address_probe import find_holders
 from lvskeeper.kernel.network.addresses import Network
 from lvskeeper.kernel.network.rtnetlink import ways_out

@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from lvskeeper.core.vrrp.timers import LOWEST, OWNER
 from lvskeeper.doctor.findings import Finding, ok, warning
 from lvskeeper.observe.status.router_views import InstanceView, TrackView
-from lvskeeper.vrrp.timers import LOWEST, OWNER
 
 TOPIC: Final = "fail-over"
 

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Iterable, Mapping
 
-from lvskeeper.health.spec import CheckSpec, ClientsWay, ProbeResult
+from lvskeeper.core.health.spec import CheckSpec, ClientsWay, ProbeResult
 from lvskeeper.probes.runner import ProbeRunner
 
 

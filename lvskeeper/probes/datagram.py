@@ -11,7 +11,7 @@ from typing import Final, Protocol, final
 
 from msgspec.structs import replace
 
-from lvskeeper.health.spec import CheckKind, CheckSpec, Dns, Phase, Udp
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, Dns, Phase, Udp
 from lvskeeper.probes.dns import DnsQuestion
 from lvskeeper.probes.engine import READ, WRITE, Engine, Flow
 from lvskeeper.probes.errors import ProbeError

@@ -6,8 +6,8 @@ truncated reply is requested again over TCP (RFC 7766).
 
 from typing import Final, final
 
-from lvskeeper.health.dns import RCODES, TYPES, answer_code, encode_question, plain_value
-from lvskeeper.health.spec import CheckSpec, Dns, Phase
+from lvskeeper.core.health.dns import RCODES, TYPES, answer_code, encode_question, plain_value
+from lvskeeper.core.health.spec import CheckSpec, Dns, Phase
 from lvskeeper.probes.errors import ProbeError, one_line
 from lvskeeper.probes.stream import Step
 

@@ -19,7 +19,7 @@ from socket import SocketType
 from time import monotonic
 from typing import Any, Final, final
 
-from lvskeeper.health.spec import Phase, ProbeResult, TcpOffer
+from lvskeeper.core.health.spec import Phase, ProbeResult, TcpOffer
 from lvskeeper.probes.closing import ClosingSockets
 from lvskeeper.probes.errors import ProbeError, describe_os_error, os_error_phase, timeout_detail
 

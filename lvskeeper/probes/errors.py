@@ -5,7 +5,7 @@ import os
 import re
 from typing import Final, final
 
-from lvskeeper.health.spec import Phase
+from lvskeeper.core.health.spec import Phase
 from lvskeeper.units import format_duration
 
 WORDS: Final = {

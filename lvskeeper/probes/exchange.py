@@ -6,7 +6,7 @@ timeout, but never with a packet: the verdict must not depend on how the answer 
 
 from typing import Final, final
 
-from lvskeeper.health.spec import CheckSpec, Exchange, Phase
+from lvskeeper.core.health.spec import CheckSpec, Exchange, Phase
 from lvskeeper.probes.errors import ProbeError, one_line, without_echo
 from lvskeeper.probes.stream import Step
 

@@ -5,7 +5,7 @@ Connections are never reused: an idle one would not show whether the server stil
 
 from socket import AF_INET, inet_ntop
 
-from lvskeeper.health.spec import CheckSpec, Url
+from lvskeeper.core.health.spec import CheckSpec, Url
 from lvskeeper.probes.http_answer import HttpProtocol
 from lvskeeper.probes.stream import Step
 from lvskeeper.units import Address, format_address, format_endpoint

@@ -10,7 +10,7 @@ import re
 from base64 import b64encode
 from typing import Final, final
 
-from lvskeeper.health.spec import USER_AGENT, HttpVersion, Phase, Url
+from lvskeeper.core.health.spec import USER_AGENT, HttpVersion, Phase, Url
 from lvskeeper.probes.errors import ProbeError, one_line
 
 MAX_BODY: Final = 4 * 1024 * 1024

@@ -9,7 +9,7 @@ import functools
 from collections.abc import Sequence
 from typing import Final, final
 
-from lvskeeper.health.regex_options import OPTIONS, USE_OFFSET_LIMIT, UTF
+from lvskeeper.core.health.regex_options import OPTIONS, USE_OFFSET_LIMIT, UTF
 
 LIBRARY: Final = "libpcre2-8.so.0"
 MAX_STEPS: Final = 100_000

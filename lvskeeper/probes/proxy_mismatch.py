@@ -4,8 +4,8 @@ from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
 
-from lvskeeper.health.spec import CheckKind, CheckSpec, Exchange, Phase, Regex
-from lvskeeper.ipvs.types import DestKey
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, Exchange, Phase, Regex
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.probes.ask import run_checks
 from lvskeeper.probes.proxy_header import SIGNATURE
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, final
 
-from lvskeeper.health.spec import Phase, Regex
+from lvskeeper.core.health.spec import Phase, Regex
 from lvskeeper.probes.errors import ProbeError
 from lvskeeper.probes.pcre import PcreError, compiled
 

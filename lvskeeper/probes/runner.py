@@ -9,7 +9,7 @@ from typing import Final, Generic, TypeAlias, TypeVar, assert_never, final
 
 from msgspec.structs import replace
 
-from lvskeeper.health.spec import (
+from lvskeeper.core.health.spec import (
     CheckKind,
     CheckSpec,
     ClientsWay,

@@ -4,7 +4,7 @@ import re
 from enum import Enum
 from typing import Final, assert_never, final
 
-from lvskeeper.health.spec import CheckSpec, Host, Phase, Smtp
+from lvskeeper.core.health.spec import CheckSpec, Host, Phase, Smtp
 from lvskeeper.probes.errors import ProbeError, one_line
 from lvskeeper.probes.stream import Step
 from lvskeeper.units import NO_ADDRESS, format_endpoint

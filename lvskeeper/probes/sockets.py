@@ -12,7 +12,7 @@ import socket
 import struct
 from typing import Final
 
-from lvskeeper.health.spec import ANYWHERE, Phase, Source
+from lvskeeper.core.health.spec import ANYWHERE, Phase, Source
 from lvskeeper.kernel.system.descriptors import out_of_reserve
 from lvskeeper.kernel.system.namespace import ipvs_is_separate, outside_ipvs
 from lvskeeper.probes.errors import ProbeError, describe_os_error

@@ -11,7 +11,7 @@ from typing import Final, final
 
 import msgspec
 
-from lvskeeper.health.spec import CheckSpec, Phase, Regex, Source, Tls
+from lvskeeper.core.health.spec import CheckSpec, Phase, Regex, Source, Tls
 from lvskeeper.probes.engine import FAILED, READ, WRITE, Engine, Flow
 from lvskeeper.probes.errors import ProbeError, timeout_detail
 from lvskeeper.probes.proxy_header import header_for

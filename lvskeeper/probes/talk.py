@@ -2,7 +2,7 @@
 
 from typing import Protocol
 
-from lvskeeper.health.spec import Phase
+from lvskeeper.core.health.spec import Phase
 
 
 class ProbeProtocol(Protocol):

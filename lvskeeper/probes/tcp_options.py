@@ -5,7 +5,7 @@ import struct
 from functools import lru_cache
 from typing import Final
 
-from lvskeeper.health.spec import TcpOffer
+from lvskeeper.core.health.spec import TcpOffer
 
 _INFO_SIZE: Final = 20
 """Bytes. Size of ``struct tcp_info`` (linux/tcp.h) up to and including ``tcpi_snd_mss``."""

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, final
 
-from lvskeeper.health.certificate import not_after
-from lvskeeper.health.spec import Phase, Tls
+from lvskeeper.core.health.certificate import not_after
+from lvskeeper.core.health.spec import Phase, Tls
 from lvskeeper.probes.errors import ProbeError, one_line
 
 if TYPE_CHECKING:

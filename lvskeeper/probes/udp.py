@@ -7,7 +7,7 @@ is unknown.
 
 from typing import final
 
-from lvskeeper.health.spec import Phase, Udp
+from lvskeeper.core.health.spec import Phase, Udp
 from lvskeeper.probes.errors import ProbeError
 
 

@@ -19,7 +19,7 @@ from support.bfd_peers import HAS_BFDD, HAS_KEEPALIVED, Bfdd, Keepalived, Role, 
 from support.vrrp_net import two_hosts
 from support.waiting import wait_until
 
-from lvskeeper.bfd.spec import SessionSpec
+from lvskeeper.core.bfd.spec import SessionSpec
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import parse_address
 

@@ -17,7 +17,7 @@ from bench.throughput import MSS, PATIENCE, fullnat, service
 from support.flood import Kind, forged_sources, packets
 from support.xdp import receiving_xdp
 
-from lvskeeper.fullnat.synproxy import SynProxy
+from lvskeeper.core.fullnat.synproxy import SynProxy
 from lvskeeper.kernel.bpf.syn_cookies import Answer, XdpCookies
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.nft.cookie_sets import read_answered

@@ -23,7 +23,7 @@ LIST_CONNECTIONS = """
 import sys, time
 from lvskeeper.cli.ipvs_tool import Tool
 from lvskeeper.cli.ipvs_kernel import Kernel
-from lvskeeper.ipvsadm import connections
+from lvskeeper.core.ipvsadm import connections
 connections.PATH = sys.argv[1]
 Kernel.open = lambda self: None
 Tool("ipvsadm", Kernel(), sys.stdout, sys.stderr).run(["-Lnc"], ())

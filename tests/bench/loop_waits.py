@@ -16,6 +16,7 @@ from typing import Final
 from bench.measure import Bound, show
 from support.fullnat_net import empty_namespace, run
 
+from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.role import SWITCH_INTERVAL
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.specs.director import (
@@ -28,7 +29,6 @@ from lvskeeper.daemon.specs.director import (
     TcpDefence,
     VirtualServerSpec,
 )
-from lvskeeper.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.units import parse_address
 
 SERVICES: Final = 5_000

@@ -14,11 +14,11 @@ from typing import Final, TextIO
 from support.fake_ipvs import FakeIpvs
 from support.table_server import TableServer
 
-from lvskeeper.ipvs.decode import read_destination
-from lvskeeper.ipvs.dialect import MAINLINE
-from lvskeeper.ipvs.encode import Command
-from lvskeeper.ipvs.family import GENL_ID_CTRL
-from lvskeeper.ipvs.types import Family
+from lvskeeper.core.ipvs.decode import read_destination
+from lvskeeper.core.ipvs.dialect import MAINLINE
+from lvskeeper.core.ipvs.encode import Command
+from lvskeeper.core.ipvs.family import GENL_ID_CTRL
+from lvskeeper.core.ipvs.types import Family
 from lvskeeper.netlink import (
     GENERIC,
     HEADER,

@@ -7,7 +7,7 @@ import time
 
 from support.bigtable import big_table
 
-from lvskeeper.ipvs.diff import diff
+from lvskeeper.core.ipvs.diff import diff
 from lvskeeper.kernel.ipvs.client import IpvsClient
 
 

@@ -20,16 +20,16 @@ from typing import final
 
 from bench.measure import Row, show
 
-from lvskeeper.access.policy import Gate, Policy
-from lvskeeper.access.rules import Present, Table
-from lvskeeper.access.spec import Access, Networks, Rate
-from lvskeeper.fullnat.pools import Pool
-from lvskeeper.fullnat.ruleset import Ruleset, Source, render
-from lvskeeper.fullnat.synproxy import Cookies, SynProxy
-from lvskeeper.fullnat.toa import USUAL, ToaTables
-from lvskeeper.health.spec import ClientsWay
-from lvskeeper.ipvs.diff import diff
-from lvskeeper.ipvs.types import (
+from lvskeeper.core.access.policy import Gate, Policy
+from lvskeeper.core.access.rules import Present, Table
+from lvskeeper.core.access.spec import Access, Networks, Rate
+from lvskeeper.core.fullnat.pools import Pool
+from lvskeeper.core.fullnat.ruleset import Ruleset, Source, render
+from lvskeeper.core.fullnat.synproxy import Cookies, SynProxy
+from lvskeeper.core.fullnat.toa import USUAL, ToaTables
+from lvskeeper.core.health.spec import ClientsWay
+from lvskeeper.core.ipvs.diff import diff
+from lvskeeper.core.ipvs.types import (
     Destination,
     DestKey,
     Entry,

@@ -13,8 +13,8 @@ from chaos.kernel_state import kernel_state
 from chaos.traffic import NEW_PATIENCE, PAUSE, visit_all
 from support.waiting import LIMIT, wait_until
 
+from lvskeeper.core.fullnat.sync_readiness import FAILURE_TIMEOUT
 from lvskeeper.errors import OperatorError
-from lvskeeper.fullnat.sync_readiness import FAILURE_TIMEOUT
 from lvskeeper.kernel.ipvs.proc import parse_backends
 from lvskeeper.lab.netns import inside
 from lvskeeper.observe.page.overview import problem_lines

@@ -8,7 +8,7 @@ from support.fake_ipvs import FakeIpvs
 
 from lvskeeper.cli.ipvs_kernel import Kernel
 from lvskeeper.cli.ipvs_tool import Tool
-from lvskeeper.ipvs.types import ServiceFlag
+from lvskeeper.core.ipvs.types import ServiceFlag
 
 
 @pytest.fixture

@@ -16,9 +16,9 @@ from support.ipvs_captures import CAPTURES, commands
 from lvskeeper.cli.defaults import DEFAULT_RUN_DIR
 from lvskeeper.cli.ipvs_kernel import Kernel
 from lvskeeper.cli.ipvs_tool import RUN_DIR, Tool
+from lvskeeper.core.ipvs.dialect import FORK_V3
+from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile
-from lvskeeper.ipvs.dialect import FORK_V3
-from lvskeeper.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.units import parse_address
 
 WEB = "192.0.2.1:80"

@@ -21,12 +21,12 @@ from lvskeeper.cli import handover, orders
 from lvskeeper.cli.client import Client
 from lvskeeper.cli.main import main
 from lvskeeper.cli.orders import duration
+from lvskeeper.core.ipvs.dialect import MAINLINE
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director import upkeep
 from lvskeeper.daemon.director.role import DirectorRole
 from lvskeeper.daemon.ipc.channel import Channel
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.ipvs.dialect import MAINLINE
-from lvskeeper.ipvs.types import DestKey
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.views import OverridesView

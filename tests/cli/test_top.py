@@ -15,8 +15,8 @@ from textual.widgets import DataTable, RichLog, Static
 
 from lvskeeper.cli.top import install_command
 from lvskeeper.cli.top_app import TopApp
+from lvskeeper.core.health.spec import Phase
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.health.spec import Phase
 from lvskeeper.observe.events.event_ring import EventsView
 from lvskeeper.observe.status.snapshot import Snapshot
 

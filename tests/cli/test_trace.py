@@ -13,8 +13,8 @@ from support.paths import TESTS
 from support.table_server import TableServer
 from support.tracing import NEEDS_PROGRAM
 
+from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.errors import ExitStatus
-from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import set_sysctls
 from lvskeeper.lab.servers import nginx_server

@@ -8,11 +8,11 @@ import json
 import sys
 
 from differential.prompt import be_prompt
+from lvskeeper.core.health.pool import Serving, Share
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.director.base.desired_ipvs import entries, make_pool
 from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.specs.director_message import read_director
-from lvskeeper.health.pool import Serving, Share
 from lvskeeper.units import format_endpoint
 
 

@@ -16,9 +16,9 @@ import time
 import pytest
 from support.waiting import until
 
+from lvskeeper.core.health.pool import Pool, Server
+from lvskeeper.core.health.spec import Agent, CheckKind, CheckSpec, QuorumSpec
 from lvskeeper.daemon.director.checks.agent_check import probe_agent
-from lvskeeper.health.pool import Pool, Server
-from lvskeeper.health.spec import Agent, CheckKind, CheckSpec, QuorumSpec
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="no haproxy")
 

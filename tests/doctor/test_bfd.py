@@ -7,8 +7,8 @@ from contextlib import contextmanager
 import pytest
 from support.vrrp_net import HERE4, HERE6, THERE4, THERE6, inside, two_hosts
 
-from lvskeeper.bfd.packet import Packet, State, encode
-from lvskeeper.bfd.spec import SessionSpec
+from lvskeeper.core.bfd.packet import Packet, State, encode
+from lvskeeper.core.bfd.spec import SessionSpec
 from lvskeeper.doctor.bfd import neighbours, others
 from lvskeeper.doctor.findings import Needs, Verdict
 from lvskeeper.kernel.network.bfd_socket import Sender

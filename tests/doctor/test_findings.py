@@ -20,6 +20,10 @@ from support.vrrp_net import DEVICE, THERE4, inside, two_hosts
 from support.waiting import wait_until
 
 from lvskeeper.config.load import load
+from lvskeeper.core.ipvs.dialect import FORK_V3, MAINLINE, Traits
+from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
+from lvskeeper.core.vrrp.packet import GROUP4, encode
+from lvskeeper.core.vrrp.types import Advert
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.specs.director import (
@@ -35,8 +39,6 @@ from lvskeeper.doctor import linux_versions
 from lvskeeper.doctor import network as doctor_net
 from lvskeeper.doctor.findings import Finding, Needs, Place, Router, Verdict, render
 from lvskeeper.doctor.needs import examine, leftovers, needs_of
-from lvskeeper.ipvs.dialect import FORK_V3, MAINLINE, Traits
-from lvskeeper.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.network.addresses import Network, read_network
 from lvskeeper.kernel.network.vrrp_socket import Sender
@@ -45,8 +47,6 @@ from lvskeeper.lab import netns
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import Address, parse_address
-from lvskeeper.vrrp.packet import GROUP4, encode
-from lvskeeper.vrrp.types import Advert
 
 pytestmark = pytest.mark.root
 

@@ -4,11 +4,11 @@ import pytest
 from support.firewalls import FIREWALLS
 from support.fullnat_net import empty_namespace, run
 
+from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.doctor.findings import Verdict
 from lvskeeper.doctor.firewalls import firewalls
 from lvskeeper.doctor.needs import needs_of
-from lvskeeper.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.units import parse_address
 
 pytestmark = pytest.mark.root

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from lvskeeper.core.ipvs.types import Family
 from lvskeeper.doctor import kernel as doctor_kernel
 from lvskeeper.doctor.findings import Needs, Verdict
-from lvskeeper.ipvs.types import Family
 
 pytestmark = pytest.mark.ipvs
 

@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 from support.toa import NEEDS_PROGRAMS
 
+from lvskeeper.core.ipvs.types import Forward
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.doctor.findings import Needs, Verdict
 from lvskeeper.doctor.programs import programs
-from lvskeeper.ipvs.types import Forward
 from lvskeeper.kernel.bpf import libbpf
 
 

@@ -10,6 +10,7 @@ from support.memfiles import MemoryFiles
 from support.vrrp_net import DEVICE, HERE4, inside, two_hosts
 
 from lvskeeper.config.load import load
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.router import compile_router
 from lvskeeper.doctor import virtual_addresses
@@ -20,7 +21,6 @@ from lvskeeper.kernel.network.addresses import Network, read_network
 from lvskeeper.kernel.nft.vip_firewall import table_text
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import parse_address
-from lvskeeper.vrrp.virtual_resources import HeldAddress
 
 pytestmark = pytest.mark.root
 

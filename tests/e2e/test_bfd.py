@@ -7,7 +7,7 @@ from support.bfd_peers import Role, ending
 from support.vrrp_net import HERE4, THERE4, two_hosts
 from support.waiting import wait_until
 
-from lvskeeper.bfd.spec import SessionSpec
+from lvskeeper.core.bfd.spec import SessionSpec
 from lvskeeper.lab.daemon import Daemon
 
 pytestmark = pytest.mark.root

@@ -22,8 +22,16 @@ from support.paths import ROOT
 from support.table_server import TableServer
 from support.waiting import wait_until
 
-from lvskeeper.ipvs.types import Destination, DestKey, Entry, Family, Forward, Protocol, Service
-from lvskeeper.ipvs.types import ServiceKey as Key
+from lvskeeper.core.ipvs.types import (
+    Destination,
+    DestKey,
+    Entry,
+    Family,
+    Forward,
+    Protocol,
+    Service,
+)
+from lvskeeper.core.ipvs.types import ServiceKey as Key
 from lvskeeper.lab.kernels import ipvs_is_here
 from lvskeeper.lab.longlived import LongLived
 from lvskeeper.lab.netns import Namespace

@@ -9,10 +9,10 @@ import pytest
 from support.commands import command
 from support.vrrp_site import instance, site
 
+from lvskeeper.core.vrrp.recording import Kind
+from lvskeeper.core.vrrp.replay import differences, replay
+from lvskeeper.core.vrrp.states import State
 from lvskeeper.observe.status.recording import read_flight
-from lvskeeper.vrrp.recording import Kind
-from lvskeeper.vrrp.replay import differences, replay
-from lvskeeper.vrrp.states import State
 
 pytestmark = pytest.mark.root
 

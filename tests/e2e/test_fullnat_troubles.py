@@ -17,7 +17,7 @@ from typing import Final
 import pytest
 from support.asking import ask
 
-from lvskeeper.fullnat.capacity import MIN_LOST
+from lvskeeper.core.fullnat.capacity import MIN_LOST
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.longlived import connect_in
 from lvskeeper.lab.servers import nginx_server

@@ -16,21 +16,21 @@ HEAVY = {
 UNNEEDED = {
     "supervisor": {
         "lvskeeper.daemon.compile.local_host",
-        "lvskeeper.firewall.blocked",
+        "lvskeeper.core.firewall.blocked",
         "lvskeeper.observe.logs.keepalived_log",
-        "lvskeeper.fullnat",
+        "lvskeeper.core.fullnat",
         "lvskeeper.probes",
-        "lvskeeper.vrrp.packet",
-        "lvskeeper.vrrp.recording",
+        "lvskeeper.core.vrrp.packet",
+        "lvskeeper.core.vrrp.recording",
     },
     "director": {
         "lvskeeper.daemon.director.checks.file_check",
         "lvskeeper.daemon.tracking.files",
-        "lvskeeper.vrrp.instance",
-        "lvskeeper.vrrp.packet",
-        "lvskeeper.vrrp.recording",
+        "lvskeeper.core.vrrp.instance",
+        "lvskeeper.core.vrrp.packet",
+        "lvskeeper.core.vrrp.recording",
     },
-    "router": {"lvskeeper.fullnat.ruleset", "lvskeeper.health.pool", "lvskeeper.probes"},
+    "router": {"lvskeeper.core.fullnat.ruleset", "lvskeeper.core.health.pool", "lvskeeper.probes"},
 }
 """By role, as the daemon forks them from the supervisor."""
 

@@ -8,7 +8,7 @@ from support.forwarding_net import answers, ask
 from support.joined_pair import FIRST_CONFIGURATION, SERVERS, STATE_SYNC, TEXT, VIP, joined_pair
 from support.waiting import LIMIT, wait_until
 
-from lvskeeper.fullnat.sync_readiness import Doubt
+from lvskeeper.core.fullnat.sync_readiness import Doubt
 from lvskeeper.lab.netns import set_sysctls
 from lvskeeper.lab.servers import Server, start_servers
 from lvskeeper.lab.survivors import Idle

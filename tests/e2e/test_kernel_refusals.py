@@ -19,9 +19,9 @@ from support.paths import TESTS
 from support.table_server import TableServer
 from support.waiting import LIMIT, wait_until
 
+from lvskeeper.core.ipvs.dialect import MAINLINE
+from lvskeeper.core.ipvs.encode import Command
 from lvskeeper.errors import ExitStatus
-from lvskeeper.ipvs.dialect import MAINLINE
-from lvskeeper.ipvs.encode import Command
 
 pytestmark = pytest.mark.root
 

@@ -7,8 +7,8 @@ from support.joined_pair import TEXT, VIP, joined_pair
 from support.paths import ROOT, TESTS
 from support.waiting import LIMIT, wait_until
 
-from lvskeeper.access.spec import Networks
 from lvskeeper.config.values.list_file import parse_list
+from lvskeeper.core.access.spec import Networks
 from lvskeeper.daemon.director.access.list_files import ListFiles
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import ExitStatus

@@ -27,9 +27,9 @@ from support.table_server import TableServer
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
+from lvskeeper.core.ipvs.dialect import MAINLINE
+from lvskeeper.core.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.errors import OperatorError
-from lvskeeper.ipvs.dialect import MAINLINE
-from lvskeeper.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.observe.status.snapshot import ReloadView, Snapshot
 from lvskeeper.observe.status.views import OverridesView
 from lvskeeper.units import format_address, parse_address

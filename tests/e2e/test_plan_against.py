@@ -20,6 +20,12 @@ from support.paths import GOLDEN
 
 from lvskeeper.cli.main import main
 from lvskeeper.config.load import load
+from lvskeeper.core.ipvs.dialect import MAINLINE
+from lvskeeper.core.ipvs.types import Forward
+from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp.router import Router
+from lvskeeper.core.vrrp.spec import InstanceSpec
+from lvskeeper.core.vrrp.states import State
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.router import compile_router
 from lvskeeper.daemon.planning.change import Effect
@@ -28,13 +34,7 @@ from lvskeeper.daemon.planning.router_reload import compare_router
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.errors import ExitStatus
-from lvskeeper.ipvs.dialect import MAINLINE
-from lvskeeper.ipvs.types import Forward
 from lvskeeper.units import parse_address
-from lvskeeper.vrrp import effects as fx
-from lvskeeper.vrrp.router import Router
-from lvskeeper.vrrp.spec import InstanceSpec
-from lvskeeper.vrrp.states import State
 
 EXPECTED = GOLDEN / "plan"
 NAMES = sorted(path.name.removesuffix(".new.conf") for path in EXPECTED.glob("*.new.conf"))

@@ -14,7 +14,7 @@ from support.vrrp_lan import OWN, THEIRS
 from support.vrrp_site import VIP, instance, site
 from support.waiting import wait_until
 
-from lvskeeper.ipvs.dialect import MAINLINE
+from lvskeeper.core.ipvs.dialect import MAINLINE
 
 pytestmark = pytest.mark.root
 

@@ -27,12 +27,12 @@ from support.toa import NEEDS_PROGRAMS, without_ipvs
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, Tls
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.doctor.needs import needs_of
 from lvskeeper.doctor.proxy_protocol import proxy_servers as doctor
-from lvskeeper.health.spec import CheckKind, CheckSpec, Tls
-from lvskeeper.ipvs.types import DestKey
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.longlived import connect_in
 from lvskeeper.lab.netns import Namespace, inside, set_sysctls

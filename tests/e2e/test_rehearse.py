@@ -19,7 +19,7 @@ from support.vrrp_site import Site, instance, site
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
-from lvskeeper.vrrp.states import Cause
+from lvskeeper.core.vrrp.states import Cause
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(300)]
 

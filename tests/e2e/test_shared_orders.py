@@ -8,8 +8,8 @@ from support.joined_pair import SERVERS, joined_pair
 from support.paths import ROOT
 from support.waiting import wait_until
 
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.errors import ExitStatus
-from lvskeeper.ipvs.types import DestKey
 from lvskeeper.observe.page import overview
 from lvskeeper.units import parse_address
 

@@ -24,11 +24,11 @@ from support.site_servers import SiteServers
 from support.waiting import LIMIT, until
 
 from lvskeeper.config.load import load
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, Phase, ProbeResult
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.director.checks.agent_check import probe_agent
 from lvskeeper.daemon.director.checks.script_check import ScriptProber
 from lvskeeper.daemon.director.checks.shortages import CONNTRACK_FULL, NO_MEMORY, Shortages
-from lvskeeper.health.spec import CheckKind, CheckSpec, Phase, ProbeResult
 from lvskeeper.lab.kernels import inside_vm
 from lvskeeper.lab.netns import set_sysctls
 from lvskeeper.probes.runner import ProbeRunner

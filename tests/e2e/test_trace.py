@@ -16,11 +16,11 @@ from msgspec.structs import replace
 from support.tracing import NEEDS_PROGRAM, Sentence, Trace, connection
 from support.waiting import wait_until
 
-from lvskeeper.access.policy import Gate, Policy
-from lvskeeper.access.rules import TABLE, Present, Table
-from lvskeeper.access.spec import Access, Networks
-from lvskeeper.fullnat.nft_parts import removal
-from lvskeeper.ipvs.types import Family, Protocol, ServiceKey
+from lvskeeper.core.access.policy import Gate, Policy
+from lvskeeper.core.access.rules import TABLE, Present, Table
+from lvskeeper.core.access.spec import Access, Networks
+from lvskeeper.core.fullnat.nft_parts import removal
+from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.lab.daemon import START_TIMEOUT, Daemon
 from lvskeeper.lab.netns import Namespace, inside, set_sysctls
 from lvskeeper.lab.servers import nginx_server

@@ -20,7 +20,7 @@ from support.vrrp_lan import HAS_KEEPALIVED, OWN, THEIRS, Keepalived
 from support.vrrp_site import VIP, Site, instance, site
 from support.waiting import wait_until
 
-from lvskeeper.ipvs.dialect import MAINLINE
+from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.longlived import LongLived
 from lvskeeper.lab.netns import Namespace

@@ -10,8 +10,8 @@ from support.vrrp_lan import OWN, THEIRS, wait_until
 from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, Site, instance, site
 
+from lvskeeper.core.vrrp.validate import Received
 from lvskeeper.units import format_address, parse_address
-from lvskeeper.vrrp.validate import Received
 
 pytestmark = pytest.mark.root
 

@@ -12,7 +12,7 @@ from support.vrrp_lan import OWN, PROMPT, wait_until
 from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, Site, instance, site
 
-from lvskeeper.vrrp.states import Cause
+from lvskeeper.core.vrrp.states import Cause
 
 pytestmark = pytest.mark.root
 

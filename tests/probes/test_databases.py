@@ -16,9 +16,9 @@ from support.paths import ROOT
 from support.probing import probed
 from support.waiting import wait_until
 
+from lvskeeper.core.health.spec import Exchange
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.specs.director_message import read_director
-from lvskeeper.health.spec import Exchange
 from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.root, pytest.mark.long]

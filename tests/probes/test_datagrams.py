@@ -13,8 +13,8 @@ from support.http_servers import free_port
 from support.probing import probed
 from support.replacing import replace
 
-from lvskeeper.health.dns import TYPES, answer_code, encode_name, encode_question
-from lvskeeper.health.spec import CheckKind, CheckSpec, Dns, Phase, Source, Udp
+from lvskeeper.core.health.dns import TYPES, answer_code, encode_name, encode_question
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, Dns, Phase, Source, Udp
 from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]

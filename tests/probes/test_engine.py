@@ -13,7 +13,7 @@ from support.http_servers import answer, blackhole, http, serving, tcp
 from support.replacing import replace
 from support.waiting import LIMIT
 
-from lvskeeper.health.spec import Phase, ProbeResult, Url
+from lvskeeper.core.health.spec import Phase, ProbeResult, Url
 from lvskeeper.probes import engine as engine_module
 from lvskeeper.probes.engine import READ, Engine, Flow
 from lvskeeper.probes.runner import ProbeRunner

@@ -8,7 +8,15 @@ from scapy.layers.dns import DNS, DNSQR, DNSRR
 from support.http_servers import answer, serving, tcp
 from support.probing import probed
 
-from lvskeeper.health.spec import CheckKind, CheckSpec, Dns, Exchange, Phase, ProbeResult, Regex
+from lvskeeper.core.health.spec import (
+    CheckKind,
+    CheckSpec,
+    Dns,
+    Exchange,
+    Phase,
+    ProbeResult,
+    Regex,
+)
 from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]

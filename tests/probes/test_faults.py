@@ -21,7 +21,7 @@ from support.http_servers import certificates, free_port, http, nginx, serving, 
 from support.probing import Prober
 from support.replacing import replace
 
-from lvskeeper.health.spec import CheckKind, CheckSpec, Phase, Smtp, Tls, Url
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, Phase, Smtp, Tls, Url
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 

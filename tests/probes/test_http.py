@@ -10,7 +10,7 @@ from support.http_servers import answer, blackhole, free_port, http, nginx, serv
 from support.probing import Prober
 from support.replacing import replace
 
-from lvskeeper.health.spec import HttpVersion, Phase, Url
+from lvskeeper.core.health.spec import HttpVersion, Phase, Url
 from lvskeeper.probes.http_answer import MAX_BODY, MAX_HEAD
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]

@@ -11,7 +11,7 @@ from support.probing import Prober
 from support.steady_clock import loop_delays
 from support.waiting import until
 
-from lvskeeper.health.spec import HttpVersion, Phase, Regex, Url
+from lvskeeper.core.health.spec import HttpVersion, Phase, Regex, Url
 from lvskeeper.probes.errors import ProbeError
 from lvskeeper.probes.http_answer import MAX_SEARCHED, HttpProtocol
 from lvskeeper.probes.pcre import PcreError, compiled

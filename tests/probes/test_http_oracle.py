@@ -11,7 +11,7 @@ import h11
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from lvskeeper.health.spec import HttpVersion, Regex, Url
+from lvskeeper.core.health.spec import HttpVersion, Regex, Url
 from lvskeeper.probes.errors import ProbeError
 from lvskeeper.probes.http_answer import HttpProtocol
 

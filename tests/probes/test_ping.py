@@ -12,8 +12,8 @@ from support.fullnat_net import empty_namespace, run
 from support.probing import probed
 from support.replacing import replace
 
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, Phase, Source
 from lvskeeper.daemon.director.base.ping_range import allow_ping
-from lvskeeper.health.spec import CheckKind, CheckSpec, Phase, Source
 from lvskeeper.kernel.system.sysctls import State
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.probes.ping import PingQuestion
@@ -71,7 +71,7 @@ async def test_without_the_right_to_ping_nothing_is_said_of_the_server() -> None
 OLD = """
 import asyncio, os
 from support.probing import probed
-from lvskeeper.health.spec import CheckKind, CheckSpec
+from lvskeeper.core.health.spec import CheckKind, CheckSpec
 from lvskeeper.units import parse_address
 
 for user in (0, 65534):

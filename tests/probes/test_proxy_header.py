@@ -5,9 +5,9 @@ import socket
 
 import pytest
 
+from lvskeeper.core.health.spec import CheckKind, CheckSpec
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.specs.director_message import read_director
-from lvskeeper.health.spec import CheckKind, CheckSpec
 from lvskeeper.probes.ask import run_checks
 from lvskeeper.units import parse_address
 

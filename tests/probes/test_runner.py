@@ -6,7 +6,7 @@ from support.http_servers import answer, blackhole, free_port, http, serving, tc
 from support.replacing import replace
 from support.waiting import LIMIT
 
-from lvskeeper.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, ScriptRun, Tls, Url
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, ScriptRun, Tls, Url
 from lvskeeper.probes import runner as runner_module
 from lvskeeper.probes.runner import ProbeRunner
 

@@ -10,7 +10,7 @@ from support.http_servers import Handler, blackhole, free_port, serving
 from support.probing import probed
 from support.replacing import replace
 
-from lvskeeper.health.spec import CheckKind, CheckSpec, Host, Phase, Smtp, Source
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, Host, Phase, Smtp, Source
 from lvskeeper.probes.errors import ProbeError
 from lvskeeper.probes.smtp import MAX_LINE, MAX_REPLY, SmtpProtocol
 from lvskeeper.units import NO_ADDRESS, parse_address

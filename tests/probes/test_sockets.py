@@ -11,7 +11,7 @@ from support.http_servers import answer, free_port, http, serving, tcp
 from support.replacing import replace
 from support.waiting import LIMIT
 
-from lvskeeper.health.spec import CheckSpec, Phase, ProbeResult, Source
+from lvskeeper.core.health.spec import CheckSpec, Phase, ProbeResult, Source
 from lvskeeper.probes.runner import ProbeRunner
 from lvskeeper.probes.sockets import open_socket
 from lvskeeper.units import parse_address

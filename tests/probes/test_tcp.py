@@ -13,7 +13,7 @@ from support.http_servers import answer, blackhole, free_port, serving, tcp
 from support.probing import Prober, probed
 from support.waiting import until
 
-from lvskeeper.health.spec import Phase
+from lvskeeper.core.health.spec import Phase
 from lvskeeper.probes.errors import describe_os_error, os_error_phase
 from lvskeeper.units import parse_address
 

@@ -9,7 +9,7 @@ import pytest
 from support.http_servers import answer, http, serving, tcp
 from support.waiting import LIMIT
 
-from lvskeeper.health.spec import CheckSpec, ProbeResult, TcpOffer
+from lvskeeper.core.health.spec import CheckSpec, ProbeResult, TcpOffer
 from lvskeeper.probes.runner import ProbeRunner
 from lvskeeper.probes.tcp_options import read_offer
 

@@ -16,7 +16,7 @@ from support.http_servers import answer, blackhole, certificates, free_port, ngi
 from support.probing import Prober
 from support.replacing import replace
 
-from lvskeeper.health.spec import CheckKind, CheckSpec, HttpVersion, Phase, Tls, Url
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, HttpVersion, Phase, Tls, Url
 from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]

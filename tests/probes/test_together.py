@@ -7,8 +7,8 @@ import pytest
 from support.http_servers import answer, http, serving, tcp
 from support.replacing import replace
 
-from lvskeeper.health.checker import Checker
-from lvskeeper.health.pool import (
+from lvskeeper.core.health.checker import Checker
+from lvskeeper.core.health.pool import (
     Pool,
     PoolEffect,
     ProbeFailed,
@@ -19,8 +19,8 @@ from lvskeeper.health.pool import (
     ServerDown,
     ServerUp,
 )
-from lvskeeper.health.schedule import Wheel
-from lvskeeper.health.spec import Phase, ProbeResult, QuorumSpec
+from lvskeeper.core.health.schedule import Wheel
+from lvskeeper.core.health.spec import Phase, ProbeResult, QuorumSpec
 from lvskeeper.probes.runner import ProbeRunner
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]

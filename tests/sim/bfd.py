@@ -4,15 +4,15 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 
-from lvskeeper.bfd.effects import Changed, Effect, Send
-from lvskeeper.bfd.node import Node
-from lvskeeper.bfd.packet import Diagnostic, Received, State, decode
-from lvskeeper.bfd.spec import SessionSpec
+from lvskeeper.core.bfd.effects import Changed, Effect, Send
+from lvskeeper.core.bfd.node import Node
+from lvskeeper.core.bfd.packet import Diagnostic, Received, State, decode
+from lvskeeper.core.bfd.spec import SessionSpec
+from lvskeeper.core.vrrp import events as ev
+from lvskeeper.core.vrrp.router import Router
 from lvskeeper.daemon.bfd.vrrp_sessions import VrrpSessionTable
 from lvskeeper.daemon.router.bfd_sessions import needed_sessions
 from lvskeeper.units import Address
-from lvskeeper.vrrp import events as ev
-from lvskeeper.vrrp.router import Router
 
 
 @lru_cache(4096)

@@ -6,16 +6,16 @@ from math import inf
 
 from sim.bfd import Bfd
 
+from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp import events as ev
+from lvskeeper.core.vrrp.announce import Planner
+from lvskeeper.core.vrrp.claims import Claims
+from lvskeeper.core.vrrp.recording import Tape
+from lvskeeper.core.vrrp.router import Router
+from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
+from lvskeeper.core.vrrp.states import Fault, FaultKind, State
+from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.units import Address
-from lvskeeper.vrrp import effects as fx
-from lvskeeper.vrrp import events as ev
-from lvskeeper.vrrp.announce import Planner
-from lvskeeper.vrrp.claims import Claims
-from lvskeeper.vrrp.recording import Tape
-from lvskeeper.vrrp.router import Router
-from lvskeeper.vrrp.spec import GroupSpec, InstanceSpec
-from lvskeeper.vrrp.states import Fault, FaultKind, State
-from lvskeeper.vrrp.types import Advert, InstanceKey
 
 REFUSED = Fault(FaultKind.REFUSED, "all")
 PARTLY_REFUSED = Fault(FaultKind.PARTLY_REFUSED, "a route")

@@ -3,9 +3,9 @@
 from sim.node import Node
 from sim.world import World
 
+from lvskeeper.core.vrrp.spec import AnnounceSpec, FastFailover, GroupSpec, InstanceSpec
+from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.units import Address
-from lvskeeper.vrrp.spec import AnnounceSpec, FastFailover, GroupSpec, InstanceSpec
-from lvskeeper.vrrp.types import InstanceKey
 
 FAST = FastFailover(interval=0.2, multiplier=3)
 """The packets are rare, because each takes time; BFD is still faster than missing adverts."""

@@ -23,13 +23,13 @@ from sim.world import (
     transitions_are_declared,
 )
 
+from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp.fast_failover import DISTRUST_TIMEOUT, MIN_ADVERT_TIMEOUT
+from lvskeeper.core.vrrp.instance_state import OFFER_INTERVAL
+from lvskeeper.core.vrrp.spec import AnnounceSpec, FastFailover, InstanceSpec, Start
+from lvskeeper.core.vrrp.states import State
+from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.units import Address
-from lvskeeper.vrrp import effects as fx
-from lvskeeper.vrrp.fast_failover import DISTRUST_TIMEOUT, MIN_ADVERT_TIMEOUT
-from lvskeeper.vrrp.instance_state import OFFER_INTERVAL
-from lvskeeper.vrrp.spec import AnnounceSpec, FastFailover, InstanceSpec, Start
-from lvskeeper.vrrp.states import State
-from lvskeeper.vrrp.types import InstanceKey
 
 SCHEDULES = int(os.environ.get("LVSKEEPER_SCHEDULES", "300"))
 thorough = settings(

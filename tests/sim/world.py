@@ -17,19 +17,19 @@ from random import Random
 from sim.bfd import Bfd, received
 from sim.node import Node
 
-from lvskeeper.bfd.packet import Received
-from lvskeeper.bfd.spec import SessionSpec
+from lvskeeper.core.bfd.packet import Received
+from lvskeeper.core.bfd.spec import SessionSpec
+from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp import events as ev
+from lvskeeper.core.vrrp.announce import Place
+from lvskeeper.core.vrrp.claims import CLAIM_TIMEOUT, ECHO, MAX_ANSWER_INTERVAL, LastAdvert
+from lvskeeper.core.vrrp.instance import TRANSITIONS
+from lvskeeper.core.vrrp.instance_state import OFFER_INTERVAL
+from lvskeeper.core.vrrp.spec import InstanceSpec
+from lvskeeper.core.vrrp.states import Fault, FaultKind, Occasion, State
+from lvskeeper.core.vrrp.timers import LOWEST, master_down_time
+from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.units import Address
-from lvskeeper.vrrp import effects as fx
-from lvskeeper.vrrp import events as ev
-from lvskeeper.vrrp.announce import Place
-from lvskeeper.vrrp.claims import CLAIM_TIMEOUT, ECHO, MAX_ANSWER_INTERVAL, LastAdvert
-from lvskeeper.vrrp.instance import TRANSITIONS
-from lvskeeper.vrrp.instance_state import OFFER_INTERVAL
-from lvskeeper.vrrp.spec import InstanceSpec
-from lvskeeper.vrrp.states import Fault, FaultKind, Occasion, State
-from lvskeeper.vrrp.timers import LOWEST, master_down_time
-from lvskeeper.vrrp.types import Advert, InstanceKey
 
 VIP = Address(bytes([192, 0, 2, 100]))
 MAX_DELAY = 0.02

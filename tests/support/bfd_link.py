@@ -3,10 +3,10 @@
 import heapq
 from random import Random
 
-from lvskeeper.bfd.effects import Changed, Send
-from lvskeeper.bfd.node import Node
-from lvskeeper.bfd.packet import Received, decode
-from lvskeeper.bfd.spec import SessionSpec
+from lvskeeper.core.bfd.effects import Changed, Send
+from lvskeeper.core.bfd.node import Node
+from lvskeeper.core.bfd.packet import Received, decode
+from lvskeeper.core.bfd.spec import SessionSpec
 from lvskeeper.units import parse_address
 
 ADDRESSES = (parse_address("192.0.2.1"), parse_address("192.0.2.2"))

@@ -1,6 +1,6 @@
 """A table of any size, for benchmarks."""
 
-from lvskeeper.ipvs.types import (
+from lvskeeper.core.ipvs.types import (
     Destination,
     DestKey,
     Entry,

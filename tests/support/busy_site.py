@@ -6,8 +6,8 @@ import time
 from msgspec.structs import replace
 from support.incidents import SITE, Incident
 
+from lvskeeper.core.health.spec import Phase
 from lvskeeper.daemon.ipc.requests import RequestError
-from lvskeeper.health.spec import Phase
 from lvskeeper.observe.page.history import HOUR, History, Reading
 from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
 from lvskeeper.observe.status.views import TrafficView

@@ -10,7 +10,7 @@ from pathlib import Path
 from support.fake_ipvs import FakeIpvs
 from support.table_server import TableServer
 
-from lvskeeper.ipvs.dialect import MAINLINE
+from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.lab.cluster import VIP, WEB, Cluster
 
 _SERVERS = ", ".join(f"{number - 1} : 10.1.{number}.2 . {WEB}" for number in (1, 2, 3))

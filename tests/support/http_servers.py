@@ -12,7 +12,7 @@ from pathlib import Path
 
 from support.waiting import LIMIT
 
-from lvskeeper.health.spec import CheckKind, CheckSpec, Url
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, Url
 from lvskeeper.units import parse_address
 
 NGINX_CONF = """

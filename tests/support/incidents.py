@@ -10,6 +10,15 @@ from msgspec.structs import replace
 from support.memfiles import MemoryFiles
 
 from lvskeeper.config.load import load
+from lvskeeper.core.fullnat.capacity import Snapshot as Capacity
+from lvskeeper.core.health.spec import Phase, ProbeResult
+from lvskeeper.core.health.tally import ProbeTally
+from lvskeeper.core.ipvs.types import DestKey
+from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp import events as ev
+from lvskeeper.core.vrrp.router import Router
+from lvskeeper.core.vrrp.tracking import Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.types import Advert
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.router import compile_router
 from lvskeeper.daemon.director.addresses.lip_usage import with_capacity
@@ -21,10 +30,6 @@ from lvskeeper.daemon.router.driver import DriverCallbacks, VrrpDriver
 from lvskeeper.daemon.router.events import event_of
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.daemon.router.snapshot import view_router
-from lvskeeper.fullnat.capacity import Snapshot as Capacity
-from lvskeeper.health.spec import Phase, ProbeResult
-from lvskeeper.health.tally import ProbeTally
-from lvskeeper.ipvs.types import DestKey
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.event_ring import EventRing, ForwardedEvent
 from lvskeeper.observe.logs.render import LEVEL_NAMES, event_fields
@@ -32,11 +37,6 @@ from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
 from lvskeeper.observe.status.snapshot import DaemonView, Problem, RoleView, Snapshot
 from lvskeeper.observe.status.views import StateSyncView, TrafficView
 from lvskeeper.units import parse_address
-from lvskeeper.vrrp import effects as fx
-from lvskeeper.vrrp import events as ev
-from lvskeeper.vrrp.router import Router
-from lvskeeper.vrrp.tracking import Status, TrackId, TrackKind
-from lvskeeper.vrrp.types import Advert
 
 START = 1000.0
 

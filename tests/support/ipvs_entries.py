@@ -1,6 +1,6 @@
 """Short forms for the content of an IPVS table."""
 
-from lvskeeper.ipvs.types import (
+from lvskeeper.core.ipvs.types import (
     Destination,
     DestKey,
     Entry,

@@ -5,9 +5,9 @@ from functools import cache
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from lvskeeper.ipvs.desired import render_entry
-from lvskeeper.ipvs.dialect import Traits
-from lvskeeper.ipvs.types import (
+from lvskeeper.core.ipvs.desired import render_entry
+from lvskeeper.core.ipvs.dialect import Traits
+from lvskeeper.core.ipvs.types import (
     NO_FLAGS,
     Destination,
     DestKey,

@@ -16,7 +16,7 @@ from support.waiting import LIMIT, wait_until
 from lvskeeper.cli.client import Client
 from lvskeeper.cli.main import main
 from lvskeeper.cli.pair import HOME
-from lvskeeper.ipvs.dialect import MAINLINE
+from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.lab.daemon import Daemon
 
 PAGE = (ROOT / "docs/pair.md").read_text()

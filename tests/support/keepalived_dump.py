@@ -17,15 +17,15 @@ from lvskeeper.config.model.checks import MiscCheck
 from lvskeeper.config.model.config import Config, VirtualServer
 from lvskeeper.config.model.vrrp import VrrpInstance
 from lvskeeper.config.model.vrrp_resolve import Resolved, resolve
+from lvskeeper.core.health.spec import CheckKind, CheckSpec
+from lvskeeper.core.vrrp.tracking import TrackKind
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.router import compile_router
 from lvskeeper.daemon.specs.director import VirtualServerSpec
 from lvskeeper.daemon.specs.router import InstanceConfig
-from lvskeeper.health.spec import CheckKind, CheckSpec
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import format_address
-from lvskeeper.vrrp.tracking import TrackKind
 
 PATIENCE: Final = 60.0
 MISREAD: Final = "keepalived misreads the blocks around a wrong one"

@@ -3,7 +3,7 @@
 import asyncio
 from typing import final
 
-from lvskeeper.health.spec import CheckSpec, ProbeResult
+from lvskeeper.core.health.spec import CheckSpec, ProbeResult
 from lvskeeper.probes.closing import ClosingSockets
 from lvskeeper.probes.runner import ProbeRunner
 

@@ -14,7 +14,7 @@ from typing import final
 from support.scraping import Metrics
 
 from lvskeeper import __version__
-from lvskeeper.health.tally import BOUNDS
+from lvskeeper.core.health.tally import BOUNDS
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
 from lvskeeper.lab.pair import PRIORITIES
 from lvskeeper.lab.topology import BACK, FRONT

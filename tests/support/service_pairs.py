@@ -6,7 +6,7 @@ from typing import Final
 
 from support.pairs import Row, all_pairs
 
-from lvskeeper.ipvs.types import SCHEDULERS
+from lvskeeper.core.ipvs.types import SCHEDULERS
 from lvskeeper.lab.topology import DIRECT, real_server
 
 SEED: Final = 20261224

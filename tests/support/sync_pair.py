@@ -20,11 +20,11 @@ from typing import Any, Final, Self
 from support.fullnat_net import namespace, run
 from support.ipvs_entries import key
 
-from lvskeeper.fullnat.pools import Pool
-from lvskeeper.fullnat.ruleset import Ruleset, Source, render
-from lvskeeper.fullnat.synproxy import Cookies, SynProxy
-from lvskeeper.fullnat.takeover_hold import Hold
-from lvskeeper.ipvs.types import Protocol
+from lvskeeper.core.fullnat.pools import Pool
+from lvskeeper.core.fullnat.ruleset import Ruleset, Source, render
+from lvskeeper.core.fullnat.synproxy import Cookies, SynProxy
+from lvskeeper.core.fullnat.takeover_hold import Hold
+from lvskeeper.core.ipvs.types import Protocol
 from lvskeeper.lab.netns import run_ip
 from lvskeeper.units import parse_address
 

@@ -11,8 +11,8 @@ from support.fake_ipvs import FakeIpvs
 from support.paths import TESTS
 from support.table_server import TableServer
 
+from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.kernel.bpf.libbpf import Programs, require_installed
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.kernels import inside_vm

@@ -10,10 +10,10 @@ from typing import Any, Final, final
 
 from support.waiting import LIMIT
 
+from lvskeeper.core.vrrp.packet import ChecksumKind
+from lvskeeper.core.vrrp.types import Advert
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import Address, parse_address
-from lvskeeper.vrrp.packet import ChecksumKind
-from lvskeeper.vrrp.types import Advert
 
 HAS_TSHARK: Final = shutil.which("tshark") is not None
 ADVERTS: Final = "ip proto 112 or ip proto 51 or ip6 proto 112"

@@ -2,13 +2,13 @@
 
 from typing import Any
 
+from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp import events as ev
+from lvskeeper.core.vrrp.instance import Instance
+from lvskeeper.core.vrrp.spec import InstanceSpec
+from lvskeeper.core.vrrp.states import State
+from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.units import parse_address
-from lvskeeper.vrrp import effects as fx
-from lvskeeper.vrrp import events as ev
-from lvskeeper.vrrp.instance import Instance
-from lvskeeper.vrrp.spec import InstanceSpec
-from lvskeeper.vrrp.states import State
-from lvskeeper.vrrp.types import Advert, InstanceKey
 
 KEY = InstanceKey("eth0", 4, 51)
 LOW = parse_address("192.0.2.1")

@@ -6,11 +6,11 @@ from functools import cache
 
 from support.paths import GOLDEN
 
+from lvskeeper.core.vrrp.auth import Authentication, AuthKind
+from lvskeeper.core.vrrp.packet import ChecksumKind
+from lvskeeper.core.vrrp.types import Advert
+from lvskeeper.core.vrrp.validate import Peer, Received, Reject, Rules, received_ipv4, received_ipv6
 from lvskeeper.units import Address, parse_address
-from lvskeeper.vrrp.auth import Authentication, AuthKind
-from lvskeeper.vrrp.packet import ChecksumKind
-from lvskeeper.vrrp.types import Advert
-from lvskeeper.vrrp.validate import Peer, Received, Reject, Rules, received_ipv4, received_ipv6
 
 CAPTURES = GOLDEN / "vrrp" / "captures.jsonl"
 

@@ -5,10 +5,10 @@ from pathlib import Path
 from support.commands import output
 
 from lvskeeper.cli.client import Client
+from lvskeeper.core.vrrp.recording import Segment
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.observe.status.recording import read_flight
 from lvskeeper.observe.status.router_views import InstanceView
-from lvskeeper.vrrp.recording import Segment
 
 
 def view_of(daemon: Daemon, name: str) -> InstanceView:

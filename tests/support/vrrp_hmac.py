@@ -2,8 +2,7 @@
 
 from msgspec.structs import replace
 
-from lvskeeper.units import Address, parse_address
-from lvskeeper.vrrp.auth_hmac import (
+from lvskeeper.core.vrrp.auth_hmac import (
     HmacAuth,
     HmacKey,
     HmacMode,
@@ -11,9 +10,9 @@ from lvskeeper.vrrp.auth_hmac import (
     ReplayMode,
     next_sequence,
 )
-from lvskeeper.vrrp.packet import GROUP4, GROUP6, encode_with_hmac, read_message
-from lvskeeper.vrrp.types import Advert
-from lvskeeper.vrrp.validate import (
+from lvskeeper.core.vrrp.packet import GROUP4, GROUP6, encode_with_hmac, read_message
+from lvskeeper.core.vrrp.types import Advert
+from lvskeeper.core.vrrp.validate import (
     Accepted,
     NoteKind,
     Received,
@@ -22,6 +21,7 @@ from lvskeeper.vrrp.validate import (
     Rules,
     validate,
 )
+from lvskeeper.units import Address, parse_address
 
 WALL = 1_750_000_000.25
 """Time of day in these tests."""

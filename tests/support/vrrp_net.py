@@ -8,12 +8,12 @@ from contextlib import contextmanager
 from support.fullnat_net import namespace
 from support.waiting import LIMIT, wait_until
 
+from lvskeeper.core.vrrp.validate import Received, Reject
 from lvskeeper.kernel.network.interfaces import Interface, find_interface
 from lvskeeper.kernel.network.vrrp_socket import Receiver
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import parse_address
-from lvskeeper.vrrp.validate import Received, Reject
 
 HERE4, HERE6, HERE_LINK = (parse_address(a) for a in ("192.0.2.1", "2001:db8::1", "fe80::1"))
 THERE4, THERE6, THERE_LINK = (parse_address(a) for a in ("192.0.2.2", "2001:db8::2", "fe80::2"))

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from ipaddress import ip_address
 from typing import Final
 
-from lvskeeper.health.spec import CheckKind, CheckSpec, HttpVersion, Source, Tls, Url
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, HttpVersion, Source, Tls, Url
 from lvskeeper.probes.ask import run_checks
 
 _NO_DIGEST: Final = "-"

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Final, TypeAlias
 
-from lvskeeper.access.spec import Network, Networks
 from lvskeeper.config.builder.blocks import BlockReader
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
@@ -30,6 +29,7 @@ from lvskeeper.config.values.list_file import (
     parse_list,
 )
 from lvskeeper.config.values.value_error import BadValueError
+from lvskeeper.core.access.spec import Network, Networks
 
 MAX_ERRORS: Final = 10
 """Reported for one file."""

@@ -5,8 +5,8 @@ from typing import Final
 from lvskeeper.config.keywords import keyword as k
 from lvskeeper.config.keywords.keyword import Keyword
 from lvskeeper.config.values import readers as v
-from lvskeeper.ipvs.dialect import Dialect
-from lvskeeper.ipvs.sysctl_table import OTHER_FORM, SYSCTLS, Sysctl
+from lvskeeper.core.ipvs.dialect import Dialect
+from lvskeeper.core.ipvs.sysctl_table import OTHER_FORM, SYSCTLS, Sysctl
 
 MIN_MSS: Final = 536
 """Segment size that every TCP implementation accepts (RFC 9293, 3.7.1)."""

@@ -30,7 +30,7 @@ from lvskeeper.config.values.access import group_entry
 from lvskeeper.config.values.include_check import include_check
 from lvskeeper.config.values.unsupported import name
 from lvskeeper.config.values.value_type import Kind
-from lvskeeper.ipvs.types import SCHEDULERS
+from lvskeeper.core.ipvs.types import SCHEDULERS
 
 ROOT: Final = ""
 """Name of the top level in :data:`BLOCKS`."""

@@ -3,12 +3,12 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from lvskeeper.access.spec import Networks
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, warning
 from lvskeeper.config.lint.context import Site
 from lvskeeper.config.lint.host import Host
 from lvskeeper.config.values.access import list_name
+from lvskeeper.core.access.spec import Networks
 from lvskeeper.units import Address, format_address
 
 MAX_SERVERS_WITH_RULES: Final = 2000

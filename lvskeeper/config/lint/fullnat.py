@@ -11,7 +11,7 @@ from lvskeeper.config.diagnostics.source import Span
 from lvskeeper.config.lint.context import Site, place_of
 from lvskeeper.config.model.config import GlobalDefs, LocalAddress, LocalAddressGroup
 from lvskeeper.config.values.numbers import expand
-from lvskeeper.ipvs.sysctl_table import SYSCTLS
+from lvskeeper.core.ipvs.sysctl_table import SYSCTLS
 from lvskeeper.units import Address, format_address
 
 if TYPE_CHECKING:

@@ -17,7 +17,7 @@ from lvskeeper.config.model.config import (
 )
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.values.numbers import expand
-from lvskeeper.ipvs.sync_messages import GROUP, PORT
+from lvskeeper.core.ipvs.sync_messages import GROUP, PORT
 from lvskeeper.units import Address, format_address
 
 _LINK: Final = ("interface", "address", "peer", "multicast")

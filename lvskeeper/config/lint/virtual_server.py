@@ -173,8 +173,8 @@ def _quorum(site: Site) -> Iterator[Diagnostic]:
     total = sum(weights)
     if server.hysteresis < server.quorum <= total - server.hysteresis:
         return
-    from lvskeeper.health.pool import effective_quorum
-    from lvskeeper.health.spec import QuorumSpec
+    from lvskeeper.core.health.pool import effective_quorum
+    from lvskeeper.core.health.spec import QuorumSpec
 
     used = effective_quorum(QuorumSpec(server.quorum, server.hysteresis), total)
     if total == 0:

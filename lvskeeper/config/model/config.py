@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Final, Literal, final
 
 from msgspec import field
 
-from lvskeeper.access.spec import Networks
 from lvskeeper.config.model.base import Command, Model, ScriptDefaults, ScriptUser
 from lvskeeper.config.model.checks import Ssl
 from lvskeeper.config.model.rules import Broken, Refusal
+from lvskeeper.core.access.spec import Networks
 from lvskeeper.keepalived_rules import UMASK, KeepalivedRules
 from lvskeeper.units import NO_ADDRESS, Address, format_endpoint
 

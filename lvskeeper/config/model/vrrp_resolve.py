@@ -7,10 +7,10 @@ from msgspec import Struct
 from lvskeeper.config.model.vrrp import GarpGroup, Password, Tracked, VrrpInstance, Weight
 from lvskeeper.config.model.vrrp_config import VrrpConfig, VrrpGlobals
 from lvskeeper.config.model.vrrp_entries import AddressEntry
+from lvskeeper.core.vrrp.auth_hmac import TRAILER_SIZE
+from lvskeeper.core.vrrp.packet import HEADER_SIZE, MAX_ADDRESSES
+from lvskeeper.core.vrrp.timers import OWNER, PRIORITY
 from lvskeeper.units import Address
-from lvskeeper.vrrp.auth_hmac import TRAILER_SIZE
-from lvskeeper.vrrp.packet import HEADER_SIZE, MAX_ADDRESSES
-from lvskeeper.vrrp.timers import OWNER, PRIORITY
 
 T = TypeVar("T")
 

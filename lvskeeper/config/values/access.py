@@ -4,12 +4,12 @@ import shlex
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from lvskeeper.access.spec import Network
 from lvskeeper.config.values import readers as v
 from lvskeeper.config.values.numbers import range_ends, to_address, to_int
 from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.config.values.value_type import Kind, typed
 from lvskeeper.config.values.vrrp import file_path
+from lvskeeper.core.access.spec import Network
 from lvskeeper.units import Address, format_address
 
 MAX_PER_CLIENT: Final = 1_000_000

@@ -10,8 +10,8 @@ from lvskeeper.config.values.pattern import pattern
 from lvskeeper.config.values.readers import choice, integer, seconds, signed, text
 from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.config.values.value_type import Kind, typed
-from lvskeeper.health.dns import TYPES, encode_name
-from lvskeeper.health.regex_options import OPTIONS
+from lvskeeper.core.health.dns import TYPES, encode_name
+from lvskeeper.core.health.regex_options import OPTIONS
 
 MAX_ANSWER: Final = 255
 """Maximum length of a value in a DNS record, in characters."""

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
-from lvskeeper.access.spec import Networks
 from lvskeeper.config.values.access import MASKS, to_networks
 from lvskeeper.config.values.value_error import BadValueError
+from lvskeeper.core.access.spec import Networks
 from lvskeeper.units import parse_address
 
 MAX_ENTRIES: Final = 1_000_000

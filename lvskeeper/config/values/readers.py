@@ -25,7 +25,7 @@ from lvskeeper.config.values.pattern import pattern
 from lvskeeper.config.values.shell_syntax import OPERATORS, find_shell_syntax, with_shell
 from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.config.values.value_type import Kind, typed, whole
-from lvskeeper.ipvs.types import SCHEDULERS
+from lvskeeper.core.ipvs.types import SCHEDULERS
 from lvskeeper.units import CONTROL, Address
 
 Reader: TypeAlias = value_type.Reader

@@ -10,11 +10,11 @@ from collections.abc import Callable, Iterable, Sequence
 from math import inf
 from typing import Final, TypeAlias, final
 
-from lvskeeper.bfd.effects import Changed, Closed, Effect, Send
-from lvskeeper.bfd.node import Node
-from lvskeeper.bfd.packet import Diagnostic, State
-from lvskeeper.bfd.session import Session
-from lvskeeper.bfd.spec import SessionSpec
+from lvskeeper.core.bfd.effects import Changed, Closed, Effect, Send
+from lvskeeper.core.bfd.node import Node
+from lvskeeper.core.bfd.packet import Diagnostic, State
+from lvskeeper.core.bfd.session import Session
+from lvskeeper.core.bfd.spec import SessionSpec
 from lvskeeper.daemon.bfd.vrrp_sessions import VrrpSessionTable, session_name
 from lvskeeper.daemon.ipc.bfd import (
     MasterChanged,

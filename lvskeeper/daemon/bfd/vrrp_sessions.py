@@ -5,8 +5,8 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from lvskeeper.bfd.packet import LOCAL_TTL, Received
-from lvskeeper.bfd.spec import SessionSpec
+from lvskeeper.core.bfd.packet import LOCAL_TTL, Received
+from lvskeeper.core.bfd.spec import SessionSpec
 from lvskeeper.daemon.ipc.bfd import MasterAddress, MasterWatch, VrrpSessions
 from lvskeeper.units import Address, format_address
 

@@ -1,7 +1,7 @@
 """Compiles access lists and limits per client."""
 
-from lvskeeper.access.spec import Access, Rate
 from lvskeeper.config.model.config import Config, VirtualServer
+from lvskeeper.core.access.spec import Access, Rate
 from lvskeeper.units import Address
 
 

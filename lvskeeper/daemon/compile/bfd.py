@@ -4,9 +4,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from lvskeeper.bfd.spec import SessionSpec
 from lvskeeper.config.model.checks import BfdCheck
 from lvskeeper.config.model.config import Config, RealServer
+from lvskeeper.core.bfd.spec import SessionSpec
 from lvskeeper.daemon.specs.bfd import BfdSpec
 from lvskeeper.daemon.specs.common import ProcessClass
 

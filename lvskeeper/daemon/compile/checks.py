@@ -26,7 +26,7 @@ from lvskeeper.config.model.checks import (
     takes_clients_way,
 )
 from lvskeeper.config.model.config import Forwarding, GroupMember, RealServer, VirtualServer
-from lvskeeper.health import spec as health
+from lvskeeper.core.health import spec as health
 from lvskeeper.units import NO_ADDRESS
 
 if TYPE_CHECKING:

@@ -32,6 +32,18 @@ from lvskeeper.config.model.config import (
 )
 from lvskeeper.config.model.vrrp_config import VrrpConfig, VrrpGlobals
 from lvskeeper.config.values.numbers import expand
+from lvskeeper.core.health import spec as health
+from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState, Timeouts
+from lvskeeper.core.ipvs.types import (
+    NO_FLAGS,
+    TRANSLATING,
+    Family,
+    Forward,
+    Protocol,
+    ServiceFlag,
+    ServiceKey,
+    TunnelType,
+)
 from lvskeeper.daemon.compile.access import compile_access, peers_of
 from lvskeeper.daemon.compile.checks import Common, compile_check, first
 from lvskeeper.daemon.compile.joined_servers import join_servers
@@ -53,18 +65,6 @@ from lvskeeper.daemon.specs.director import (
     XdpMode,
 )
 from lvskeeper.daemon.specs.director_message import Addresses, DirectorMessage
-from lvskeeper.health import spec as health
-from lvskeeper.ipvs.kernel_info import SyncDaemon, SyncState, Timeouts
-from lvskeeper.ipvs.types import (
-    NO_FLAGS,
-    TRANSLATING,
-    Family,
-    Forward,
-    Protocol,
-    ServiceFlag,
-    ServiceKey,
-    TunnelType,
-)
 from lvskeeper.units import NO_ADDRESS
 
 PERSISTENCE_TIMEOUT: Final = 360

@@ -3,13 +3,13 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from lvskeeper.bfd.packet import MULTIHOP_PORT, SINGLE_HOP_PORT
+from lvskeeper.core.bfd.packet import MULTIHOP_PORT, SINGLE_HOP_PORT
+from lvskeeper.core.ipvs import sync_messages
+from lvskeeper.core.ipvs.types import Protocol
 from lvskeeper.daemon.specs.bfd import BfdSpec
 from lvskeeper.daemon.specs.cluster import ClusterSpec
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.daemon.specs.own_packets import OwnPackets
-from lvskeeper.ipvs import sync_messages
-from lvskeeper.ipvs.types import Protocol
 from lvskeeper.units import NO_ADDRESS, parse_address
 
 if TYPE_CHECKING:
@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 
 def of_vrrp(router: "RouterSpec") -> Iterator[OwnPackets]:
     """Yield adverts and reports, and the BFD of ``fast_failover``."""
-    from lvskeeper.vrrp.auth import AuthKind
-    from lvskeeper.vrrp.packet import AH, GROUP4, GROUP6, VRRP
+    from lvskeeper.core.vrrp.auth import AuthKind
+    from lvskeeper.core.vrrp.packet import AH, GROUP4, GROUP6, VRRP
 
     for config in router.instances:
         group = config.group or (GROUP6 if config.spec.key.family == 6 else GROUP4)

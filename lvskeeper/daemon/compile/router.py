@@ -25,20 +25,20 @@ from lvskeeper.config.model.vrrp_resolve import (
     spacing_of,
     weight_of,
 )
+from lvskeeper.core.vrrp.auth import NO_AUTH, Authentication, AuthKind
+from lvskeeper.core.vrrp.auth_hmac import HmacAuth, HmacKey, HmacMode, ReplayMode, default_window
+from lvskeeper.core.vrrp.packet import LOCAL_TTL, ChecksumKind
+from lvskeeper.core.vrrp.spec import AnnounceSpec, FastFailover, GroupSpec, InstanceSpec, Start
+from lvskeeper.core.vrrp.timers import OWNER
+from lvskeeper.core.vrrp.tracking import FILE_WEIGHT, Track, TrackId, TrackKind, without_weights
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.core.vrrp.validate import Peer, Rules
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.compile import tracking as t
 from lvskeeper.daemon.compile.notify import fifos, mail, notify_timeout, script
 from lvskeeper.daemon.compile.vrrp_entries import Priorities, held_address, route, rule
 from lvskeeper.daemon.specs import router as r
 from lvskeeper.daemon.specs.common import ProcessClass
-from lvskeeper.vrrp.auth import NO_AUTH, Authentication, AuthKind
-from lvskeeper.vrrp.auth_hmac import HmacAuth, HmacKey, HmacMode, ReplayMode, default_window
-from lvskeeper.vrrp.packet import LOCAL_TTL, ChecksumKind
-from lvskeeper.vrrp.spec import AnnounceSpec, FastFailover, GroupSpec, InstanceSpec, Start
-from lvskeeper.vrrp.timers import OWNER
-from lvskeeper.vrrp.tracking import FILE_WEIGHT, Track, TrackId, TrackKind, without_weights
-from lvskeeper.vrrp.types import InstanceKey
-from lvskeeper.vrrp.validate import Peer, Rules
-from lvskeeper.vrrp.virtual_resources import HeldAddress
 
 DIRECTOR_TIMEOUT: Final = 20.0
 """Seconds. How long the router waits for a sign of life of the director."""

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from lvskeeper.config.model.base import ScriptDefaults
 from lvskeeper.config.model.vrrp_config import VrrpConfig
 from lvskeeper.config.model.vrrp_resolve import first, used_names
+from lvskeeper.core.vrrp.trackers import ProcessSpec, ScriptSpec
 from lvskeeper.daemon.compile.notify import script
 from lvskeeper.daemon.specs import router as r
-from lvskeeper.vrrp.trackers import ProcessSpec, ScriptSpec
 
 
 def scripts(vrrp: VrrpConfig, defaults: ScriptDefaults) -> Iterator[r.TrackedScript]:

@@ -6,7 +6,7 @@ The defaults are keepalived's.
 from typing import Final, final
 
 from lvskeeper.config.model.vrrp_entries import AddressEntry, RouteEntry, RuleEntry
-from lvskeeper.vrrp.virtual_resources import (
+from lvskeeper.core.vrrp.virtual_resources import (
     MAIN_TABLE,
     PROTOCOL,
     TO_TABLE,

@@ -8,6 +8,7 @@ from typing import Final, TypeAlias, final
 import msgspec
 from msgspec.structs import replace
 
+from lvskeeper.core.health.agreement import Agreement
 from lvskeeper.daemon.control.node_changes import (
     lacks_orders,
     later_orders,
@@ -31,7 +32,6 @@ from lvskeeper.daemon.ipc.requests import (
 )
 from lvskeeper.daemon.specs.cluster import ClusterSpec, NodeSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.health.agreement import Agreement
 from lvskeeper.observe.status.nodes import (
     ClusterSummary,
     ClusterView,

@@ -8,9 +8,9 @@ from typing import final
 
 import msgspec
 
+from lvskeeper.core.ipvs.kernel_info import DestinationStats
 from lvskeeper.daemon.runtime.fast_traffic_file import read_tallies, with_tally
 from lvskeeper.errors import OperatorError
-from lvskeeper.ipvs.kernel_info import DestinationStats
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.reader import ReadingSocket
 from lvskeeper.kernel.network.late_traffic import withdrawn_addresses

@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from lvskeeper.core.health.agreement import Change, Difference, NodeReport, Server
 from lvskeeper.daemon.ipc.requests import NodesChanged
-from lvskeeper.health.agreement import Change, Difference, NodeReport, Server
 from lvskeeper.observe.events import cluster as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.status.nodes import (

@@ -9,9 +9,9 @@ from typing import Final, final
 
 from msgspec import Struct
 
+from lvskeeper.core.health.certificate import not_after
 from lvskeeper.daemon.specs.cluster import ClusterSpec
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.health.certificate import not_after
 from lvskeeper.kernel.system.config_files import LocalFiles
 from lvskeeper.probes.tls import describe_tls_error
 

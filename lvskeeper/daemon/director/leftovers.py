@@ -10,8 +10,8 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import NamedTuple
 
+from lvskeeper.core.fullnat.nft_parts import FAMILY
 from lvskeeper.errors import OperatorError
-from lvskeeper.fullnat.nft_parts import FAMILY
 from lvskeeper.kernel.bpf.device_programs import detach, own_hooks
 from lvskeeper.kernel.bpf.libbpf import is_bpf_file_system
 from lvskeeper.kernel.bpf.objects import Hook

@@ -13,6 +13,9 @@ from functools import partial
 from pathlib import Path
 from typing import Final, final
 
+from lvskeeper.core.health.pool import PoolEffect
+from lvskeeper.core.ipvs.kernel_info import Timeouts
+from lvskeeper.core.ipvs.types import DestKey, Forward, ServiceKey
 from lvskeeper.daemon.director.access.client_access import ClientAccess
 from lvskeeper.daemon.director.addresses.handover import Handover
 from lvskeeper.daemon.director.addresses.host_addresses import HostAddresses
@@ -56,9 +59,6 @@ from lvskeeper.daemon.runtime.saved_file import unreadable_states
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError, for_operator
-from lvskeeper.health.pool import PoolEffect
-from lvskeeper.ipvs.kernel_info import Timeouts
-from lvskeeper.ipvs.types import DestKey, Forward, ServiceKey
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.nft import vip_firewall
 from lvskeeper.kernel.nft.reject_filter import RejectFilter

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar, final
 
 import msgspec
 
+from lvskeeper.core.health.evidence import Evidence
 from lvskeeper.daemon.ipc.requests import AccessRules, Request, Response
 from lvskeeper.daemon.specs.common import LifetimeScripts, Namespaces
 from lvskeeper.daemon.specs.own_packets import OwnPackets
 from lvskeeper.errors import ExitStatus
-from lvskeeper.health.evidence import Evidence
 from lvskeeper.observe.events.event_ring import ForwardedEvent
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from typing import Annotated, Final, Literal, TypeAlias, final
 
 import msgspec
 
-from lvskeeper.access.denials import Denial
+from lvskeeper.core.access.denials import Denial
 from lvskeeper.daemon.specs.cluster import ClusterSpec
 from lvskeeper.observe.status.nodes import DifferenceView, SharedOrder
 from lvskeeper.observe.status.snapshot import Problem

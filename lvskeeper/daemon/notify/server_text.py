@@ -5,8 +5,8 @@ keepalived 2.4.3 writes a NUL after the newline of each line; lvskeeper does not
 
 from typing import Literal, TypeAlias
 
+from lvskeeper.core.ipvs.types import ServiceKey
 from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec
-from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.units import Address, format_address
 
 UpDown: TypeAlias = Literal["UP", "DOWN"]

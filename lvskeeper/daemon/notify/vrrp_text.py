@@ -2,7 +2,7 @@
 
 from typing import Literal, assert_never
 
-from lvskeeper.vrrp.states import State
+from lvskeeper.core.vrrp.states import State
 
 
 def state_line(kind: str, name: str, state: str, priority: int) -> bytes:

@@ -13,10 +13,10 @@ from collections.abc import Collection
 from math import inf
 from typing import Final, final
 
+from lvskeeper.core.ipvs.types import Protocol
 from lvskeeper.daemon.overload.full_tables import CONNTRACK, NEIGHBOURS, FullTables
 from lvskeeper.daemon.specs.own_packets import OwnPackets
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.ipvs.types import Protocol
 from lvskeeper.kernel.conntrack.own_entries import OwnEntries
 from lvskeeper.kernel.conntrack.table_size import entries, entry_limit
 from lvskeeper.kernel.network.neighbour_table import Neighbour, NeighbourTable

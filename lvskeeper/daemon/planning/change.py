@@ -6,7 +6,7 @@ from typing import Final, TypeAlias, assert_never, final
 
 from msgspec import Struct
 
-from lvskeeper.ipvs.operation import DelService, Impact, Operation
+from lvskeeper.core.ipvs.operation import DelService, Impact, Operation
 
 
 @final

@@ -8,6 +8,12 @@ that every real server that is in both configurations is up.
 from collections.abc import Iterator
 from typing import Final
 
+from lvskeeper.core.fullnat.ruleset import expected_content
+from lvskeeper.core.health.pool import Pool
+from lvskeeper.core.ipvs.desired import render_entry
+from lvskeeper.core.ipvs.dialect import MAINLINE
+from lvskeeper.core.ipvs.diff import diff
+from lvskeeper.core.ipvs.types import DestKey, Entry, ServiceKey
 from lvskeeper.daemon.director.base.desired_ipvs import (
     Prior,
     entries,
@@ -33,12 +39,6 @@ from lvskeeper.daemon.specs.director import (
     TcpDefence,
     VirtualServerSpec,
 )
-from lvskeeper.fullnat.ruleset import expected_content
-from lvskeeper.health.pool import Pool
-from lvskeeper.ipvs.desired import render_entry
-from lvskeeper.ipvs.dialect import MAINLINE
-from lvskeeper.ipvs.diff import diff
-from lvskeeper.ipvs.types import DestKey, Entry, ServiceKey
 from lvskeeper.units import Address, format_address
 
 _SETTINGS: Final[dict[str, Meaning]] = {

@@ -9,8 +9,15 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from msgspec.structs import replace
 
-from lvskeeper.access.policy import OTHERS, Gate, Policy
-from lvskeeper.access.rules import Table
+from lvskeeper.core.access.policy import OTHERS, Gate, Policy
+from lvskeeper.core.access.rules import Table
+from lvskeeper.core.fullnat.ruleset import adopting
+from lvskeeper.core.fullnat.table_content import Content
+from lvskeeper.core.health.pool import Serving
+from lvskeeper.core.ipvs.desired import render_entry
+from lvskeeper.core.ipvs.diff import diff
+from lvskeeper.core.ipvs.overrides import Orders
+from lvskeeper.core.ipvs.types import DestKey, Forward, ServiceKey
 from lvskeeper.daemon.director.access.access_table import policy_of, read_names
 from lvskeeper.daemon.director.base.desired_ipvs import (
     Prior,
@@ -30,20 +37,13 @@ from lvskeeper.daemon.planning.change import Change, Effect, effect_of
 from lvskeeper.daemon.planning.programs import Working, program_changes
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.fullnat.ruleset import adopting
-from lvskeeper.fullnat.table_content import Content
-from lvskeeper.health.pool import Serving
-from lvskeeper.ipvs.desired import render_entry
-from lvskeeper.ipvs.diff import diff
-from lvskeeper.ipvs.overrides import Orders
-from lvskeeper.ipvs.types import DestKey, Forward, ServiceKey
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.network.addresses import PlacedAddress, read_network
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.units import Address, format_address
 
 if TYPE_CHECKING:
-    from lvskeeper.ipvs.types import Entry
+    from lvskeeper.core.ipvs.types import Entry
 
 Health: TypeAlias = Mapping[str, tuple[Serving[DestKey], bool]]
 """By name of the virtual server: the servers in use, and whether it has its quorum."""

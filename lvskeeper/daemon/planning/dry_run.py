@@ -16,6 +16,17 @@ from typing import Final, assert_never, final
 import msgspec
 from msgspec.structs import replace
 
+from lvskeeper.core.health.pool import (
+    BackupsRest,
+    BackupsServe,
+    PoolEffect,
+    QuorumGained,
+    QuorumLost,
+    ServerDown,
+    ServerUp,
+    Serving,
+)
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.addresses.host_addresses import HostAddresses
 from lvskeeper.daemon.director.addresses.vip_placement import VipPlacement
 from lvskeeper.daemon.director.base.desired_ipvs import server_key
@@ -62,17 +73,6 @@ from lvskeeper.daemon.specs.common import MailSpec, Script
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.health.pool import (
-    BackupsRest,
-    BackupsServe,
-    PoolEffect,
-    QuorumGained,
-    QuorumLost,
-    ServerDown,
-    ServerUp,
-    Serving,
-)
-from lvskeeper.ipvs.types import DestKey
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.reader import ReadingSocket
 from lvskeeper.kernel.system.namespace import separate_ipvs

@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
 from lvskeeper.daemon.planning.change import Change, Effect
 from lvskeeper.daemon.planning.router_reload import held_text, joins_again, links_below
 from lvskeeper.daemon.router.vip_installer import Holdings, noted_holdings
@@ -18,7 +19,6 @@ from lvskeeper.kernel.network.addresses import PlacedAddress, read_network
 from lvskeeper.kernel.network.rtnetlink import RouteClient, index_of
 from lvskeeper.kernel.network.rtnetlink_codec import comparable
 from lvskeeper.observe.status.router_views import InstanceView
-from lvskeeper.vrrp.virtual_resources import HeldAddress, Route, Rule
 
 
 def plan_router(

@@ -6,10 +6,10 @@ from enum import Enum
 from math import inf
 from typing import Final, NamedTuple, assert_never, final
 
+from lvskeeper.core.vrrp.tracking import Track, TrackKind
 from lvskeeper.daemon.rehearsal.layout import Part
 from lvskeeper.daemon.rehearsal.node import Member, Node, status_of
 from lvskeeper.daemon.rehearsal.simulation import Simulation
-from lvskeeper.vrrp.tracking import Track, TrackKind
 
 RESTART_DELAY: Final = 0.1
 """Seconds from the death of the VRRP process until the next one resigns for it."""

@@ -11,9 +11,9 @@ from ipaddress import ip_address, ip_network
 from itertools import combinations
 from typing import Generic, NamedTuple, TypeVar, final
 
+from lvskeeper.core.ipvs.types import Forward, ServiceKey
 from lvskeeper.daemon.rehearsal.node import Member, Node, members_of
 from lvskeeper.daemon.specs.director import VirtualServerSpec
-from lvskeeper.ipvs.types import Forward, ServiceKey
 from lvskeeper.units import Address, format_address
 
 Item = TypeVar("Item", bound=Hashable)

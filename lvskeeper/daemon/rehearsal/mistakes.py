@@ -6,6 +6,9 @@ from math import inf
 from typing import Final, NamedTuple, final
 
 from lvskeeper.config.diagnostics.codes import Code
+from lvskeeper.core.vrrp.packet_verdict import Reject, RejectKind
+from lvskeeper.core.vrrp.timers import OWNER
+from lvskeeper.core.vrrp.tracking import MAX_TERM, Track, TrackKind, evaluate
 from lvskeeper.daemon.rehearsal import edits
 from lvskeeper.daemon.rehearsal.edits import Edit
 from lvskeeper.daemon.rehearsal.failures import Kind, has_reporting_peer
@@ -14,9 +17,6 @@ from lvskeeper.daemon.rehearsal.node import Member, status_of, takes_any_number
 from lvskeeper.daemon.rehearsal.places import Place
 from lvskeeper.daemon.rehearsal.play import Outcome, Played
 from lvskeeper.units import NO_ADDRESS, format_address
-from lvskeeper.vrrp.packet_verdict import Reject, RejectKind
-from lvskeeper.vrrp.timers import OWNER
-from lvskeeper.vrrp.tracking import MAX_TERM, Track, TrackKind, evaluate
 
 _SOURCE: Final = ("unicast_src_ip", "mcast_src_ip")
 _BLOCKS: Final = {

@@ -7,11 +7,11 @@ from lvskeeper.config.diagnostics.source import Span
 from lvskeeper.config.lint.context import place
 from lvskeeper.config.lint.vrrp_instance import entries_of
 from lvskeeper.config.syntax.directive import Directive
+from lvskeeper.core.ipvs.types import ServiceKey
+from lvskeeper.core.vrrp.tracking import TrackId, TrackKind
 from lvskeeper.daemon.rehearsal.edits import model_of
 from lvskeeper.daemon.rehearsal.node import Member
-from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.units import Address, format_address
-from lvskeeper.vrrp.tracking import TrackId, TrackKind
 
 _DEFINITIONS: Final = {
     TrackKind.SCRIPT: "scripts",

@@ -4,13 +4,13 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from math import inf
 from typing import Final, NamedTuple, final
 
+from lvskeeper.core.ipvs.types import ServiceKey
+from lvskeeper.core.vrrp import effects as fx
 from lvskeeper.daemon.rehearsal.failures import Failure, Kind, fail, failures_of, repair
 from lvskeeper.daemon.rehearsal.layout import AddressSet, Part
 from lvskeeper.daemon.rehearsal.network import Network
 from lvskeeper.daemon.rehearsal.node import Member, Node
 from lvskeeper.daemon.rehearsal.simulation import Entry, Saved, Simulation
-from lvskeeper.ipvs.types import ServiceKey
-from lvskeeper.vrrp import effects as fx
 
 
 @final

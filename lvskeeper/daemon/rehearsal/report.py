@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple, final
 from msgspec.structs import replace
 
 from lvskeeper.config.diagnostics.diagnostic import as_json, printable, render_text
+from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp.states import State
 from lvskeeper.daemon.rehearsal.mistakes import names
 from lvskeeper.daemon.rehearsal.play import Outcome
 from lvskeeper.daemon.rehearsal.rehearsal import Finding, Rehearsal, listed
 from lvskeeper.units import format_address, format_count
-from lvskeeper.vrrp import effects as fx
-from lvskeeper.vrrp.states import State
 
 if TYPE_CHECKING:
     from lvskeeper.daemon.rehearsal.layout import AddressSet

@@ -9,19 +9,19 @@ from collections.abc import Iterable, Iterator
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, final
 
+from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp import events as ev
+from lvskeeper.core.vrrp.recording import Start
+from lvskeeper.core.vrrp.router import Router
+from lvskeeper.core.vrrp.states import Fault, FaultKind, State
+from lvskeeper.core.vrrp.timers import LOWEST, master_down_time
+from lvskeeper.core.vrrp.tracking import FAILED, WELL, Status, TrackId, TrackKind
 from lvskeeper.daemon.rehearsal.layout import Part
 from lvskeeper.daemon.rehearsal.network import Network
 from lvskeeper.daemon.rehearsal.node import Member, Node, status_of
-from lvskeeper.vrrp import effects as fx
-from lvskeeper.vrrp import events as ev
-from lvskeeper.vrrp.recording import Start
-from lvskeeper.vrrp.router import Router
-from lvskeeper.vrrp.states import Fault, FaultKind, State
-from lvskeeper.vrrp.timers import LOWEST, master_down_time
-from lvskeeper.vrrp.tracking import FAILED, WELL, Status, TrackId, TrackKind
 
 if TYPE_CHECKING:
-    from lvskeeper.vrrp.types import InstanceKey
+    from lvskeeper.core.vrrp.types import InstanceKey
 
 ROUNDS: Final = 6
 """Master-down times after which routers that still change their states are unstable."""

@@ -9,16 +9,16 @@ import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final, NamedTuple, TypeAlias, final
 
+from lvskeeper.core.vrrp import events as ev
+from lvskeeper.core.vrrp.contention import SILENT_AFTER
+from lvskeeper.core.vrrp.states import State
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.core.vrrp.validate import Accepted, Received
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.observe.events.vips import VipMoving
 from lvskeeper.units import NO_ADDRESS, Address, format_address
-from lvskeeper.vrrp import events as ev
-from lvskeeper.vrrp.contention import SILENT_AFTER
-from lvskeeper.vrrp.states import State
-from lvskeeper.vrrp.types import InstanceKey
-from lvskeeper.vrrp.validate import Accepted, Received
-from lvskeeper.vrrp.virtual_resources import HeldAddress
 
 OnLink: TypeAlias = tuple[str, Address]
 """The interface of an instance, and one of its addresses."""

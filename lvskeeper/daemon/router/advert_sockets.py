@@ -7,14 +7,14 @@ from typing import Final, final
 
 from msgspec import Struct
 
+from lvskeeper.core.vrrp.packet import AH, VRRP, without_vrid
+from lvskeeper.core.vrrp.timers import LOWEST
 from lvskeeper.daemon.router.instance import InstanceRuntime, SocketKey
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network.interfaces import InterfaceGoneError, find_interface
 from lvskeeper.kernel.network.multicast_groups import joined_groups
 from lvskeeper.kernel.network.vrrp_socket import Membership, Receiver, Sender, SignedSender
 from lvskeeper.units import Address
-from lvskeeper.vrrp.packet import AH, VRRP, without_vrid
-from lvskeeper.vrrp.timers import LOWEST
 
 
 @final

@@ -7,6 +7,10 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.vrrp import events as ev
+from lvskeeper.core.vrrp.instance import Instance
+from lvskeeper.core.vrrp.tracking import FAILED, WELL, Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.ipc.bfd import (
     MasterAddress,
     MasterChanged,
@@ -20,10 +24,6 @@ from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.interface_monitor import InterfaceMonitor
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.units import NO_ADDRESS, Address, format_address
-from lvskeeper.vrrp import events as ev
-from lvskeeper.vrrp.instance import Instance
-from lvskeeper.vrrp.tracking import FAILED, WELL, Status, TrackId, TrackKind
-from lvskeeper.vrrp.types import InstanceKey
 
 SESSION_TIMEOUT: Final = 5.0
 """Seconds without a session to the master after which a backup says that it has none."""

@@ -5,6 +5,10 @@ from collections.abc import Callable
 from math import inf
 from typing import Final, final
 
+from lvskeeper.core.vrrp import events as ev
+from lvskeeper.core.vrrp.announce import Announcement, Place
+from lvskeeper.core.vrrp.claims import Claims, LastAdvert, Rival
+from lvskeeper.core.vrrp.states import Occasion, State
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime, SocketKey
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
@@ -16,10 +20,6 @@ from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
 from lvskeeper.units import Address, format_address, format_duration
-from lvskeeper.vrrp import events as ev
-from lvskeeper.vrrp.announce import Announcement, Place
-from lvskeeper.vrrp.claims import Claims, LastAdvert, Rival
-from lvskeeper.vrrp.states import Occasion, State
 
 UPDATE_DELAY: Final = 0.05
 """Seconds from a transition to the update of the sockets. Several transitions often come together.

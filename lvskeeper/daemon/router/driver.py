@@ -12,6 +12,18 @@ from contextlib import contextmanager
 from math import inf
 from typing import Final, Protocol, final
 
+from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp import events as ev
+from lvskeeper.core.vrrp.announce import Announcement, Planner
+from lvskeeper.core.vrrp.contention import SILENT_AFTER
+from lvskeeper.core.vrrp.packet import NO_VRID
+from lvskeeper.core.vrrp.recording import Tape
+from lvskeeper.core.vrrp.router import Effects, Faults, Router
+from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
+from lvskeeper.core.vrrp.states import Fault, FaultKind, State
+from lvskeeper.core.vrrp.tracking import Status, TrackId
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.core.vrrp.validate import Accepted, Received, Reject, RejectKind
 from lvskeeper.daemon.router.advert_sockets import AdvertSockets
 from lvskeeper.daemon.router.events import address_text, event_of, report
 from lvskeeper.daemon.router.garp_sender import GarpSender
@@ -26,18 +38,6 @@ from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import NO_ADDRESS, Address
-from lvskeeper.vrrp import effects as fx
-from lvskeeper.vrrp import events as ev
-from lvskeeper.vrrp.announce import Announcement, Planner
-from lvskeeper.vrrp.contention import SILENT_AFTER
-from lvskeeper.vrrp.packet import NO_VRID
-from lvskeeper.vrrp.recording import Tape
-from lvskeeper.vrrp.router import Effects, Faults, Router
-from lvskeeper.vrrp.spec import GroupSpec, InstanceSpec
-from lvskeeper.vrrp.states import Fault, FaultKind, State
-from lvskeeper.vrrp.tracking import Status, TrackId
-from lvskeeper.vrrp.types import InstanceKey
-from lvskeeper.vrrp.validate import Accepted, Received, Reject, RejectKind
 
 MAX_TICK_INTERVAL: Final = 1.0
 """Seconds. Longest time between two checks of how late the event loop is."""

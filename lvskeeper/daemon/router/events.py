@@ -3,16 +3,16 @@
 from math import isfinite
 from typing import assert_never
 
+from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp.announce import Planner
+from lvskeeper.core.vrrp.explain import explain
+from lvskeeper.core.vrrp.instance import Instance
+from lvskeeper.core.vrrp.instance_state import MAX_COMPLAINTS
+from lvskeeper.core.vrrp.states import Cause, State
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.units import NO_ADDRESS, Address, format_address, format_duration
-from lvskeeper.vrrp import effects as fx
-from lvskeeper.vrrp.announce import Planner
-from lvskeeper.vrrp.explain import explain
-from lvskeeper.vrrp.instance import Instance
-from lvskeeper.vrrp.instance_state import MAX_COMPLAINTS
-from lvskeeper.vrrp.states import Cause, State
 
 
 def address_text(address: Address) -> str:

@@ -5,12 +5,12 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Final, final
 
+from lvskeeper.core.vrrp.announce import Announcement
+from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network.interfaces import find_interface
 from lvskeeper.kernel.network.neighbours import NeighbourAnnouncer, NoNeighboursError
-from lvskeeper.vrrp.announce import Announcement
-from lvskeeper.vrrp.types import InstanceKey
 
 MAX_PREPARED: Final = 16
 """The kernel needs about 20 ms to close a packet socket, and a stop must stay quick."""

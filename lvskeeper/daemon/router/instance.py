@@ -8,13 +8,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from msgspec import Struct, field
 
-from lvskeeper.daemon.specs.router import InstanceConfig
-from lvskeeper.units import NO_ADDRESS, Address
-from lvskeeper.vrrp.announce import Place
-from lvskeeper.vrrp.auth import AuthKind
-from lvskeeper.vrrp.auth_hmac import ReplayGuard, next_sequence
-from lvskeeper.vrrp.effects import StateChanged
-from lvskeeper.vrrp.packet import (
+from lvskeeper.core.vrrp.announce import Place
+from lvskeeper.core.vrrp.auth import AuthKind
+from lvskeeper.core.vrrp.auth_hmac import ReplayGuard, next_sequence
+from lvskeeper.core.vrrp.effects import StateChanged
+from lvskeeper.core.vrrp.packet import (
     GROUP4,
     GROUP6,
     ChecksumKind,
@@ -22,10 +20,10 @@ from lvskeeper.vrrp.packet import (
     encode_signed,
     encode_with_hmac,
 )
-from lvskeeper.vrrp.restraint import Restraint
-from lvskeeper.vrrp.states import State
-from lvskeeper.vrrp.types import Advert, InstanceKey
-from lvskeeper.vrrp.validate import (
+from lvskeeper.core.vrrp.restraint import Restraint
+from lvskeeper.core.vrrp.states import State
+from lvskeeper.core.vrrp.types import Advert, InstanceKey
+from lvskeeper.core.vrrp.validate import (
     Accepted,
     NoteKind,
     Received,
@@ -34,10 +32,12 @@ from lvskeeper.vrrp.validate import (
     other_cluster,
     validate,
 )
-from lvskeeper.vrrp.virtual_resources import HeldAddress
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
+from lvskeeper.daemon.specs.router import InstanceConfig
+from lvskeeper.units import NO_ADDRESS, Address
 
 if TYPE_CHECKING:
-    from lvskeeper.vrrp.claims import Rival
+    from lvskeeper.core.vrrp.claims import Rival
 
 MAX_PEERS: Final = 16
 """Routers remembered per instance; the router that was silent for longest is removed first."""
@@ -129,7 +129,7 @@ class InstanceRuntime:
         """Problems reported since the last transition."""
         self.insisted: Final[set[Address]] = set()
         """Weaker routers reported since the last transition, at most
-        :data:`~lvskeeper.vrrp.instance_state.MAX_COMPLAINTS`.
+        :data:`~lvskeeper.core.vrrp.instance_state.MAX_COMPLAINTS`.
         """
         self.aside = -inf
         """When addresses were last announced on interfaces without adverts."""

@@ -14,6 +14,11 @@ from typing import TYPE_CHECKING, Final, assert_never, final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.vrrp import events as ev
+from lvskeeper.core.vrrp.states import Fault, FaultKind, Occasion, State
+from lvskeeper.core.vrrp.tracking import Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.core.vrrp.virtual_resources import PROTOCOL
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.daemon.router.link_table import LinkTable
@@ -39,14 +44,9 @@ from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.status.problems import ProblemEvent
 from lvskeeper.units import NO_ADDRESS, Address
-from lvskeeper.vrrp import events as ev
-from lvskeeper.vrrp.states import Fault, FaultKind, Occasion, State
-from lvskeeper.vrrp.tracking import Status, TrackId, TrackKind
-from lvskeeper.vrrp.types import InstanceKey
-from lvskeeper.vrrp.virtual_resources import PROTOCOL
 
 if TYPE_CHECKING:
-    from lvskeeper.vrrp.packet import ChecksumKind
+    from lvskeeper.core.vrrp.packet import ChecksumKind
 
 _MONITORED: Final = frozenset({
     FaultKind.INTERFACE_DOWN, FaultKind.INTERFACE_MISSING, FaultKind.BASE_INTERFACE_DOWN,

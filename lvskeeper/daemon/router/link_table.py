@@ -7,10 +7,10 @@ from typing import Final, final
 
 from msgspec import Struct
 
+from lvskeeper.core.vrrp.trackers import LinkTracker
+from lvskeeper.core.vrrp.tracking import FAILED, Status
 from lvskeeper.kernel.network.rtnetlink_codec import Link, PresentAddress
 from lvskeeper.units import NO_ADDRESS, Address
-from lvskeeper.vrrp.trackers import LinkTracker
-from lvskeeper.vrrp.tracking import FAILED, Status
 
 IFA_F_SECONDARY: Final = 0x01
 """``linux/if_addr.h``; the same bit is ``IFA_F_TEMPORARY`` in IPv6."""

@@ -6,6 +6,9 @@ from typing import Final, Literal, TypeAlias, assert_never, final
 import msgspec
 from msgspec.structs import replace
 
+from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp.states import Cause, State
+from lvskeeper.core.vrrp.tracking import TrackId, TrackKind
 from lvskeeper.daemon.ipc.channel import Mail, SyncRole
 from lvskeeper.daemon.notify.fifo_reader import FIRST_RESTART_DELAY
 from lvskeeper.daemon.notify.fifos import Fifos
@@ -21,9 +24,6 @@ from lvskeeper.observe.events import notify as notify_events
 from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.units import format_duration
-from lvskeeper.vrrp import effects as fx
-from lvskeeper.vrrp.states import Cause, State
-from lvskeeper.vrrp.tracking import TrackId, TrackKind
 
 Kind: TypeAlias = Literal["INSTANCE", "GROUP"]
 

@@ -16,6 +16,13 @@ from typing import Final, assert_never, final
 
 import msgspec
 
+from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp import events as ev
+from lvskeeper.core.vrrp.packet import NO_VRID
+from lvskeeper.core.vrrp.states import Fault, FaultKind, State
+from lvskeeper.core.vrrp.tracking import Status, TrackId
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.core.vrrp.validate import Received
 from lvskeeper.daemon.ipc.channel import (
     Applied,
     Apply,
@@ -54,13 +61,6 @@ from lvskeeper.kernel.system.scheduling import set_scheduling
 from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
-from lvskeeper.vrrp import effects as fx
-from lvskeeper.vrrp import events as ev
-from lvskeeper.vrrp.packet import NO_VRID
-from lvskeeper.vrrp.states import Fault, FaultKind, State
-from lvskeeper.vrrp.tracking import Status, TrackId
-from lvskeeper.vrrp.types import InstanceKey
-from lvskeeper.vrrp.validate import Received
 
 BEAT_INTERVAL: Final = 1.0
 """Seconds between two heartbeats to the supervisor."""

@@ -1,6 +1,6 @@
 """``track_virtual_server``: exchange with the peers what each director can serve.
 
-The director role says what this one can serve, and :mod:`lvskeeper.health.comparison` decides.
+The director role says what this one can serve, and :mod:`lvskeeper.core.health.comparison` decides.
 """
 
 import asyncio
@@ -12,18 +12,18 @@ from typing import Final, final
 
 from msgspec import Struct, field
 
+from lvskeeper.core.health.comparison import Comparison, Decision
+from lvskeeper.core.health.evidence import Evidence
+from lvskeeper.core.vrrp import service_report as wire
+from lvskeeper.core.vrrp.states import FaultKind, State
+from lvskeeper.core.vrrp.tracking import FAILED, WELL, Status, TrackId
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.core.vrrp.validate import Received
 from lvskeeper.daemon.ipc.channel import CheckServices
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import SocketKey
 from lvskeeper.daemon.specs.router import InstanceConfig
-from lvskeeper.health.comparison import Comparison, Decision
-from lvskeeper.health.evidence import Evidence
 from lvskeeper.observe.events.vrrp import VrrpServiceDecided
-from lvskeeper.vrrp import service_report as wire
-from lvskeeper.vrrp.states import FaultKind, State
-from lvskeeper.vrrp.tracking import FAILED, WELL, Status, TrackId
-from lvskeeper.vrrp.types import InstanceKey
-from lvskeeper.vrrp.validate import Received
 
 MIN_CHECK_INTERVAL: Final = 1.0
 """Seconds. Shortest time between two requests for early checks."""

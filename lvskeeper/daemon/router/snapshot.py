@@ -7,6 +7,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.vrrp.instance import Instance
+from lvskeeper.core.vrrp.states import State
+from lvskeeper.core.vrrp.tracking import TrackId, TrackKind
+from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.router.address_moves import describe_moves
 from lvskeeper.daemon.router.claim_listener import UNHEARD
 from lvskeeper.daemon.router.driver import VrrpDriver
@@ -25,10 +29,6 @@ from lvskeeper.observe.status.router_views import (
 )
 from lvskeeper.observe.status.views import ProblemView
 from lvskeeper.units import NO_ADDRESS, format_address
-from lvskeeper.vrrp.instance import Instance
-from lvskeeper.vrrp.states import State
-from lvskeeper.vrrp.tracking import TrackId, TrackKind
-from lvskeeper.vrrp.types import InstanceKey
 
 MAX_OUTPUT: Final = 400
 """Characters of a failed script's output that are shown: the last ones."""

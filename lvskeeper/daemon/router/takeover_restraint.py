@@ -1,8 +1,12 @@
-"""Postpones take-overs as :mod:`lvskeeper.vrrp.restraint` decides, and collects its facts."""
+"""Postpones take-overs as :mod:`lvskeeper.core.vrrp.restraint` decides, and collects its facts."""
 
 import contextlib
 from typing import Final, final
 
+from lvskeeper.core.vrrp.instance import Instance
+from lvskeeper.core.vrrp.restraint import CATCH_UP_TIMEOUT, Master, Obstacles
+from lvskeeper.core.vrrp.states import Cause
+from lvskeeper.core.vrrp.timers import LOWEST
 from lvskeeper.daemon.ipc.channel import DirectorHeartbeat
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.daemon.specs.router import RouterSpec
@@ -11,10 +15,6 @@ from lvskeeper.kernel.network.address_probe import AddressProbe
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
-from lvskeeper.vrrp.instance import Instance
-from lvskeeper.vrrp.restraint import CATCH_UP_TIMEOUT, Master, Obstacles
-from lvskeeper.vrrp.states import Cause
-from lvskeeper.vrrp.timers import LOWEST
 
 FULL: Final = "its conntrack table is full"
 SIZE_CACHE_TIMEOUT: Final = 0.05

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable, Iterator
 from typing import Final, final
 
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.runtime.retry import Retrying
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.router import RouterSpec, VmacKind
@@ -14,7 +15,6 @@ from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.status.views import ProblemView
 from lvskeeper.units import format_duration
-from lvskeeper.vrrp.virtual_resources import HeldAddress
 
 POLL_INTERVAL: Final = 1.0
 """Seconds between two checks of the ruleset without a notification, and between two repairs."""

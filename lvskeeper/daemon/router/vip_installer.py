@@ -16,6 +16,7 @@ import msgspec
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
 from lvskeeper.daemon.router.link_table import LinkTable
 from lvskeeper.daemon.runtime.saved_file import this_kernel, write_whole
 from lvskeeper.errors import OperatorError
@@ -33,7 +34,6 @@ from lvskeeper.kernel.network.rtnetlink_codec import comparable
 from lvskeeper.kernel.network.secondaries import kept_secondaries
 from lvskeeper.kernel.system.safe_paths import remove
 from lvskeeper.units import Address
-from lvskeeper.vrrp.virtual_resources import HeldAddress, Route, Rule
 
 STATE_FILE: Final = "router.json"
 AddressName: TypeAlias = tuple[Address, int, str]

@@ -7,6 +7,10 @@ from math import inf
 from pathlib import Path
 from typing import Final, TypeAlias, final
 
+from lvskeeper.core.vrrp import events as ev
+from lvskeeper.core.vrrp.states import Fault, FaultKind, Occasion, State
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Rule
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.daemon.router.link_table import LinkTable
@@ -21,10 +25,6 @@ from lvskeeper.observe.events import vips as vip_events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.status.problems import ProblemEvent
 from lvskeeper.units import Address, format_duration
-from lvskeeper.vrrp import events as ev
-from lvskeeper.vrrp.states import Fault, FaultKind, Occasion, State
-from lvskeeper.vrrp.types import InstanceKey
-from lvskeeper.vrrp.virtual_resources import HeldAddress, Rule
 
 STATIC: Final = "static"
 """Owner of static addresses, routes and rules."""

@@ -7,11 +7,11 @@ from typing import Final, TypeAlias, final
 
 from msgspec import Struct
 
+from lvskeeper.core.vrrp.states import Fault, FaultKind
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
 from lvskeeper.daemon.router.vip_installer import Holdings
 from lvskeeper.kernel.network.rtnetlink import Refusal
 from lvskeeper.kernel.network.rtnetlink_changes import AddAddress, AddRoute, AddRule, Change
-from lvskeeper.vrrp.states import Fault, FaultKind
-from lvskeeper.vrrp.virtual_resources import HeldAddress, Route, Rule
 
 MAX_RETRY_DELAY: Final = 10.0
 """Seconds. Longest time between two attempts; changed interfaces and addresses cause one too."""

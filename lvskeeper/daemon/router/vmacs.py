@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, final
 
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.router.link_table import LINK_LOCAL, LinkTable
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.router import RouterSpec, VmacKind, VmacSpec
@@ -23,7 +24,6 @@ from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.sysctls import sysctl_event
 from lvskeeper.observe.status.problems import ProblemEvent
 from lvskeeper.units import NO_ADDRESS, Address
-from lvskeeper.vrrp.virtual_resources import HeldAddress
 
 KINDS: Final = frozenset({"macvlan", "ipvlan"})
 VIRTUAL_MAC: Final = bytes.fromhex("00005e00")

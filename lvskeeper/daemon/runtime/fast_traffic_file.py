@@ -8,10 +8,10 @@ from typing import Final, Literal, final
 from msgspec import Struct
 from msgspec.structs import astuple, replace
 
+from lvskeeper.core.ipvs.fast_traffic import Counts, Subject, Tally
+from lvskeeper.core.ipvs.kernel_info import Counters, DestinationStats, ServiceStats
+from lvskeeper.core.ipvs.types import ServiceKey
 from lvskeeper.daemon.runtime.kernel_file import KernelFile
-from lvskeeper.ipvs.fast_traffic import Counts, Subject, Tally
-from lvskeeper.ipvs.kernel_info import Counters, DestinationStats, ServiceStats
-from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.system.safe_paths import remove
 
 FILE: Final = "fast_path.json"

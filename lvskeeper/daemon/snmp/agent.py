@@ -19,6 +19,10 @@ from typing import Final, final
 
 import msgspec
 
+from lvskeeper.core.snmp.agentx import DUPLICATE_REGISTRATION, InvalidMessageError, notification
+from lvskeeper.core.snmp.session import MAX_TRAPS, Session
+from lvskeeper.core.snmp.tables import Tree
+from lvskeeper.core.snmp.values import Oid
 from lvskeeper.daemon.ipc.channel import HEAD, encode
 from lvskeeper.daemon.ipc.requests import NOTHING
 from lvskeeper.daemon.ipc.snmp import Connection, Events, GetView, Specs, ToSnmp
@@ -29,10 +33,6 @@ from lvskeeper.daemon.snmp.traps import Change, Trap
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.errors import ExitStatus
 from lvskeeper.kernel.system.namespace import outside_ipvs, separate_ipvs
-from lvskeeper.snmp.agentx import DUPLICATE_REGISTRATION, InvalidMessageError, notification
-from lvskeeper.snmp.session import MAX_TRAPS, Session
-from lvskeeper.snmp.tables import Tree
-from lvskeeper.snmp.values import Oid
 
 NICE: Final = 10
 READ_SIZE: Final = 2**16

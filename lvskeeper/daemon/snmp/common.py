@@ -3,10 +3,10 @@
 from typing import Final
 
 from lvskeeper import KEEPALIVED_VERSION
+from lvskeeper.core.snmp.tables import Table
+from lvskeeper.core.snmp.values import EMPTY_TEXT, Value, integer, text, truth
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.daemon.specs.snmp import SnmpSpec
-from lvskeeper.snmp.tables import Table
-from lvskeeper.snmp.values import EMPTY_TEXT, Value, integer, text, truth
 
 KEEPALIVED: Final = (1, 3, 6, 1, 4, 1, 9586, 100, 5)
 NO: Final = truth(False)

@@ -6,14 +6,10 @@ from typing import Final, NamedTuple, TypeAlias, TypeVar, final
 
 from msgspec.structs import astuple
 
-from lvskeeper.daemon.snmp.common import KEEPALIVED, NO, address_type, command
-from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
-from lvskeeper.daemon.specs.snmp import Member, SnmpSpec, VirtualSettings, Written
-from lvskeeper.ipvs.kernel_info import Counters, DestinationStats, ServiceStats
-from lvskeeper.ipvs.types import DestKey, Family, Forward, Protocol, ServiceFlag, ServiceKey
-from lvskeeper.observe.status.views import DirectorView, ServerView, VirtualView
-from lvskeeper.snmp.tables import Column, Columns, Filled, Table, numbered
-from lvskeeper.snmp.values import (
+from lvskeeper.core.ipvs.kernel_info import Counters, DestinationStats, ServiceStats
+from lvskeeper.core.ipvs.types import DestKey, Family, Forward, Protocol, ServiceFlag, ServiceKey
+from lvskeeper.core.snmp.tables import Column, Columns, Filled, Table, numbered
+from lvskeeper.core.snmp.values import (
     Oid,
     Value,
     counter,
@@ -24,6 +20,10 @@ from lvskeeper.snmp.values import (
     text,
     truth,
 )
+from lvskeeper.daemon.snmp.common import KEEPALIVED, NO, address_type, command
+from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
+from lvskeeper.daemon.specs.snmp import Member, SnmpSpec, VirtualSettings, Written
+from lvskeeper.observe.status.views import DirectorView, ServerView, VirtualView
 
 CHECK: Final = (*KEEPALIVED, 3)
 FWMARK, ADDRESS, GROUP = 1, 2, 3

@@ -7,6 +7,9 @@ from typing import Final, final
 
 import msgspec
 
+from lvskeeper.core.ipvs.types import ServiceKey
+from lvskeeper.core.snmp.session import MAX_TRAPS
+from lvskeeper.core.snmp.tables import Filled, Tree
 from lvskeeper.daemon.ipc.snmp import Specs, View
 from lvskeeper.daemon.snmp import rfc_tables as rfc
 from lvskeeper.daemon.snmp.common import GLOBAL
@@ -20,11 +23,8 @@ from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.daemon.specs.snmp import SnmpSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.observe.status.router_views import RouterView
 from lvskeeper.observe.status.views import DirectorView
-from lvskeeper.snmp.session import MAX_TRAPS
-from lvskeeper.snmp.tables import Filled, Tree
 
 ROUTER, DIRECTOR = RoleName.ROUTER, RoleName.DIRECTOR
 

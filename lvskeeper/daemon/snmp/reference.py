@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from typing import Any
 
+from lvskeeper.core.snmp.tables import Table
 from lvskeeper.daemon.snmp import common, lvs_tables, rfc_tables, vrrp_tables
-from lvskeeper.snmp.tables import Table
 
 
 def all_tables() -> list[Table[Any]]:

@@ -3,11 +3,8 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final, TypeAlias
 
-from lvskeeper.daemon.snmp.common import YES
-from lvskeeper.daemon.snmp.vrrp_rows import Instance
-from lvskeeper.observe.status.keepalived_counters import stats_of
-from lvskeeper.snmp.tables import Filled, Table
-from lvskeeper.snmp.values import (
+from lvskeeper.core.snmp.tables import Filled, Table
+from lvskeeper.core.snmp.values import (
     Oid,
     Value,
     counter,
@@ -19,8 +16,11 @@ from lvskeeper.snmp.values import (
     ticks,
     truth,
 )
-from lvskeeper.vrrp.packet_verdict import RejectKind
-from lvskeeper.vrrp.states import Cause
+from lvskeeper.core.vrrp.packet_verdict import RejectKind
+from lvskeeper.core.vrrp.states import Cause
+from lvskeeper.daemon.snmp.common import YES
+from lvskeeper.daemon.snmp.vrrp_rows import Instance
+from lvskeeper.observe.status.keepalived_counters import stats_of
 
 RFC_2787: Final = (1, 3, 6, 1, 2, 1, 68)
 RFC_6527: Final = (1, 3, 6, 1, 2, 1, 207)

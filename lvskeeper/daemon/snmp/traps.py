@@ -6,6 +6,8 @@ from typing import TypeAlias, final
 import msgspec
 from msgspec.structs import replace
 
+from lvskeeper.core.snmp.tables import Binding
+from lvskeeper.core.snmp.values import Oid
 from lvskeeper.daemon.snmp import rfc_tables as rfc
 from lvskeeper.daemon.snmp.common import GLOBAL
 from lvskeeper.daemon.snmp.lvs_tables import ADDRESS, CHECK, REALS, VIRTUALS, Virtual, reals_of
@@ -14,8 +16,6 @@ from lvskeeper.daemon.snmp.vrrp_tables import GROUPS, INSTANCES, VRRP, Group
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.daemon.specs.snmp import SnmpSpec
 from lvskeeper.observe.events.event_ring import Entry
-from lvskeeper.snmp.tables import Binding
-from lvskeeper.snmp.values import Oid
 
 Trap: TypeAlias = tuple[Oid, list[Binding]]
 

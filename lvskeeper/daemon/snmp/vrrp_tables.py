@@ -3,15 +3,15 @@
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple, final
 
+from lvskeeper.core.snmp.tables import Filled, Table, numbered
+from lvskeeper.core.snmp.values import Oid, Value, gauge, integer, octets, text, truth
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.snmp.common import KEEPALIVED, NO, address_type, command
 from lvskeeper.daemon.snmp.vrrp_rows import Instance
 from lvskeeper.daemon.specs.router import GroupConfig, Notifies, RouterSpec, TrackedScript
 from lvskeeper.daemon.specs.snmp import SnmpSpec
 from lvskeeper.observe.status.router_views import RouterView, TrackView
-from lvskeeper.snmp.tables import Filled, Table, numbered
-from lvskeeper.snmp.values import Oid, Value, gauge, integer, octets, text, truth
 from lvskeeper.units import parse_address
-from lvskeeper.vrrp.virtual_resources import HeldAddress
 
 VRRP: Final = (*KEEPALIVED, 2)
 STATES: Final = {"INIT": 0, "BACKUP": 1, "MASTER": 2, "FAULT": 3, "STOP": 5}

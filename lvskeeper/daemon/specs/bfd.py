@@ -4,7 +4,7 @@ from typing import final
 
 from msgspec import Struct, field
 
-from lvskeeper.bfd.spec import SessionSpec
+from lvskeeper.core.bfd.spec import SessionSpec
 from lvskeeper.daemon.specs.common import ProcessClass
 
 

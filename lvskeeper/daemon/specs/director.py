@@ -9,11 +9,18 @@ from typing import Final, TypeAlias, final
 
 from msgspec import Struct
 
-from lvskeeper.access.spec import Access, Networks
+from lvskeeper.core.access.spec import Access, Networks
+from lvskeeper.core.health.spec import CheckSpec, QuorumSpec
+from lvskeeper.core.ipvs.kernel_info import SyncDaemon, Timeouts
+from lvskeeper.core.ipvs.types import (
+    NO_FLAGS,
+    DestKey,
+    Forward,
+    ServiceFlag,
+    ServiceKey,
+    TunnelType,
+)
 from lvskeeper.daemon.specs.common import NOTIFY_TIMEOUT, Fifo, MailSpec, Script
-from lvskeeper.health.spec import CheckSpec, QuorumSpec
-from lvskeeper.ipvs.kernel_info import SyncDaemon, Timeouts
-from lvskeeper.ipvs.types import NO_FLAGS, DestKey, Forward, ServiceFlag, ServiceKey, TunnelType
 from lvskeeper.units import Address
 
 

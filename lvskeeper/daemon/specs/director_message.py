@@ -11,8 +11,8 @@ from typing import Final, TypeAlias, final
 import msgspec
 from msgspec.structs import replace
 
+from lvskeeper.core.health.spec import CheckSpec, ClientsWay
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
-from lvskeeper.health.spec import CheckSpec, ClientsWay
 from lvskeeper.units import Address
 
 MAX_CHECKED_VIPS: Final = 16

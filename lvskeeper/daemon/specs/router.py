@@ -9,13 +9,13 @@ from typing import final
 
 from msgspec import Struct, field
 
+from lvskeeper.core.vrrp.packet import LOCAL_TTL
+from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
+from lvskeeper.core.vrrp.trackers import ProcessSpec, ScriptSpec
+from lvskeeper.core.vrrp.validate import Rules
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
 from lvskeeper.daemon.specs.common import NOTIFY_TIMEOUT, Fifo, MailSpec, ProcessClass, Script
 from lvskeeper.units import NO_ADDRESS, Address
-from lvskeeper.vrrp.packet import LOCAL_TTL
-from lvskeeper.vrrp.spec import GroupSpec, InstanceSpec
-from lvskeeper.vrrp.trackers import ProcessSpec, ScriptSpec
-from lvskeeper.vrrp.validate import Rules
-from lvskeeper.vrrp.virtual_resources import HeldAddress, Route, Rule
 
 
 @final

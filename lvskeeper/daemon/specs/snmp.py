@@ -4,7 +4,7 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.ipvs.types import Forward
+from lvskeeper.core.ipvs.types import Forward
 from lvskeeper.units import NO_ADDRESS, Address
 
 DEFAULT_SOCKET: Final = "/var/agentx/master"

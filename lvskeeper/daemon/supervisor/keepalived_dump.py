@@ -14,6 +14,8 @@ from typing import Final, final
 
 import msgspec
 
+from lvskeeper.core.vrrp.tracking import TrackKind
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.ipc.requests import GetSnapshot, RequestError
 from lvskeeper.daemon.runtime.runtime_dir import DATA_FILE, STATS_FILE
 from lvskeeper.daemon.runtime.saved_file import write_whole
@@ -25,8 +27,6 @@ from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.keepalived_counters import stats_of
 from lvskeeper.observe.status.router_views import InstanceView, RouterView
-from lvskeeper.vrrp.tracking import TrackKind
-from lvskeeper.vrrp.virtual_resources import HeldAddress
 
 _STATES: Final = {"INIT": 0, "BACKUP": 1, "MASTER": 2, "FAULT": 3}
 _SCOPES: Final = {0: "global", 200: "site", 253: "link", 254: "host", 255: "nowhere"}

@@ -8,12 +8,12 @@ from typing import Final, TypeAlias, final
 
 import msgspec
 
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.ipc.requests import GetServed, GetSnapshot, RequestError
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.supervisor.reloads import APPLIED, APPLIED_IN_PART
 from lvskeeper.daemon.supervisor.request_handler import RequestHandler
 from lvskeeper.daemon.supervisor.role_manager import RoleSlot
-from lvskeeper.ipvs.types import DestKey
 from lvskeeper.observe.status.router_views import RouterView
 from lvskeeper.observe.status.served import (
     Served,

@@ -15,13 +15,13 @@ from typing import Final, final
 
 from msgspec import Struct
 
+from lvskeeper.core.vrrp.trackers import file_status
+from lvskeeper.core.vrrp.tracking import Status, TrackId, TrackKind
 from lvskeeper.daemon.scripts.child import explain
 from lvskeeper.daemon.specs.router import TrackedFile
 from lvskeeper.daemon.tracking.events import FileChanged, FileUnwatched, FileUnwritten, TrackNews
 from lvskeeper.kernel.system.inotify import Change, Inotify
 from lvskeeper.kernel.system.safe_paths import write_file
-from lvskeeper.vrrp.trackers import file_status
-from lvskeeper.vrrp.tracking import Status, TrackId, TrackKind
 
 MAX_CONTENT: Final = 64
 """Bytes of a file that are read."""

@@ -13,6 +13,8 @@ from typing import Final, assert_never, final
 
 from msgspec import Struct, field
 
+from lvskeeper.core.vrrp.trackers import ProcessTracker
+from lvskeeper.core.vrrp.tracking import UNKNOWN, Status, TrackId, TrackKind
 from lvskeeper.daemon.specs.router import ArgumentMatch, TrackedProcess
 from lvskeeper.daemon.tracking.events import ProcessesPolled, QuorumTurned, TrackNews
 from lvskeeper.errors import OperatorError
@@ -27,8 +29,6 @@ from lvskeeper.kernel.system.processes import (
     processes,
     short_name,
 )
-from lvskeeper.vrrp.trackers import ProcessTracker
-from lvskeeper.vrrp.tracking import UNKNOWN, Status, TrackId, TrackKind
 
 EVENTS_A_TURN: Final = 128
 """Events to process before the loop runs other work."""

@@ -1,6 +1,6 @@
 """Track scripts of the router role: runs them at their interval and reports their results.
 
-:class:`~lvskeeper.vrrp.trackers.ScriptTracker` decides; the script host runs them.
+:class:`~lvskeeper.core.vrrp.trackers.ScriptTracker` decides; the script host runs them.
 """
 
 import asyncio
@@ -11,6 +11,8 @@ from typing import Final, assert_never, final
 
 from msgspec import Struct, field
 
+from lvskeeper.core.vrrp.trackers import ScriptAction, ScriptTracker
+from lvskeeper.core.vrrp.tracking import UNKNOWN, Status, TrackId, TrackKind
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.scripts.host import Ended, RunOptions, Started, Unstarted
 from lvskeeper.daemon.scripts.host_client import FIRST_RESTART_DELAY, Answer, Lost, ScriptHostClient
@@ -24,8 +26,6 @@ from lvskeeper.daemon.tracking.events import (
     ScriptUnstarted,
     TrackNews,
 )
-from lvskeeper.vrrp.trackers import ScriptAction, ScriptTracker
-from lvskeeper.vrrp.tracking import UNKNOWN, Status, TrackId, TrackKind
 
 MAX_RUNNING: Final = 32
 """Scripts that run at the same time; further ones wait for a free place."""

@@ -3,12 +3,12 @@
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, final
 
+from lvskeeper.core.vrrp.tracking import Status, TrackId
 from lvskeeper.daemon.specs.router import TrackedFile, TrackedProcess, TrackedScript
 from lvskeeper.daemon.tracking.events import ScriptEnd, TrackNews
 from lvskeeper.daemon.tracking.files import TrackedFiles
 from lvskeeper.daemon.tracking.processes import TrackedProcesses
 from lvskeeper.daemon.tracking.scripts import TrackedScripts
-from lvskeeper.vrrp.tracking import Status, TrackId
 
 
 @final

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import ClassVar, Final, final
 
-from lvskeeper.ipvs.fast_traffic import Counts, Server
-from lvskeeper.ipvs.types import Family, ServiceKey
+from lvskeeper.core.ipvs.fast_traffic import Counts, Server
+from lvskeeper.core.ipvs.types import Family, ServiceKey
 from lvskeeper.kernel.bpf.objects import FAST_PATH
 from lvskeeper.kernel.bpf.program_set import ProgramSet
 from lvskeeper.kernel.network.rtnetlink import RouteClient

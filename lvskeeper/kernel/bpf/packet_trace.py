@@ -10,9 +10,9 @@ from pathlib import Path
 from struct import Struct
 from typing import Final, final
 
+from lvskeeper.core.trace.steps import Endpoint, Flag, IcmpError, Place, Step
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.libbpf import Programs, enum_names
-from lvskeeper.trace.steps import Endpoint, Flag, IcmpError, Place, Step
 from lvskeeper.units import NO_ADDRESS, Address, mapped_address
 
 _EVENT: Final = Struct("=QQQ16s16s2s2sHH16sIIII2sBBBB2x16s")

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import ClassVar, final
 
-from lvskeeper.ipvs.types import DestKey
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.kernel.bpf.objects import PROXY_PROTOCOL
 from lvskeeper.kernel.bpf.program_set import ProgramSet
 from lvskeeper.units import mapped_address

@@ -8,9 +8,9 @@ from pathlib import Path
 from struct import Struct
 from typing import ClassVar, Final, NamedTuple, final
 
+from lvskeeper.core.fullnat.synproxy import SynProxy
+from lvskeeper.core.ipvs.types import ServiceKey
 from lvskeeper.errors import OperatorError
-from lvskeeper.fullnat.synproxy import SynProxy
-from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.bpf.libbpf import attach_xdp
 from lvskeeper.kernel.bpf.objects import SYN_COOKIES
 from lvskeeper.kernel.bpf.program_set import ProgramSet

@@ -2,8 +2,8 @@
 
 from typing import ClassVar, final
 
-from lvskeeper.fullnat.toa import ServerPlace, ToaTables
-from lvskeeper.ipvs.types import ServiceKey
+from lvskeeper.core.fullnat.toa import ServerPlace, ToaTables
+from lvskeeper.core.ipvs.types import ServiceKey
 from lvskeeper.kernel.bpf.objects import TOA
 from lvskeeper.kernel.bpf.program_set import ProgramSet
 from lvskeeper.units import mapped_address

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 from typing import ClassVar, Final, final
 
-from lvskeeper.health.spec import ClientsWay, Tunnel
+from lvskeeper.core.health.spec import ClientsWay, Tunnel
 from lvskeeper.kernel.bpf.objects import VIP_CHECK, Hook
 from lvskeeper.kernel.bpf.program_set import ProgramSet
 from lvskeeper.units import Address, mapped_address

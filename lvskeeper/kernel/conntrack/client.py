@@ -10,9 +10,9 @@ from collections.abc import Set as AbstractSet
 from struct import pack
 from typing import Final, NamedTuple, NoReturn, final
 
+from lvskeeper.core.fullnat.capacity import ConntrackStats
+from lvskeeper.core.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.fullnat.capacity import ConntrackStats
-from lvskeeper.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.kernel.network.netlink import (
     NetlinkChannel,
     NetlinkError,

@@ -13,8 +13,8 @@ from pathlib import Path
 from struct import Struct, pack
 from typing import Final, final
 
+from lvskeeper.core.fullnat.conntrackd import Figures, parse_figures, takes_path
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.fullnat.conntrackd import Figures, parse_figures, takes_path
 from lvskeeper.kernel.system.programs import find_program, start_program
 from lvskeeper.kernel.system.safe_paths import open_file
 

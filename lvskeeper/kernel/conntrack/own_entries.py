@@ -8,7 +8,7 @@ import errno
 from itertools import islice
 from typing import Final, final
 
-from lvskeeper.ipvs.types import Family, Protocol
+from lvskeeper.core.ipvs.types import Family, Protocol
 from lvskeeper.kernel.conntrack import client as ct
 from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError
 from lvskeeper.kernel.nft.nfnetlink import FIRST, NESTED, attributes, open_netfilter_socket, request

@@ -3,7 +3,7 @@
 import errno
 from typing import Final, final
 
-from lvskeeper.ipvs.types import Family, Protocol
+from lvskeeper.core.ipvs.types import Family, Protocol
 from lvskeeper.kernel.conntrack import client as ct
 from lvskeeper.kernel.conntrack.own_entries import LASTING, tuple_of
 from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError

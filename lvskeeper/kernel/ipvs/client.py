@@ -11,20 +11,19 @@ from typing import Final, TypeAlias, TypeVar, final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.ipvs.decode import EST_TIMEOUT, ServiceReader, has_attribute, read_local_address
-from lvskeeper.ipvs.decode_control import (
+from lvskeeper.core.ipvs.decode import EST_TIMEOUT, ServiceReader, has_attribute, read_local_address
+from lvskeeper.core.ipvs.decode_control import (
     read_daemon,
     read_info,
     read_service_counters,
     read_timeouts,
 )
-from lvskeeper.ipvs.decode_dump import DestinationReader
-from lvskeeper.ipvs.decode_stats import DestinationStatsReader
-from lvskeeper.ipvs.dialect import MAINLINE, TRAITS, Dialect, Traits, probe
-from lvskeeper.ipvs.encode import DialectError, Encoder
-from lvskeeper.ipvs.family import FamilyReply, family_request, parse_family
-from lvskeeper.ipvs.kernel_info import (
+from lvskeeper.core.ipvs.decode_dump import DestinationReader
+from lvskeeper.core.ipvs.decode_stats import DestinationStatsReader
+from lvskeeper.core.ipvs.dialect import MAINLINE, TRAITS, Dialect, Traits, probe
+from lvskeeper.core.ipvs.encode import DialectError, Encoder
+from lvskeeper.core.ipvs.family import FamilyReply, family_request, parse_family
+from lvskeeper.core.ipvs.kernel_info import (
     DestinationStats,
     Info,
     LocalAddressStats,
@@ -33,8 +32,9 @@ from lvskeeper.ipvs.kernel_info import (
     SyncState,
     Timeouts,
 )
-from lvskeeper.ipvs.operation import Operation
-from lvskeeper.ipvs.types import Destination, DestKey, Entry, Service, ServiceKey
+from lvskeeper.core.ipvs.operation import Operation
+from lvskeeper.core.ipvs.types import Destination, DestKey, Entry, Service, ServiceKey
+from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.ipvs.errors import explain
 from lvskeeper.kernel.network.netlink import (
     NetlinkChannel,

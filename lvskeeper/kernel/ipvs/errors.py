@@ -3,7 +3,7 @@
 import errno
 import os
 
-from lvskeeper.ipvs.operation import (
+from lvskeeper.core.ipvs.operation import (
     AddDest,
     AddLocal,
     AddService,
@@ -14,7 +14,7 @@ from lvskeeper.ipvs.operation import (
     SetDest,
     SetService,
 )
-from lvskeeper.ipvs.types import Service
+from lvskeeper.core.ipvs.types import Service
 
 _ANY = {
     errno.EPERM: "not permitted; CAP_NET_ADMIN is needed (run as root)",

@@ -16,7 +16,7 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.ipvs.types import DestKey, Family, Protocol, ServiceKey
+from lvskeeper.core.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.units import Address, format_address
 
 TABLE: Final = Path("/proc/net/ip_vs")

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator
 from struct import pack
 from typing import Final, final
 
-from lvskeeper.ipvs.kernel_info import SyncDaemon
-from lvskeeper.ipvs.sync_messages import GROUP, HEADER, MARK, PORT
+from lvskeeper.core.ipvs.kernel_info import SyncDaemon
+from lvskeeper.core.ipvs.sync_messages import GROUP, HEADER, MARK, PORT
 from lvskeeper.kernel.system.sockets import attach_filter
 from lvskeeper.units import format_address
 

@@ -14,6 +14,7 @@ from typing import Any, Final, Literal, TypeAlias, TypeVar, final
 
 from msgspec import Struct
 
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.network.interfaces import find_interface
 from lvskeeper.kernel.network.iproute import pyroute2, with_route
@@ -28,7 +29,6 @@ from lvskeeper.kernel.network.rtnetlink_changes import (
 )
 from lvskeeper.kernel.network.rtnetlink_codec import IFF_RUNNING, IFF_UP, Link, PresentAddress
 from lvskeeper.units import Address, format_address, parse_address
-from lvskeeper.vrrp.virtual_resources import HeldAddress
 
 TIMEOUT: Final = 10.0
 """Seconds. Time limit of each request to the kernel."""

@@ -10,7 +10,7 @@ import time
 from contextlib import ExitStack
 from typing import Final
 
-from lvskeeper.bfd.packet import MULTIHOP_PORT, SINGLE_HOP_PORT
+from lvskeeper.core.bfd.packet import MULTIHOP_PORT, SINGLE_HOP_PORT
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.sockets import Instruction, attach_filter
 from lvskeeper.units import Address, parse_address

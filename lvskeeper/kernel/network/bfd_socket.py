@@ -12,7 +12,7 @@ import socket
 from struct import Struct
 from typing import Final, final
 
-from lvskeeper.bfd.packet import (
+from lvskeeper.core.bfd.packet import (
     FIRST_SOURCE_PORT,
     LAST_SOURCE_PORT,
     LOCAL_TTL,
@@ -21,7 +21,7 @@ from lvskeeper.bfd.packet import (
     Received,
     decode,
 )
-from lvskeeper.bfd.spec import SessionSpec
+from lvskeeper.core.bfd.spec import SessionSpec
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.sockets import set_receive_buffer
 from lvskeeper.units import NO_ADDRESS, Address, format_address, parse_address

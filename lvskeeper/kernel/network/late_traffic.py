@@ -7,10 +7,10 @@ some seconds more. A local route delivers them to IPVS. Without it they would re
 from collections.abc import Iterable
 from typing import Final
 
+from lvskeeper.core.vrrp.virtual_resources import PROTOCOL, Route
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.network.rtnetlink_changes import AddRoute, DeleteRoute
 from lvskeeper.units import Address
-from lvskeeper.vrrp.virtual_resources import PROTOCOL, Route
 
 LOOPBACK: Final = "lo"
 _LOCAL: Final = 2

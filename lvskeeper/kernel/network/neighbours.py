@@ -10,10 +10,10 @@ from typing import Final, Self, final
 
 from msgspec import Struct
 
+from lvskeeper.core.vrrp.announcement_frames import gratuitous_arp, unsolicited_advertisement
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.network.interfaces import Interface, InterfaceGoneError
 from lvskeeper.units import Address, format_address
-from lvskeeper.vrrp.announcement_frames import gratuitous_arp, unsolicited_advertisement
 
 _ARPHRD_ETHER: Final = 1
 _ARPHRD_INFINIBAND: Final = 32

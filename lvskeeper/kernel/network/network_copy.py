@@ -10,6 +10,7 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Final
 
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network import rtnetlink_codec as codec
 from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, open_route_socket
@@ -20,7 +21,6 @@ from lvskeeper.kernel.network.rtnetlink_encode import NLM_F_EXCL, RTM_NEWLINK
 from lvskeeper.kernel.system.namespace import leave_for_new_namespace
 from lvskeeper.netlink import NLM_F_ACK, NLM_F_CREATE, NLM_F_REQUEST, attribute, message
 from lvskeeper.units import NO_ADDRESS, Address
-from lvskeeper.vrrp.virtual_resources import HeldAddress, Route
 
 CONF: Final = Path("/proc/sys/net/ipv6/conf")
 MAX_DEVICES: Final = 64

@@ -16,6 +16,7 @@ from typing import Final, Self, TypeAlias, TypeVar, final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from lvskeeper.core.vrrp.virtual_resources import MAIN_TABLE, PROTOCOL, HeldAddress, Route, Rule
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.network import tc_codec as tc
 from lvskeeper.kernel.network.netlink import (
@@ -71,7 +72,6 @@ from lvskeeper.kernel.network.rtnetlink_encode import (
 )
 from lvskeeper.netlink import HEADER, NLM_F_DUMP, NLM_F_REQUEST, attribute, message, messages
 from lvskeeper.units import Address
-from lvskeeper.vrrp.virtual_resources import MAIN_TABLE, PROTOCOL, HeldAddress, Route, Rule
 
 DUMPS: Final = 4
 """Attempts to read a dump that changes disturb."""

@@ -5,7 +5,7 @@ from typing import Final, TypeAlias, assert_never, final
 
 from msgspec import Struct
 
-from lvskeeper.vrrp.virtual_resources import HeldAddress, Route, Rule
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
 
 IPVLAN_MODES: Final = {"bridge": 0, "private": 1, "vepa": 2}
 """``IPVLAN_F_*`` by name."""

@@ -10,9 +10,9 @@ from typing import Final, final
 import msgspec
 from msgspec.structs import replace
 
+from lvskeeper.core.vrrp.virtual_resources import TO_TABLE, UNICAST, Route, Rule
 from lvskeeper.netlink import HEADER_SIZE, CodecError, walk
 from lvskeeper.units import NO_ADDRESS, Address, format_address
-from lvskeeper.vrrp.virtual_resources import TO_TABLE, UNICAST, Route, Rule
 
 AF_INET: Final = 2
 AF_INET6: Final = 10

@@ -6,6 +6,14 @@ from collections.abc import Collection
 from enum import Enum
 from typing import Final, assert_never, final
 
+from lvskeeper.core.vrrp.virtual_resources import (
+    PROTOCOL,
+    TO_TABLE,
+    UNICAST,
+    HeldAddress,
+    Route,
+    Rule,
+)
 from lvskeeper.kernel.network import rtnetlink_codec as codec
 from lvskeeper.kernel.network.rtnetlink_changes import (
     IPVLAN_MODES,
@@ -26,7 +34,6 @@ from lvskeeper.kernel.network.rtnetlink_changes import (
 from lvskeeper.kernel.network.rtnetlink_codec import AF_INET, AF_INET6, FOREVER, NUMBER
 from lvskeeper.netlink import NLM_F_ACK, NLM_F_CREATE, NLM_F_REQUEST, attribute, message
 from lvskeeper.units import Address
-from lvskeeper.vrrp.virtual_resources import PROTOCOL, TO_TABLE, UNICAST, HeldAddress, Route, Rule
 
 RTM_NEWLINK: Final = 16
 RTM_DELLINK: Final = 17

@@ -5,6 +5,7 @@ from typing import Final, TypeAlias, final
 
 from msgspec import Struct
 
+from lvskeeper.core.vrrp.virtual_resources import Rule
 from lvskeeper.kernel.network.netlink import NETLINK_ROUTE
 from lvskeeper.kernel.network.netlink_monitor import Monitor, Overrun
 from lvskeeper.kernel.network.rtnetlink_codec import (
@@ -30,7 +31,6 @@ from lvskeeper.kernel.network.rtnetlink_encode import (
 )
 from lvskeeper.kernel.system.sockets import set_receive_buffer
 from lvskeeper.netlink import HEADER, messages
-from lvskeeper.vrrp.virtual_resources import Rule
 
 BUFFER: Final = 4 << 20
 """Bytes. Receive buffer, enough for some 5,000 changes."""

@@ -19,12 +19,12 @@ from functools import lru_cache
 from struct import Struct
 from typing import Final, Self, TypeAlias, final
 
+from lvskeeper.core.vrrp.packet import AH, GROUP4, GROUP6, LOCAL_TTL, VRRP
+from lvskeeper.core.vrrp.validate import Received, Reject, received_ipv4, received_ipv6
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.network.interfaces import Interface, InterfaceGoneError
 from lvskeeper.kernel.system.sockets import attach_filter, set_receive_buffer
 from lvskeeper.units import NO_ADDRESS, Address, format_address
-from lvskeeper.vrrp.packet import AH, GROUP4, GROUP6, LOCAL_TTL, VRRP
-from lvskeeper.vrrp.validate import Received, Reject, received_ipv4, received_ipv6
 
 DRAIN: Final = 1024
 """Most packets of one :meth:`Receiver.drain`: some 20 ms of work."""
@@ -317,7 +317,7 @@ class Membership(_Socket):
 
 @final
 class Sender(_Socket):
-    """Sends what :func:`lvskeeper.vrrp.packet.encode` returns. Raises :class:`OperatorError`.
+    """Sends what :func:`lvskeeper.core.vrrp.packet.encode` returns. Raises :class:`OperatorError`.
 
     Without an *interface* the route to a unicast peer decides.
     """
@@ -381,7 +381,7 @@ class Sender(_Socket):
 
 @final
 class SignedSender(_Socket):
-    """Sends what :func:`lvskeeper.vrrp.packet.encode_signed` returns, with its IP header."""
+    """Sends what :func:`lvskeeper.core.vrrp.packet.encode_signed` returns, with its IP header."""
 
     def __init__(self, interface: Interface | None) -> None:
         super().__init__(_open_sender(interface, 4, AH, header=True), interface)

@@ -15,9 +15,9 @@ import socket
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, TypeAlias, final
 
+from lvskeeper.core.fullnat.nft_parts import FAMILY, TABLE
+from lvskeeper.core.fullnat.table_content import Content, parse_listing
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.fullnat.nft_parts import FAMILY, TABLE
-from lvskeeper.fullnat.table_content import Content, parse_listing
 from lvskeeper.kernel.nft.libnftables import LIBRARY, Context
 from lvskeeper.kernel.nft.nfnetlink import (
     FIRST,

@@ -6,8 +6,8 @@ import time
 from collections.abc import Iterable
 from typing import Final
 
-from lvskeeper.fullnat.client_resets import MARK, nudges
-from lvskeeper.ipvs.types import DestKey
+from lvskeeper.core.fullnat.client_resets import MARK, nudges
+from lvskeeper.core.ipvs.types import DestKey
 
 GROUP: Final = 100
 """Clients that are asked at a time."""

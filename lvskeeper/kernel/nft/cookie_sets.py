@@ -5,9 +5,9 @@ import os
 import socket
 from collections.abc import Iterator
 
-from lvskeeper.fullnat.nft_parts import SYN_DEVICES, TABLE, family_digit
-from lvskeeper.fullnat.synproxy import Floods
-from lvskeeper.ipvs.types import Family, Protocol, ServiceKey
+from lvskeeper.core.fullnat.nft_parts import SYN_DEVICES, TABLE, family_digit
+from lvskeeper.core.fullnat.synproxy import Floods
+from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.kernel.nft.dumps import Element, TableReader
 from lvskeeper.kernel_names import numbered
 from lvskeeper.units import Address

@@ -7,9 +7,9 @@ from typing import Final
 
 import msgspec
 
+from lvskeeper.core.firewall.iptables import parse_saved, uses_iptables, with_iptables
+from lvskeeper.core.firewall.listing import FAMILIES, FirewallTable, parse_ruleset
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.firewall.iptables import parse_saved, uses_iptables, with_iptables
-from lvskeeper.firewall.listing import FAMILIES, FirewallTable, parse_ruleset
 from lvskeeper.kernel.system.programs import SEARCH_PATH, find_program, run_program
 from lvskeeper.kernel_names import PREFIX
 

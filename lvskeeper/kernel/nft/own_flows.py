@@ -9,7 +9,7 @@ from itertools import product
 from struct import unpack
 from typing import Final, NamedTuple, TypeAlias
 
-from lvskeeper.ipvs.types import Protocol
+from lvskeeper.core.ipvs.types import Protocol
 from lvskeeper.kernel.network.neighbour_table import Neighbour
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel_names import numbered

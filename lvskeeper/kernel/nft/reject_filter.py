@@ -11,8 +11,8 @@ import os
 from types import TracebackType
 from typing import Final, final
 
+from lvskeeper.core.fullnat.nft_parts import FAMILY
 from lvskeeper.errors import OperatorError
-from lvskeeper.fullnat.nft_parts import FAMILY
 from lvskeeper.kernel.nft.libnftables import LIBRARY, Context
 from lvskeeper.kernel_names import numbered
 

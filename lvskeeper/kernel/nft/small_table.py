@@ -7,8 +7,8 @@ import threading
 from collections.abc import Callable
 from typing import Final, TypeAlias, final
 
+from lvskeeper.core.fullnat.nft_parts import removal
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.fullnat.nft_parts import removal
 from lvskeeper.kernel.nft.client import table_handle, tried_by_program
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.libnftables import Context

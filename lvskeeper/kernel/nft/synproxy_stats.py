@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Final
 
-from lvskeeper.fullnat.counters import parse_extended, parse_synproxy
+from lvskeeper.core.fullnat.counters import parse_extended, parse_synproxy
 
 ROOT: Final = Path("/proc/net")
 """Shows the network namespace of the process."""

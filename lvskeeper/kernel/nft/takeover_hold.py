@@ -1,15 +1,15 @@
 """Turns on, for some seconds, the rules that hold packets after a take-over.
 
 The switch is one element with a timeout per family, in the set ``hold`` of the director's table
-(see :mod:`lvskeeper.fullnat.takeover_hold`). One netlink transaction of some 40 microseconds adds
+(see :mod:`lvskeeper.core.fullnat.takeover_hold`). One netlink transaction of some 40 microseconds adds
 the elements, and the kernel removes them when they expire. The numbers are from
 ``linux/netfilter/nf_tables.h`` and ``nfnetlink.h``.
 """
 
 from typing import Final, final
 
+from lvskeeper.core.fullnat.nft_parts import SWITCH, TABLE
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.fullnat.nft_parts import SWITCH, TABLE
 from lvskeeper.kernel.nft.nfnetlink import INET, NESTED, NFTABLES, request
 from lvskeeper.kernel.nft.transactions import TransactionSocket
 from lvskeeper.kernel_names import numbered

@@ -15,13 +15,13 @@ import re
 from collections.abc import Collection, Iterable
 from typing import Final, final
 
+from lvskeeper.core.fullnat.nft_parts import removal
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.fullnat.nft_parts import removal
 from lvskeeper.kernel.nft.client import Nft, RunProgram
 from lvskeeper.kernel.nft.dumps import TableReader, lasting_tables
 from lvskeeper.kernel_names import numbered
 from lvskeeper.units import format_address
-from lvskeeper.vrrp.virtual_resources import HeldAddress
 
 FAMILY: Final = "inet"
 TABLE: Final = "lvskeeper_vrrp"

@@ -11,8 +11,8 @@ from typing import Final, final
 
 from msgspec import Struct
 
+from lvskeeper.core.ipvs.types import Family
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.ipvs.types import Family
 
 ROOT: Final = Path("/proc/sys")
 

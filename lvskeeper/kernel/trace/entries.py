@@ -7,13 +7,13 @@ import contextlib
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from lvskeeper.ipvs.types import Family
+from lvskeeper.core.ipvs.types import Family
+from lvskeeper.core.trace.steps import Endpoint, IpvsConnection, TrackedConnection
 from lvskeeper.kernel.conntrack.client import TUPLE_ORIGINAL, TUPLE_REPLY, ends_of
 from lvskeeper.kernel.ipvs.proc import LISTING_TIMEOUT, connection_lines
 from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError
 from lvskeeper.kernel.nft.nfnetlink import FIRST, attributes, open_netfilter_socket, request
 from lvskeeper.netlink import NLM_F_DUMP, NLMSG_DONE, NLMSG_ERROR, CodecError, messages
-from lvskeeper.trace.steps import Endpoint, IpvsConnection, TrackedConnection
 from lvskeeper.units import Address
 
 PROTOCOLS: Final = {"TCP": 6, "UDP": 17, "SCTP": 132}

@@ -4,11 +4,11 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Final
 
+from lvskeeper.core.trace.connections import Connection, Connections
+from lvskeeper.core.trace.explain import SILENCE_TIMEOUT, VERDICT_DELAY, explain, is_settled
+from lvskeeper.core.trace.findings import Explanation
+from lvskeeper.core.trace.steps import Machine, Step
 from lvskeeper.kernel.trace.tracer import Tracer
-from lvskeeper.trace.connections import Connection, Connections
-from lvskeeper.trace.explain import SILENCE_TIMEOUT, VERDICT_DELAY, explain, is_settled
-from lvskeeper.trace.findings import Explanation
-from lvskeeper.trace.steps import Machine, Step
 
 POLL_INTERVAL: Final = 0.25
 """Seconds between two looks at the connections."""

@@ -5,9 +5,9 @@ import re
 import subprocess
 from typing import Any, Final
 
-from lvskeeper.firewall.listing import parse_ruleset
+from lvskeeper.core.firewall.listing import parse_ruleset
+from lvskeeper.core.trace.steps import FlowRule
 from lvskeeper.kernel.system.programs import find_program
-from lvskeeper.trace.steps import FlowRule
 
 TIMEOUT: Final = 10.0
 """Seconds for one listing."""

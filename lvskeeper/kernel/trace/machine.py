@@ -4,9 +4,9 @@ import contextlib
 from pathlib import Path
 from typing import Final, final
 
+from lvskeeper.core.trace.steps import Endpoint, Machine
 from lvskeeper.kernel.ipvs.proc import TABLE, parse_backends, parse_services
 from lvskeeper.kernel.trace.listing import flow_rules
-from lvskeeper.trace.steps import Endpoint, Machine
 from lvskeeper.units import parse_address
 
 _LEGACY: Final = (Path("/proc/net/ip_tables_names"), Path("/proc/net/ip6_tables_names"))

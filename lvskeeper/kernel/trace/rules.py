@@ -13,8 +13,9 @@ from typing import Final, final
 
 from msgspec import Struct
 
+from lvskeeper.core.fullnat.nft_parts import TABLE
+from lvskeeper.core.trace.steps import Endpoint, Flag, Place, Step, Verdict
 from lvskeeper.errors import OperatorError
-from lvskeeper.fullnat.nft_parts import TABLE
 from lvskeeper.kernel.network.netlink_monitor import Monitor, Overrun
 from lvskeeper.kernel.nft.client import Generation, refusal
 from lvskeeper.kernel.nft.libnftables import Context
@@ -22,7 +23,6 @@ from lvskeeper.kernel.nft.nfnetlink import FIRST, NETLINK_NETFILTER, NFTABLES, a
 from lvskeeper.kernel.trace import listing
 from lvskeeper.kernel_names import numbered
 from lvskeeper.netlink import messages
-from lvskeeper.trace.steps import Endpoint, Flag, Place, Step, Verdict
 from lvskeeper.units import Address, format_address
 
 _GROUP: Final = 9

@@ -5,13 +5,13 @@ import select
 import time
 from typing import Final, Self, final
 
+from lvskeeper.core.trace.connections import Connections
+from lvskeeper.core.trace.steps import Machine, Step, Verdict
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.packet_trace import PacketTrace
 from lvskeeper.kernel.trace.entries import read_conntrack, read_ipvs
 from lvskeeper.kernel.trace.machine import MachineReader
 from lvskeeper.kernel.trace.rules import RuleTrace
-from lvskeeper.trace.connections import Connections
-from lvskeeper.trace.steps import Machine, Step, Verdict
 from lvskeeper.units import Address
 
 BATCH_DELAY: Final = 0.05

@@ -8,7 +8,7 @@ from functools import cache
 from itertools import accumulate
 from typing import Final
 
-from lvskeeper.health.tally import BOUNDS
+from lvskeeper.core.health.tally import BOUNDS
 from lvskeeper.observe.metrics.catalogue import METRICS
 from lvskeeper.observe.metrics.metric import Facts, Histogram, Metric, Suite
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from lvskeeper.health.spec import Phase
+from lvskeeper.core.health.spec import Phase
 from lvskeeper.observe.events.health import ChecksLate
 from lvskeeper.observe.status.text_table import count, format_age, in_words
 from lvskeeper.observe.status.views import DirectorView, ServerView, VirtualView

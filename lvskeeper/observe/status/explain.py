@@ -8,7 +8,7 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.health.spec import CheckKind, Phase
+from lvskeeper.core.health.spec import CheckKind, Phase
 from lvskeeper.observe.status.causes import causes
 from lvskeeper.observe.status.kernel_state import missing_addresses, placement
 from lvskeeper.observe.status.override_text import in_words

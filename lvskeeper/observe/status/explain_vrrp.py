@@ -3,13 +3,13 @@
 from collections.abc import Iterable
 from typing import Final
 
+from lvskeeper.core.vrrp.states import FaultKind
+from lvskeeper.core.vrrp.timers import OWNER
 from lvskeeper.observe.status.explain import Explanation, Reason
 from lvskeeper.observe.status.kernel_state import missing_addresses, placement
 from lvskeeper.observe.status.router_views import InstanceView, RouterView, TrackView
 from lvskeeper.observe.status.text_table import count, format_age, in_words
 from lvskeeper.units import CONTROL
-from lvskeeper.vrrp.states import FaultKind
-from lvskeeper.vrrp.timers import OWNER
 
 _ACCEPTED: Final = (
     "the kernel accepts the refused entry; lvskeeper retries every 10 s, and after each change of "

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from typing import Final
 
+from lvskeeper.core.vrrp.packet_verdict import RejectKind
 from lvskeeper.observe.status.router_views import InstanceView
-from lvskeeper.vrrp.packet_verdict import RejectKind
 
 _PACKET_ERRORS: Final[Mapping[str, tuple[RejectKind, ...]]] = {
     "packet_len_err": (RejectKind.LENGTH, RejectKind.IP_LENGTH),

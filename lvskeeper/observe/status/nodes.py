@@ -4,7 +4,7 @@ from typing import final
 
 import msgspec
 
-from lvskeeper.access.denials import Denial
+from lvskeeper.core.access.denials import Denial
 from lvskeeper.observe.status.views import OverrideView
 
 

@@ -9,9 +9,9 @@ from typing import final
 
 import msgspec
 
+from lvskeeper.core.vrrp.recording import Segment
 from lvskeeper.observe.events.event_ring import Entry
 from lvskeeper.observe.status.probe_records import FORM, DirectorFlight
-from lvskeeper.vrrp.recording import Segment
 
 
 @final

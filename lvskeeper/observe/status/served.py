@@ -6,7 +6,7 @@ from typing import Final, final
 
 import msgspec
 
-from lvskeeper.ipvs.types import DestKey
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.observe.status.router_views import InstanceView, RouterView
 from lvskeeper.observe.status.snapshot import ServedChange
 from lvskeeper.observe.status.views import ProblemView

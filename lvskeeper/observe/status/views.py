@@ -10,7 +10,7 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.firewall.blocking_rule import BlockingRule
+from lvskeeper.core.firewall.blocking_rule import BlockingRule
 from lvskeeper.observe.status.access_views import AccessView
 
 STALE_TIMEOUT: Final = 5.0
@@ -336,7 +336,7 @@ class ProbesView(Struct, frozen=True):
     seconds: float
     """Total duration."""
     lengths: tuple[int, ...]
-    """Number of probes by duration, in the buckets of :data:`lvskeeper.health.tally.BOUNDS`."""
+    """Number of probes by duration, in the buckets of :data:`lvskeeper.core.health.tally.BOUNDS`."""
     silent: int = 0
     """Probes with neither a response nor an error, where none is required."""
 

@@ -15,7 +15,7 @@ from lvskeeper.config.load import Loaded, load
 from lvskeeper.config.model.base import Command, ScriptUser
 from lvskeeper.config.model.checks import FileWeight
 from lvskeeper.config.model.config import ClusterNode, Config, Forwarding, SorryServer, SynRate
-from lvskeeper.ipvs.sysctl_table import SYSCTLS
+from lvskeeper.core.ipvs.sysctl_table import SYSCTLS
 from lvskeeper.probes.pcre import compiled
 from lvskeeper.units import parse_address
 

@@ -5,10 +5,10 @@ from support.memfiles import MemoryFiles
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.load import Loaded, load
+from lvskeeper.core.vrrp.spec import FastFailover
+from lvskeeper.core.vrrp.tracking import Track, TrackId, TrackKind
 from lvskeeper.daemon.compile.bfd import REAL_TIME, compile_bfd
 from lvskeeper.daemon.compile.router import compile_router
-from lvskeeper.vrrp.spec import FastFailover
-from lvskeeper.vrrp.tracking import Track, TrackId, TrackKind
 
 PEER = "bfd_instance peer {\nneighbor_ip 192.0.2.9\n%s\n}\n"
 INSTANCE = (

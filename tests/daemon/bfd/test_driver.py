@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from support.fullnat_net import empty_namespace
 from support.waiting import until
 
-from lvskeeper.bfd.spec import SessionSpec
+from lvskeeper.core.bfd.spec import SessionSpec
 from lvskeeper.daemon.bfd import driver as driver_module
 from lvskeeper.daemon.bfd.driver import BfdDriver
 from lvskeeper.daemon.ipc.bfd import SessionStatus

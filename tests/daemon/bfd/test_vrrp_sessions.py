@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from lvskeeper.bfd.packet import Packet, Received, State
+from lvskeeper.core.bfd.packet import Packet, Received, State
 from lvskeeper.daemon.bfd.vrrp_sessions import MAX_WATCHERS, VrrpSessionTable
 from lvskeeper.daemon.ipc.bfd import MasterAddress, MasterWatch, VrrpSessions
 from lvskeeper.units import Address, parse_address

@@ -10,11 +10,7 @@ from lvskeeper.config.model.config import (
     VirtualServer,
     VirtualServerGroup,
 )
-from lvskeeper.daemon.compile.director import compile_director
-from lvskeeper.daemon.compile.router import compile_router
-from lvskeeper.daemon.specs.common import Fifo, Script
-from lvskeeper.daemon.specs.director import DirectorSpec, LocalAddressSpec, TunnelSpec
-from lvskeeper.health.spec import (
+from lvskeeper.core.health.spec import (
     CheckKind,
     CheckSpec,
     ClientsWay,
@@ -32,7 +28,11 @@ from lvskeeper.health.spec import (
     Udp,
     Url,
 )
-from lvskeeper.ipvs.types import Family, Forward, Protocol, ServiceFlag, ServiceKey, TunnelType
+from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceFlag, ServiceKey, TunnelType
+from lvskeeper.daemon.compile.director import compile_director
+from lvskeeper.daemon.compile.router import compile_router
+from lvskeeper.daemon.specs.common import Fifo, Script
+from lvskeeper.daemon.specs.director import DirectorSpec, LocalAddressSpec, TunnelSpec
 from lvskeeper.units import NO_ADDRESS
 from lvskeeper.units import parse_address as addr
 

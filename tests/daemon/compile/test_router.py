@@ -8,6 +8,15 @@ from support.memfiles import MemoryFiles
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.load import load
+from lvskeeper.core.vrrp.auth import NO_AUTH, Authentication, AuthKind
+from lvskeeper.core.vrrp.auth_hmac import HmacAuth, HmacKey, HmacMode, ReplayMode
+from lvskeeper.core.vrrp.packet import ChecksumKind
+from lvskeeper.core.vrrp.spec import AnnounceSpec, GroupSpec, InstanceSpec, Start
+from lvskeeper.core.vrrp.trackers import ProcessSpec, ScriptSpec
+from lvskeeper.core.vrrp.tracking import Track, TrackId, TrackKind
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.core.vrrp.validate import Peer, Rules
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.compile.router import compile_router
@@ -28,15 +37,6 @@ from lvskeeper.daemon.specs.router import (
 )
 from lvskeeper.units import NO_ADDRESS
 from lvskeeper.units import parse_address as addr
-from lvskeeper.vrrp.auth import NO_AUTH, Authentication, AuthKind
-from lvskeeper.vrrp.auth_hmac import HmacAuth, HmacKey, HmacMode, ReplayMode
-from lvskeeper.vrrp.packet import ChecksumKind
-from lvskeeper.vrrp.spec import AnnounceSpec, GroupSpec, InstanceSpec, Start
-from lvskeeper.vrrp.trackers import ProcessSpec, ScriptSpec
-from lvskeeper.vrrp.tracking import Track, TrackId, TrackKind
-from lvskeeper.vrrp.types import InstanceKey
-from lvskeeper.vrrp.validate import Peer, Rules
-from lvskeeper.vrrp.virtual_resources import HeldAddress, Route, Rule
 
 FULL = """
 global_defs {

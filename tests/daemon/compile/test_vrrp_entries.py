@@ -4,6 +4,7 @@ import pytest
 
 from lvskeeper.config.model.vrrp_entries import AddressEntry, RouteEntry, RuleEntry
 from lvskeeper.config.values.vrrp_entries import address_entry, route_entry, rule_entry
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
 from lvskeeper.daemon.compile.vrrp_entries import (
     FIRST_PRIORITY,
     Priorities,
@@ -12,7 +13,6 @@ from lvskeeper.daemon.compile.vrrp_entries import (
     rule,
 )
 from lvskeeper.units import parse_address
-from lvskeeper.vrrp.virtual_resources import HeldAddress, Route, Rule
 
 
 def address_of(line: str) -> HeldAddress:

@@ -9,7 +9,7 @@ from support.cluster_nodes import Supervisor, make_files, spec_of, state
 from support.http_servers import free_port
 from support.waiting import until
 
-from lvskeeper.access.denials import Denial, Denials
+from lvskeeper.core.access.denials import Denial, Denials
 from lvskeeper.daemon.control.cluster import Cluster
 from lvskeeper.daemon.ipc.requests import MergeDenials, Response
 from lvskeeper.observe.status.nodes import DirectorHealth

@@ -105,7 +105,7 @@ async def test_a_lasting_difference_is_an_event_a_metric_and_a_line_of_status(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # The control process is a child of this one.
-    monkeypatch.setattr("lvskeeper.health.agreement.DIFFERENCE_DELAY", 0.0)
+    monkeypatch.setattr("lvskeeper.core.health.agreement.DIFFERENCE_DELAY", 0.0)
     monkeypatch.setattr("lvskeeper.daemon.control.cluster.COMPARE_INTERVAL", 0.05)
     make_files(tmp_path, OWN, "two")
     port = free_port()

@@ -9,9 +9,8 @@ from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace, run
 from support.incidents import SITE, Incident
 
-from lvskeeper.daemon.control.kernel_reader import KernelReader
-from lvskeeper.ipvs.dialect import MAINLINE
-from lvskeeper.ipvs.types import (
+from lvskeeper.core.ipvs.dialect import MAINLINE
+from lvskeeper.core.ipvs.types import (
     Destination,
     DestKey,
     Entry,
@@ -21,6 +20,7 @@ from lvskeeper.ipvs.types import (
     Service,
     ServiceKey,
 )
+from lvskeeper.daemon.control.kernel_reader import KernelReader
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.views import TrafficView

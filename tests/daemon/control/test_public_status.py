@@ -9,9 +9,9 @@ from msgspec.structs import replace
 from support.incidents import Incident
 from support.scraping import get
 
+from lvskeeper.core.health.spec import Phase
 from lvskeeper.daemon.control.listen import open_web
 from lvskeeper.daemon.control.status_page import serve_web
-from lvskeeper.health.spec import Phase
 from lvskeeper.observe.page.history import History
 
 

@@ -15,13 +15,13 @@ from support.fullnat_net import run
 from support.toa import NEEDS_PROGRAMS
 from support.waiting import until
 
-from lvskeeper.access.rules import TABLE
+from lvskeeper.core.access.rules import TABLE
+from lvskeeper.core.fullnat.nft_parts import removal
+from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.director import upkeep
 from lvskeeper.daemon.ipc.channel import Failed
 from lvskeeper.daemon.ipc.requests import GetSnapshot
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.fullnat.nft_parts import removal
-from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.kernel.bpf.libbpf import LIBRARY
 from lvskeeper.kernel.bpf.objects import OBJECTS
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd

@@ -12,9 +12,9 @@ from support.fullnat_net import empty_namespace, run
 from support.toa import NEEDS_PROGRAMS
 
 from lvskeeper.cli.main import main
+from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.ipc.channel import Stop, Stopped
 from lvskeeper.doctor.needs import leftovers
-from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.kernel.bpf.objects import Hook
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
 from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK

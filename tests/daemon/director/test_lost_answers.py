@@ -16,9 +16,9 @@ from support.fullnat_net import empty_namespace, run
 from support.lost_answers import LostAnswers
 from support.waiting import until
 
+from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.ipc.requests import Override
-from lvskeeper.ipvs.dialect import MAINLINE
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.timeout(600)]
 

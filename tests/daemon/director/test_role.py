@@ -25,6 +25,12 @@ from support.director_site import PORTS, configuration, listening, site
 from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace, run
 
+from lvskeeper.core.ipvs.cpu_placement import uncovered
+from lvskeeper.core.ipvs.dialect import FORK_V3, MAINLINE
+from lvskeeper.core.ipvs.encode import Command
+from lvskeeper.core.ipvs.kernel_info import Timeouts
+from lvskeeper.core.ipvs.operation import AddService, DelService
+from lvskeeper.core.ipvs.types import ServiceKey
 from lvskeeper.daemon.director.base.state_file import StateFile
 from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.director.role import DirectorRole
@@ -33,12 +39,6 @@ from lvskeeper.daemon.director.services.ipvs_table import IpvsTable, Outcome
 from lvskeeper.daemon.ipc.channel import Failed, Report, Stop, Stopped
 from lvskeeper.daemon.ipc.requests import GetSnapshot
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.ipvs.cpu_placement import uncovered
-from lvskeeper.ipvs.dialect import FORK_V3, MAINLINE
-from lvskeeper.ipvs.encode import Command
-from lvskeeper.ipvs.kernel_info import Timeouts
-from lvskeeper.ipvs.operation import AddService, DelService
-from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.network.addresses import AddressOutcome, add_addresses
 from lvskeeper.kernel.network.netlink import NetlinkSocket
 from lvskeeper.kernel.nft.guard_table import RulesetGuard

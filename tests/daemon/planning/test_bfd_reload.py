@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from lvskeeper.bfd.spec import SessionSpec
+from lvskeeper.core.bfd.spec import SessionSpec
 from lvskeeper.daemon.planning.bfd_reload import compare_bfd
 from lvskeeper.daemon.specs.bfd import BfdSpec
 from lvskeeper.daemon.specs.common import ProcessClass

@@ -8,10 +8,10 @@ from support.director_site import PORTS, Site, configuration, listening, site
 from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace, run
 
+from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.ipc.channel import Stop, Stopped
 from lvskeeper.daemon.ipc.requests import Override
 from lvskeeper.daemon.planning.dry_run import DryRun
-from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.reader import ReadingSocket
 from lvskeeper.observe.events.dry_run import WouldDo, WouldDoNothing

@@ -6,10 +6,10 @@ import pytest
 from support.fullnat_net import empty_namespace
 from support.toa import NEEDS_PROGRAMS
 
+from lvskeeper.core.ipvs.types import Forward
 from lvskeeper.daemon.planning.change import Effect
 from lvskeeper.daemon.planning.programs import program_changes
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
-from lvskeeper.ipvs.types import Forward
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
 from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
 

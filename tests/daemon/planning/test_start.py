@@ -11,6 +11,9 @@ from support.fullnat_net import empty_namespace, run
 from support.memfiles import MemoryFiles
 
 from lvskeeper.config.load import load
+from lvskeeper.core.ipvs.dialect import MAINLINE
+from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.router import compile_router
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
@@ -27,13 +30,10 @@ from lvskeeper.daemon.specs.director import (
     VirtualServerSpec,
 )
 from lvskeeper.daemon.specs.router import RouterSpec
-from lvskeeper.ipvs.dialect import MAINLINE
-from lvskeeper.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.network.rtnetlink_changes import AddRoute, AddRule
 from lvskeeper.units import parse_address
-from lvskeeper.vrrp.virtual_resources import HeldAddress
 
 pytestmark = pytest.mark.root
 

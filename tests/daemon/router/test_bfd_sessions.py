@@ -2,12 +2,12 @@
 
 from support.vrrp import HIGH, KEY, OWN_IP, advert, spec
 
+from lvskeeper.core.vrrp.router import Router
+from lvskeeper.core.vrrp.spec import FastFailover
+from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.ipc.bfd import MasterAddress, MasterWatch, VrrpSessions
 from lvskeeper.daemon.router.bfd_sessions import needed_sessions
 from lvskeeper.units import NO_ADDRESS
-from lvskeeper.vrrp.router import Router
-from lvskeeper.vrrp.spec import FastFailover
-from lvskeeper.vrrp.types import InstanceKey
 
 FAST = FastFailover(0.05, 4)
 

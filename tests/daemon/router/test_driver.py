@@ -8,6 +8,11 @@ from dataclasses import dataclass, field
 import pytest
 from support.waiting import until
 
+from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp.spec import InstanceSpec
+from lvskeeper.core.vrrp.states import State
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.core.vrrp.validate import Peer, Received, Rules
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.daemon.specs.router import InstanceConfig
@@ -16,11 +21,6 @@ from lvskeeper.kernel.network.vrrp_socket import Receiver
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.vrrp import RouterResumed, VrrpLate, VrrpStateChanged
 from lvskeeper.units import parse_address
-from lvskeeper.vrrp import effects as fx
-from lvskeeper.vrrp.spec import InstanceSpec
-from lvskeeper.vrrp.states import State
-from lvskeeper.vrrp.types import InstanceKey
-from lvskeeper.vrrp.validate import Peer, Received, Rules
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 

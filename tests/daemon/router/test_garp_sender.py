@@ -7,10 +7,10 @@ from support.fullnat_net import namespace
 from support.vrrp_net import DEVICE, two_hosts
 from support.waiting import wait_until
 
+from lvskeeper.core.vrrp.announce import Announcement, Place
+from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.router.garp_sender import GarpSender
 from lvskeeper.units import parse_address
-from lvskeeper.vrrp.announce import Announcement, Place
-from lvskeeper.vrrp.types import InstanceKey
 
 pytestmark = pytest.mark.root
 

@@ -2,20 +2,14 @@
 
 from msgspec.structs import replace
 
-from lvskeeper.daemon.router.events import event_of
-from lvskeeper.daemon.router.instance import InstanceRuntime
-from lvskeeper.daemon.specs.router import InstanceConfig
-from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.events.vrrp import VrrpLowerReceived, VrrpLowerUntold
-from lvskeeper.units import NO_ADDRESS, Address, parse_address
-from lvskeeper.vrrp import effects as fx
-from lvskeeper.vrrp.auth import Authentication, AuthKind
-from lvskeeper.vrrp.instance_state import MAX_COMPLAINTS
-from lvskeeper.vrrp.packet import GROUP4, ChecksumKind, encode, read_message, summed
-from lvskeeper.vrrp.spec import InstanceSpec
-from lvskeeper.vrrp.states import Cause, State
-from lvskeeper.vrrp.types import Advert, InstanceKey
-from lvskeeper.vrrp.validate import (
+from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp.auth import Authentication, AuthKind
+from lvskeeper.core.vrrp.instance_state import MAX_COMPLAINTS
+from lvskeeper.core.vrrp.packet import GROUP4, ChecksumKind, encode, read_message, summed
+from lvskeeper.core.vrrp.spec import InstanceSpec
+from lvskeeper.core.vrrp.states import Cause, State
+from lvskeeper.core.vrrp.types import Advert, InstanceKey
+from lvskeeper.core.vrrp.validate import (
     Accepted,
     Peer,
     Received,
@@ -24,6 +18,12 @@ from lvskeeper.vrrp.validate import (
     Rules,
     received_ipv4,
 )
+from lvskeeper.daemon.router.events import event_of
+from lvskeeper.daemon.router.instance import InstanceRuntime
+from lvskeeper.daemon.specs.router import InstanceConfig
+from lvskeeper.observe.events.event import Event
+from lvskeeper.observe.events.vrrp import VrrpLowerReceived, VrrpLowerUntold
+from lvskeeper.units import NO_ADDRESS, Address, parse_address
 
 VIP = parse_address("192.0.2.100")
 HERE = parse_address("192.0.2.1")

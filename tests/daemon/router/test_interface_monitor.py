@@ -16,6 +16,13 @@ from support.fullnat_net import namespace
 from support.vrrp_net import DEVICE, HERE4, two_hosts
 from support.waiting import until
 
+from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp.announce import Announcement
+from lvskeeper.core.vrrp.spec import InstanceSpec
+from lvskeeper.core.vrrp.states import State
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.core.vrrp.validate import Rules
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.router import interface_monitor as guard_module
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime
@@ -30,13 +37,6 @@ from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.vips import VipRefused
 from lvskeeper.observe.events.vrrp import LinkChanged
 from lvskeeper.units import parse_address
-from lvskeeper.vrrp import effects as fx
-from lvskeeper.vrrp.announce import Announcement
-from lvskeeper.vrrp.spec import InstanceSpec
-from lvskeeper.vrrp.states import State
-from lvskeeper.vrrp.types import InstanceKey
-from lvskeeper.vrrp.validate import Rules
-from lvskeeper.vrrp.virtual_resources import HeldAddress
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 

@@ -15,6 +15,10 @@ from support.processes import alive
 from support.steady_clock import unqueued_time
 from support.waiting import LIMIT, until
 
+from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
+from lvskeeper.core.vrrp.states import State
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.core.vrrp.validate import Rules
 from lvskeeper.daemon.notify.script_events import script_events
 from lvskeeper.daemon.notify.script_queue import MAX_WAITING, ScriptOutcome
 from lvskeeper.daemon.router import notifications
@@ -24,10 +28,6 @@ from lvskeeper.daemon.specs.common import Fifo, Script
 from lvskeeper.daemon.specs.router import GroupConfig, InstanceConfig, Notifies, RouterSpec
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.notify import NotifyProblem
-from lvskeeper.vrrp.spec import GroupSpec, InstanceSpec
-from lvskeeper.vrrp.states import State
-from lvskeeper.vrrp.types import InstanceKey
-from lvskeeper.vrrp.validate import Rules
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
 

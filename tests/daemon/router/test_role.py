@@ -14,6 +14,12 @@ from msgspec.structs import replace
 from support.fullnat_net import empty_namespace, run
 from support.waiting import LIMIT, until
 
+from lvskeeper.core.fullnat.ruleset import Ruleset, render
+from lvskeeper.core.fullnat.takeover_hold import Hold
+from lvskeeper.core.vrrp.spec import InstanceSpec
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.core.vrrp.validate import Peer, Rules
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.ipc.channel import (
     Applied,
     Apply,
@@ -29,16 +35,10 @@ from lvskeeper.daemon.planning.change import Change
 from lvskeeper.daemon.planning.router_reload import compare_router
 from lvskeeper.daemon.router.role import RouterRole
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
-from lvskeeper.fullnat.ruleset import Ruleset, render
-from lvskeeper.fullnat.takeover_hold import Hold
 from lvskeeper.kernel.system.older_kernels import time_since_boot
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.vrrp import VrrpImpaired, VrrpReport, VrrpStateChanged
 from lvskeeper.units import parse_address
-from lvskeeper.vrrp.spec import InstanceSpec
-from lvskeeper.vrrp.types import InstanceKey
-from lvskeeper.vrrp.validate import Peer, Rules
-from lvskeeper.vrrp.virtual_resources import HeldAddress
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 

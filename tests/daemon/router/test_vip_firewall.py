@@ -12,6 +12,10 @@ from msgspec.structs import replace
 from support.fullnat_net import empty_namespace, run
 from support.waiting import until
 
+from lvskeeper.core.vrrp.spec import InstanceSpec
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.core.vrrp.validate import Rules
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.router.vip_firewall import VipFirewallManager
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
@@ -20,10 +24,6 @@ from lvskeeper.kernel.nft.vip_firewall import TABLE
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
 from lvskeeper.units import parse_address
-from lvskeeper.vrrp.spec import InstanceSpec
-from lvskeeper.vrrp.types import InstanceKey
-from lvskeeper.vrrp.validate import Rules
-from lvskeeper.vrrp.virtual_resources import HeldAddress
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 

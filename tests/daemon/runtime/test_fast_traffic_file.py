@@ -5,10 +5,10 @@ import os
 import pytest
 from support.ipvs_entries import key
 
+from lvskeeper.core.ipvs.fast_traffic import Counts, Tally
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.runtime.fast_traffic_file import FILE, read_tallies, save_tallies
 from lvskeeper.daemon.runtime.saved_file import this_kernel
-from lvskeeper.ipvs.fast_traffic import Counts, Tally
-from lvskeeper.ipvs.types import DestKey
 from lvskeeper.units import parse_address
 
 FORMAT_1 = (

@@ -12,10 +12,10 @@ from aiosmtpd.smtp import SMTP, Envelope, Session
 from support.steady_clock import real_time
 from support.waiting import LIMIT
 
+from lvskeeper.core.vrrp.states import State
 from lvskeeper.daemon.notify.vrrp_text import alert
 from lvskeeper.daemon.specs.common import MailSpec
 from lvskeeper.daemon.supervisor.mail_queue import MailQueue
-from lvskeeper.vrrp.states import State
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 

@@ -16,6 +16,8 @@ from support.processes import alive, state
 from support.steady_clock import loop_delays
 from support.waiting import LIMIT, until
 
+from lvskeeper.core.vrrp.trackers import ProcessSpec, ScriptSpec
+from lvskeeper.core.vrrp.tracking import FAILED, UNKNOWN, WELL, Status, TrackId, TrackKind
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.daemon.specs.router import ArgumentMatch, TrackedFile, TrackedProcess, TrackedScript
 from lvskeeper.daemon.tracking.events import (
@@ -35,8 +37,6 @@ from lvskeeper.daemon.tracking.events import (
 from lvskeeper.daemon.tracking.files import EMPTY_FILE_DELAY
 from lvskeeper.daemon.tracking.processes import matches
 from lvskeeper.daemon.tracking.trackers import Tracking
-from lvskeeper.vrrp.trackers import ProcessSpec, ScriptSpec
-from lvskeeper.vrrp.tracking import FAILED, UNKNOWN, WELL, Status, TrackId, TrackKind
 
 pytestmark = [
     pytest.mark.asyncio,

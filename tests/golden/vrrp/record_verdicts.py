@@ -17,10 +17,10 @@ from msgspec.structs import replace
 from support.fullnat_net import namespace
 
 from lvskeeper.checksum import internet_sum as checksum
+from lvskeeper.core.vrrp.auth import Authentication, AuthKind, packet_icv, parse_auth_header
+from lvskeeper.core.vrrp.packet import AH, GROUP4, VRRP, ChecksumKind, encode, encode_signed
+from lvskeeper.core.vrrp.types import Advert
 from lvskeeper.units import Address, parse_address
-from lvskeeper.vrrp.auth import Authentication, AuthKind, packet_icv, parse_auth_header
-from lvskeeper.vrrp.packet import AH, GROUP4, VRRP, ChecksumKind, encode, encode_signed
-from lvskeeper.vrrp.types import Advert
 
 US: Final = parse_address(LISTENER[0])
 THEM: Final = parse_address(SPEAKER[0])

@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
 USE = """
 import sys
 from pathlib import Path
-from lvskeeper.fullnat.toa import ToaTables
+from lvskeeper.core.fullnat.toa import ToaTables
 from lvskeeper.kernel.bpf import fast_path, proxy_protocol, syn_cookies, vip_check
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
 run_dir = Path(sys.argv[1])

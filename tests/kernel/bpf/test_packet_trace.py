@@ -7,10 +7,10 @@ import pytest
 from support.tracing import NEEDS_PROGRAM
 from support.waiting import wait_until
 
+from lvskeeper.core.trace.steps import TCP, Endpoint, Flag, Place, Step
 from lvskeeper.kernel.bpf.packet_trace import PacketTrace
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.topology import Laboratory, Plan
-from lvskeeper.trace.steps import TCP, Endpoint, Flag, Place, Step
 from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.root, NEEDS_PROGRAM]

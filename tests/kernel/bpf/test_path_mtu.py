@@ -14,8 +14,8 @@ import pytest
 from support.fullnat_net import namespace, run
 from support.toa import NEEDS_PROGRAMS
 
-from lvskeeper.fullnat.toa import ToaTables
-from lvskeeper.ipvs.types import Family, Protocol, ServiceKey
+from lvskeeper.core.fullnat.toa import ToaTables
+from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.kernel.bpf.device_programs import attached_devices, detach
 from lvskeeper.kernel.bpf.objects import TOA
 from lvskeeper.kernel.bpf.toa import DirectorPrograms

@@ -37,9 +37,9 @@ from support.offloads import set_offload
 from support.toa import NEEDS_PROGRAMS, place
 from support.waiting import LIMIT
 
-from lvskeeper.fullnat.ruleset import Ruleset, render
-from lvskeeper.fullnat.toa import ToaTables
-from lvskeeper.ipvs.types import Family, Protocol, ServiceKey
+from lvskeeper.core.fullnat.ruleset import Ruleset, render
+from lvskeeper.core.fullnat.toa import ToaTables
+from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.kernel.bpf.device_programs import attached_devices, detach
 from lvskeeper.kernel.bpf.objects import TOA
 from lvskeeper.kernel.bpf.toa import DirectorPrograms

@@ -19,7 +19,7 @@ from support.fullnat_net import (
     run,
 )
 
-from lvskeeper.ipvs.types import DestKey, Protocol
+from lvskeeper.core.ipvs.types import DestKey, Protocol
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.units import NO_ADDRESS, parse_address
 

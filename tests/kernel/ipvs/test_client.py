@@ -12,13 +12,12 @@ from support.ipvs_captures import recorded
 from support.ipvs_entries import effects
 from support.ipvs_strategies import KEYS, tables
 
-from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.ipvs.dialect import FORK_V2, FORK_V3, MAINLINE, Dialect, Traits
-from lvskeeper.ipvs.diff import diff
-from lvskeeper.ipvs.encode import Command
-from lvskeeper.ipvs.family import GENL_ID_CTRL
-from lvskeeper.ipvs.kernel_info import Counters, SyncState
-from lvskeeper.ipvs.operation import (
+from lvskeeper.core.ipvs.dialect import FORK_V2, FORK_V3, MAINLINE, Dialect, Traits
+from lvskeeper.core.ipvs.diff import diff
+from lvskeeper.core.ipvs.encode import Command
+from lvskeeper.core.ipvs.family import GENL_ID_CTRL
+from lvskeeper.core.ipvs.kernel_info import Counters, SyncState
+from lvskeeper.core.ipvs.operation import (
     AddDest,
     AddLocal,
     AddService,
@@ -29,7 +28,15 @@ from lvskeeper.ipvs.operation import (
     SetDest,
     SetService,
 )
-from lvskeeper.ipvs.types import Destination, DestKey, Forward, Service, ServiceFlag, TunnelType
+from lvskeeper.core.ipvs.types import (
+    Destination,
+    DestKey,
+    Forward,
+    Service,
+    ServiceFlag,
+    TunnelType,
+)
+from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.ipvs.client import Failure, IpvsClient
 from lvskeeper.kernel.ipvs.errors import explain
 from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError

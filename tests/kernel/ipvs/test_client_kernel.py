@@ -15,11 +15,10 @@ from support.fake_ipvs import FakeIpvs
 from support.ipvs_entries import dest, effects, entry, key
 from support.ipvs_strategies import KEYS, tables
 
-from lvskeeper.errors import OperatorError
-from lvskeeper.ipvs.dialect import MAINLINE, Dialect
-from lvskeeper.ipvs.diff import diff
-from lvskeeper.ipvs.kernel_info import SyncDaemon, SyncState, Timeouts
-from lvskeeper.ipvs.operation import (
+from lvskeeper.core.ipvs.dialect import MAINLINE, Dialect
+from lvskeeper.core.ipvs.diff import diff
+from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState, Timeouts
+from lvskeeper.core.ipvs.operation import (
     AddDest,
     AddService,
     DelDest,
@@ -28,7 +27,7 @@ from lvskeeper.ipvs.operation import (
     SetDest,
     SetService,
 )
-from lvskeeper.ipvs.types import (
+from lvskeeper.core.ipvs.types import (
     Destination,
     DestKey,
     Entry,
@@ -39,6 +38,7 @@ from lvskeeper.ipvs.types import (
     ServiceKey,
     TunnelType,
 )
+from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.units import NO_ADDRESS, parse_address
 

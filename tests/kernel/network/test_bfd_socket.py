@@ -8,7 +8,7 @@ import pytest
 from support.fullnat_net import empty_namespace
 from support.waiting import LIMIT
 
-from lvskeeper.bfd.packet import SINGLE_HOP_PORT, Packet, State, encode
+from lvskeeper.core.bfd.packet import SINGLE_HOP_PORT, Packet, State, encode
 from lvskeeper.kernel.network.bfd_socket import KNOWN, Receiver
 
 pytestmark = pytest.mark.root

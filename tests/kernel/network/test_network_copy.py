@@ -3,10 +3,10 @@
 import pytest
 from support.fullnat_net import empty_namespace, run
 
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route
 from lvskeeper.kernel.network.network_copy import refused_in_copy
 from lvskeeper.kernel.network.rtnetlink_changes import AddAddress, AddRoute
 from lvskeeper.units import parse_address
-from lvskeeper.vrrp.virtual_resources import HeldAddress, Route
 
 pytestmark = pytest.mark.root
 

@@ -13,6 +13,7 @@ from support.fullnat_net import namespace
 from support.vrrp_net import DEVICE, HERE4, two_hosts
 from support.waiting import wait_until
 
+from lvskeeper.core.vrrp.virtual_resources import PROTOCOL, HeldAddress, Route, Rule
 from lvskeeper.kernel.network.netlink import open_route_socket
 from lvskeeper.kernel.network.rtnetlink import Refusal, RouteClient, index_of
 from lvskeeper.kernel.network.rtnetlink_changes import (
@@ -39,7 +40,6 @@ from lvskeeper.kernel.network.rtnetlink_encode import RTM_NEWADDR
 from lvskeeper.lab.netns import Namespace, set_sysctls
 from lvskeeper.netlink import messages
 from lvskeeper.units import Address, format_address, parse_address
-from lvskeeper.vrrp.virtual_resources import PROTOCOL, HeldAddress, Route, Rule
 
 pytestmark = pytest.mark.root
 

@@ -11,6 +11,7 @@ from support.fullnat_net import namespace
 from support.vrrp_net import DEVICE, two_hosts
 from support.waiting import LIMIT, wait_until
 
+from lvskeeper.core.vrrp.virtual_resources import PROTOCOL, HeldAddress, Route, Rule
 from lvskeeper.kernel.network.netlink_monitor import Overrun
 from lvskeeper.kernel.network.rtnetlink import RouteClient, index_of
 from lvskeeper.kernel.network.rtnetlink_changes import (
@@ -34,7 +35,6 @@ from lvskeeper.kernel.network.rtnetlink_monitor import (
 )
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import parse_address
-from lvskeeper.vrrp.virtual_resources import PROTOCOL, HeldAddress, Route, Rule
 
 pytestmark = pytest.mark.root
 

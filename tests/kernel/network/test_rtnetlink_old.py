@@ -7,6 +7,7 @@ import pytest
 from support.fullnat_net import empty_namespace, run
 from support.old_kernel import spoil_unknown
 
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
 from lvskeeper.kernel.network.netlink import open_route_socket
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.network.rtnetlink_changes import (
@@ -17,7 +18,6 @@ from lvskeeper.kernel.network.rtnetlink_changes import (
     DeleteRule,
 )
 from lvskeeper.units import Address, parse_address
-from lvskeeper.vrrp.virtual_resources import HeldAddress, Route, Rule
 
 pytestmark = pytest.mark.root
 

@@ -11,6 +11,7 @@ from support.fullnat_net import namespace
 from support.vrrp_net import DEVICE, two_hosts
 from support.waiting import LIMIT
 
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.kernel.network.rtnetlink import RouteClient, index_of
 from lvskeeper.kernel.network.rtnetlink_changes import (
     AddAddress,
@@ -23,7 +24,6 @@ from lvskeeper.kernel.system.sysctls import Requirement, State
 from lvskeeper.kernel.system.temporary_sysctls import HeldSysctls
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import parse_address
-from lvskeeper.vrrp.virtual_resources import HeldAddress
 
 pytestmark = pytest.mark.root
 

@@ -24,15 +24,23 @@ from support.vrrp_net import (
 )
 from support.waiting import LIMIT, wait_until
 
+from lvskeeper.core.vrrp.auth import NO_AUTH, Authentication, AuthKind
+from lvskeeper.core.vrrp.packet import AH, GROUP4, GROUP6, encode, encode_signed
+from lvskeeper.core.vrrp.types import Advert
+from lvskeeper.core.vrrp.validate import (
+    Accepted,
+    Peer,
+    Received,
+    Reject,
+    RejectKind,
+    Rules,
+    validate,
+)
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.network.interfaces import InterfaceGoneError, find_interface
 from lvskeeper.kernel.network.vrrp_socket import Receiver, Sender, SignedSender
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import Address, format_address, parse_address
-from lvskeeper.vrrp.auth import NO_AUTH, Authentication, AuthKind
-from lvskeeper.vrrp.packet import AH, GROUP4, GROUP6, encode, encode_signed
-from lvskeeper.vrrp.types import Advert
-from lvskeeper.vrrp.validate import Accepted, Peer, Received, Reject, RejectKind, Rules, validate
 
 pytestmark = pytest.mark.root
 

@@ -8,10 +8,10 @@ from support.frr import HAS_FRR, LINK_LOCAL, Router, frr
 from support.tshark import HAS_TSHARK, listen
 from support.vrrp_net import DEVICE, HERE4, inside, receive_packets, two_hosts
 
+from lvskeeper.core.vrrp.types import Advert
+from lvskeeper.core.vrrp.validate import Received
 from lvskeeper.kernel.network.vrrp_socket import Receiver
 from lvskeeper.units import parse_address
-from lvskeeper.vrrp.types import Advert
-from lvskeeper.vrrp.validate import Received
 
 pytestmark = [
     pytest.mark.root,

@@ -24,13 +24,13 @@ from support.vrrp_net import (
 )
 from support.waiting import LIMIT, wait_until
 
+from lvskeeper.core.vrrp.auth import Authentication, AuthKind
+from lvskeeper.core.vrrp.packet import AH, GROUP4, GROUP6, VRRP, encode, encode_signed
+from lvskeeper.core.vrrp.types import Advert
+from lvskeeper.core.vrrp.validate import Accepted, Peer, Received, Rules, validate
 from lvskeeper.kernel.network.vrrp_socket import Receiver, Sender, SignedSender
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import Address, format_address, parse_address
-from lvskeeper.vrrp.auth import Authentication, AuthKind
-from lvskeeper.vrrp.packet import AH, GROUP4, GROUP6, VRRP, encode, encode_signed
-from lvskeeper.vrrp.types import Advert
-from lvskeeper.vrrp.validate import Accepted, Peer, Received, Rules, validate
 
 pytestmark = [
     pytest.mark.root,

@@ -18,15 +18,15 @@ from support.lost_answers import LostAnswers
 from support.nft_gate import NftGate
 from support.waiting import LIMIT
 
+from lvskeeper.core.fullnat.defence import Defences
+from lvskeeper.core.fullnat.one_way import OneWay
+from lvskeeper.core.fullnat.pools import Pool
+from lvskeeper.core.fullnat.ruleset import KEEP, Ruleset, Source, changes, expected_content, render
+from lvskeeper.core.fullnat.shared_machine import SharedMachine
+from lvskeeper.core.fullnat.synproxy import Cookies, SynProxy
+from lvskeeper.core.fullnat.table_content import Content, differences
+from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.fullnat.defence import Defences
-from lvskeeper.fullnat.one_way import OneWay
-from lvskeeper.fullnat.pools import Pool
-from lvskeeper.fullnat.ruleset import KEEP, Ruleset, Source, changes, expected_content, render
-from lvskeeper.fullnat.shared_machine import SharedMachine
-from lvskeeper.fullnat.synproxy import Cookies, SynProxy
-from lvskeeper.fullnat.table_content import Content, differences
-from lvskeeper.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.kernel.nft import client as nft_module
 from lvskeeper.kernel.nft.client import Generation, Nft, refusal
 from lvskeeper.kernel.nft.guard_table import RulesetGuard

@@ -10,7 +10,7 @@ pytestmark = pytest.mark.root
 PROGRAM = """
 import os, resource, socket
 from lvskeeper.errors import OperatorError
-from lvskeeper.health.spec import ANYWHERE
+from lvskeeper.core.health.spec import ANYWHERE
 from lvskeeper.kernel.nft.libnftables import Context
 from lvskeeper.probes.sockets import open_socket
 

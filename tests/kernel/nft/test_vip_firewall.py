@@ -13,17 +13,17 @@ from support.fullnat_net import namespace, run
 from support.vrrp_net import DEVICE, HERE4, HERE6, two_hosts
 from support.waiting import LIMIT
 
+from lvskeeper.core.fullnat.ruleset import Ruleset, render
+from lvskeeper.core.fullnat.synproxy import Cookies, SynProxy
+from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.fullnat.ruleset import Ruleset, render
-from lvskeeper.fullnat.synproxy import Cookies, SynProxy
-from lvskeeper.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.network.rtnetlink_changes import AddAddress, AddMacvlan, SetLink
 from lvskeeper.kernel.nft.client import Generation
 from lvskeeper.kernel.nft.vip_firewall import FAMILY, TABLE, VipFirewall, table_text
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import format_address, parse_address
-from lvskeeper.vrrp.virtual_resources import HeldAddress
 
 pytestmark = pytest.mark.root
 

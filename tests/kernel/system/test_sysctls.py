@@ -6,7 +6,7 @@ from tempfile import TemporaryDirectory
 import pytest
 from support.fullnat_net import empty_namespace
 
-from lvskeeper.ipvs.types import Family
+from lvskeeper.core.ipvs.types import Family
 from lvskeeper.kernel.system.sysctls import (
     CONNTRACK_MINIMUM,
     Requirement,

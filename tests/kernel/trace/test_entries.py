@@ -1,7 +1,7 @@
 """The client's lines in the kernel's list of IPVS connections."""
 
+from lvskeeper.core.trace.steps import TCP, UDP, Endpoint, IpvsConnection
 from lvskeeper.kernel.trace.entries import parse_ipvs
-from lvskeeper.trace.steps import TCP, UDP, Endpoint, IpvsConnection
 from lvskeeper.units import parse_address
 
 LISTING = """\

@@ -6,6 +6,8 @@ from pathlib import Path
 import pytest
 from support.tracing import connection
 
+from lvskeeper.core.trace.connections import Connections
+from lvskeeper.core.trace.findings import Cause, Explanation
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.trace import tracer as sources
 from lvskeeper.kernel.trace.follow import follow
@@ -13,8 +15,6 @@ from lvskeeper.kernel.trace.tracer import Tracer
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import CLIENT4, VIPS4, Laboratory, Plan
-from lvskeeper.trace.connections import Connections
-from lvskeeper.trace.findings import Cause, Explanation
 from lvskeeper.units import Address, parse_address
 
 pytestmark = pytest.mark.root

@@ -2,8 +2,8 @@
 
 from typing import Any
 
+from lvskeeper.core.trace.steps import TCP, Endpoint, Flag, Place, Step, Verdict
 from lvskeeper.kernel.trace.rules import Headers, Report, RuleReader, read_headers
-from lvskeeper.trace.steps import TCP, Endpoint, Flag, Place, Step, Verdict
 from lvskeeper.units import parse_address
 
 CLIENT = Endpoint(parse_address("192.0.2.10"), 40000)

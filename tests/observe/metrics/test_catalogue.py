@@ -10,7 +10,7 @@ from support.incidents import SITE, Incident
 from support.paths import ROOT
 from support.sane_metrics import series_of
 
-from lvskeeper.health.spec import Phase
+from lvskeeper.core.health.spec import Phase
 from lvskeeper.kernel.ipvs.proc import Backend, IpvsTraffic, Totals
 from lvskeeper.observe.metrics import dashboards as monitoring
 from lvskeeper.observe.metrics.catalogue import METRICS

@@ -4,9 +4,9 @@ import pytest
 from msgspec.structs import replace
 from support.incidents import Incident
 
+from lvskeeper.core.firewall.blocking_rule import BlockingRule
+from lvskeeper.core.health.spec import Phase
 from lvskeeper.daemon.director import snapshot as director_snapshot
-from lvskeeper.firewall.blocking_rule import BlockingRule
-from lvskeeper.health.spec import Phase
 from lvskeeper.observe.status.explain import explain_server, explain_virtual
 from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
 from lvskeeper.observe.status.snapshot import Snapshot

@@ -11,19 +11,19 @@ from support.incidents import SITE, START, Incident
 from support.paths import GOLDEN
 
 from lvskeeper.cli.events import line_of
-from lvskeeper.fullnat.capacity import Load, Place, PoolUse, State
-from lvskeeper.fullnat.capacity import Snapshot as Capacity
-from lvskeeper.fullnat.sync_readiness import Doubt
-from lvskeeper.health.spec import Phase
-from lvskeeper.ipvs.types import DestKey, Protocol
+from lvskeeper.core.fullnat.capacity import Load, Place, PoolUse, State
+from lvskeeper.core.fullnat.capacity import Snapshot as Capacity
+from lvskeeper.core.fullnat.sync_readiness import Doubt
+from lvskeeper.core.health.spec import Phase
+from lvskeeper.core.ipvs.types import DestKey, Protocol
+from lvskeeper.core.vrrp import events as ev
+from lvskeeper.core.vrrp.states import Fault, FaultKind
 from lvskeeper.observe.status.explain import explain_server, explain_virtual
 from lvskeeper.observe.status.explain_vrrp import explain_instance
 from lvskeeper.observe.status.snapshot import Problem, Snapshot
 from lvskeeper.observe.status.text import SECTIONS, render_status
 from lvskeeper.observe.status.views import StateSyncView
 from lvskeeper.units import parse_address
-from lvskeeper.vrrp import events as ev
-from lvskeeper.vrrp.states import Fault, FaultKind
 
 EXPECTED = GOLDEN / "observe"
 FIRST, SECOND = "198.51.100.1:8080", "198.51.100.2:8080"

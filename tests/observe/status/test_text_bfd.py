@@ -2,8 +2,8 @@
 
 from msgspec.structs import replace
 
-from lvskeeper.bfd.reasons import ONE_WAY
 from lvskeeper.cli.explain import explanations
+from lvskeeper.core.bfd.reasons import ONE_WAY
 from lvskeeper.observe.metrics.exposition import expose
 from lvskeeper.observe.metrics.metric import Facts
 from lvskeeper.observe.status.router_views import BfdSessionView, BfdView

@@ -7,9 +7,10 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from lvskeeper.access.policy import Gate, Policy
-from lvskeeper.access.rules import TABLE, Present, Table
-from lvskeeper.access.spec import Networks
+from lvskeeper.core.access.policy import Gate, Policy
+from lvskeeper.core.access.rules import TABLE, Present, Table
+from lvskeeper.core.access.spec import Networks
+from lvskeeper.core.fullnat.nft_parts import removal
 from lvskeeper.daemon.director.base.desired_ipvs import uses_fullnat
 from lvskeeper.daemon.director.base.desired_ruleset import (
     counts_by_conntrack,
@@ -17,7 +18,6 @@ from lvskeeper.daemon.director.base.desired_ruleset import (
 )
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.fullnat.nft_parts import removal
 from lvskeeper.kernel.nft.client import Nft, table_handle
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.watch import RulesetWatch

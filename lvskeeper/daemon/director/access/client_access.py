@@ -12,8 +12,8 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from lvskeeper.access.denials import MAX_ORDERS, Denial, Denials, network_name, networks_of
-from lvskeeper.access.policy import Policy
+from lvskeeper.core.access.denials import MAX_ORDERS, Denial, Denials, network_name, networks_of
+from lvskeeper.core.access.policy import Policy
 from lvskeeper.daemon.director.access.access_table import (
     MAX_CHECK_INTERVAL,
     SHARE,

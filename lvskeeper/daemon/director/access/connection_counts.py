@@ -8,8 +8,8 @@ import asyncio
 from collections import Counter
 from typing import Final, final
 
-from lvskeeper.access.policy import Gate
-from lvskeeper.access.rules import AT_LIMIT_TIMEOUT, TABLE, full_clients
+from lvskeeper.core.access.policy import Gate
+from lvskeeper.core.access.rules import AT_LIMIT_TIMEOUT, TABLE, full_clients
 from lvskeeper.daemon.director.access.access_table import AccessTable
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel_names import numbered

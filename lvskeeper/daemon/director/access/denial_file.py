@@ -6,7 +6,7 @@ from typing import Final, Literal, final
 
 import msgspec
 
-from lvskeeper.access.denials import Denial, Denials
+from lvskeeper.core.access.denials import Denial, Denials
 from lvskeeper.daemon.runtime.saved_file import save_state
 from lvskeeper.errors import ExitStatus, OperatorError
 

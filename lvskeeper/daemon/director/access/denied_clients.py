@@ -5,9 +5,9 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final, final
 
-from lvskeeper.access.policy import Gate
-from lvskeeper.access.rules import TABLE
-from lvskeeper.access.waves import COUNTING_INTERVAL, Began, Ended, Waves
+from lvskeeper.core.access.policy import Gate
+from lvskeeper.core.access.rules import TABLE
+from lvskeeper.core.access.waves import COUNTING_INTERVAL, Began, Ended, Waves
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events import access as events

@@ -8,7 +8,7 @@ from typing import Final, Literal, final
 
 import msgspec
 
-from lvskeeper.access.spec import Networks
+from lvskeeper.core.access.spec import Networks
 from lvskeeper.daemon.runtime.saved_file import save_state
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.observe.events.access import ListUnusable

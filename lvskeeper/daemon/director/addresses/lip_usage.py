@@ -8,12 +8,7 @@ from typing import Final, assert_never, final
 
 from msgspec.structs import replace
 
-from lvskeeper.daemon.director.base.component import Component, Director, Job
-from lvskeeper.daemon.director.base.lip_demand import Places, places_of, rooms_of
-from lvskeeper.daemon.runtime.time_slice import TimeSlice
-from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.errors import OperatorError
-from lvskeeper.fullnat.capacity import (
+from lvskeeper.core.fullnat.capacity import (
     ConntrackLost,
     ConntrackStats,
     ConntrackTurned,
@@ -26,8 +21,13 @@ from lvskeeper.fullnat.capacity import (
     Turn,
     conntrack_limit,
 )
-from lvskeeper.ipvs.kernel_info import SyncState
-from lvskeeper.ipvs.types import ServiceKey
+from lvskeeper.core.ipvs.kernel_info import SyncState
+from lvskeeper.core.ipvs.types import ServiceKey
+from lvskeeper.daemon.director.base.component import Component, Director, Job
+from lvskeeper.daemon.director.base.lip_demand import Places, places_of, rooms_of
+from lvskeeper.daemon.runtime.time_slice import TimeSlice
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events import fullnat as events

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from collections.abc import Set as AbstractSet
 from typing import TYPE_CHECKING, final
 
+from lvskeeper.core.ipvs.types import ServiceKey
 from lvskeeper.daemon.director.addresses.host_addresses import (
     HostAddresses,
     OutsideAddresses,
@@ -16,7 +17,6 @@ from lvskeeper.daemon.director.addresses.host_addresses import (
 )
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServerState
 from lvskeeper.daemon.specs.director import DirectorSpec, LocalAddressSpec
-from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.network.addresses import AddressRefusal, PlacedAddress
 from lvskeeper.kernel.network.late_traffic import LOOPBACK, accept_late_traffic, refuse_late_traffic
 from lvskeeper.kernel.system.namespace import ipvs_is_separate

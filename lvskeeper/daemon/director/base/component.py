@@ -7,10 +7,10 @@ from math import inf
 from pathlib import Path
 from typing import ClassVar, NamedTuple, Protocol
 
+from lvskeeper.core.health.pool import Pool, PoolEffect
+from lvskeeper.core.ipvs.dialect import Traits
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.health.pool import Pool, PoolEffect
-from lvskeeper.ipvs.dialect import Traits
-from lvskeeper.ipvs.types import DestKey
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.views import DirectorView, ProblemView

@@ -10,11 +10,9 @@ from typing import Final, TypeAlias, final
 
 from msgspec import Struct
 
-from lvskeeper.daemon.director.base.state_file import LastKnownHealth
-from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
-from lvskeeper.fullnat.pools import Pool as LocalPool
-from lvskeeper.health.agent import AgentState
-from lvskeeper.health.pool import (
+from lvskeeper.core.fullnat.pools import Pool as LocalPool
+from lvskeeper.core.health.agent import AgentState
+from lvskeeper.core.health.pool import (
     BackupsRest,
     BackupsServe,
     Pool,
@@ -29,9 +27,9 @@ from lvskeeper.health.pool import (
     WeightChanged,
     effective_quorum,
 )
-from lvskeeper.ipvs.overrides import NO_ORDERS, Orders
-from lvskeeper.ipvs.port_matching import kernel_names
-from lvskeeper.ipvs.types import (
+from lvskeeper.core.ipvs.overrides import NO_ORDERS, Orders
+from lvskeeper.core.ipvs.port_matching import kernel_names
+from lvskeeper.core.ipvs.types import (
     Destination,
     DestKey,
     Entry,
@@ -42,6 +40,8 @@ from lvskeeper.ipvs.types import (
     ServiceKey,
     Table,
 )
+from lvskeeper.daemon.director.base.state_file import LastKnownHealth
+from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.units import Address
 
 LocalPools: TypeAlias = dict[str, LocalPool]
@@ -187,7 +187,7 @@ def entries(
     """Return the services of *virtual* with the destinations in *serving*, without *gone*.
 
     They use the configuration's terms (FULLNAT, LIPs, SYNPROXY).
-    :func:`~lvskeeper.ipvs.desired.render_entry` adapts them to the kernel.
+    :func:`~lvskeeper.core.ipvs.desired.render_entry` adapts them to the kernel.
     """
     members = _members(virtual, serving, gone)
     # Without a server, cookies would let clients connect and wait. Without cookies IPVS refuses

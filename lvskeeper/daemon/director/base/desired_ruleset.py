@@ -9,6 +9,15 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
+from lvskeeper.core.fullnat.defence import Defences
+from lvskeeper.core.fullnat.nft_parts import is_tcp
+from lvskeeper.core.fullnat.one_way import OneWay
+from lvskeeper.core.fullnat.pools import Pool
+from lvskeeper.core.fullnat.ruleset import KEEP, Ruleset, Source, covering, expected_content
+from lvskeeper.core.fullnat.synproxy import MSS, WSCALE, Cookies, SynProxy, exempt
+from lvskeeper.core.fullnat.table_content import Content, differences
+from lvskeeper.core.fullnat.takeover_hold import Hold
+from lvskeeper.core.ipvs.types import TRANSLATING, Forward, ServiceKey
 from lvskeeper.daemon.director.base.desired_ipvs import local_addresses, local_pools, uses_fullnat
 from lvskeeper.daemon.director.base.shared_machine import shared_machine
 from lvskeeper.daemon.specs.director import (
@@ -18,15 +27,6 @@ from lvskeeper.daemon.specs.director import (
     TcpDefence,
     VirtualServerSpec,
 )
-from lvskeeper.fullnat.defence import Defences
-from lvskeeper.fullnat.nft_parts import is_tcp
-from lvskeeper.fullnat.one_way import OneWay
-from lvskeeper.fullnat.pools import Pool
-from lvskeeper.fullnat.ruleset import KEEP, Ruleset, Source, covering, expected_content
-from lvskeeper.fullnat.synproxy import MSS, WSCALE, Cookies, SynProxy, exempt
-from lvskeeper.fullnat.table_content import Content, differences
-from lvskeeper.fullnat.takeover_hold import Hold
-from lvskeeper.ipvs.types import TRANSLATING, Forward, ServiceKey
 from lvskeeper.units import Address
 
 Measured: TypeAlias = Mapping[ServiceKey, tuple[int, int]]

@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 from typing import Final, TypeAlias
 
+from lvskeeper.core.fullnat.capacity import Place, Room
+from lvskeeper.core.fullnat.pools import FIRST_PORT, LAST_PORT
+from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Family, ServiceKey
 from lvskeeper.daemon.director.base.desired_ipvs import local_addresses, local_pools, uses_fullnat
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
-from lvskeeper.fullnat.capacity import Place, Room
-from lvskeeper.fullnat.pools import FIRST_PORT, LAST_PORT
-from lvskeeper.ipvs.types import TRANSLATING, DestKey, Family, ServiceKey
 
 Places: TypeAlias = dict[ServiceKey, dict[DestKey, tuple[Place, int]]]
 """By service and destination: the place whose ports its connections use, and its LIPs."""

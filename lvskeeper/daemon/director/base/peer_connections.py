@@ -9,9 +9,9 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Final
 
+from lvskeeper.core.ipvs.overrides import Subject
+from lvskeeper.core.ipvs.types import DestKey, Protocol, ServiceKey
 from lvskeeper.daemon.specs.director import VirtualServerSpec
-from lvskeeper.ipvs.overrides import Subject
-from lvskeeper.ipvs.types import DestKey, Protocol, ServiceKey
 from lvskeeper.kernel.conntrack.client import ConntrackClient, Tracked
 from lvskeeper.kernel.system.sysctls import read_number
 

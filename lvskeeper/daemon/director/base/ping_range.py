@@ -6,8 +6,8 @@ from typing import Final, final
 
 from msgspec import Struct
 
+from lvskeeper.core.health.spec import CheckKind
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.health.spec import CheckKind
 from lvskeeper.kernel.system.sysctls import ROOT, State
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events.event import Event

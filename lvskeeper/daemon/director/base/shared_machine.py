@@ -2,9 +2,8 @@
 
 from collections.abc import Set as AbstractSet
 
-from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.fullnat.shared_machine import FELLOW_MARK, SharedMachine
-from lvskeeper.ipvs.types import (
+from lvskeeper.core.fullnat.shared_machine import FELLOW_MARK, SharedMachine
+from lvskeeper.core.ipvs.types import (
     Destination,
     DestKey,
     Entry,
@@ -14,6 +13,7 @@ from lvskeeper.ipvs.types import (
     Service,
     ServiceKey,
 )
+from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.units import Address
 
 

@@ -8,10 +8,10 @@ from typing import Final, final
 
 from msgspec import Struct, field
 
+from lvskeeper.core.ipvs.types import DestKey, ServiceKey
 from lvskeeper.daemon.runtime.kernel_file import KernelFile
 from lvskeeper.daemon.specs.director import LocalAddressSpec
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.ipvs.types import DestKey, ServiceKey
 from lvskeeper.kernel.system.safe_paths import remove
 
 _FILE: Final = "director.json"

@@ -7,14 +7,14 @@ from typing import Final, final
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from lvskeeper.core.ipvs.dialect import Dialect, Traits
+from lvskeeper.core.ipvs.types import TRANSLATING, Family, Forward, Protocol, ServiceFlag
 from lvskeeper.daemon.director.base.desired_ipvs import uses_fullnat
 from lvskeeper.daemon.director.base.desired_ruleset import needs_conntrack, returns_through_director
 from lvskeeper.daemon.director.base.ping_range import PING_RANGE, allow_ping, pings
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.ipvs.dialect import Dialect, Traits
-from lvskeeper.ipvs.types import TRANSLATING, Family, Forward, Protocol, ServiceFlag
 from lvskeeper.kernel.network.rtnetlink import RouteClient, index_of
 from lvskeeper.kernel.system.sysctls import (
     ASYMMETRIC,

@@ -9,8 +9,8 @@ import socket
 import time
 from typing import Final
 
-from lvskeeper.health.agent import MAX_ANSWER_SIZE, SILENCE, AgentState, read_agent
-from lvskeeper.health.spec import CheckSpec, Phase, ProbeResult
+from lvskeeper.core.health.agent import MAX_ANSWER_SIZE, SILENCE, AgentState, read_agent
+from lvskeeper.core.health.spec import CheckSpec, Phase, ProbeResult
 from lvskeeper.probes.errors import (
     ProbeError,
     describe_os_error,

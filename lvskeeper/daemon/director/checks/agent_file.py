@@ -10,11 +10,11 @@ from typing import Final, Literal, final
 
 import msgspec
 
+from lvskeeper.core.health.agent import AgentState, is_valid
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.runtime.saved_file import save_state
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.health.agent import AgentState, is_valid
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.typing_compat import override
 

@@ -3,8 +3,8 @@
 import asyncio
 from typing import Final, final
 
+from lvskeeper.core.health.spec import CheckSpec, Phase, ProbeResult
 from lvskeeper.daemon.ipc.bfd import SessionChanged, SessionStatus
-from lvskeeper.health.spec import CheckSpec, Phase, ProbeResult
 
 
 @final

@@ -8,10 +8,10 @@ import asyncio
 from collections.abc import Callable
 from typing import final
 
+from lvskeeper.core.ipvs.types import TRANSLATING, Protocol
 from lvskeeper.daemon.director.base.component import Component, Director
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.ipvs.types import TRANSLATING, Protocol
 from lvskeeper.kernel.nft.refusals import TABLE, RefusalWatch, table_text
 from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.typing_compat import override

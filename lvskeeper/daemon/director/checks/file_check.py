@@ -8,14 +8,14 @@ reported: a replaced parent directory, and changes on some file systems.
 from collections.abc import Callable, Iterable
 from typing import Final, final
 
+from lvskeeper.core.health.pool import MAX_WEIGHT
+from lvskeeper.core.health.spec import CheckSpec, FileNumber, Phase, ProbeResult
+from lvskeeper.core.vrrp.tracking import Status, TrackId, TrackKind
 from lvskeeper.daemon.specs.router import TrackedFile
 from lvskeeper.daemon.tracking.events import FileUnwatched, FileUnwritten, TrackNews
 from lvskeeper.daemon.tracking.files import TrackedFiles
-from lvskeeper.health.pool import MAX_WEIGHT
-from lvskeeper.health.spec import CheckSpec, FileNumber, Phase, ProbeResult
 from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.vrrp.tracking import Status, TrackId, TrackKind
 
 
 @final

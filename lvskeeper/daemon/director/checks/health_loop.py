@@ -18,6 +18,20 @@ from typing import TYPE_CHECKING, Final, TypeAlias, final
 
 import msgspec
 
+from lvskeeper.core.health.agent import AgentState
+from lvskeeper.core.health.checker import SILENT_INTERVALS, Checker
+from lvskeeper.core.health.pool import Pool, PoolEffect
+from lvskeeper.core.health.schedule import TICKS, Wheel, first_delay, start_span
+from lvskeeper.core.health.spec import (
+    CheckKind,
+    CheckSpec,
+    ClientsWay,
+    Phase,
+    ProbeResult,
+    TcpOffer,
+)
+from lvskeeper.core.health.tally import ProbeTally
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.checks.agent_check import probe_agent
 from lvskeeper.daemon.director.checks.bfd_check import BfdProber
 from lvskeeper.daemon.director.checks.certificate_expiry import CertificateExpiry
@@ -27,13 +41,6 @@ from lvskeeper.daemon.director.checks.shortages import Shortages
 from lvskeeper.daemon.ipc.bfd import SessionChanged
 from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.daemon.runtime.time_slice import TimeSlice, in_step
-from lvskeeper.health.agent import AgentState
-from lvskeeper.health.checker import SILENT_INTERVALS, Checker
-from lvskeeper.health.pool import Pool, PoolEffect
-from lvskeeper.health.schedule import TICKS, Wheel, first_delay, start_span
-from lvskeeper.health.spec import CheckKind, CheckSpec, ClientsWay, Phase, ProbeResult, TcpOffer
-from lvskeeper.health.tally import ProbeTally
-from lvskeeper.ipvs.types import DestKey
 from lvskeeper.observe.events.health import ChecksLate, ChecksOnTime, ClientRefused
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.probe_records import DirectorFlight, ProbeRecord

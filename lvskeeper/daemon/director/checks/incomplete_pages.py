@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import TypeAlias, final
 
-from lvskeeper.health.checker import Checker
-from lvskeeper.health.pool import Pool
-from lvskeeper.ipvs.types import DestKey
+from lvskeeper.core.health.checker import Checker
+from lvskeeper.core.health.pool import Pool
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.logs.render import Emit
 

@@ -9,11 +9,11 @@ import errno
 import signal
 from typing import Final, final
 
+from lvskeeper.core.health.spec import CheckSpec, Phase, ProbeResult, ScriptRun
 from lvskeeper.daemon.scripts.child import KILL_DELAY
 from lvskeeper.daemon.scripts.host import RunOptions
 from lvskeeper.daemon.scripts.runner import ScriptResult, ScriptRunner
 from lvskeeper.daemon.specs.common import Script
-from lvskeeper.health.spec import CheckSpec, Phase, ProbeResult, ScriptRun
 from lvskeeper.probes.errors import one_line, timeout_detail
 
 MAX_RUNNING: Final = 64

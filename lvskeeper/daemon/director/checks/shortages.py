@@ -15,8 +15,8 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, Phase, ProbeResult
 from lvskeeper.errors import OperatorError
-from lvskeeper.health.spec import CheckKind, CheckSpec, Phase, ProbeResult
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.table_size import is_nearly_full
 from lvskeeper.kernel.network.neighbour_table import Neighbour, NeighbourTable, overflows

@@ -12,13 +12,13 @@ from typing import ClassVar, Final, Generic, TypeVar
 
 from msgspec.structs import replace
 
+from lvskeeper.core.ipvs.dialect import Traits
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.runtime.retry import Retrying
 from lvskeeper.daemon.runtime.saved_file import storing
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.daemon.specs.needed_programs import Need, need_of
 from lvskeeper.errors import OperatorError, for_operator
-from lvskeeper.ipvs.dialect import Traits
 from lvskeeper.kernel.bpf.device_programs import (
     attached_devices,
     detach,

@@ -8,11 +8,11 @@ from itertools import islice
 from pathlib import Path
 from typing import final
 
+from lvskeeper.core.ipvs.fast_traffic import Counts, Server, Subject, Tally
+from lvskeeper.core.ipvs.types import ServiceKey
 from lvskeeper.daemon.runtime.fast_traffic_file import read_tallies, save_tallies
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.errors import OperatorError
-from lvskeeper.ipvs.fast_traffic import Counts, Server, Subject, Tally
-from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.bpf.fast_path import MAX_SERVERS, FastPathPrograms
 from lvskeeper.kernel.ipvs.client import IpvsClient
 

@@ -11,14 +11,14 @@ from typing import Any, Final, final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.ipvs.fast_traffic import Server
+from lvskeeper.core.ipvs.types import TRANSLATING
 from lvskeeper.daemon.director.base.component import Director, Job
 from lvskeeper.daemon.director.base.sysctls import required_by_fast_path
 from lvskeeper.daemon.director.programs.attached_programs import AttachedPrograms
 from lvskeeper.daemon.director.programs.fast_counters import FastCounters
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.ipvs.fast_traffic import Server
-from lvskeeper.ipvs.types import TRANSLATING
 from lvskeeper.kernel.bpf.fast_path import FastPathPrograms, devices_with_addresses
 from lvskeeper.kernel.network.netlink_monitor import Monitor
 from lvskeeper.kernel.network.rtnetlink_monitor import PathMonitor

@@ -1,14 +1,14 @@
-"""Programs that each connection must pass; see :mod:`lvskeeper.fullnat.handshakes`."""
+"""Programs that each connection must pass; see :mod:`lvskeeper.core.fullnat.handshakes`."""
 
 import asyncio
 import time
 from collections.abc import Iterator, Mapping
 from typing import ClassVar, Final
 
+from lvskeeper.core.fullnat.handshakes import FAILED, FAMILIES, PASSED, Bypasses, Proof, table_text
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.base.component import Director, Job
 from lvskeeper.daemon.director.programs.attached_programs import SHARE, AttachedPrograms, P
-from lvskeeper.fullnat.handshakes import FAILED, FAMILIES, PASSED, Bypasses, Proof, table_text
-from lvskeeper.ipvs.types import DestKey
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.kernel_names import numbered

@@ -11,14 +11,14 @@ from typing import Final, TypeAlias, final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.fullnat.handshakes import OF_HEADERS
+from lvskeeper.core.health.pool import Pool, PoolEffect, ServerDown, ServerUp
+from lvskeeper.core.ipvs.types import DestKey, Protocol
 from lvskeeper.daemon.director.base.component import Director, Job
 from lvskeeper.daemon.director.base.desired_ipvs import server_key
 from lvskeeper.daemon.director.programs.proven_programs import ProvenPrograms
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.daemon.specs.needed_programs import need_of
-from lvskeeper.fullnat.handshakes import OF_HEADERS
-from lvskeeper.health.pool import Pool, PoolEffect, ServerDown, ServerUp
-from lvskeeper.ipvs.types import DestKey, Protocol
 from lvskeeper.kernel.bpf.objects import PROXY_PROTOCOL
 from lvskeeper.kernel.bpf.proxy_protocol import ProxyPrograms
 from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK

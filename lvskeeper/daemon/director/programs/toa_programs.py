@@ -7,11 +7,11 @@ from typing import final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.fullnat.handshakes import OF_TOA
+from lvskeeper.core.fullnat.toa import ServerPlace, ToaTables
+from lvskeeper.core.ipvs.types import Family, Forward, ServiceKey
 from lvskeeper.daemon.director.programs.proven_programs import ProvenPrograms
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.fullnat.handshakes import OF_TOA
-from lvskeeper.fullnat.toa import ServerPlace, ToaTables
-from lvskeeper.ipvs.types import Family, Forward, ServiceKey
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
 from lvskeeper.observe.events import programs as events
 from lvskeeper.observe.status.views import DirectorView

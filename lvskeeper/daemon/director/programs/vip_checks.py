@@ -10,14 +10,14 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Final, final
 
+from lvskeeper.core.health.checker import Checker
+from lvskeeper.core.health.pool import Pool, PoolEffect, ProbeFailed, ServerDown
+from lvskeeper.core.health.spec import CheckSpec, ClientsWay, Phase
+from lvskeeper.core.health.vip_findings import comparisons, find_cause, is_about_vip
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.base.component import Director, Job
 from lvskeeper.daemon.director.programs.attached_programs import AttachedPrograms
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.health.checker import Checker
-from lvskeeper.health.pool import Pool, PoolEffect, ProbeFailed, ServerDown
-from lvskeeper.health.spec import CheckSpec, ClientsWay, Phase
-from lvskeeper.health.vip_findings import comparisons, find_cause, is_about_vip
-from lvskeeper.ipvs.types import DestKey
 from lvskeeper.kernel.bpf.obstacles import Obstacle, receiving_devices
 from lvskeeper.kernel.bpf.vip_check import VipCheckPrograms, give_marks
 from lvskeeper.kernel.network.tc_codec import INGRESS

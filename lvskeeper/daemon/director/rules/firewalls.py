@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, Final, final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.firewall.blocking_rule import BlockingRule
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.director.rules.service_paths import find_blocking, needs_tracking, read_ways
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.firewall.blocking_rule import BlockingRule
 from lvskeeper.kernel.nft.client import Generation
 from lvskeeper.kernel.nft.firewalls import read_firewalls
 from lvskeeper.kernel.system.sysctls import CONNTRACK, read_number
@@ -22,7 +22,7 @@ from lvskeeper.observe.status.views import DirectorView
 from lvskeeper.typing_compat import override
 
 if TYPE_CHECKING:
-    from lvskeeper.firewall.listing import FirewallTable
+    from lvskeeper.core.firewall.listing import FirewallTable
 
 FIREWALL_INTERVAL: Final = 1.0
 """Seconds between two polls of the generation of nftables."""

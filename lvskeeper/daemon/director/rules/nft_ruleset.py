@@ -11,6 +11,20 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.fullnat.nft_parts import COOKIE_TIMEOUT, TABLE, removal
+from lvskeeper.core.fullnat.ruleset import (
+    KEEP,
+    Ruleset,
+    adopting,
+    changes,
+    flood_changes,
+    render,
+    serving_changes,
+)
+from lvskeeper.core.fullnat.synproxy import Cookies, Floods
+from lvskeeper.core.fullnat.table_content import Content
+from lvskeeper.core.fullnat.table_edit import read_translation
+from lvskeeper.core.ipvs.types import Protocol, ServiceKey
 from lvskeeper.daemon.director.base.desired_ruleset import (
     EMPTY,
     Measured,
@@ -21,20 +35,6 @@ from lvskeeper.daemon.director.base.desired_ruleset import (
 from lvskeeper.daemon.runtime.gc_pause import GC
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.fullnat.nft_parts import COOKIE_TIMEOUT, TABLE, removal
-from lvskeeper.fullnat.ruleset import (
-    KEEP,
-    Ruleset,
-    adopting,
-    changes,
-    flood_changes,
-    render,
-    serving_changes,
-)
-from lvskeeper.fullnat.synproxy import Cookies, Floods
-from lvskeeper.fullnat.table_content import Content
-from lvskeeper.fullnat.table_edit import read_translation
-from lvskeeper.ipvs.types import Protocol, ServiceKey
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.nft.client import Nft, NftTimeoutError, table_handle
 from lvskeeper.kernel.nft.cookie_sets import read_answered, read_floods

@@ -7,13 +7,13 @@ the server's. Every check that connects reports the server's options.
 from collections.abc import Iterable
 from typing import Final, final
 
+from lvskeeper.core.fullnat.synproxy import MSS_LIMITS
+from lvskeeper.core.health.spec import TcpOffer
+from lvskeeper.core.ipvs.types import DestKey, ServiceKey
 from lvskeeper.daemon.director.base.desired_ipvs import server_key
 from lvskeeper.daemon.director.base.desired_ruleset import Measured
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
-from lvskeeper.fullnat.synproxy import MSS_LIMITS
-from lvskeeper.health.spec import TcpOffer
-from lvskeeper.ipvs.types import DestKey, ServiceKey
 from lvskeeper.observe.events.syn_cookies import SynProxyMismatch
 from lvskeeper.observe.logs.render import Emit
 

@@ -11,13 +11,13 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.fullnat.synproxy import Floods
+from lvskeeper.core.ipvs.types import ServiceKey
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.director.rules.synproxy_counters import SynproxyCounters
 from lvskeeper.daemon.director.rules.xdp_answers import XdpAnswers
 from lvskeeper.daemon.specs.needed_programs import need_of
-from lvskeeper.fullnat.synproxy import Floods
-from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.bpf.objects import SYN_COOKIES
 from lvskeeper.kernel.bpf.syn_cookies import Answer
 from lvskeeper.observe.events import syn_cookies as events

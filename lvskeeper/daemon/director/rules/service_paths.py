@@ -7,14 +7,14 @@ from typing import Final, final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from lvskeeper.core.firewall.blocked import blocking_rules, drops_replies
+from lvskeeper.core.firewall.blocking_rule import BlockingRule
+from lvskeeper.core.firewall.listing import FirewallTable
+from lvskeeper.core.firewall.packets import ServicePath
+from lvskeeper.core.firewall.programs import TRACK
+from lvskeeper.core.ipvs.types import Forward
 from lvskeeper.daemon.director.base.desired_ipvs import uses_fullnat
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.firewall.blocked import blocking_rules, drops_replies
-from lvskeeper.firewall.blocking_rule import BlockingRule
-from lvskeeper.firewall.listing import FirewallTable
-from lvskeeper.firewall.packets import ServicePath
-from lvskeeper.firewall.programs import TRACK
-from lvskeeper.ipvs.types import Forward
 from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.units import Address
 

@@ -3,9 +3,9 @@
 from collections.abc import Callable, Mapping
 from typing import Final, final
 
+from lvskeeper.core.fullnat.counters import Snapshot, growth, snapshot
+from lvskeeper.core.fullnat.flood import FloodEnded, FloodNews, FloodStarted, FloodWatch
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.fullnat.counters import Snapshot, growth, snapshot
-from lvskeeper.fullnat.flood import FloodEnded, FloodNews, FloodStarted, FloodWatch
 from lvskeeper.kernel.nft.synproxy_stats import read_counters
 from lvskeeper.observe.events import syn_cookies as events
 from lvskeeper.observe.logs.render import Emit

@@ -5,10 +5,10 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Final, final
 
+from lvskeeper.core.ipvs.types import ServiceKey
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import XdpMode
 from lvskeeper.errors import OperatorError, for_operator
-from lvskeeper.ipvs.types import ServiceKey
 from lvskeeper.kernel.bpf.loader import RETRY_INTERVAL
 from lvskeeper.kernel.bpf.syn_cookies import Answer, XdpCookies
 from lvskeeper.kernel.network.rtnetlink import RouteClient

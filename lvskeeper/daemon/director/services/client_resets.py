@@ -12,6 +12,8 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.fullnat.client_resets import TABLE, FailedServer, changes_text, resets_text
+from lvskeeper.core.ipvs.types import DestKey, Entry, Protocol, ServiceKey
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.desired_ipvs import idle_entries
 from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
@@ -19,8 +21,6 @@ from lvskeeper.daemon.director.services.virtual_servers import VirtualServers, V
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.fullnat.client_resets import TABLE, FailedServer, changes_text, resets_text
-from lvskeeper.ipvs.types import DestKey, Entry, Protocol, ServiceKey
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.proc import LISTING_TIMEOUT, clients_of
 from lvskeeper.kernel.network.rtnetlink import ways_out

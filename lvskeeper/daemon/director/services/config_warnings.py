@@ -5,6 +5,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final, TypeAlias
 
+from lvskeeper.core.ipvs.cpu_placement import uncovered
+from lvskeeper.core.ipvs.dialect import Dialect
 from lvskeeper.daemon.director.base.desired_ipvs import local_addresses, local_pools, uses_fullnat
 from lvskeeper.daemon.specs.director import (
     DirectorSpec,
@@ -12,8 +14,6 @@ from lvskeeper.daemon.specs.director import (
     TcpDefence,
     VirtualServerSpec,
 )
-from lvskeeper.ipvs.cpu_placement import uncovered
-from lvskeeper.ipvs.dialect import Dialect
 from lvskeeper.kernel.system.sysctls import ROOT, read_number
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.fullnat import LocalAddressGap, OptionsPassedOver

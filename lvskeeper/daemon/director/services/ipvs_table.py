@@ -16,14 +16,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple, assert_never, final
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from lvskeeper.daemon.director.services.rejected_changes import RejectedChanges
-from lvskeeper.daemon.runtime.time_slice import TimeSlice
-from lvskeeper.daemon.specs.director import VirtualServerSpec
-from lvskeeper.ipvs.desired import render_entry
-from lvskeeper.ipvs.dialect import Traits
-from lvskeeper.ipvs.diff import diff
-from lvskeeper.ipvs.expiry import plan_expiry, services_of_expiry
-from lvskeeper.ipvs.operation import (
+from lvskeeper.core.ipvs.desired import render_entry
+from lvskeeper.core.ipvs.dialect import Traits
+from lvskeeper.core.ipvs.diff import diff
+from lvskeeper.core.ipvs.expiry import plan_expiry, services_of_expiry
+from lvskeeper.core.ipvs.operation import (
     AddDest,
     AddLocal,
     AddService,
@@ -34,7 +31,10 @@ from lvskeeper.ipvs.operation import (
     SetDest,
     SetService,
 )
-from lvskeeper.ipvs.types import DestKey, Entry, Forward, Service, ServiceKey, Table
+from lvskeeper.core.ipvs.types import DestKey, Entry, Forward, Service, ServiceKey, Table
+from lvskeeper.daemon.director.services.rejected_changes import RejectedChanges
+from lvskeeper.daemon.runtime.time_slice import TimeSlice
+from lvskeeper.daemon.specs.director import VirtualServerSpec
 from lvskeeper.kernel.ipvs.client import LOOKUPS, Failure, IpvsClient, LostAnswerError
 from lvskeeper.kernel.ipvs.local_marks import wrong_local_marks
 from lvskeeper.kernel.system.sysctls import read_number, switched_on

@@ -6,16 +6,7 @@ from typing import Final, assert_never, final
 
 import msgspec
 
-from lvskeeper.daemon.director.base.desired_ipvs import server_key
-from lvskeeper.daemon.ipc.channel import Mail
-from lvskeeper.daemon.notify import server_text as alerts
-from lvskeeper.daemon.notify.fifos import Fifos
-from lvskeeper.daemon.notify.script_events import script_events, waiting_event
-from lvskeeper.daemon.notify.script_queue import ScriptOutcome, ScriptQueue
-from lvskeeper.daemon.scripts.runner import ScriptRunner
-from lvskeeper.daemon.specs.common import Script
-from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
-from lvskeeper.health.pool import (
+from lvskeeper.core.health.pool import (
     BackupsRest,
     BackupsServe,
     CheckUnknown,
@@ -33,8 +24,17 @@ from lvskeeper.health.pool import (
     WeightChanged,
     effective_quorum,
 )
-from lvskeeper.health.spec import QuorumSpec
-from lvskeeper.ipvs.types import DestKey
+from lvskeeper.core.health.spec import QuorumSpec
+from lvskeeper.core.ipvs.types import DestKey
+from lvskeeper.daemon.director.base.desired_ipvs import server_key
+from lvskeeper.daemon.ipc.channel import Mail
+from lvskeeper.daemon.notify import server_text as alerts
+from lvskeeper.daemon.notify.fifos import Fifos
+from lvskeeper.daemon.notify.script_events import script_events, waiting_event
+from lvskeeper.daemon.notify.script_queue import ScriptOutcome, ScriptQueue
+from lvskeeper.daemon.scripts.runner import ScriptRunner
+from lvskeeper.daemon.specs.common import Script
+from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.notify import NotifyProblem

@@ -15,10 +15,10 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from lvskeeper.core.ipvs.overrides import Book, Order, Stamp, Subject
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.runtime.saved_file import save_state, this_kernel
 from lvskeeper.errors import ExitStatus, NotStoredError, OperatorError
-from lvskeeper.ipvs.overrides import Book, Order, Stamp, Subject
-from lvskeeper.ipvs.types import DestKey
 from lvskeeper.kernel.system.safe_paths import remove
 from lvskeeper.units import escape_controls
 

@@ -3,12 +3,12 @@
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final
 
+from lvskeeper.core.ipvs.overrides import Kind, Order, Stamp, Subject
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.base.desired_ipvs import server_key
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServerState
 from lvskeeper.daemon.ipc.requests import Override, RequestError
 from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec
-from lvskeeper.ipvs.overrides import Kind, Order, Stamp, Subject
-from lvskeeper.ipvs.types import DestKey
 from lvskeeper.observe.status.nodes import SharedOrder
 from lvskeeper.observe.status.virtual_names import first_unknown, names_of
 from lvskeeper.units import Address, escape_controls, format_address, parse_address

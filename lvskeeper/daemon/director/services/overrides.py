@@ -13,6 +13,18 @@ from typing import Final, assert_never, final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.ipvs.overrides import (
+    Book,
+    Drained,
+    Ended,
+    Kind,
+    Left,
+    Order,
+    Service,
+    Stamp,
+    Subject,
+)
+from lvskeeper.core.ipvs.types import DestKey, Protocol
 from lvskeeper.daemon.director.base.desired_ipvs import names_in_kernel, server_key
 from lvskeeper.daemon.director.base.peer_connections import count_tracked
 from lvskeeper.daemon.director.services.ipvs_table import EXPIRE_NODEST
@@ -30,18 +42,6 @@ from lvskeeper.daemon.ipc.requests import Override, RequestError
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.ipvs.overrides import (
-    Book,
-    Drained,
-    Ended,
-    Kind,
-    Left,
-    Order,
-    Service,
-    Stamp,
-    Subject,
-)
-from lvskeeper.ipvs.types import DestKey, Protocol
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.network.netlink import NetlinkError

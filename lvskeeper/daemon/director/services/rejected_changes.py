@@ -8,10 +8,10 @@ from typing import Final, final
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from lvskeeper.core.ipvs.operation import AddDest, AddService, Operation
+from lvskeeper.core.ipvs.types import DestKey, ServiceKey
 from lvskeeper.daemon.runtime.backoff import Backoff
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
-from lvskeeper.ipvs.operation import AddDest, AddService, Operation
-from lvskeeper.ipvs.types import DestKey, ServiceKey
 from lvskeeper.kernel.ipvs.client import Failure
 from lvskeeper.observe.events import catalogue as events
 

@@ -8,10 +8,10 @@ import time
 from collections.abc import Iterable, Mapping
 from typing import Final, TypeAlias, final
 
+from lvskeeper.core.ipvs.decode_traffic import Traffic, TrafficReader, read_name
+from lvskeeper.core.ipvs.silence import Found, SilenceDetector
+from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Protocol, ServiceKey
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
-from lvskeeper.ipvs.decode_traffic import Traffic, TrafficReader, read_name
-from lvskeeper.ipvs.silence import Found, SilenceDetector
-from lvskeeper.ipvs.types import TRANSLATING, DestKey, Protocol, ServiceKey
 from lvskeeper.kernel.ipvs.proc import has_several_clients
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.logs.render import Emit

@@ -3,11 +3,11 @@
 from collections.abc import Iterable, Mapping
 from typing import final
 
+from lvskeeper.core.health.evidence import Evidence, is_served, last_checked
+from lvskeeper.core.health.pool import Pool
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
-from lvskeeper.health.evidence import Evidence, is_served, last_checked
-from lvskeeper.health.pool import Pool
-from lvskeeper.ipvs.types import DestKey
 from lvskeeper.units import Address
 
 

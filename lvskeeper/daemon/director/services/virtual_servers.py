@@ -9,6 +9,11 @@ from typing import Final, NamedTuple, final
 
 from msgspec import Struct
 
+from lvskeeper.core.health.agent import AgentState
+from lvskeeper.core.health.pool import Pool, PoolEffect, Serving
+from lvskeeper.core.health.slow_start import STEPS, Load, WlcStart, reduce_weights, steps_of
+from lvskeeper.core.ipvs.overrides import Book, Orders
+from lvskeeper.core.ipvs.types import DestKey, ServiceKey
 from lvskeeper.daemon.director.base.desired_ipvs import (
     LocalPools,
     Prior,
@@ -27,11 +32,6 @@ from lvskeeper.daemon.director.services.notifications import DirectorNotifier
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.health.agent import AgentState
-from lvskeeper.health.pool import Pool, PoolEffect, Serving
-from lvskeeper.health.slow_start import STEPS, Load, WlcStart, reduce_weights, steps_of
-from lvskeeper.ipvs.overrides import Book, Orders
-from lvskeeper.ipvs.types import DestKey, ServiceKey
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events.health import SlowStartBegan, SlowStartEnded

@@ -8,8 +8,8 @@ import contextlib
 import socket
 from typing import Final
 
+from lvskeeper.core.health.spec import Source
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.health.spec import Source
 from lvskeeper.probes.errors import ProbeError
 from lvskeeper.probes.sockets import endpoint, open_socket
 from lvskeeper.units import Address

@@ -12,6 +12,9 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.fullnat.conntrackd import PEER_TIMEOUT, Figures, Part, PeerWatch, refresh_pause
+from lvskeeper.core.fullnat.sync_readiness import BACKLOG, Doubt, Facts, Outlook
+from lvskeeper.core.ipvs.dialect import Traits
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.sync.check_sources import check_sources
 from lvskeeper.daemon.director.sync.conntrackd_process import (
@@ -25,9 +28,6 @@ from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.takeover_hold_report import Held, TakeoverHoldReport
 from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
 from lvskeeper.errors import OperatorError, for_operator
-from lvskeeper.fullnat.conntrackd import PEER_TIMEOUT, Figures, Part, PeerWatch, refresh_pause
-from lvskeeper.fullnat.sync_readiness import BACKLOG, Doubt, Facts, Outlook
-from lvskeeper.ipvs.dialect import Traits
 from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.conntrackd import Request
 from lvskeeper.kernel.conntrack.sentinel import Sentinel

@@ -13,11 +13,11 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import Final, TypeAlias, final
 
+from lvskeeper.core.fullnat.conntrackd import Figures, Link, Part, Paths, render
 from lvskeeper.daemon.runtime.backoff import Backoff
 from lvskeeper.daemon.runtime.saved_file import write_whole
 from lvskeeper.daemon.specs.director import StateSyncSpec
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.fullnat.conntrackd import Figures, Link, Part, Paths, render
 from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd, Request
 from lvskeeper.kernel.conntrack.table_size import entry_limit

@@ -8,16 +8,16 @@ from itertools import takewhile
 from math import inf
 from typing import Final, final
 
-from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.ipvs.kernel_info import SyncDaemon
-from lvskeeper.ipvs.sync_messages import (
+from lvskeeper.core.ipvs.kernel_info import SyncDaemon
+from lvskeeper.core.ipvs.sync_messages import (
     OpenConnection,
     decode_beat,
     encode_beat,
     encode_connections,
 )
-from lvskeeper.ipvs.sync_peers import SyncPeers
-from lvskeeper.ipvs.types import TRANSLATING, DestKey, Family, Forward, Protocol, ServiceKey
+from lvskeeper.core.ipvs.sync_peers import SyncPeers
+from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Family, Forward, Protocol, ServiceKey
+from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.ipvs.proc import open_connections
 from lvskeeper.kernel.ipvs.sync_socket import SyncSocket
 

@@ -5,12 +5,12 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.sync_file import SyncFile
 from lvskeeper.daemon.director.sync.ipvs_link import IpvsLink
 from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec, SyncSpec
-from lvskeeper.ipvs.kernel_info import SyncDaemon, SyncState
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.sync_socket import target_of
 from lvskeeper.kernel.network.rtnetlink import index_of

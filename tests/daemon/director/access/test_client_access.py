@@ -24,14 +24,14 @@ from support.fullnat_net import (
     run,
 )
 
-from lvskeeper.access.denials import Denial
-from lvskeeper.access.rules import TABLE
+from lvskeeper.core.access.denials import Denial
+from lvskeeper.core.access.rules import TABLE
+from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.ipc.channel import Stop
 from lvskeeper.daemon.ipc.requests import Deny, GetSnapshot, MergeDenials
 from lvskeeper.daemon.planning.director_start import plan
 from lvskeeper.daemon.specs.director_message import read_director
-from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.status.views import DirectorView
 
@@ -299,7 +299,7 @@ async def test_the_rules_return_after_a_flush(clients, tmp_path, damage):
 
 
 async def test_a_wave_has_two_events_and_names_the_busiest(clients, tmp_path, monkeypatch):
-    monkeypatch.setattr("lvskeeper.access.waves.WAVE_END_DELAY", 1.0)
+    monkeypatch.setattr("lvskeeper.core.access.waves.WAVE_END_DELAY", 1.0)
     async with director(tmp_path) as here:
         await here.applied(service(f"deny {A}\nallow {A} {C}"))
         for who in [A] * 30 + [B] * 2:

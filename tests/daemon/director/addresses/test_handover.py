@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from lvskeeper.core.ipvs.kernel_info import Counters, DestinationStats, ServiceStats
+from lvskeeper.core.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.daemon.director.addresses import handover
-from lvskeeper.ipvs.kernel_info import Counters, DestinationStats, ServiceStats
-from lvskeeper.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.units import parse_address
 
 pytestmark = pytest.mark.asyncio

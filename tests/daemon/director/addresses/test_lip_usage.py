@@ -10,6 +10,11 @@ from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace, run
 from support.lone_component import director_for
 
+from lvskeeper.core.fullnat.capacity import TRIES, Room, Snapshot, State
+from lvskeeper.core.ipvs.desired import render_entry
+from lvskeeper.core.ipvs.dialect import FORK_V2, MAINLINE, Traits
+from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState
+from lvskeeper.core.ipvs.types import DestKey, Entry, Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.addresses.lip_usage import LipUsageMonitor, wanted_entries
 from lvskeeper.daemon.director.base.desired_ipvs import entries, local_pools, make_pool
 from lvskeeper.daemon.director.base.lip_demand import places_of, rooms_of
@@ -22,11 +27,6 @@ from lvskeeper.daemon.specs.director import (
     RealServerSpec,
     VirtualServerSpec,
 )
-from lvskeeper.fullnat.capacity import TRIES, Room, Snapshot, State
-from lvskeeper.ipvs.desired import render_entry
-from lvskeeper.ipvs.dialect import FORK_V2, MAINLINE, Traits
-from lvskeeper.ipvs.kernel_info import SyncDaemon, SyncState
-from lvskeeper.ipvs.types import DestKey, Entry, Family, Forward, Protocol, ServiceKey
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events import fullnat as events
 from lvskeeper.observe.events.event import Event

@@ -13,12 +13,12 @@ from support.director_site import PORTS, Site, configuration, listening, site
 from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace, run
 
+from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.director.addresses import host_addresses as addresses
 from lvskeeper.daemon.director.base.state_file import StateFile
 from lvskeeper.daemon.director.role import DirectorRole
 from lvskeeper.daemon.ipc.channel import Stop
 from lvskeeper.daemon.ipc.requests import Withdraw
-from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.kernel.network.addresses import (
     AddressOutcome,
     Network,

@@ -2,6 +2,27 @@ import pytest
 from msgspec.structs import replace
 from support.ipvs_entries import entry
 
+from lvskeeper.core.health.pool import Pool, QuorumLost
+from lvskeeper.core.health.spec import (
+    CheckKind,
+    CheckSpec,
+    Phase,
+    ProbeResult,
+    QuorumSpec,
+    ScriptRun,
+)
+from lvskeeper.core.ipvs.overrides import Orders
+from lvskeeper.core.ipvs.types import (
+    Destination,
+    DestKey,
+    Entry,
+    Family,
+    Forward,
+    Protocol,
+    Service,
+    ServiceFlag,
+    ServiceKey,
+)
 from lvskeeper.daemon.director.base.desired_ipvs import (
     Prior,
     entries,
@@ -19,20 +40,6 @@ from lvskeeper.daemon.specs.director import (
     RealServerSpec,
     SynProxySpec,
     VirtualServerSpec,
-)
-from lvskeeper.health.pool import Pool, QuorumLost
-from lvskeeper.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, QuorumSpec, ScriptRun
-from lvskeeper.ipvs.overrides import Orders
-from lvskeeper.ipvs.types import (
-    Destination,
-    DestKey,
-    Entry,
-    Family,
-    Forward,
-    Protocol,
-    Service,
-    ServiceFlag,
-    ServiceKey,
 )
 from lvskeeper.units import parse_address
 

@@ -3,6 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
+from lvskeeper.core.fullnat.ruleset import Source
+from lvskeeper.core.fullnat.synproxy import SynProxy
+from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.base.desired_ruleset import EMPTY, ruleset_of, summary, union
 from lvskeeper.daemon.specs.director import (
     DefenceSpec,
@@ -15,9 +18,6 @@ from lvskeeper.daemon.specs.director import (
     TcpDefence,
     VirtualServerSpec,
 )
-from lvskeeper.fullnat.ruleset import Source
-from lvskeeper.fullnat.synproxy import SynProxy
-from lvskeeper.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.units import parse_address
 
 VIP, VIP6 = parse_address("198.51.100.1"), parse_address("2001:db8:f::1")

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
+from lvskeeper.core.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.daemon.director.base.state_file import LastKnownHealth, OwnedState, StateFile
 from lvskeeper.daemon.specs.director import LocalAddressSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.units import parse_address
 
 STATE = OwnedState(

@@ -8,6 +8,9 @@ import pytest
 from msgspec.structs import replace
 from support.fullnat_net import empty_namespace, run
 
+from lvskeeper.core.health.spec import CheckKind, CheckSpec
+from lvskeeper.core.ipvs.dialect import FORK_V2, FORK_V3, MAINLINE, Traits
+from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.base.sysctls import ManagedSysctls
 from lvskeeper.daemon.specs.director import (
     DirectorSpec,
@@ -18,9 +21,6 @@ from lvskeeper.daemon.specs.director import (
     SynProxySpec,
     VirtualServerSpec,
 )
-from lvskeeper.health.spec import CheckKind, CheckSpec
-from lvskeeper.ipvs.dialect import FORK_V2, FORK_V3, MAINLINE, Traits
-from lvskeeper.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events import fullnat as fullnat_events
 from lvskeeper.observe.events.event import Event

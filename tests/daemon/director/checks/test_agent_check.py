@@ -9,8 +9,8 @@ from support.director_site import PORTS, listening, site
 from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace
 
+from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.ipc.requests import GetSnapshot
-from lvskeeper.ipvs.dialect import MAINLINE
 
 pytestmark = [pytest.mark.root, pytest.mark.steady_clock]
 

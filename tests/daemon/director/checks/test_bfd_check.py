@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, Phase
 from lvskeeper.daemon.director.checks.bfd_check import BfdProber
 from lvskeeper.daemon.ipc.bfd import SessionChanged, SessionStatus
-from lvskeeper.health.spec import CheckKind, CheckSpec, Phase
 from lvskeeper.units import parse_address
 
 CHECK = CheckSpec(CheckKind.BFD, parse_address("192.0.2.9"), 80, session="gateway")

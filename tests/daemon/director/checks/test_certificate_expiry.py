@@ -4,15 +4,15 @@ import time
 
 import pytest
 
+from lvskeeper.core.health.checker import Checker
+from lvskeeper.core.health.pool import Pool, Server
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, QuorumSpec, Tls
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.checks.certificate_expiry import (
     DAY,
     MAX_CERTIFICATES,
     CertificateExpiry,
 )
-from lvskeeper.health.checker import Checker
-from lvskeeper.health.pool import Pool, Server
-from lvskeeper.health.spec import CheckKind, CheckSpec, QuorumSpec, Tls
-from lvskeeper.ipvs.types import DestKey
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.health import CertificateExpires
 from lvskeeper.units import parse_address

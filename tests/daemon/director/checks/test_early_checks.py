@@ -23,7 +23,7 @@ from support.fullnat_net import (
     run,
 )
 
-from lvskeeper.ipvs.dialect import MAINLINE
+from lvskeeper.core.ipvs.dialect import MAINLINE
 
 pytestmark = pytest.mark.root
 

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 from support.waiting import LIMIT
 
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, FileNumber, Phase, ProbeResult
 from lvskeeper.daemon.director.checks.file_check import FileProber, result_for
-from lvskeeper.health.spec import CheckKind, CheckSpec, FileNumber, Phase, ProbeResult
 from lvskeeper.observe.events.vrrp import TrackProblem
 from lvskeeper.units import parse_address
 

@@ -14,11 +14,8 @@ from support.http_servers import answer, blackhole, http, serving, tcp
 from support.replacing import replace
 from support.waiting import LIMIT
 
-from lvskeeper.daemon.director.checks import health_loop as health
-from lvskeeper.daemon.director.checks.health_loop import HealthLoop
-from lvskeeper.daemon.ipc.bfd import SessionChanged, SessionStatus
-from lvskeeper.health.checker import State
-from lvskeeper.health.pool import (
+from lvskeeper.core.health.checker import State
+from lvskeeper.core.health.pool import (
     CheckUnknown,
     Pool,
     PoolEffect,
@@ -28,8 +25,8 @@ from lvskeeper.health.pool import (
     ServerUp,
     WeightChanged,
 )
-from lvskeeper.health.schedule import TICKS
-from lvskeeper.health.spec import (
+from lvskeeper.core.health.schedule import TICKS
+from lvskeeper.core.health.spec import (
     CheckKind,
     CheckSpec,
     FileNumber,
@@ -39,7 +36,10 @@ from lvskeeper.health.spec import (
     TcpOffer,
     Udp,
 )
-from lvskeeper.ipvs.types import DestKey
+from lvskeeper.core.ipvs.types import DestKey
+from lvskeeper.daemon.director.checks import health_loop as health
+from lvskeeper.daemon.director.checks.health_loop import HealthLoop
+from lvskeeper.daemon.ipc.bfd import SessionChanged, SessionStatus
 from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]

@@ -18,14 +18,14 @@ from support.replacing import replace
 from support.steady_clock import TICK, loop_delays
 from support.waiting import until
 
+from lvskeeper.core.health import spec as spec_module
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, ScriptRun
 from lvskeeper.daemon.director.checks.health_loop import room_for_probes
 from lvskeeper.daemon.director.checks.script_check import ScriptProber
 from lvskeeper.daemon.notify.fifo_reader import FifoReader
 from lvskeeper.daemon.scripts import host_client as script_link
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.common import Script
-from lvskeeper.health import spec as spec_module
-from lvskeeper.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, ScriptRun
 from lvskeeper.probes import runner as runner_module
 from lvskeeper.probes.runner import ProbeRunner
 from lvskeeper.units import parse_address

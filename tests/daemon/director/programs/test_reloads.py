@@ -12,9 +12,9 @@ from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace, run
 from support.toa import NEEDS_PROGRAMS
 
+from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.ipc.channel import Applied, Failed
 from lvskeeper.daemon.ipc.requests import GetSnapshot
-from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.kernel.bpf import libbpf
 from lvskeeper.kernel.bpf.fast_path import FastPathPrograms
 from lvskeeper.kernel.bpf.toa import DirectorPrograms

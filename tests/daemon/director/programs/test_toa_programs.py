@@ -9,13 +9,13 @@ from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace, run
 from support.toa import NEEDS_PROGRAMS
 
+from lvskeeper.core.fullnat.toa import ToaTables
+from lvskeeper.core.ipvs.dialect import FORK_V3, MAINLINE
+from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.director.programs.toa_programs import ToaPrograms, toa_tables
 from lvskeeper.daemon.ipc.channel import Stop, Stopped
 from lvskeeper.daemon.specs.director_message import read_director
-from lvskeeper.fullnat.toa import ToaTables
-from lvskeeper.ipvs.dialect import FORK_V3, MAINLINE
-from lvskeeper.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.kernel.bpf import libbpf
 from lvskeeper.units import parse_address
 

@@ -10,8 +10,8 @@ from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import namespace, run
 from support.toa import NEEDS_PROGRAMS
 
+from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.ipc.channel import Stop, Stopped
-from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.kernel.bpf import libbpf
 
 pytestmark = [pytest.mark.root, NEEDS_PROGRAMS, pytest.mark.steady_clock(skip=False)]

@@ -19,7 +19,7 @@ from support.fullnat_net import (
 )
 from support.waiting import LIMIT
 
-from lvskeeper.ipvs.dialect import MAINLINE
+from lvskeeper.core.ipvs.dialect import MAINLINE
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock]
 

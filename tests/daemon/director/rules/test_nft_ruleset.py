@@ -14,6 +14,7 @@ from support.fullnat_net import empty_namespace, run
 from support.nft_gate import NftGate
 from support.waiting import until
 
+from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.rules import nft_ruleset as fullnat
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.router.takeover_hold import TakeoverHold
@@ -29,7 +30,6 @@ from lvskeeper.daemon.specs.director import (
     VirtualServerSpec,
 )
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.kernel.nft.client import Nft, NftTimeoutError
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.fullnat import (

@@ -4,6 +4,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from lvskeeper.core.health.spec import TcpOffer
+from lvskeeper.core.ipvs.types import DestKey, Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.rules.server_tcp_options import ServerTcpOptions
 from lvskeeper.daemon.specs.director import (
     DirectorSpec,
@@ -11,8 +13,6 @@ from lvskeeper.daemon.specs.director import (
     SynProxySpec,
     VirtualServerSpec,
 )
-from lvskeeper.health.spec import TcpOffer
-from lvskeeper.ipvs.types import DestKey, Family, Forward, Protocol, ServiceKey
 from lvskeeper.observe.events.syn_cookies import SynProxyMismatch
 from lvskeeper.units import parse_address
 

@@ -28,10 +28,10 @@ from support.toa import NEEDS_PROGRAMS
 from support.waiting import LIMIT
 from support.xdp import receiving_xdp
 
+from lvskeeper.core.fullnat.nft_parts import FLOOD_TIMEOUT
+from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.director.rules import service_cookies, xdp_answers
 from lvskeeper.daemon.director.rules.service_cookies import ServiceCookies
-from lvskeeper.fullnat.nft_parts import FLOOD_TIMEOUT
-from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.lab.longlived import connect_in
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.servers import nginx_server

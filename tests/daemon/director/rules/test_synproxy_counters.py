@@ -11,6 +11,8 @@ from msgspec.structs import replace
 from support.fullnat_net import empty_namespace, run
 from support.waiting import wait_until
 
+from lvskeeper.core.fullnat.flood import FLOOD_END_DELAY
+from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.rules.synproxy_counters import SynproxyCounters
 from lvskeeper.daemon.specs.director import (
     DirectorSpec,
@@ -18,8 +20,6 @@ from lvskeeper.daemon.specs.director import (
     SynProxySpec,
     VirtualServerSpec,
 )
-from lvskeeper.fullnat.flood import FLOOD_END_DELAY
-from lvskeeper.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.kernel.nft.synproxy_stats import read_counters
 from lvskeeper.observe.events.syn_cookies import SynCounters, SynFloodEnded, SynFloodStarted
 from lvskeeper.units import parse_address

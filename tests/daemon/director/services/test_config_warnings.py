@@ -2,6 +2,9 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from lvskeeper.core.ipvs.dialect import Dialect
+from lvskeeper.core.ipvs.sysctl_table import SYSCTLS
+from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.services.config_warnings import (
     config_warnings,
     online_cpus,
@@ -17,9 +20,6 @@ from lvskeeper.daemon.specs.director import (
     TcpDefence,
     VirtualServerSpec,
 )
-from lvskeeper.ipvs.dialect import Dialect
-from lvskeeper.ipvs.sysctl_table import SYSCTLS
-from lvskeeper.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.observe.events.fullnat import LocalAddressGap, OptionsPassedOver
 from lvskeeper.units import parse_address
 

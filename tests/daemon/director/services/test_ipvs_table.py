@@ -11,13 +11,13 @@ from support.bigtable import big_table
 from support.fake_ipvs import FakeIpvs
 from support.ipvs_strategies import KEYS
 
+from lvskeeper.core.ipvs.dialect import MAINLINE
+from lvskeeper.core.ipvs.encode import Command
+from lvskeeper.core.ipvs.operation import AddService, DelDest, DelService, SetDest
+from lvskeeper.core.ipvs.types import SCHEDULERS, Destination, DestKey, Entry, Forward, Service
 from lvskeeper.daemon.director.services import ipvs_table
 from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
 from lvskeeper.daemon.runtime import time_slice
-from lvskeeper.ipvs.dialect import MAINLINE
-from lvskeeper.ipvs.encode import Command
-from lvskeeper.ipvs.operation import AddService, DelDest, DelService, SetDest
-from lvskeeper.ipvs.types import SCHEDULERS, Destination, DestKey, Entry, Forward, Service
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events.event import Event
 from lvskeeper.units import parse_address

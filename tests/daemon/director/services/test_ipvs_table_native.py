@@ -6,11 +6,10 @@ from support.fake_ipvs import EST_DEFAULT, FakeIpvs
 from support.fullnat_net import empty_namespace, run
 from support.ipvs_strategies import KEYS
 
-from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
-from lvskeeper.ipvs.decode import EST_TIMEOUT, has_attribute
-from lvskeeper.ipvs.dialect import FORK_V2, FORK_V3, Traits
-from lvskeeper.ipvs.encode import Command
-from lvskeeper.ipvs.types import (
+from lvskeeper.core.ipvs.decode import EST_TIMEOUT, has_attribute
+from lvskeeper.core.ipvs.dialect import FORK_V2, FORK_V3, Traits
+from lvskeeper.core.ipvs.encode import Command
+from lvskeeper.core.ipvs.types import (
     Destination,
     DestKey,
     Entry,
@@ -20,6 +19,7 @@ from lvskeeper.ipvs.types import (
     ServiceFlag,
     ServiceKey,
 )
+from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.units import Address, parse_address
 

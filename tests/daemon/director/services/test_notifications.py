@@ -10,8 +10,8 @@ from support.director_site import PORTS, Site, configuration, listening, site
 from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace, run
 
+from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.ipc.channel import Mail, Stop
-from lvskeeper.ipvs.dialect import MAINLINE
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock]
 

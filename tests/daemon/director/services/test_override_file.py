@@ -6,12 +6,12 @@ import time
 
 import pytest
 
+from lvskeeper.core.ipvs.overrides import Book, Kind, Order, Stamp, Subject
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.services.override_file import OverrideFile, boot_time
 from lvskeeper.daemon.director.services.overrides import Overrides
 from lvskeeper.daemon.runtime.saved_file import this_kernel
 from lvskeeper.errors import OperatorError
-from lvskeeper.ipvs.overrides import Book, Kind, Order, Stamp, Subject
-from lvskeeper.ipvs.types import DestKey
 from lvskeeper.units import parse_address
 
 FILE = "overrides.json"

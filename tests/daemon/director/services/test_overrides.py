@@ -17,13 +17,13 @@ from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace, run
 from support.waiting import LIMIT
 
+from lvskeeper.core.ipvs.dialect import MAINLINE
+from lvskeeper.core.ipvs.overrides import EMPTY_POLLS
+from lvskeeper.core.ipvs.types import DestKey, Protocol, ServiceFlag
 from lvskeeper.daemon.director.services import overrides
 from lvskeeper.daemon.director.services.override_file import OverrideFile
 from lvskeeper.daemon.ipc.requests import GetSnapshot, ListOverrides, Override
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.ipvs.dialect import MAINLINE
-from lvskeeper.ipvs.overrides import EMPTY_POLLS
-from lvskeeper.ipvs.types import DestKey, Protocol, ServiceFlag
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.observe.status.views import DirectorView, OverridesView
 from lvskeeper.units import parse_address
@@ -381,7 +381,7 @@ async def test_an_override_ends_in_time_even_where_that_cannot_be_saved(
 async def test_more_orders_than_there_is_room_for_are_refused_as_a_whole(
     here: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("lvskeeper.ipvs.overrides.MAX_ORDERS", 1)
+    monkeypatch.setattr("lvskeeper.core.ipvs.overrides.MAX_ORDERS", 1)
     message = await refused(here, "drain", server="127.0.0.1", force=True)
     assert message == "refused: there are 1 orders already"
     assert (await listed(here)).orders == ()

@@ -4,9 +4,9 @@ import errno
 
 from support.ipvs_strategies import KEYS
 
+from lvskeeper.core.ipvs.operation import AddDest, AddService
+from lvskeeper.core.ipvs.types import Destination, DestKey, Forward, Service
 from lvskeeper.daemon.director.services.rejected_changes import RejectedChanges
-from lvskeeper.ipvs.operation import AddDest, AddService
-from lvskeeper.ipvs.types import Destination, DestKey, Forward, Service
 from lvskeeper.kernel.ipvs.client import Failure
 from lvskeeper.units import parse_address
 

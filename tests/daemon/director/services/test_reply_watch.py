@@ -5,16 +5,8 @@ from types import SimpleNamespace
 import pytest
 from support.fake_ipvs import FakeIpvs
 
-from lvskeeper.daemon.director.services import reply_watch
-from lvskeeper.daemon.director.services.reply_watch import ReplyWatch
-from lvskeeper.daemon.specs.director import (
-    DirectorSpec,
-    RealServerSpec,
-    StateSyncSpec,
-    VirtualServerSpec,
-)
-from lvskeeper.ipvs.dialect import MAINLINE
-from lvskeeper.ipvs.types import (
+from lvskeeper.core.ipvs.dialect import MAINLINE
+from lvskeeper.core.ipvs.types import (
     Destination,
     DestKey,
     Entry,
@@ -23,6 +15,14 @@ from lvskeeper.ipvs.types import (
     Protocol,
     Service,
     ServiceKey,
+)
+from lvskeeper.daemon.director.services import reply_watch
+from lvskeeper.daemon.director.services.reply_watch import ReplyWatch
+from lvskeeper.daemon.specs.director import (
+    DirectorSpec,
+    RealServerSpec,
+    StateSyncSpec,
+    VirtualServerSpec,
 )
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events.event import Event

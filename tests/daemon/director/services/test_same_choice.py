@@ -10,11 +10,11 @@ from support.memfiles import MemoryFiles
 
 from lvskeeper.config.diagnostics.source import Surroundings
 from lvskeeper.config.load import load
+from lvskeeper.core.health.pool import Serving, Share
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.director.base.desired_ipvs import entries, server_key
 from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
 from lvskeeper.daemon.specs.director import VirtualServerSpec
-from lvskeeper.health.pool import Serving, Share
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.lab.netns import Namespace, delete, inside, laboratory_prefix, run_ip, set_sysctls
 

@@ -9,7 +9,7 @@ from support.director_site import PORTS, configuration, listening, site
 from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace
 
-from lvskeeper.ipvs.dialect import MAINLINE
+from lvskeeper.core.ipvs.dialect import MAINLINE
 
 pytestmark = [pytest.mark.root, pytest.mark.steady_clock]
 

@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 import pytest
 from support.fake_ipvs import FakeIpvs
 
+from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
 from lvskeeper.daemon.director.services.notifications import DirectorNotifier
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.daemon.specs.director_message import read_director
-from lvskeeper.ipvs.dialect import MAINLINE
 from lvskeeper.kernel.ipvs.client import IpvsClient
 
 if TYPE_CHECKING:

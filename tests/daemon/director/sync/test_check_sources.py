@@ -3,6 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, Source
+from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.sync.check_sources import check_sources
 from lvskeeper.daemon.specs.director import (
     DirectorSpec,
@@ -10,8 +12,6 @@ from lvskeeper.daemon.specs.director import (
     StateSyncSpec,
     VirtualServerSpec,
 )
-from lvskeeper.health.spec import CheckKind, CheckSpec, Source
-from lvskeeper.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.units import format_address, parse_address
 
 VIP, SERVER = parse_address("127.0.0.10"), parse_address("127.0.0.21")

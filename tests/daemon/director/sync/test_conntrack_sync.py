@@ -30,13 +30,13 @@ from support.sync_pair import (
 )
 from support.waiting import LIMIT, until
 
+from lvskeeper.core.fullnat import conntrackd as pure
+from lvskeeper.core.fullnat.nft_parts import TABLE
+from lvskeeper.core.fullnat.sync_readiness import Doubt
 from lvskeeper.daemon.director.sync import conntrack_sync, conntrackd_process
 from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
-from lvskeeper.fullnat import conntrackd as pure
-from lvskeeper.fullnat.nft_parts import TABLE
-from lvskeeper.fullnat.sync_readiness import Doubt
 from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd
 from lvskeeper.kernel.nft.dumps import TableReader

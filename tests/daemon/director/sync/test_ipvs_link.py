@@ -6,9 +6,9 @@ import pytest
 from support.fullnat_net import empty_namespace, run
 from support.waiting import until
 
+from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState
 from lvskeeper.daemon.director.sync.ipvs_link import FILL_TIMEOUT, IpvsLink
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.ipvs.kernel_info import SyncDaemon, SyncState
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio]
 

@@ -1,0 +1,1 @@
+"""Pure logic: no socket, clock, file or process. It takes ``now`` and returns effects."""

@@ -1,0 +1,178 @@
+"""Judges from counters whether a fail-over now would keep connections."""
+
+from collections.abc import Iterator
+from enum import StrEnum
+from typing import Final, NamedTuple, final
+
+from msgspec import Struct
+
+from lvskeeper.core.fullnat.conntrackd import Figures
+
+BACKLOG: Final = 10_000
+"""Unconfirmed messages that are too many: some seconds of a busy director."""
+FAILURE_TIMEOUT: Final = 60.0
+"""Seconds for which a failure counts.
+
+After 30 seconds conntrackd compares its table with the kernel's, and a refresh sends everything to
+the peer again.
+"""
+STALL_INTERVAL: Final = 4.0
+"""Seconds. The peer confirms nothing if the unconfirmed messages grow in two such spans."""
+WINDOW: Final = 300
+"""Messages after which a peer confirms; earlier only if it has sent nothing for a second."""
+REFRESH_TIMEOUT: Final = 5.0
+"""Seconds that a refresh may take, besides :data:`PER_ENTRY_TIMEOUT` for each entry."""
+PER_ENTRY_TIMEOUT: Final = 200e-6
+REFILL_END_DELAY: Final = 0.9
+"""Seconds without a fast growth of the table, after which the master has sent all it has."""
+
+
+@final
+class Doubt(StrEnum):
+    """Reasons why a fail-over would cut some or all connections."""
+
+    ABSENT = "conntrackd is not running"
+    SILENT = "nothing comes from the peer's conntrackd"
+    BEHIND = f"the peer is more than {BACKLOG} messages behind"
+    UNCONFIRMED = "the peer confirms no message: the link works in one direction only"
+    FLUSHED = "this kernel's connections were flushed; the master is sending them again"
+    OVERRUN = "connections came faster than conntrackd could read, within the last minute"
+    FAILED = "messages to or from the peer failed within the last minute"
+    REFUSED = "this kernel refused entries of the peer within the last minute"
+    UNSYNCED = (
+        "IPVS's sync daemon is not running: connections through DR and TUN, persistence and "
+        "connection counts are lost"
+    )
+    UNREACHED = "IPVS's messages do not pass between the directors, so DR and TUN lose connections"
+
+
+_EMPTY: Final = frozenset(
+    {Doubt.ABSENT, Doubt.SILENT, Doubt.FLUSHED, Doubt.UNSYNCED, Doubt.UNREACHED}
+)
+"""The doubts with which a backup may have none of the connections."""
+
+
+@final
+class Facts(Struct, frozen=True):
+    """The results of one poll."""
+
+    running: bool
+    peer: bool | None
+    """Whether the peer's conntrackd is running; ``None`` while unknown."""
+    figures: Figures
+    unsynced: bool = False
+    """Whether IPVS's own sync daemon is configured but not running."""
+    tracks: bool = True
+    """Whether any service needs conntrackd."""
+    direct: bool | None = True
+    """Whether the peer's IPVS gets the connections through DR and TUN; ``None`` while unknown."""
+    entries: int = 0
+    """In the kernel's table."""
+
+
+class _Mark(NamedTuple):
+    """The size of the table at a time; ``None`` before the first poll."""
+
+    at: float
+    entries: int | None
+
+
+@final
+class Outlook:
+    """Judges one poll after the other."""
+
+    def __init__(self) -> None:
+        self._before: Figures | None = None
+        self._seen: dict[Doubt, float] = {}
+        """Time of the last increase of each failure."""
+        self._refresh = 0, 0.0
+        self._refill: _Mark | None = None
+        self._flushed = self._is_settled = False
+        self._span: tuple[float, Figures] | None = None
+        self._stalls = 0
+        self._known: tuple[Doubt, ...] | None = None
+        self.doubts: tuple[Doubt, ...] | None = None
+        """Empty if connections would survive, ``None`` while unknown."""
+
+    @property
+    def is_filled(self) -> bool:
+        """Whether the peer's connections have arrived; a lost update does not count."""
+        return self._is_settled and _EMPTY.isdisjoint(self.doubts or ())
+
+    def on_refresh(self, entries: int, now: float) -> None:
+        """Note that *entries* are sent again; the peer has them, so they are no backlog."""
+        self._refresh = entries, now + REFRESH_TIMEOUT + entries * PER_ENTRY_TIMEOUT
+
+    def on_refill(self, now: float, *, flushed: bool = False) -> None:
+        """Note that the master is about to send all its connections, which this kernel lacks."""
+        self._refill, self._flushed = _Mark(now, None), self._flushed or flushed
+        self._is_settled = False
+
+    def on_poll(self, facts: Facts, now: float) -> bool:
+        """Process *facts* as of *now* (seconds, monotonic); return whether the doubts changed."""
+        found = set(self._doubts_of_conntrackd(facts, now)) if facts.tracks else set()
+        if facts.unsynced:
+            found.add(Doubt.UNSYNCED)
+        elif facts.direct is False:
+            found.add(Doubt.UNREACHED)
+        unknown = facts.direct is None or (
+            facts.tracks and (facts.peer is None or self._refill is not None)
+        )
+        doubts = tuple(doubt for doubt in Doubt if doubt in found)
+        self._is_settled = not unknown
+        self.doubts = None if unknown and not doubts else doubts
+        changed = self.doubts is not None and self.doubts != self._known
+        self._known = self._known if self.doubts is None else self.doubts
+        return changed
+
+    def _doubts_of_conntrackd(self, facts: Facts, now: float) -> Iterator[Doubt]:
+        if not facts.running:
+            self._before = None
+            yield Doubt.ABSENT
+            return
+        figures = facts.figures
+        before, self._before = self._before or figures, figures
+        for doubt, grown in (
+            (Doubt.OVERRUN, figures.overruns - before.overruns),
+            (Doubt.FAILED, figures.errors - before.errors),
+            (Doubt.REFUSED, figures.failed - before.failed),
+        ):
+            # After a restart conntrackd's counters begin at 0.
+            if grown > 0:
+                self._seen[doubt] = now
+        yield from (doubt for doubt, seen in self._seen.items() if now - seen < FAILURE_TIMEOUT)
+
+        self._follow_refill(facts, now)
+        if self._flushed:
+            yield Doubt.FLUSHED
+        stalled = self._is_stalled(before, figures, now)
+        if facts.peer is False:
+            yield Doubt.SILENT
+        elif stalled:
+            yield Doubt.UNCONFIRMED
+        refreshed, until = self._refresh
+        if figures.unconfirmed > BACKLOG + (refreshed if now < until else 0):
+            yield Doubt.BEHIND
+
+    def _follow_refill(self, facts: Facts, now: float) -> None:
+        if self._refill is None:
+            return
+        since, entries = self._refill
+        # New clients let the table grow too, but far more slowly than a refill does.
+        if not facts.peer or entries is None or facts.entries - entries > max(500, entries // 20):
+            self._refill = _Mark(now, facts.entries)
+        elif now - since >= REFILL_END_DELAY:
+            self._refill, self._flushed = None, False
+
+    def _is_stalled(self, before: Figures, figures: Figures, now: float) -> bool:
+        """Return whether the unconfirmed messages have grown with the sent ones for a while."""
+        began, first = self._span or (now, figures)
+        if figures.unconfirmed < before.unconfirmed or self._span is None:
+            self._span, self._stalls = (now, figures), 0
+        elif now - began >= STALL_INTERVAL:
+            least = max(2, (figures.sent - first.sent) // 4)
+            grown = figures.unconfirmed - first.unconfirmed >= least
+            is_busy = figures.received - first.received > now - began + 1
+            grown &= not is_busy or figures.unconfirmed > 2 * WINDOW
+            self._span, self._stalls = (now, figures), self._stalls + 1 if grown else 0
+        return self._stalls > 1

@@ -1,0 +1,233 @@
+"""SYN cookies in front of IPVS on a stock kernel: nft's ``synproxy`` in lvskeeper's table.
+
+Conntrack does not see a client's SYN; the input hook answers it with a cookie. Only after the
+client's ACK the kernel sends its own SYN, which IPVS schedules like the SYN of a local client.
+After that conntrack translates sequence numbers and timestamps as long as the connection lives. So
+the hooks of ``synproxy`` must stay in the kernel while any such connection may be open.
+
+A service with a rate has ordinary connections. Its rules count the SYNs, and send cookies only for
+some seconds after the rate was exceeded.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final, final
+
+from msgspec import Struct, field
+
+from lvskeeper.core.fullnat import cookie_rules
+from lvskeeper.core.fullnat.nft_parts import (
+    CONTAINERS,
+    COOKIE_TIMEOUT,
+    FAMILY,
+    FLOOD_TIMEOUT,
+    MEMBER,
+    TABLE,
+    Chain,
+    Container,
+    Rule,
+    Slot,
+    every_port,
+    family_digit,
+)
+from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
+from lvskeeper.kernel_names import numbered
+
+MSS: Final = {Family.INET: 1460, Family.INET6: 1440}
+"""Bytes. Segment size that clients are offered if the server's is unknown: an Ethernet's."""
+
+WSCALE: Final = 7
+"""Window scale if the server's is unknown: a Linux server with 6 MiB of ``tcp_rmem``.
+
+It is offered before the real server is known, and should match the server's. If it is lower,
+clients see windows smaller than they are. If it is higher, clients overrun the server's window.
+"""
+
+MSS_LIMITS: Final = (536, 65535)
+MAX_WSCALE: Final = 14
+"""RFC 7323, section 2.3."""
+
+HOOKS: Final = tuple(
+    name
+    for name in CONTAINERS
+    if name[:-1] in {"syn_port", "syn_any", "cookie_port", "cookie_any", "direct"}
+)
+"""The maps and sets that stay as long as the hooks do."""
+
+NOTED: Final = tuple(
+    name
+    for name, container in CONTAINERS.items()
+    if container.dynamic and name.startswith(("syn_", "stale"))
+)
+"""The sets that the rules fill."""
+
+
+@final
+class SynProxy(Struct, frozen=True, order=True):
+    """The TCP options that SYN cookies offer to the clients of a service.
+
+    Raises ``ValueError`` if TCP cannot express a number.
+    """
+
+    mss: int
+    wscale: int = WSCALE
+    timestamp: bool = True
+    sack: bool = True
+    above: int = 0
+    """SYNs a second above which the service gets cookies; 0 for always."""
+
+    def __post_init__(self) -> None:
+        if not MSS_LIMITS[0] <= self.mss <= MSS_LIMITS[1]:
+            raise ValueError(f"mss {self.mss} is not within {MSS_LIMITS[0]} to {MSS_LIMITS[1]}")
+        if not 0 <= self.wscale <= MAX_WSCALE:
+            raise ValueError(f"wscale {self.wscale} is not within 0 to {MAX_WSCALE}")
+
+    def statement(self) -> Rule:
+        """Return the rule that answers SYNs, and checks the ACKs that follow."""
+        flags = self._flags()
+        text = " ".join(("synproxy", f"mss {self.mss} wscale {self.wscale}", *flags))
+        reference = " ".join(("synproxy", str(self.mss), str(self.wscale), *sorted(flags)))
+        return Rule(text, (reference,))
+
+    def chains(self, family: Family, *, every_port: bool) -> tuple[Chain, ...]:
+        """Return the chains for services of *family*; their packets go to the last one."""
+        words = (f"syn{family_digit(family)}.{self.mss}-{self.wscale}", *self._flags())
+        name = "-".join(words) + ("-any" if every_port else "")
+        cookies = cookie_rules.answering(name, self.statement(), family, every_port=every_port)
+        if not self.above:
+            return (cookies,)
+        rated = f"{name}-above{self.above}"
+        return cookies, cookie_rules.deciding(
+            rated, self.above, name, family, every_port=every_port
+        )
+
+    def _flags(self) -> list[str]:
+        return ["timestamp"] * self.timestamp + ["sack-perm"] * self.sack
+
+
+@final
+class Floods(Struct, frozen=True):
+    """What the rules have noted; the numbers are the seconds until they forget a service."""
+
+    flooded: Mapping[ServiceKey, float] = field(default_factory=dict)
+    """Services that were above their rate."""
+    sent: Mapping[ServiceKey, float] = field(default_factory=dict)
+    """Services whose clients may still answer a cookie."""
+    devices: frozenset[int] = frozenset()
+    """Indices of the devices at which SYNs got cookies."""
+
+    def commands(self) -> str:
+        """Return what a new table needs, so that cookies go on and stay valid."""
+        lines = []
+        sets = ("syn_flood", self.flooded, FLOOD_TIMEOUT), ("syn_sent", self.sent, COOKIE_TIMEOUT)
+        for prefix, services, life in sets:
+            for key, seconds in services.items():
+                name = f"{prefix}_{'port' if key.port else 'any'}{family_digit(key.family)}"
+                # Rules renew it for the whole life; with less, a saved ruleset would not load
+                times = f"timeout {life}s expires {min(int(seconds) + 1, life)}s"
+                element = f"{CONTAINERS[name].element(key)} {times}"
+                lines.append(f"add element {FAMILY} {numbered(TABLE)} {name} {{ {element} }}\n")
+        return "".join(lines)
+
+
+@final
+class Cookies(Struct, frozen=True):
+    """The services behind SYN cookies.
+
+    Raises ``ValueError`` if a service is not TCP or uses a firewall mark: packets get their mark
+    too late, after the point where conntrack must skip them. The configuration rejects these.
+    """
+
+    proxied: Mapping[ServiceKey, SynProxy] = field(default_factory=dict)
+    direct: frozenset[ServiceKey] = frozenset()
+    """Services with a port that are not proxied, on an address whose port-0 service is proxied."""
+    serverless: frozenset[ServiceKey] = frozenset()
+    """Proxied services that have no server at present.
+
+    IPVS refuses their clients at once, while cookies would let them connect and wait.
+    """
+    hooked: bool = False
+    """Whether the hooks exist even without services."""
+    strip: bool = True
+    """Whether to remove the timestamp from the ACK that ends the handshake with a real server.
+
+    The kernel writes a wrong echo into it. Linux 6.15 and newer drop such an ACK. A protocol in
+    which the server speaks first would then start a second late. Kernels that cannot remove it
+    also do without the reset of a server's old connection.
+    """
+    in_flood: bool = False
+    """Whether a service with a rate sends cookies at present."""
+
+    def __post_init__(self) -> None:
+        for key in self.proxied:
+            if key.fwmark or key.protocol is not Protocol.TCP:
+                raise ValueError(f"{key} cannot be behind SYN cookies")
+
+    @property
+    def used(self) -> bool:
+        """Whether the hooks must be in the kernel."""
+        return self.hooked or bool(self.proxied)
+
+    @property
+    def serving(self) -> frozenset[ServiceKey]:
+        """The services whose clients get cookies at present."""
+        return frozenset(self.proxied.keys() - self.serverless)
+
+    def containers(self) -> tuple[Container, ...]:
+        """Return the maps and sets."""
+        return tuple(CONTAINERS[name] for name in (*HOOKS, *NOTED)) if self.used else ()
+
+    def chains(self) -> tuple[Chain, ...]:
+        """Return the chains of the options in use, and the chains with hooks."""
+        if not self.used:
+            return ()
+        kinds = sorted({(key.family, not key.port, proxy) for key, proxy in self.proxied.items()})
+        answering = dict.fromkeys(
+            chain
+            for family, whole, proxy in kinds
+            for chain in proxy.chains(family, every_port=whole)
+        )
+        sends = self.in_flood or any(not proxy.above for _, _, proxy in kinds)
+        sending = cookie_rules.sending_chains(modern=self.strip) if sends else ()
+        return (_KEEP, *answering, *cookie_rules.lasting_chains(modern=self.strip), *sending)
+
+    def changes_rates(self, new: "Cookies") -> bool:
+        """Return whether a service has another rate in *new*; its element keeps the first one."""
+        return any(
+            proxy.above != new.proxied.get(key, proxy).above
+            for key, proxy in self.proxied.items()
+            if proxy.above
+        )
+
+    def elements(self) -> dict[Slot, str]:
+        """Return the elements of the maps and sets, with their targets."""
+        return dict(self.elements_of(self.proxied.keys() | self.direct))
+
+    def elements_of(self, keys: Iterable[ServiceKey]) -> Iterator[tuple[Slot, str]]:
+        """Return the elements for *keys*."""
+        names: dict[tuple[Family, str, SynProxy], str] = {}
+        for key in keys:
+            digit, kind = family_digit(key.family), "port" if key.port else "any"
+            options = None if key in self.serverless else self.proxied.get(key)
+            if options is not None:
+                answer = (key.family, kind, options)
+                if answer not in names:
+                    names[answer] = options.chains(key.family, every_port=not key.port)[-1].name
+                yield Slot(f"syn_{kind}{digit}", key), names[answer]
+            if options is not None and not options.above:
+                yield Slot(f"cookie_{kind}{digit}", key), MEMBER
+            elif key.port and every_port(key) in self.proxied:
+                yield Slot(f"direct{digit}", key), MEMBER
+
+
+_KEEP: Final = Chain("cookie_keep", (SynProxy(MSS[Family.INET]).statement(),))
+"""No packet passes it: any `synproxy` statement keeps the kernel's hooks, of both families."""
+
+
+def exempt(
+    proxied: Mapping[ServiceKey, SynProxy], others: Iterable[ServiceKey]
+) -> frozenset[ServiceKey]:
+    """Return the unproxied services *others* that a proxied port-0 service would match.
+
+    IPVS prefers a service with a port, so clients must reach it without a cookie.
+    """
+    return frozenset(key for key in others if key.port and every_port(key) in proxied)

@@ -1,0 +1,102 @@
+"""Holds packets for the first seconds after a take-over, instead of answering them with a reset.
+
+A connection from the peer director usually has an entry in this kernel before its packets arrive.
+But the peer's latest messages may still be on their way. Without an entry the kernel would answer
+with RST, which ends the connection. If the packet is dropped instead, the sender repeats it, and
+then it finds its entry.
+
+The rules always exist, and match only packets without a connection. They act while the set ``hold``
+contains the packet's family. The kernel removes that element when its timeout expires, even if
+lvskeeper has died.
+"""
+
+from collections.abc import Iterable
+from typing import Final, final
+
+from msgspec import Struct
+
+from lvskeeper.core.fullnat.nft_parts import (
+    CONTAINERS,
+    INPUT_PRIORITY,
+    MEMBER,
+    SWITCH,
+    Chain,
+    Container,
+    Rule,
+    Slot,
+    family_digit,
+)
+from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
+from lvskeeper.units import Address
+
+SERVERS_COUNTER, CLIENTS_COUNTER = "held_servers", "held_clients"
+"""Named counters: packets of real servers to LIPs, TCP segments of clients to VIPs."""
+
+HELD: Final = "held"
+PRIORITY: Final = INPUT_PRIORITY + 2
+"""After the SYN cookies and the defences.
+
+The SYN cookies separate the ACK of a new client from stray ones, and drop the stray ones. IPVS
+passes stray packets to the host's TCP stack.
+"""
+
+
+@final
+class Hold(Struct, frozen=True):
+    """The addresses whose packets without a connection are held; empty holds nothing."""
+
+    vips: frozenset[Address] = frozenset()
+    """TCP segments to these addresses are held, except SYN."""
+    lips: frozenset[Address] = frozenset()
+    """TCP, UDP and SCTP packets to these addresses are held, except SYN."""
+
+    @property
+    def used(self) -> bool:
+        """Whether there is anything to hold."""
+        return bool(self.vips or self.lips)
+
+    def counters(self) -> tuple[str, ...]:
+        """Return the named counters."""
+        return (SERVERS_COUNTER, CLIENTS_COUNTER) if self.used else ()
+
+    def containers(self) -> tuple[Container, ...]:
+        """Return the sets."""
+        names = (SWITCH, *(f"hold_{kind}{digit}" for digit in "46" for kind in ("vip", "lip")))
+        return tuple(CONTAINERS[name] for name in names) if self.used else ()
+
+    def chains(self) -> tuple[Chain, ...]:
+        """Return the chain that drops packets, and the chain with the hook."""
+        return (_DROPPING, _INPUT) if self.used else ()
+
+    def elements(self) -> dict[Slot, str]:
+        """Return the elements of the sets of addresses."""
+        return dict.fromkeys((*_slots("vip", self.vips), *_slots("lip", self.lips)), MEMBER)
+
+
+def _slots(kind: str, addresses: Iterable[Address]) -> Iterable[Slot]:
+    for address in addresses:
+        key = ServiceKey(Family.of(address), Protocol.TCP, address)
+        yield Slot(f"hold_{kind}{family_digit(key.family)}", key)
+
+
+def _drop(match: str, container: str, counter: str) -> Rule:
+    references = (f"@{container}", counter, "drop")
+    return Rule(f"{match} @{container} counter name {counter} drop", references)
+
+
+_OF_SERVERS: Final = "meta l4proto { tcp, udp, sctp }"
+_DROPPING: Final = Chain(
+    HELD,
+    (
+        Rule("tcp flags & (fin | syn | rst | ack) == syn accept", ("accept",)),
+        _drop(f"{_OF_SERVERS} ip daddr", "hold_lip4", SERVERS_COUNTER),
+        _drop(f"{_OF_SERVERS} ip6 daddr", "hold_lip6", SERVERS_COUNTER),
+        _drop("meta l4proto tcp ip daddr", "hold_vip4", CLIENTS_COUNTER),
+        _drop("meta l4proto tcp ip6 daddr", "hold_vip6", CLIENTS_COUNTER),
+    ),
+)
+_INPUT: Final = Chain(
+    SWITCH,
+    (Rule(f"ct state new,invalid meta nfproto @{SWITCH} goto {HELD}", (f"@{SWITCH}",)),),
+    f"filter input {PRIORITY}",
+)

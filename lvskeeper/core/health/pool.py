@@ -1,0 +1,612 @@
+"""Health of one virtual server: its real servers, their checks, and the quorum.
+
+A real server is up while all its checks are up; a server without checks is always up. A check may
+give its server another weight than the configured one. If several do, their differences from the
+configured weight are added; the sum is never below 0 or above 2^31 - 1. An agent's 0 always holds.
+
+A server that is up with weight 0 stays live, whatever has set that weight, and keeps its clients.
+
+The quorum follows keepalived (``update_quorum_state``). It is gained when the weight of the live
+servers reaches ``quorum + hysteresis``, and lost when that weight is 0 or below ``quorum -
+hysteresis``. Without quorum the sorry server, if there is one, serves alone; otherwise the live
+servers go on.
+
+Backup servers replace the others while these have no quorum, or too many of them are down. They do
+not count for the quorum. A server that has served keeps its connections while the others serve: it
+stays live with weight 0. The sorry server serves if no backup server is up either.
+"""
+
+from collections.abc import Hashable, Iterable, Iterator, Mapping
+from math import inf
+from types import MappingProxyType
+from typing import Final, Generic, TypeAlias, TypeVar, assert_never, final
+
+import msgspec
+
+from lvskeeper.core.health.agent import SILENCE, AgentState
+from lvskeeper.core.health.checker import (
+    CheckBroken,
+    CheckDown,
+    CheckEffect,
+    Checker,
+    CheckFailed,
+    CheckHeld,
+    CheckUp,
+    IllegalTransitionError,
+)
+from lvskeeper.core.health.schedule import first_delay, spread
+from lvskeeper.core.health.spec import CheckSpec, ProbeResult, QuorumSpec
+
+K = TypeVar("K", bound=Hashable)
+
+MAX_WEIGHT: Final = 2**31 - 1
+
+
+@final
+class Server(msgspec.Struct, Generic[K], frozen=True):
+    """A real server of the pool. *key* is the caller's name for it, unique in the pool."""
+
+    key: K
+    weight: int = 1
+    checks: tuple[CheckSpec, ...] = ()
+    backup: bool = False
+
+
+@final
+class PoolServer(msgspec.Struct, eq=False, gc=False):
+    """A real server with its state, for reading only."""
+
+    configured: int
+    """Its weight in the configuration."""
+    checkers: tuple[Checker, ...]
+    up: bool
+    """Whether all its checks are up."""
+    weight: int
+    """Its weight while it serves, with the changes by its checks."""
+    since: float
+    """Since when it has been up, or down."""
+    backup: bool = False
+    served: bool = False
+    """Whether it has got clients since it came up; only known if there are backup servers."""
+    weighted_since: float = -inf
+    """When its weight last rose from 0."""
+
+    @property
+    def returned(self) -> float:
+        """Since when it has been up with a weight."""
+        return max(self.since, self.weighted_since)
+
+
+@final
+class ServerUp(msgspec.Struct, Generic[K], frozen=True):
+    """A real server may serve from now on; without a *result*, a reload has dropped its check."""
+
+    key: K
+    check: CheckSpec | None = None
+    result: ProbeResult | None = None
+
+
+@final
+class ServerDown(msgspec.Struct, Generic[K], frozen=True):
+    """A real server must stop serving; *result* is the reason, *attempts* the number of probes."""
+
+    key: K
+    check: CheckSpec
+    result: ProbeResult
+    attempts: int
+
+
+@final
+class ProbeFailed(msgspec.Struct, Generic[K], frozen=True):
+    """A failure that does not decide yet: number *attempt* of the *attempts* that are needed."""
+
+    key: K
+    check: CheckSpec
+    result: ProbeResult
+    attempt: int
+    attempts: int
+
+
+@final
+class ProbeBroken(msgspec.Struct, Generic[K], frozen=True):
+    """The director could not probe, so nothing is known about the server."""
+
+    key: K
+    check: CheckSpec
+    result: ProbeResult
+
+
+@final
+class ServerHeld(msgspec.Struct, Generic[K], frozen=True):
+    """A server would be up, but it flaps: its check must succeed for *seconds* more."""
+
+    key: K
+    check: CheckSpec
+    seconds: float
+
+
+@final
+class CheckUnknown(msgspec.Struct, Generic[K], frozen=True):
+    """A check had no result for *seconds*; its server stays as it is."""
+
+    key: K
+    check: CheckSpec
+    seconds: float
+
+
+@final
+class WeightChanged(msgspec.Struct, Generic[K], frozen=True):
+    """A check has given its server another weight."""
+
+    key: K
+    check: CheckSpec
+    before: int
+    weight: int
+
+
+@final
+class QuorumGained(msgspec.Struct, frozen=True):
+    """The live *weight* has reached the *needed* one."""
+
+    weight: int
+    needed: int
+    sorry: bool = True
+    """Whether this also ends the work of the sorry server, if there is one."""
+
+
+@final
+class QuorumLost(msgspec.Struct, frozen=True):
+    """The live *weight* is 0 or below *needed*."""
+
+    weight: int
+    needed: int
+    sorry: bool = True
+    """Whether the sorry server takes over, if there is one, and not the backup servers."""
+
+
+@final
+class QuorumPresent(msgspec.Struct, frozen=True):
+    """The pool starts with its quorum: its servers count as up until a check fails.
+
+    This is not a transition, but it is reported like one, as in keepalived.
+    """
+
+    weight: int
+    needed: int
+
+
+@final
+class QuorumMissing(msgspec.Struct, frozen=True):
+    """The pool starts below the *needed* weight, so the sorry server serves from the start.
+
+    This is not a transition, but with a sorry server it is reported like one, as in keepalived.
+    """
+
+    weight: int
+    needed: int
+    known: bool = False
+    """Whether an earlier director had already recorded this state."""
+
+
+@final
+class BackupsServe(msgspec.Struct, frozen=True):
+    """Backup servers replace the others: *down* of *servers* are down, or the quorum is lost."""
+
+    down: int
+    servers: int
+
+
+@final
+class BackupsRest(msgspec.Struct, frozen=True):
+    """The other servers serve again, or no backup server is up (then *up* is false)."""
+
+    up: bool
+
+
+PoolEffect: TypeAlias = (
+    ServerUp[K]
+    | ServerDown[K]
+    | ProbeFailed[K]
+    | ProbeBroken[K]
+    | ServerHeld[K]
+    | CheckUnknown[K]
+    | WeightChanged[K]
+    | QuorumGained
+    | QuorumLost
+    | QuorumPresent
+    | QuorumMissing
+    | BackupsServe
+    | BackupsRest
+)
+
+
+@final
+class Share(msgspec.Struct, Generic[K], frozen=True):
+    """One real server's part of the service; *weight* is 0 unless it is *live*."""
+
+    key: K
+    live: bool
+    weight: int
+
+
+@final
+class Serving(msgspec.Struct, Generic[K], frozen=True):
+    """Which servers serve: all real servers in configured order, and the sorry server.
+
+    A server that is not live leaves the table, or stays with weight 0 if it has
+    ``inhibit_on_failure``. While *sorry* is true, only servers with weight 0 are live: they keep
+    their connections.
+    """
+
+    servers: tuple[Share[K], ...]
+    sorry: bool
+
+
+def effective_quorum(spec: QuorumSpec, total: int) -> QuorumSpec:
+    """Return *spec* limited to what servers of *total* weight can reach, as keepalived does.
+
+    The quorum is at most *total*, and the hysteresis is below the quorum. One fault of keepalived
+    is corrected: if all weights are 0, its hysteresis wraps around to 2^32 - 1. Here the quorum
+    stays at 1, so that it is simply not gained.
+    """
+    quorum = max(1, min(spec.quorum, total))
+    return QuorumSpec(quorum, min(spec.hysteresis, quorum - 1))
+
+
+@final
+class Pool(Generic[K]):
+    """State of one virtual server. Call :meth:`start` or :meth:`carry` once before any result."""
+
+    def __init__(
+        self,
+        servers: Iterable[Server[K]],
+        quorum: QuorumSpec,
+        now: float,
+        *,
+        threshold: int = 100,
+        alpha: bool = False,
+        sorry: bool = False,
+        priors: Mapping[K, bool] = MappingProxyType({}),
+        weights: Mapping[K, int] = MappingProxyType({}),
+        ordered: Mapping[K, int] = MappingProxyType({}),
+        had_quorum: bool | None = None,
+        agents: Mapping[str, AgentState] = MappingProxyType({}),
+    ) -> None:
+        """Create a pool at the time *now*.
+
+        The backup servers serve from the time when *threshold* percent of the others are down.
+        *sorry* says whether there is a sorry server. *priors* contains the present state of servers
+        in the kernel's table, *weights* the weights that checks had given them. *ordered* contains
+        weights set by an operator, which have priority. *had_quorum* is the earlier state of the
+        quorum; with ``None``, alpha and weight decide. *agents* has what the agents said last.
+
+        If a server has two checks with the same target, the first one counts. Raises ``ValueError``
+        if two servers have the same key.
+        """
+        self._servers: dict[K, PoolServer] = {}
+        self._adopted = dict(weights)
+        self._ordered = dict(ordered)
+        places: Iterator[tuple[float, float]] | None = None
+        for server in servers:
+            key = server.key
+            if key in self._servers:
+                raise ValueError(f"two servers of the pool are called {key}")
+            places = places or spread(str(key))
+            prior = priors.get(key)
+            up, checkers, asks_agent = True, [], False
+            for spec in _unique(server.checks):
+                place, phase = next(places)
+                own, weight = prior, None
+                if spec.agent is not None:
+                    said, asks_agent = agents.get(spec.agent_name, SILENCE), True
+                    own, weight = said.up, said.weight(server.weight)
+                serving = (not spec.alpha) if own is None else own
+                up = up and serving
+                due = now + first_delay(spec, place, serving=serving)
+                checkers.append(Checker(spec, due, own, phase, place, weight=weight))
+            weight = self._ordered.get(key, self._adopted.get(key, server.weight))
+            made = self._servers[key] = PoolServer(
+                server.weight, tuple(checkers), up, weight, now, server.backup, bool(prior)
+            )
+            if asks_agent:
+                made.weight = self._weigh(key, made)
+        self._alpha = alpha
+        self._sorry = sorry
+        self._threshold = threshold
+        self._has_backups = any(server.backup for server in self._servers.values())
+        self._backups_serve = False
+        primary = [server for server in self._servers.values() if not server.backup]
+        total = sum([server.configured for server in primary])
+        self._quorum = effective_quorum(quorum, total)
+        self._quorum_since = now
+        self._started = False
+        self._past_quorum = had_quorum is not None
+        if had_quorum is not None:
+            self._has_quorum = had_quorum
+        else:
+            self._has_quorum = not alpha and self.live_weight >= self.gain_at
+
+    @property
+    def servers(self) -> Mapping[K, PoolServer]:
+        """All real servers in configured order. The mapping is read-only."""
+        return MappingProxyType(self._servers)
+
+    @property
+    def checkers(self) -> Iterator[tuple[K, Checker]]:
+        """All checks, each with the key of its server."""
+        return (
+            (key, checker) for key, server in self._servers.items() for checker in server.checkers
+        )
+
+    def has(self, key: K, checker: Checker) -> bool:
+        """Return whether the server *key* has this check; a reload may have removed it."""
+        server = self._servers.get(key)
+        return server is not None and any(other is checker for other in server.checkers)
+
+    @property
+    def has_quorum(self) -> bool:
+        """Whether the quorum is gained."""
+        return self._has_quorum
+
+    @property
+    def backups_serve(self) -> bool:
+        """Whether the backup servers replace the others."""
+        return self._backups_serve
+
+    @property
+    def is_served(self) -> bool:
+        """Whether clients may come: there is a quorum, or the backup servers serve."""
+        return self._has_quorum or self._backups_serve
+
+    @property
+    def quorum_since(self) -> float:
+        """Since when the quorum has been gained, or lost."""
+        return self._quorum_since
+
+    @property
+    def gain_at(self) -> int:
+        """Live weight at which the quorum is gained."""
+        return self._quorum.quorum + self._quorum.hysteresis
+
+    @property
+    def lose_below(self) -> int:
+        """Live weight below which the quorum is lost."""
+        return self._quorum.quorum - self._quorum.hysteresis
+
+    @property
+    def quorum(self) -> QuorumSpec:
+        """The quorum and hysteresis in force."""
+        return self._quorum
+
+    @property
+    def live_weight(self) -> int:
+        """Weight of the servers that are up, also while others serve; without backup servers."""
+        return sum(
+            [server.weight for server in self._servers.values() if server.up and not server.backup]
+        )
+
+    def serving(self) -> Serving[K]:
+        """Return which servers serve now."""
+        backups = self._backups_serve
+        sorry = self._sorry and not self._has_quorum and not backups
+        shares = []
+        for key, server in self._servers.items():
+            live = server.up and (not sorry or not server.weight)
+            weight = server.weight if live else 0
+            if live and server.backup is not backups:
+                live, weight = server.served, 0
+            shares.append(Share(key, live, weight))
+        return Serving(tuple(shares), sorry)
+
+    def start(self) -> list[PoolEffect[K]]:
+        """Start, and return the effects to report at once.
+
+        An adopted state is not reported. With alpha the first gain of the quorum is a normal event;
+        without it, an initial quorum is reported as such. A start without quorum is reported,
+        unless alpha explains it and no sorry server serves.
+        """
+        self._begin()
+        effects: list[PoolEffect[K]] = [*self._update_quorum(self._quorum_since)]
+        if not effects and self._has_quorum and not self._past_quorum:
+            effects.append(QuorumPresent(self.live_weight, self.gain_at))
+        if not effects and not self._has_quorum and (self._sorry or not self._alpha):
+            effects.append(QuorumMissing(self.live_weight, self.gain_at, known=self._past_quorum))
+        return effects + self._update_backups()
+
+    def carry(self, old: "Pool[K]") -> list[PoolEffect[K]]:
+        """Start with the state of *old* after a reload; *old* must not be used any more.
+
+        Checks with the same server and target continue with the new times, with their running
+        probes. Other checks of an existing server start from its present state. New servers start
+        according to alpha.
+        """
+        self._begin()
+        now = self._quorum_since
+        self._adopted = {
+            key: weight
+            for key, weight in old._adopted.items()  # noqa: SLF001 - the same class
+            if key in self._servers
+            and any(checker.spec.weighs for checker in self._servers[key].checkers)
+        }
+        effects: list[PoolEffect[K]] = []
+        for key, server in self._servers.items():
+            before = old.servers.get(key)
+            if before is not None:
+                server.checkers = _continued(server.checkers, before, now)
+                server.up = _all_up(server.checkers)
+                server.served = before.served
+                server.weight, server.weighted_since = before.weight, before.weighted_since
+                if server.up is before.up:
+                    server.since = before.since
+                elif server.up:
+                    effects.append(ServerUp(key))
+            self._set_weight(key, server, now)
+        self._has_quorum = old.has_quorum
+        self._quorum_since = old.quorum_since
+        self._backups_serve = old.backups_serve
+        return effects + self._update(now)
+
+    def order(self, weights: Mapping[K, int], now: float) -> list[PoolEffect[K]]:
+        """Give servers the *weights* that an operator has ordered, and all others their own."""
+        self._ordered = dict(weights)
+        for key, server in self._servers.items():
+            self._set_weight(key, server, now)
+        return self._update(now)
+
+    def on_silence(self, key: K, checker: Checker, now: float) -> list[PoolEffect[K]]:
+        """Return the effects of a check of *key* that may have had no result for long."""
+        return [
+            CheckUnknown(key, checker.spec, silence.seconds) for silence in checker.on_silence(now)
+        ]
+
+    def on_result(
+        self, key: K, checker: Checker, result: ProbeResult, now: float
+    ) -> list[PoolEffect[K]]:
+        """Process the result of a check of *key* and return the effects, server before quorum.
+
+        Raises ``KeyError`` if *key* is not in the pool.
+        """
+        if not self._started:
+            raise IllegalTransitionError("a result before start or carry")
+        server = self._servers[key]
+        weight, shift = checker.weight, checker.shift
+        turned = checker.on_result(result, now)
+        # A check's own answer, even without a weight, replaces the adopted weight.
+        known = result.ok or result.agent is not None
+        answered = key in self._adopted and known and checker.spec.weighs
+        if answered:
+            del self._adopted[key]
+        if not (turned or answered) and weight == checker.weight and shift == checker.shift:
+            return []  # the usual case, thousands of times a second
+        effects: list[PoolEffect[K]] = []
+        flipped = False
+        before = server.weight
+        self._set_weight(key, server, now)
+        if changed := server.weight != before:
+            effects.append(WeightChanged(key, checker.spec, before, server.weight))
+        for effect in turned:
+            if isinstance(effect, CheckUp | CheckDown):
+                if _all_up(server.checkers) is server.up:
+                    continue  # another check keeps the server's state
+                server.up, server.since, flipped = not server.up, now, True
+            effects.append(_of_server(key, checker.spec, effect))
+        return effects + self._update(now) if flipped or changed else effects
+
+    def _begin(self) -> None:
+        if self._started:
+            raise IllegalTransitionError("the pool has begun already")
+        self._started = True
+
+    def _set_weight(self, key: K, server: PoolServer, now: float) -> None:
+        before, server.weight = server.weight, self._weigh(key, server)
+        if server.weight and not before:
+            server.weighted_since = now
+
+    def _weigh(self, key: K, server: PoolServer) -> int:
+        """Return the weight of a server: the ordered weight, or the result of its checks."""
+        if (ordered := self._ordered.get(key)) is not None:
+            return ordered
+        base = weight = server.configured
+        answered = False
+        for checker in server.checkers:
+            if checker.weight == 0 and checker.spec.agent is not None:
+                return 0
+            if checker.weight is not None:
+                answered = True
+                weight += checker.weight - base
+            if checker.shift is not None:
+                answered = True
+                weight += checker.shift
+        return max(0, min(weight, MAX_WEIGHT)) if answered else self._adopted.get(key, base)
+
+    def _update(self, now: float) -> list[PoolEffect[K]]:
+        """Return the effects of changed servers on the quorum and the backup servers."""
+        before = self._backups_serve
+        effects = self._update_quorum(now)
+        more = self._update_backups()
+        if effects and (before or self._backups_serve):
+            effects = [msgspec.structs.replace(effect, sorry=False) for effect in effects]
+        return [*effects, *more]
+
+    def _update_quorum(self, now: float) -> list[QuorumGained | QuorumLost]:
+        weight = self.live_weight
+        if not self._has_quorum and weight >= self.gain_at:
+            self._has_quorum, self._quorum_since = True, now
+            return [QuorumGained(weight, self.gain_at)]
+        # The effective quorum makes the lower limit at least 1, so a weight of 0 is below it.
+        if self._has_quorum and weight < self.lose_below:
+            self._has_quorum, self._quorum_since = False, now
+            return [QuorumLost(weight, self.lose_below)]
+        return []
+
+    def _update_backups(self) -> list[BackupsServe | BackupsRest]:
+        before = self._backups_serve
+        if not (self._has_backups or before):
+            return []
+        others = [server for server in self._servers.values() if not server.backup]
+        down = sum([not server.up for server in others])
+        needed = not self._has_quorum or down * 100 >= self._threshold * len(others)
+        ready = any(
+            server.backup and server.up and server.weight for server in self._servers.values()
+        )
+        self._backups_serve = needed and ready
+        for server in self._servers.values():
+            server.served = server.up and (server.served or server.backup is self._backups_serve)
+        if self._backups_serve is before:
+            return []
+        return [BackupsServe(down, len(others)) if self._backups_serve else BackupsRest(ready)]
+
+
+def _of_server(key: K, spec: CheckSpec, effect: CheckEffect) -> PoolEffect[K]:
+    """Return the effect on the server for an effect of its check."""
+    match effect:
+        case CheckFailed(result=result, attempt=attempt, attempts=attempts):
+            return ProbeFailed(key, spec, result, attempt, attempts)
+        case CheckBroken(result=result):
+            return ProbeBroken(key, spec, result)
+        case CheckHeld(seconds=seconds):
+            return ServerHeld(key, spec, seconds)
+        case CheckUp(result=result):
+            return ServerUp(key, spec, result)
+        case CheckDown(result=result, attempts=attempts):
+            return ServerDown(key, spec, result, attempts)
+        case _:
+            assert_never(effect)
+
+
+def _unique(checks: tuple[CheckSpec, ...]) -> Iterable[CheckSpec]:
+    """Return the first of the *checks* with each target."""
+    if len(checks) < 2:
+        return checks  # the usual case, and a comparison of targets takes long
+    found: dict[CheckSpec, CheckSpec] = {}
+    for spec in checks:
+        found.setdefault(spec.target, spec)
+    return found.values()
+
+
+def _all_up(checkers: Iterable[Checker]) -> bool:
+    for checker in checkers:  # noqa: SIM110 - all() takes twice as long
+        if not checker.up:
+            return False
+    return True
+
+
+def _continued(
+    checkers: tuple[Checker, ...], before: PoolServer, now: float
+) -> tuple[Checker, ...]:
+    """Return *checkers* after a reload; those that the server had *before* continue."""
+    if [checker.spec for checker in checkers] == [checker.spec for checker in before.checkers]:
+        for fresh, old in zip(checkers, before.checkers, strict=True):
+            old.follow(fresh.spec, now)
+        return before.checkers  # the usual case, and a comparison of targets takes long
+    known = {checker.spec.target: checker for checker in before.checkers}
+    found = []
+    for checker in checkers:
+        if (same := known.get(checker.spec.target)) is not None:
+            same.follow(checker.spec, now)
+            found.append(same)
+        else:
+            if checker.spec.agent is None:
+                checker.prior = before.up
+            found.append(checker)
+    return tuple(found)

@@ -1,0 +1,72 @@
+"""The operations that make the kernel forget the connections of some real servers only.
+
+IPVS has no command for that. But if a server is deleted while ``expire_nodest_conn`` is 1, Linux
+5.9 and newer soon forget the connections of all servers that are not in the table. So the other
+absent servers are in the table for that moment, with weight 0.
+"""
+
+from collections.abc import Set as AbstractSet
+from typing import Final, NamedTuple
+
+from lvskeeper.core.ipvs.operation import AddDest, DelDest, Operation
+from lvskeeper.core.ipvs.types import DestKey, ServiceKey, Table
+
+_HASHING: Final = frozenset({"sh", "mh", "dh"})
+
+
+class Expiry(NamedTuple):
+    """Three steps, after which the table is as before."""
+
+    before: list[Operation]
+    deleting: list[Operation]
+    """Must be sent while the sysctl is 1."""
+    after: list[Operation]
+    """Must wait until the kernel has gone through its connections."""
+    rejects: bool
+    """Whether a hash may choose a server with weight 0 meanwhile, and so reject a client."""
+
+
+def services_of_expiry(
+    desired: Table, idle: Table, failed: AbstractSet[tuple[ServiceKey, DestKey]]
+) -> set[ServiceKey]:
+    """Return the services that :func:`plan_expiry` needs.
+
+    One deletion ends the connections of all absent servers. So of the services whose idle servers
+    have all failed and left, one is enough.
+    """
+    needed, enough = set(), set[ServiceKey]()
+    for key in idle.keys() & desired.keys():
+        present = desired[key].destinations
+        if any(name in present or (key, name) not in failed for name in idle[key].destinations):
+            needed.add(key)
+        elif not enough:
+            enough.add(key)
+    return needed | enough
+
+
+def plan_expiry(
+    actual: Table, idle: Table, failed: AbstractSet[tuple[ServiceKey, DestKey]]
+) -> Expiry:
+    """Return the steps that end the connections of *failed* in the table *actual*.
+
+    *idle* has all servers that do not serve, with weight 0. A server that serves again in *actual*
+    keeps its connections.
+    """
+    before: list[Operation] = []
+    deleting: list[Operation] = []
+    after: list[Operation] = []
+    rejects = False
+    for key, entry in actual.items():
+        for name, server in idle[key].destinations.items():
+            present = entry.destinations.get(name)
+            if (key, name) not in failed:
+                if present is None:
+                    before.append(AddDest(key, server))
+                    after.append(DelDest(key, server))
+                    rejects |= entry.service.scheduler in _HASHING
+            elif present is None:
+                deleting += [AddDest(key, server), DelDest(key, server)]
+            elif not present.weight:
+                deleting.append(DelDest(key, present))
+                after.append(AddDest(key, present))
+    return Expiry(before, deleting, after, rejects)

@@ -1,0 +1,390 @@
+"""Operators' orders for real servers at runtime: drains, weights, disabled virtual servers.
+
+An order ends when it is lifted, when it expires, or some time after its subject has left the
+configuration. A drain sets weight 0 until the server's connections have ended or its deadline has
+passed; then the server leaves the table. The module is pure: ``now`` is the monotonic clock of one
+boot, so that orders survive a restart of the daemon. The daemon applies the result of
+:meth:`Book.orders_of`.
+
+Directors may share orders. For each subject the latest one holds, and the stamp of an ended one is
+kept, so that a director that was away does not bring an older one back.
+
+Only the time of day says how old an order from before a reboot is, and that clock may be wrong at
+first. So such an order follows each step of the clock, and comes back if it has ended too early.
+"""
+
+from collections.abc import Iterable, Mapping
+from collections.abc import Set as AbstractSet
+from enum import Enum
+from heapq import nlargest
+from math import nextafter
+from operator import itemgetter
+from typing import Final, NamedTuple, TypeAlias, final
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from lvskeeper.core.ipvs.types import DestKey
+
+ORPHAN_TIMEOUT: Final = 3600.0
+"""Seconds that an order waits after its subject has left the configuration.
+
+The subject may come back: after a roll-back, or after a deployment that removes the server from the
+file during the work on it.
+"""
+
+EMPTY_POLLS: Final = 2
+"""Consecutive polls that must find no connection: one may have been scheduled before weight 0."""
+
+MAX_ORDERS: Final = 10_000
+"""Orders in force, and as many ended ones."""
+MIN_CLOCK_STEP: Final = 1.0
+"""Seconds. Orders from before a reboot ignore smaller changes of the time of day."""
+
+
+@final
+class Kind(Enum):
+    """Kind of an order; the value is the name of the command."""
+
+    DRAIN = "drain"
+    WEIGHT = "weight"
+    DISABLE = "disable"
+    """Drain all real servers of a virtual server; a sorry server takes over."""
+
+
+@final
+class Subject(NamedTuple):
+    """The subject of an order: a real server of a virtual server, or the whole virtual server."""
+
+    virtual: str
+    server: DestKey | None = None
+
+    def __str__(self) -> str:
+        return f"{self.server} of {self.virtual}" if self.server else self.virtual
+
+
+@final
+class Stamp(NamedTuple):
+    """When and where an order was given or lifted; the greater of two is the later one."""
+
+    given: float = 0.0
+    """Seconds since 1970, because directors compare it."""
+    node: str = ""
+
+
+@final
+class Order(Struct, frozen=True):
+    """An operator's order for one subject."""
+
+    kind: Kind
+    since: float
+    weight: int = 0
+    until: float | None = None
+    """When it expires."""
+    deadline: float | None = None
+    """When a drain stops waiting for connections."""
+    by: str = ""
+    reason: str = ""
+    gone: tuple[DestKey, ...] = ()
+    """Servers whose drain has ended; they have left the table."""
+    orphaned: float | None = None
+    """Since when the configuration does not contain the subject."""
+    stamp: Stamp = Stamp()
+    boot: float | None = None
+    """For an order from before a reboot: the time of day at which its times would be 0."""
+
+    @property
+    def drains(self) -> bool:
+        """Whether it waits for connections to end."""
+        return self.kind is not Kind.WEIGHT
+
+    def has_expired(self, now: float) -> bool:
+        """Return whether its own time is over."""
+        return self.until is not None and now >= self.until
+
+    def is_over(self, now: float) -> bool:
+        """Return whether it has expired, or has been without its subject for too long."""
+        abandoned = self.orphaned is not None and now >= self.orphaned + ORPHAN_TIMEOUT
+        return abandoned or self.has_expired(now)
+
+    def on_clock(self, boot: float) -> "Order":
+        """Return it with times on a monotonic clock that began at the time of day *boot*."""
+        if self.boot is None or abs(shift := self.boot - boot) < MIN_CLOCK_STEP:
+            return self
+        until, deadline, orphaned = (
+            None if moment is None else moment + shift
+            for moment in (self.until, self.deadline, self.orphaned)
+        )
+        since = self.since + shift
+        return replace(
+            self, since=since, until=until, deadline=deadline, orphaned=orphaned, boot=boot
+        )
+
+
+@final
+class Orders(Struct, frozen=True):
+    """The orders for the servers of one virtual server."""
+
+    weights: Mapping[DestKey, int] = field(default_factory=dict)
+    gone: AbstractSet[DestKey] = frozenset()
+
+
+NO_ORDERS: Final = Orders()
+
+
+@final
+class Left(Struct, frozen=True):
+    """Connections of a draining server that the kernel still has."""
+
+    connections: int
+    """Active and inactive ones: closing connections need the server as well."""
+    templates: int = 0
+    """Persistence templates, which bring clients back to the server."""
+    complete: bool = True
+    """Otherwise there may be more, and only a deadline ends the drain."""
+
+
+@final
+class Service(Struct, frozen=True):
+    """How the kernel handles the remaining connections of a drained server, per virtual server."""
+
+    persistent: bool = False
+    templates_hold: bool = False
+    """``expire_quiescent_template`` is 0: a template also leads to a server with weight 0."""
+    moves: bool = False
+    """It is UDP, and ``expire_nodest_conn`` is 1.
+
+    When a server has left the table, its flows move to another server with their next packet. So
+    there is no end to wait for.
+    """
+    sticks: bool = False
+    """It is UDP, and ``expire_nodest_conn`` is 0.
+
+    A flow stays with its server until it pauses for its timeout. If the server has left the table
+    before, the flow's packets are dropped.
+    """
+
+    def note(self, left: Left | None) -> str:
+        """Return what an operator should know about a drain with *left*; empty for nothing."""
+        if self.persistent and self.templates_hold and (left is None or left.templates):
+            return (
+                "persistent clients return until they pause for the persistence timeout: "
+                "net.ipv4.vs.expire_quiescent_template is 0"
+            )
+        if self.sticks and (left is None or left.connections):
+            return (
+                "UDP flows end only when they pause for their timeout; after the deadline their "
+                "packets are dropped until then: net.ipv4.vs.expire_nodest_conn is 0"
+            )
+        return ""
+
+
+@final
+class Ended(Struct, frozen=True):
+    """An order has ended by itself."""
+
+    subject: Subject
+    order: Order
+    expired: bool
+    """Whether its time is over; otherwise its subject was missing for :data:`ORPHAN_TIMEOUT`."""
+
+
+@final
+class Drained(Struct, frozen=True):
+    """The drain of a server has ended; it leaves the table."""
+
+    virtual: str
+    server: DestKey
+    order: Order
+    left: Left | None
+    overdue: bool
+    """Whether its deadline has passed, so that the remaining connections are cut."""
+
+
+Effect: TypeAlias = Ended | Drained
+
+
+class _Poll(NamedTuple):
+    """The result of polling a draining server."""
+
+    left: Left
+    empty: int
+    """Consecutive polls that found no connection."""
+
+
+@final
+class Book:
+    """All orders. The result of :meth:`orders_of` changes after calls that add or end orders."""
+
+    def __init__(
+        self,
+        entries: Mapping[Subject, Order] | None = None,
+        ended: Mapping[Subject, Stamp] | None = None,
+        lapsed: Mapping[Subject, Order] | None = None,
+    ) -> None:
+        self._entries = dict(entries or {})
+        self.ended = dict(ended or {})
+        """The subjects whose last order was lifted or has expired."""
+        self.lapsed = dict(lapsed or {})
+        """Orders from before a reboot that have ended, if the time of day is right."""
+        self._polls: dict[str, dict[DestKey, _Poll]] = {}
+        """By virtual server, the last poll of each draining server."""
+
+    @property
+    def entries(self) -> Mapping[Subject, Order]:
+        """The orders, for storage across restarts."""
+        return self._entries
+
+    def stamp_of(self, subject: Subject) -> Stamp:
+        """Return the stamp of the last order for *subject*, or of its end."""
+        order = self._entries.get(subject)
+        return order.stamp if order else self.ended.get(subject, Stamp())
+
+    def next_stamp(self, subject: Subject, now: Stamp) -> Stamp:
+        """Return *now*, or a stamp that replaces the known one although another clock is ahead."""
+        return Stamp(max(now.given, self.stamp_of(subject).given + 0.001), now.node)
+
+    def forget_surplus(self) -> None:
+        """Forget the oldest ended orders if there are too many."""
+        self.ended = dict(nlargest(MAX_ORDERS, self.ended.items(), key=itemgetter(1)))
+        self.lapsed = dict(list(self.lapsed.items())[-MAX_ORDERS:])
+
+    def left(self, virtual: str, server: DestKey) -> Left | None:
+        """Return what the last poll of a draining server found."""
+        poll = self._polls.get(virtual, {}).get(server)
+        return poll and poll.left
+
+    def give(self, subject: Subject, order: Order) -> None:
+        """Add *order* for *subject*, and replace any other.
+
+        A server whose drain has ended stays out of the table with a new drain. Raises
+        ``ValueError`` if there are too many orders.
+        """
+        before = self._entries.get(subject)
+        if before is None and len(self._entries) >= MAX_ORDERS:
+            raise ValueError(f"there are {MAX_ORDERS} orders already")
+        if before is not None and before.drains and order.drains:
+            order = replace(order, gone=before.gone)
+        else:
+            self._forget_polls(subject)
+        self._entries[subject] = order
+        self.ended.pop(subject, None)
+        self.lapsed.pop(subject, None)
+
+    def restore(self, earlier: "Book") -> None:
+        """Take the orders of *earlier*; that undoes all changes since."""
+        self._entries, self.ended = dict(earlier.entries), dict(earlier.ended)
+        self.lapsed = dict(earlier.lapsed)
+
+    def lift(self, subject: Subject, stamp: Stamp | None = None) -> Order | None:
+        """Remove the order for *subject*, and return it; no order up to *stamp* comes back."""
+        if stamp is not None:
+            self.ended[subject] = stamp
+            self.lapsed.pop(subject, None)
+        order = self._entries.pop(subject, None)
+        if order is not None:
+            self._forget_polls(subject)
+        return order
+
+    def orders_of(self, virtual: str, servers: Iterable[DestKey]) -> Orders:
+        """Return the orders for the *servers* of *virtual*.
+
+        A disabled virtual server drains them all, whatever the orders for single servers.
+        """
+        if not self._entries:
+            return NO_ORDERS
+        whole = self._entries.get(Subject(virtual))
+        weights: dict[DestKey, int] = {}
+        gone: set[DestKey] = set()
+        for server in servers:
+            own = self._entries.get(Subject(virtual, server))
+            if whole is not None or own is not None:
+                weights[server] = 0 if whole is not None or own is None else own.weight
+            if any(order and server in order.gone for order in (whole, own)):
+                gone.add(server)
+        return Orders(weights, gone) if weights else NO_ORDERS
+
+    def draining(self, virtual: str, servers: Iterable[DestKey]) -> list[DestKey]:
+        """Return the *servers* whose connections must end before they leave the table."""
+        return [server for server in servers if self._drains_of(virtual, server)]
+
+    def follow(self, known: Mapping[str, AbstractSet[DestKey]], now: float) -> list[Subject]:
+        """Process which servers are configured; return subjects that have just left the file."""
+        orphans = []
+        for subject, order in self._entries.items():
+            servers = known.get(subject.virtual)
+            here = servers is not None and (subject.server is None or subject.server in servers)
+            if here and order.orphaned is not None:
+                self._entries[subject] = replace(order, orphaned=None)
+            elif not here and order.orphaned is None:
+                self._entries[subject] = replace(order, orphaned=now)
+                orphans.append(subject)
+        return orphans
+
+    def follow_clock(self, boot: float, now: float) -> list[Subject]:
+        """Process the time of day at which ``now`` was 0; return the orders that come back."""
+        self._entries = {subject: order.on_clock(boot) for subject, order in self._entries.items()}
+        self.lapsed = {subject: order.on_clock(boot) for subject, order in self.lapsed.items()}
+        back = [subject for subject, order in self.lapsed.items() if not order.is_over(now)]
+        for subject in back:
+            self._entries[subject] = self.lapsed.pop(subject)
+            self.ended.pop(subject, None)
+        return back
+
+    def on_time(self, now: float) -> list[Effect]:
+        """Return the orders that have ended by now, and remove them."""
+        ended: list[Effect] = []
+        for subject, order in [*self._entries.items()]:
+            if not order.is_over(now):
+                continue
+            expired, stamp = order.has_expired(now), order.stamp
+            if order.boot is not None:
+                # This ends all earlier orders, but lets a peer with a better clock return this one.
+                stamp = Stamp(nextafter(stamp.given, 0.0), stamp.node)
+            # Another director may still have an orphan's subject, and its order holds there.
+            self.lift(subject, stamp if expired else None)
+            if order.boot is not None:
+                self.lapsed[subject] = order
+            ended.append(Ended(subject, order, expired))
+        return ended
+
+    def on_left(
+        self, virtual: str, service: Service, found: Mapping[DestKey, Left], now: float
+    ) -> list[Effect]:
+        """Process a poll of draining servers of *virtual*; return the drains that have ended.
+
+        A server that is not in *found* is not in the table.
+        """
+        effects: list[Effect] = []
+        for server, left in found.items():
+            drains = self._drains_of(virtual, server)
+            if not drains:
+                continue
+            polls = self._polls.setdefault(virtual, {})
+            holds = left.templates if service.persistent and service.templates_hold else 0
+            empty = left.complete and not left.connections and not holds
+            before = polls[server].empty if server in polls else 0
+            polls[server] = _Poll(left, before + 1 if empty else 0)
+            deadlines = [order.deadline for _, order in drains if order.deadline is not None]
+            overdue = bool(deadlines) and now >= min(deadlines)
+            if service.moves or overdue or polls[server].empty >= EMPTY_POLLS:
+                cut = overdue and not empty
+                effects.append(Drained(virtual, server, drains[0][1], left, cut))
+                for subject, order in drains:
+                    self._entries[subject] = replace(order, gone=(*order.gone, server))
+        return effects
+
+    def _drains_of(self, virtual: str, server: DestKey) -> list[tuple[Subject, Order]]:
+        """Return the orders that drain *server*; none once its drain has ended."""
+        subjects = (Subject(virtual), Subject(virtual, server))
+        held = [
+            (subject, self._entries[subject]) for subject in subjects if subject in self._entries
+        ]
+        drains = [(subject, order) for subject, order in held if order.drains]
+        return [] if any(server in order.gone for _, order in drains) else drains
+
+    def _forget_polls(self, subject: Subject) -> None:
+        if subject.server is None:
+            self._polls.pop(subject.virtual, None)
+        else:
+            self._polls.get(subject.virtual, {}).pop(subject.server, None)

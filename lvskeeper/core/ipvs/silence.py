@@ -1,0 +1,176 @@
+"""Decide from the kernel's counters which real servers leave their clients without a reply.
+
+A kernel acknowledges the first packet of a TCP connection and each request at once, whatever its
+program does. So packets without any reply mean that the server is not reached, or that something
+drops its replies. If replies pass, and clients repeat their first packet anyway, the replies
+are lost behind IPVS.
+
+UDP needs no reply. There only a server that has answered before can fall silent.
+"""
+
+from collections.abc import Container, Hashable, Iterator
+from enum import Enum
+from typing import Final, Generic, NamedTuple, TypeVar, final
+
+from msgspec import Struct
+
+from lvskeeper.core.ipvs.decode_traffic import Traffic
+
+K = TypeVar("K", bound=Hashable)
+
+UPDATES: Final = 2
+"""Updates of the counters with new packets and no sign of life. One may fall between a packet and
+its reply."""
+SILENT_TIMEOUT: Final = 3.0
+"""Seconds from the first of these packets; the kernel updates its counters every 2 s."""
+HANDSHAKE_TIMEOUT: Final = 6.0
+"""Seconds. A client repeats its first packet after 1, 3 and 7 s."""
+UDP_TIMEOUT: Final = 10.0
+"""Seconds that a program may need for its reply."""
+VERDICT_TIMEOUT: Final = 30.0
+"""Seconds without a packet after which a server is no longer called silent."""
+BARE: Final = 84
+"""Bytes. Longest packet of a handshake: 60 with IPv4, 80 with IPv6."""
+UDP_SHARE: Final = 4
+"""A UDP service expects replies if a server has sent one for this many packets."""
+
+
+@final
+class Symptom(Enum):
+    """What happens to the clients of a real server."""
+
+    SILENT = "it receives packets, and no reply comes back"
+    UNFINISHED = "it replies, but no connection is completed: the replies do not reach the clients"
+
+
+@final
+class Suspicion(Struct):
+    """What came since the last sign of life of a real server."""
+
+    base: Traffic
+    """The totals at that time."""
+    since: float
+    """When the first packet came after it."""
+    replied: bool
+    """Whether replies were seen, but no completed connection."""
+    streams: bool
+    """Whether the protocol acknowledges every packet, as TCP and SCTP do."""
+    total: Traffic = Traffic()
+    updates: int = 0
+    last: float = 0.0
+    several: bool = False
+    """Whether the packets are known to be of more than one client."""
+
+    @property
+    def new(self) -> Traffic:
+        """What came since then."""
+        return _difference(self.base, self.total)
+
+    def symptom(self, now: float) -> Symptom | None:
+        """Return what the counters alone show at the time *now*."""
+        new, lasted = self.new, now - self.since
+        if self.updates < UPDATES:
+            return None
+        if self.replied:
+            # A server that refuses sends as many packets, but its clients do not repeat theirs. A
+            # flood of SYNs does not repeat them either. And a client that only tests the port
+            # acknowledges the reply, so it sends more packets than the server.
+            repeated = new.packets_in >= 2 * new.connections > 2
+            lost = self.streams and repeated and new.packets_out >= new.packets_in
+            return Symptom.UNFINISHED if lost and lasted >= HANDSHAKE_TIMEOUT else None
+        if self.streams:
+            # Packets that end a connection need no reply.
+            has_requests = new.connections > 0 or not _is_bare(new.packets_in, new.bytes_in)
+            return Symptom.SILENT if has_requests and lasted >= SILENT_TIMEOUT else None
+        answers = self.base.packets_out * UDP_SHARE >= self.base.packets_in > 0
+        return Symptom.SILENT if answers and lasted >= UDP_TIMEOUT else None
+
+    @property
+    def needs_clients(self) -> bool:
+        """Whether a single client may cause this, because it ignores replies or sends nonsense.
+
+        A scan does not repeat its first packets, as a real client does.
+        """
+        new = self.new
+        return self.replied or not self.streams or new.packets_in <= new.connections
+
+
+class Found(NamedTuple):
+    """A real server that leaves its clients without a reply."""
+
+    symptom: Symptom
+    since: float
+    new: Traffic
+
+
+@final
+class SilenceDetector(Generic[K]):
+    """Follows the counters of real servers; only those under suspicion take memory."""
+
+    def __init__(self) -> None:
+        self._suspects: dict[K, Suspicion] = {}
+
+    @property
+    def suspects(self) -> Container[K]:
+        """The real servers without a sign of life since their last packets."""
+        return self._suspects
+
+    def on_change(
+        self, key: K, before: Traffic, after: Traffic, now: float, *, active: int, streams: bool
+    ) -> bool:
+        """Handle changed totals of a real server; return whether it serves clients.
+
+        *active* is the number of its open connections.
+        """
+        new = _difference(before, after)
+        replied = new.packets_out > 0
+        bare = _is_bare(new.packets_in, new.bytes_in) and _is_bare(new.packets_out, new.bytes_out)
+        if min(new) < 0 or (replied and (active or not bare or not streams)):
+            # Its counters were zeroed, or it is well.
+            self._suspects.pop(key, None)
+            return replied
+        if new.packets_in == 0:
+            return False
+        found = self._suspects.get(key)
+        if found is None or replied != found.replied:
+            found = self._suspects[key] = Suspicion(before, now, replied, streams)
+        found.total, found.last = after, now
+        found.updates += 1
+        return False
+
+    def doubts(self, now: float) -> Iterator[K]:
+        """Yield the real servers for which :meth:`on_clients` must decide."""
+        for key, suspicion in self._suspects.items():
+            if suspicion.needs_clients and not suspicion.several and suspicion.symptom(now):
+                yield key
+
+    def on_clients(self, key: K, *, several: bool) -> None:
+        """Handle the number of clients that send packets to a real server."""
+        if not several:
+            self._suspects.pop(key, None)
+        elif (found := self._suspects.get(key)) is not None:
+            found.several = True
+
+    def poll(self, now: float) -> dict[K, Found]:
+        """Return all real servers that leave their clients without a reply."""
+        for key in [
+            key
+            for key, suspicion in self._suspects.items()
+            if now - suspicion.last > VERDICT_TIMEOUT
+        ]:
+            del self._suspects[key]
+        return {
+            key: Found(symptom, suspicion.since, suspicion.new)
+            for key, suspicion in self._suspects.items()
+            if (suspicion.several or not suspicion.needs_clients)
+            and (symptom := suspicion.symptom(now))
+        }
+
+
+def _difference(before: Traffic, after: Traffic) -> Traffic:
+    return Traffic(*[new - old for old, new in zip(before, after, strict=True)])
+
+
+def _is_bare(packets: int, size: int) -> bool:
+    """Return whether *packets* have no content: they only open, confirm or end connections."""
+    return size <= packets * BARE

@@ -1,0 +1,63 @@
+"""Decides from beats whether the peer's IPVS has this director's connections, and the reverse."""
+
+from collections.abc import Iterable
+from typing import Final, final
+
+from lvskeeper.core.ipvs.sync_messages import MAX_PEERS, Beat
+
+PEER_TIMEOUT: Final = 5.0
+"""Seconds after which a peer without a beat is gone."""
+
+
+@final
+class SyncPeers:
+    """The peers of the director *node*, which has begun to listen at *now*."""
+
+    def __init__(self, node: int, now: float) -> None:
+        self._node = node
+        self._beats: dict[int, tuple[Beat, float]] = {}
+        self._filled: set[int] = set()
+        """The peers that have got all connections."""
+        self._changed = now
+
+    def on_beats(self, beats: Iterable[Beat], now: float) -> None:
+        """Process the *beats* since the last call."""
+        for beat in beats:
+            if beat.node not in self._beats:
+                if len(self._beats) >= MAX_PEERS:
+                    continue
+                self._changed = now
+            self._beats[beat.node] = beat, now
+        self._beats = {
+            node: last for node, last in self._beats.items() if now - last[1] < PEER_TIMEOUT
+        }
+        self._filled &= self._reached()
+
+    def beat(self, *, ready: bool) -> Beat:
+        """Return this director's beat."""
+        return Beat(self._node, ready, {node: node in self._filled for node in self._beats})
+
+    def unfilled(self) -> set[int]:
+        """Return the peers that need all connections: IPVS sends one only with its next packet."""
+        return self._reached() - self._filled
+
+    def on_filled(self, nodes: Iterable[int], now: float) -> None:
+        """Note that *nodes* have got all connections."""
+        self._filled.update(nodes)
+        self._changed = now
+
+    def are_in_step(self, now: float) -> bool | None:
+        """Return whether a peer and this director have each other's connections.
+
+        ``None`` while they are getting there.
+        """
+        if any(self._beats[node][0].peers[self._node] for node in self._filled & self._reached()):
+            return True
+        return None if self._reached() or now - self._changed < PEER_TIMEOUT else False
+
+    def _reached(self) -> set[int]:
+        return {
+            node
+            for node, (beat, _) in self._beats.items()
+            if beat.ready and self._node in beat.peers
+        }

@@ -1,0 +1,86 @@
+"""Explain in one line why an instance is in its state, for ``status``."""
+
+from collections.abc import Iterable
+from typing import assert_never
+
+from lvskeeper.core.vrrp.instance import Instance
+from lvskeeper.core.vrrp.states import Fault, State
+from lvskeeper.units import format_address, format_duration
+
+
+def explain(instance: Instance, now: float) -> str:
+    """Return the state of *instance*, the reasons, and what happens next if nothing changes."""
+    match instance.state:
+        case State.INIT:
+            return f"INIT: {_waiting(instance) or 'not started'}"
+        case State.FAULT:
+            return f"FAULT: {_listed(instance.blocking) or _waiting(instance)}"
+        case State.MASTER:
+            return f"MASTER: {_master(instance, now)}{_impaired(instance)}"
+        case State.BACKUP:
+            return f"BACKUP: {_backup(instance, now)}{_impaired(instance)}"
+        case _ as never:
+            assert_never(never)
+
+
+def _listed(faults: Iterable[Fault]) -> str:
+    return ", ".join(sorted(map(str, faults)))
+
+
+def _impaired(instance: Instance) -> str:
+    if not instance.impairments:
+        return ""
+    return f"; serves only while no healthy router does: {_listed(instance.impairments)}"
+
+
+def _waiting(instance: Instance) -> str:
+    pending = sorted(str(track) for track in instance.verdict.waiting)
+    return f"waits for the first result of {', '.join(pending)}" if pending else ""
+
+
+def _master(instance: Instance, now: float) -> str:
+    priority = f"priority {instance.priority_sum}"
+    contention = instance.contention
+    if contention is None:
+        return f"{priority}; no other master is heard"
+    lasts = format_duration(now - contention.since)
+    return f"{priority}; contention for {lasts} between {contention}"
+
+
+def _backup(instance: Instance, now: float) -> str:
+    priority = f"our priority is {instance.priority_sum}"
+    if instance.waits_for_group:
+        return f"{priority}, no master is heard; waits for the other members of its sync group"
+    soon = format_duration(max(0.0, instance.deadline() - now))
+    master = instance.master
+    if master is None:
+        return f"{priority}, no master is heard; takes over in {soon}"
+    ago = format_duration(now - master.received)
+    who = f"{format_address(master.address)} is master with priority {master.priority}"
+    then = f"takes over in {soon} unless it advertises"
+    return (
+        f"{who}, heard {ago} ago; {priority}{_why_not(instance, now)}; {then}{_bfd(instance, now)}"
+    )
+
+
+def _bfd(instance: Instance, now: float) -> str:
+    if instance.spec.fast_failover is None:
+        return ""
+    left = instance.distrusts_bfd_until - now
+    if left > 0:
+        return f"; after a false alarm, BFD is ignored for {format_duration(left)}"
+    return "; earlier if its BFD packets stop"
+
+
+def _why_not(instance: Instance, now: float) -> str:
+    master = instance.master
+    if master is None or master.priority >= instance.priority:
+        return ""
+    if not instance.spec.preempts:
+        return ", higher, but nopreempt lets it be"
+    if instance.verdict.waiting:
+        return f", higher, but it {_waiting(instance)}"
+    if now < instance.preempt_at:
+        left = format_duration(instance.preempt_at - now)
+        return f", higher, but preempt_delay lets it be for {left}"
+    return ", higher"

@@ -1,0 +1,123 @@
+"""The settings of VRRP instances and sync groups, as the router role receives them."""
+
+from enum import Enum
+from typing import final
+
+from msgspec import Struct, field
+
+from lvskeeper.core.vrrp.timers import OWNER
+from lvskeeper.core.vrrp.tracking import Track, TrackId, TrackKind
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.units import NO_ADDRESS, Address
+
+
+@final
+class Start(Enum):
+    """The ``state`` keyword: how soon an instance may take over after its start."""
+
+    MASTER = "MASTER"
+    BACKUP = "BACKUP"
+
+
+@final
+class AnnounceSpec(Struct, frozen=True):
+    """How addresses are announced (``garp_*``, ``gna_*``). Times are in seconds."""
+
+    repeat: int = 5
+    """Announcements of each address in a burst."""
+    delay: float = 5.0
+    """Time from a burst to its repetition; 0 disables the repetition."""
+    refresh: float = 0.0
+    """Time between two refreshes by a master; 0 disables them."""
+    refresh_repeat: int = 1
+    lower_prio_repeat: int = 5
+    """Announcements of each address after another router claimed it with a lower priority."""
+    lower_prio_delay: float = 5.0
+    garp_interval: float = 0.0
+    """Shortest time between two GARPs on one interface (or in one *spacing* group)."""
+    gna_interval: float = 0.0
+    spacing: str = ""
+    """``garp_group``: interfaces with the same name here share their spacing. Empty: not shared."""
+
+
+@final
+class FastFailover(Struct, frozen=True):
+    """A backup watches its master by BFD, and need not wait for the master-down time."""
+
+    interval: float = 0.02
+    """Seconds between two BFD packets."""
+    multiplier: int = 3
+    """The master is dead after this many missing packets."""
+
+
+@final
+class InstanceSpec(Struct, frozen=True):
+    """One VRRP instance. Times are in seconds; the defaults are keepalived's.
+
+    Some keywords imply values for others: a missing ``priority`` (255 with ``state MASTER``), a
+    missing ``state`` (MASTER with priority 255), and ``vrrp_strict``. The configuration resolves
+    them before it creates this object.
+    """
+
+    key: InstanceKey
+    name: str
+    source: Address = NO_ADDRESS
+    """The source address of sent adverts, which decides between equal priorities. Without it the
+    instance is in FAULT until the shell reports an address.
+    """
+    version: int = 2
+    priority: int = 100
+    interval: float = 1.0
+    """``advert_int``."""
+    start: Start = Start.BACKUP
+    preempt: bool = True
+    preempt_delay: float = 0.0
+    """How long to accept a master of lower priority, from its first received advert."""
+    addresses: tuple[Address, ...] = ()
+    """The addresses in adverts."""
+    accept: bool = True
+    """Whether a master answers at its virtual addresses; the shell configures the firewall for it.
+    """
+    down_timer_adverts: int = 3
+    lower_prio_no_advert: bool = False
+    higher_prio_send_advert: bool = False
+    owner_ignore_adverts: bool = False
+    timer_expired_backup: int = 0
+    """The highest priority among the other routers; 0 disables the check. A master that was blocked
+    for longer than that router's master-down time becomes backup before it sends again.
+    """
+    announce: AnnounceSpec = field(default_factory=AnnounceSpec)
+    tracks: tuple[Track, ...] = ()
+    fast_failover: FastFailover | None = None
+
+    @property
+    def owner(self) -> bool:
+        """Whether this router owns the virtual addresses."""
+        return self.priority == OWNER
+
+    @property
+    def services(self) -> tuple[TrackId, ...]:
+        """The tracked virtual servers."""
+        return tuple(track.id for track in self.tracks if track.id.kind is TrackKind.SERVICE)
+
+    @property
+    def preempts(self) -> bool:
+        """Whether to replace a master of lower priority; an owner always does (RFC 5798 6.1)."""
+        return self.preempt or self.owner
+
+    @property
+    def effective_preempt_delay(self) -> float:
+        """The effective ``preempt_delay``: keepalived applies it with ``state BACKUP`` only."""
+        return self.preempt_delay if self.preempts and self.start is Start.BACKUP else 0.0
+
+
+@final
+class GroupSpec(Struct, frozen=True):
+    """One sync group."""
+
+    name: str
+    members: tuple[InstanceKey, ...]
+    tracks: tuple[Track, ...] = ()
+    """What all members track in addition to their own tracks; its weights always count."""
+    tracking_weight: bool = False
+    """``sync_group_tracking_weight``: let the weights of the members' own tracks count too."""
