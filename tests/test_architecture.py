@@ -6,7 +6,7 @@ import re
 import pytest
 from support.paths import ROOT
 
-from lvskeeper.core.vrrp.instance import TRANSITIONS
+from lvskeeper.core.vrrp.machine.instance import TRANSITIONS
 
 PAGE = ROOT / "docs" / "architecture.md"
 PACKAGE = ROOT / "lvskeeper"

@@ -11,7 +11,7 @@ from os import strerror
 from sys import byteorder
 from typing import Final, final
 
-from lvskeeper.core.ipvs.family import LOCAL_ADDRESS_COMMANDS, family_request, parse_family
+from lvskeeper.core.ipvs.codec.family import LOCAL_ADDRESS_COMMANDS, family_request, parse_family
 from lvskeeper.core.ipvsadm import encode
 from lvskeeper.core.ipvsadm.request import CommandLineError, Request
 from lvskeeper.core.ipvsadm.table import (

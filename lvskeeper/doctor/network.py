@@ -9,8 +9,8 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final
 
-from lvskeeper.core.vrrp.packet import NO_VRID
-from lvskeeper.core.vrrp.validate import Received
+from lvskeeper.core.vrrp.wire.packet import NO_VRID
+from lvskeeper.core.vrrp.wire.validate import Received
 from lvskeeper.daemon.compile.service import DROP_IN
 from lvskeeper.daemon.runtime.fork import PROCESS_PREFIX
 from lvskeeper.doctor.findings import Finding, Needs, Router, ok, problem, warning

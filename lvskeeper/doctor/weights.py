@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from lvskeeper.core.vrrp.timers import LOWEST, OWNER
+from lvskeeper.core.vrrp.machine.timers import LOWEST, OWNER
 from lvskeeper.doctor.findings import Finding, ok, warning
 from lvskeeper.observe.status.router_views import InstanceView, TrackView
 

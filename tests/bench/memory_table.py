@@ -14,10 +14,10 @@ from typing import Final, TextIO
 from support.fake_ipvs import FakeIpvs
 from support.table_server import TableServer
 
-from lvskeeper.core.ipvs.decode import read_destination
+from lvskeeper.core.ipvs.codec.decode import read_destination
+from lvskeeper.core.ipvs.codec.encode import Command
+from lvskeeper.core.ipvs.codec.family import GENL_ID_CTRL
 from lvskeeper.core.ipvs.dialect import MAINLINE
-from lvskeeper.core.ipvs.encode import Command
-from lvskeeper.core.ipvs.family import GENL_ID_CTRL
 from lvskeeper.core.ipvs.types import Family
 from lvskeeper.netlink import (
     GENERIC,

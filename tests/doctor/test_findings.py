@@ -22,8 +22,8 @@ from support.waiting import wait_until
 from lvskeeper.config.load import load
 from lvskeeper.core.ipvs.dialect import FORK_V3, MAINLINE, Traits
 from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
-from lvskeeper.core.vrrp.packet import GROUP4, encode
 from lvskeeper.core.vrrp.types import Advert
+from lvskeeper.core.vrrp.wire.packet import GROUP4, encode
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.specs.director import (

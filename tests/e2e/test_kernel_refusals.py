@@ -19,8 +19,8 @@ from support.paths import TESTS
 from support.table_server import TableServer
 from support.waiting import LIMIT, wait_until
 
+from lvskeeper.core.ipvs.codec.encode import Command
 from lvskeeper.core.ipvs.dialect import MAINLINE
-from lvskeeper.core.ipvs.encode import Command
 from lvskeeper.errors import ExitStatus
 
 pytestmark = pytest.mark.root

@@ -22,8 +22,8 @@ from lvskeeper.cli.main import main
 from lvskeeper.config.load import load
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.core.ipvs.types import Forward
-from lvskeeper.core.vrrp import effects as fx
-from lvskeeper.core.vrrp.router import Router
+from lvskeeper.core.vrrp.machine import effects as fx
+from lvskeeper.core.vrrp.machine.router import Router
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.daemon.compile.director import compile_director

@@ -22,7 +22,7 @@ from support.vrrp_lan import Announced, Wire, lan, wait_until
 from support.vrrp_net import DEVICE
 from support.waiting import LIMIT
 
-from lvskeeper.core.vrrp.validate import Received
+from lvskeeper.core.vrrp.wire.validate import Received
 from lvskeeper.daemon.router.role import UPKEEP_INTERVAL
 from lvskeeper.daemon.router.vip_manager import ROUTE_CHECK_DELAY
 from lvskeeper.daemon.runtime.open_files import MAX_FILES

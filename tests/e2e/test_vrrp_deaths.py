@@ -12,8 +12,8 @@ from support.vrrp_lan import OWN, THEIRS
 from support.vrrp_site import VIP, Site, instance, site
 from support.waiting import LIMIT, wait_until
 
-from lvskeeper.core.vrrp.packet import ChecksumKind, summed
-from lvskeeper.core.vrrp.validate import Received
+from lvskeeper.core.vrrp.wire.packet import ChecksumKind, summed
+from lvskeeper.core.vrrp.wire.validate import Received
 
 pytestmark = pytest.mark.root
 

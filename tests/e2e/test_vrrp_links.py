@@ -10,7 +10,7 @@ from support.vrrp_lan import OWN, THEIRS, wait_until
 from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, Site, instance, site
 
-from lvskeeper.core.vrrp.validate import Received
+from lvskeeper.core.vrrp.wire.validate import Received
 from lvskeeper.units import format_address, parse_address
 
 pytestmark = pytest.mark.root

@@ -19,8 +19,8 @@ from typing import Final
 from support.waiting import wait_until
 
 from lvskeeper.checksum import internet_sum
-from lvskeeper.core.vrrp.packet import GROUP4, encode
 from lvskeeper.core.vrrp.types import Advert
+from lvskeeper.core.vrrp.wire.packet import GROUP4, encode
 from lvskeeper.units import parse_address
 from script_twins.files import FOLDER, LOWER_VRID, File
 

@@ -8,8 +8,8 @@ from lvskeeper.core.bfd.effects import Changed, Effect, Send
 from lvskeeper.core.bfd.node import Node
 from lvskeeper.core.bfd.packet import Diagnostic, Received, State, decode
 from lvskeeper.core.bfd.spec import SessionSpec
-from lvskeeper.core.vrrp import events as ev
-from lvskeeper.core.vrrp.router import Router
+from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.machine.router import Router
 from lvskeeper.daemon.bfd.vrrp_sessions import VrrpSessionTable
 from lvskeeper.daemon.router.bfd_sessions import needed_sessions
 from lvskeeper.units import Address

@@ -6,12 +6,12 @@ from math import inf
 
 from sim.bfd import Bfd
 
-from lvskeeper.core.vrrp import effects as fx
-from lvskeeper.core.vrrp import events as ev
 from lvskeeper.core.vrrp.announce import Planner
 from lvskeeper.core.vrrp.claims import Claims
+from lvskeeper.core.vrrp.machine import effects as fx
+from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.machine.router import Router
 from lvskeeper.core.vrrp.recording import Tape
-from lvskeeper.core.vrrp.router import Router
 from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
 from lvskeeper.core.vrrp.states import Fault, FaultKind, State
 from lvskeeper.core.vrrp.types import Advert, InstanceKey

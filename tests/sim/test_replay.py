@@ -11,11 +11,11 @@ from sim.test_schedules import KINDS, Step, play, steps, take, worlds
 from sim.world import World
 from support.paths import GOLDEN
 
-from lvskeeper.core.vrrp import effects as fx
-from lvskeeper.core.vrrp.instance_state import InstanceState
+from lvskeeper.core.vrrp.machine import effects as fx
+from lvskeeper.core.vrrp.machine.instance_state import InstanceState
+from lvskeeper.core.vrrp.machine.router import Router
 from lvskeeper.core.vrrp.recording import Checkpoint, Segment, Tape
 from lvskeeper.core.vrrp.replay import differences, replay
-from lvskeeper.core.vrrp.router import Router
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import Advert
 from lvskeeper.observe.status.recording import read_flight

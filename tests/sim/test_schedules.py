@@ -23,9 +23,9 @@ from sim.world import (
     transitions_are_declared,
 )
 
-from lvskeeper.core.vrrp import effects as fx
-from lvskeeper.core.vrrp.fast_failover import DISTRUST_TIMEOUT, MIN_ADVERT_TIMEOUT
-from lvskeeper.core.vrrp.instance_state import OFFER_INTERVAL
+from lvskeeper.core.vrrp.machine import effects as fx
+from lvskeeper.core.vrrp.machine.fast_failover import DISTRUST_TIMEOUT, MIN_ADVERT_TIMEOUT
+from lvskeeper.core.vrrp.machine.instance_state import OFFER_INTERVAL
 from lvskeeper.core.vrrp.spec import AnnounceSpec, FastFailover, InstanceSpec, Start
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import InstanceKey

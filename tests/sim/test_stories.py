@@ -7,7 +7,7 @@ from sim.node import Node
 from sim.pairs import FAST, FIRST, pair
 from sim.world import LOOP_LAG, MAX_DELAY, World
 
-from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.spec import AnnounceSpec, InstanceSpec
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.units import Address

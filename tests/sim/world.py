@@ -19,15 +19,15 @@ from sim.node import Node
 
 from lvskeeper.core.bfd.packet import Received
 from lvskeeper.core.bfd.spec import SessionSpec
-from lvskeeper.core.vrrp import effects as fx
-from lvskeeper.core.vrrp import events as ev
 from lvskeeper.core.vrrp.announce import Place
 from lvskeeper.core.vrrp.claims import CLAIM_TIMEOUT, ECHO, MAX_ANSWER_INTERVAL, LastAdvert
-from lvskeeper.core.vrrp.instance import TRANSITIONS
-from lvskeeper.core.vrrp.instance_state import OFFER_INTERVAL
+from lvskeeper.core.vrrp.machine import effects as fx
+from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.machine.instance import TRANSITIONS
+from lvskeeper.core.vrrp.machine.instance_state import OFFER_INTERVAL
+from lvskeeper.core.vrrp.machine.timers import LOWEST, master_down_time
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.states import Fault, FaultKind, Occasion, State
-from lvskeeper.core.vrrp.timers import LOWEST, master_down_time
 from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.units import Address
 

@@ -14,16 +14,16 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from lvskeeper.core.ipvs.decode import (
+from lvskeeper.core.ipvs.codec.decode import (
     read_destination,
     read_local_address,
     read_service,
     read_service_key,
 )
-from lvskeeper.core.ipvs.decode_control import read_daemon
+from lvskeeper.core.ipvs.codec.decode_control import read_daemon
+from lvskeeper.core.ipvs.codec.encode import Command, Encoder, netmask, service_key
+from lvskeeper.core.ipvs.codec.family import GENL_ID_CTRL
 from lvskeeper.core.ipvs.dialect import MAINLINE, V3_SYSCTLS, Dialect, Traits
-from lvskeeper.core.ipvs.encode import Command, Encoder, netmask, service_key
-from lvskeeper.core.ipvs.family import GENL_ID_CTRL
 from lvskeeper.core.ipvs.kernel_info import SyncState, Timeouts
 from lvskeeper.core.ipvs.operation import Operation
 from lvskeeper.core.ipvs.types import (

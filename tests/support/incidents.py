@@ -14,10 +14,10 @@ from lvskeeper.core.fullnat.capacity import Snapshot as Capacity
 from lvskeeper.core.health.spec import Phase, ProbeResult
 from lvskeeper.core.health.tally import ProbeTally
 from lvskeeper.core.ipvs.types import DestKey
-from lvskeeper.core.vrrp import effects as fx
-from lvskeeper.core.vrrp import events as ev
-from lvskeeper.core.vrrp.router import Router
-from lvskeeper.core.vrrp.tracking import Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.machine import effects as fx
+from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.machine.router import Router
+from lvskeeper.core.vrrp.tracking.priority import Status, TrackId, TrackKind
 from lvskeeper.core.vrrp.types import Advert
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.router import compile_router

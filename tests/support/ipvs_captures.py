@@ -8,9 +8,9 @@ from functools import cache
 
 from support.paths import GOLDEN
 
+from lvskeeper.core.ipvs.codec.encode import NESTED, Command
+from lvskeeper.core.ipvs.codec.family import GENL_ID_CTRL
 from lvskeeper.core.ipvs.dialect import FORK_V2, FORK_V3, MAINLINE, Traits
-from lvskeeper.core.ipvs.encode import NESTED, Command
-from lvskeeper.core.ipvs.family import GENL_ID_CTRL
 from lvskeeper.netlink import NLMSG_ERROR, messages
 
 FOLDER = GOLDEN / "ipvs"

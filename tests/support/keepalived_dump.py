@@ -18,7 +18,7 @@ from lvskeeper.config.model.config import Config, VirtualServer
 from lvskeeper.config.model.vrrp import VrrpInstance
 from lvskeeper.config.model.vrrp_resolve import Resolved, resolve
 from lvskeeper.core.health.spec import CheckKind, CheckSpec
-from lvskeeper.core.vrrp.tracking import TrackKind
+from lvskeeper.core.vrrp.tracking.priority import TrackKind
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.router import compile_router
 from lvskeeper.daemon.specs.director import VirtualServerSpec

@@ -10,8 +10,8 @@ from typing import Any, Final, final
 
 from support.waiting import LIMIT
 
-from lvskeeper.core.vrrp.packet import ChecksumKind
 from lvskeeper.core.vrrp.types import Advert
+from lvskeeper.core.vrrp.wire.packet import ChecksumKind
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import Address, parse_address
 

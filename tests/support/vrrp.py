@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from lvskeeper.core.vrrp import effects as fx
-from lvskeeper.core.vrrp import events as ev
-from lvskeeper.core.vrrp.instance import Instance
+from lvskeeper.core.vrrp.machine import effects as fx
+from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import Advert, InstanceKey

@@ -6,10 +6,17 @@ from functools import cache
 
 from support.paths import GOLDEN
 
-from lvskeeper.core.vrrp.auth import Authentication, AuthKind
-from lvskeeper.core.vrrp.packet import ChecksumKind
 from lvskeeper.core.vrrp.types import Advert
-from lvskeeper.core.vrrp.validate import Peer, Received, Reject, Rules, received_ipv4, received_ipv6
+from lvskeeper.core.vrrp.wire.auth import Authentication, AuthKind
+from lvskeeper.core.vrrp.wire.packet import ChecksumKind
+from lvskeeper.core.vrrp.wire.validate import (
+    Peer,
+    Received,
+    Reject,
+    Rules,
+    received_ipv4,
+    received_ipv6,
+)
 from lvskeeper.units import Address, parse_address
 
 CAPTURES = GOLDEN / "vrrp" / "captures.jsonl"

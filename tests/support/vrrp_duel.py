@@ -14,12 +14,12 @@ from support.vrrp_net import DEVICE, HERE4, HERE6, HERE_LINK, THERE4, THERE6, TH
 from support.vrrp_watch import check_frames
 from support.waiting import LIMIT
 
-from lvskeeper.core.vrrp import effects as fx
-from lvskeeper.core.vrrp.auth import Authentication, AuthKind
+from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.replay import Step, replay
 from lvskeeper.core.vrrp.spec import AnnounceSpec
 from lvskeeper.core.vrrp.states import Cause, Occasion, State
-from lvskeeper.core.vrrp.validate import Accepted, Peer, Received, Rules, validate
+from lvskeeper.core.vrrp.wire.auth import Authentication, AuthKind
+from lvskeeper.core.vrrp.wire.validate import Accepted, Peer, Received, Rules, validate
 from lvskeeper.lab.daemon import Daemon, LoggedEvent
 from lvskeeper.units import Address, format_address, parse_address
 
@@ -147,7 +147,7 @@ def expect_take_over(net: Lan, duel: Duel, old: str, *, after: float, resigned: 
     """Check the last advert of *old* and the first advert of its peer from the time *after* on.
 
     The peer must not be early. Load can make it late, so the test checks what its timer was set
-    from. tests/core/vrrp/test_instance_times.py and tests/sim have the exact times.
+    from. tests/core/vrrp/machine/test_instance_times.py and tests/sim have the exact times.
     """
     new, priority = (THEIRS, duel.theirs) if old == OWN else (OWN, duel.own)
     first = net.wire.wait_for_advert(new, duel.vrid, since=after)

@@ -2,7 +2,8 @@
 
 from msgspec.structs import replace
 
-from lvskeeper.core.vrrp.auth_hmac import (
+from lvskeeper.core.vrrp.types import Advert
+from lvskeeper.core.vrrp.wire.auth_hmac import (
     HmacAuth,
     HmacKey,
     HmacMode,
@@ -10,9 +11,8 @@ from lvskeeper.core.vrrp.auth_hmac import (
     ReplayMode,
     next_sequence,
 )
-from lvskeeper.core.vrrp.packet import GROUP4, GROUP6, encode_with_hmac, read_message
-from lvskeeper.core.vrrp.types import Advert
-from lvskeeper.core.vrrp.validate import (
+from lvskeeper.core.vrrp.wire.packet import GROUP4, GROUP6, encode_with_hmac, read_message
+from lvskeeper.core.vrrp.wire.validate import (
     Accepted,
     NoteKind,
     Received,

@@ -21,8 +21,8 @@ from support.keepalived_program import pid_files
 from support.vrrp_net import DEVICE, prepare_device
 from support.waiting import LIMIT
 
-from lvskeeper.core.vrrp.packet import NO_VRID
-from lvskeeper.core.vrrp.validate import Received, received_ipv4, received_ipv6
+from lvskeeper.core.vrrp.wire.packet import NO_VRID
+from lvskeeper.core.vrrp.wire.validate import Received, received_ipv4, received_ipv6
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import Address, format_address

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from support.fullnat_net import namespace
 from support.waiting import LIMIT, wait_until
 
-from lvskeeper.core.vrrp.validate import Received, Reject
+from lvskeeper.core.vrrp.wire.validate import Received, Reject
 from lvskeeper.kernel.network.interfaces import Interface, find_interface
 from lvskeeper.kernel.network.vrrp_socket import Receiver
 from lvskeeper.lab import netns

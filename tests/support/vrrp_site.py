@@ -12,7 +12,7 @@ from support.vrrp_lan import OWN, PROMPT, Announced, Lan, lan, wait_until
 from support.vrrp_net import DEVICE
 from support.waiting import LIMIT
 
-from lvskeeper.core.vrrp.validate import Received
+from lvskeeper.core.vrrp.wire.validate import Received
 from lvskeeper.lab.daemon import Daemon, LoggedEvent
 from lvskeeper.units import parse_address
 

@@ -6,7 +6,7 @@ from typing import Final
 from support.tshark import HAS_TSHARK, Packet, decode_frames
 from support.vrrp_lan import Frame
 
-from lvskeeper.core.vrrp.validate import Received
+from lvskeeper.core.vrrp.wire.validate import Received
 
 _MALFORMED: Final = "_ws.malformed"
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from lvskeeper.config.model.vrrp import MULTICAST_BIT, SyncGroup, Tracked, Vmac, VrrpInstance
 from lvskeeper.config.model.vrrp_config import VrrpConfig, VrrpGlobals
 from lvskeeper.config.model.vrrp_resolve import version_of
-from lvskeeper.core.vrrp.packet import MAX_CENTISECONDS
+from lvskeeper.core.vrrp.wire.packet import MAX_CENTISECONDS
 
 _Tracker = TypeVar("_Tracker", VrrpInstance, SyncGroup)
 

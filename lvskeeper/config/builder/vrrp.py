@@ -13,7 +13,7 @@ from lvskeeper.config.model.block import validated
 from lvskeeper.config.model.rules import Refusal
 from lvskeeper.config.model.vrrp import BLOCKS as MODELS
 from lvskeeper.config.syntax.directive import Directive
-from lvskeeper.core.vrrp.auth_hmac import MAX_SECRET, MIN_SECRET
+from lvskeeper.core.vrrp.wire.auth_hmac import MAX_SECRET, MIN_SECRET
 
 if TYPE_CHECKING:
     from lvskeeper.config.builder.blocks import BlockReader

@@ -11,7 +11,7 @@ from lvskeeper.config.lint.vrrp_instance import entries_of
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.config.values.vrrp import tracked_service
-from lvskeeper.core.vrrp.service_report import MAX_ENTRIES
+from lvskeeper.core.vrrp.wire.service_report import MAX_ENTRIES
 
 
 def lint_tracked_services(built: Built, origin: VrrpOrigin) -> Iterator[Diagnostic]:

@@ -18,7 +18,7 @@ from lvskeeper.config.model.vrrp import SyncGroup
 from lvskeeper.config.model.vrrp_config import VrrpConfig
 from lvskeeper.config.model.vrrp_resolve import resolve, used_names, weight_of
 from lvskeeper.config.syntax.directive import Directive
-from lvskeeper.core.vrrp.tracking import FILE_WEIGHT
+from lvskeeper.core.vrrp.tracking.priority import FILE_WEIGHT
 from lvskeeper.units import Address, format_address
 
 if TYPE_CHECKING:

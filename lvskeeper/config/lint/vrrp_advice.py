@@ -10,7 +10,7 @@ from lvskeeper.config.lint.vrrp_instance import VrrpSite
 from lvskeeper.config.model.vrrp import VrrpInstance
 from lvskeeper.config.model.vrrp_config import VrrpConfig
 from lvskeeper.config.model.vrrp_resolve import announcing_of, priority_of, spacing_of, weight_of
-from lvskeeper.core.vrrp.timers import OWNER
+from lvskeeper.core.vrrp.machine.timers import OWNER
 
 MAX_ADVERTS: Final = 2_550.0
 """Adverts per second that a router sent without problems in tests: 255 instances at 0.1 s."""

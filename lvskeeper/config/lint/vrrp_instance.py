@@ -16,8 +16,8 @@ from lvskeeper.config.model.vrrp_entries import AddressEntry
 from lvskeeper.config.model.vrrp_resolve import PASSWORD_SIZE, Resolved, room_of
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.values.vrrp import IMPAIRED
-from lvskeeper.core.vrrp.packet import MAX_CENTISECONDS
-from lvskeeper.core.vrrp.timers import OWNER
+from lvskeeper.core.vrrp.machine.timers import OWNER
+from lvskeeper.core.vrrp.wire.packet import MAX_CENTISECONDS
 from lvskeeper.units import Address, format_address
 
 

@@ -6,7 +6,7 @@ from typing import Final
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
 from lvskeeper.config.lint.vrrp_instance import VrrpSite
-from lvskeeper.core.vrrp.timers import OWNER
+from lvskeeper.core.vrrp.machine.timers import OWNER
 
 _HINT: Final = "Remove it, or vrrp_strict."
 _LINK_LOCAL: Final = (0xFE, 0x80)

@@ -7,9 +7,9 @@ from msgspec import Struct
 from lvskeeper.config.model.vrrp import GarpGroup, Password, Tracked, VrrpInstance, Weight
 from lvskeeper.config.model.vrrp_config import VrrpConfig, VrrpGlobals
 from lvskeeper.config.model.vrrp_entries import AddressEntry
-from lvskeeper.core.vrrp.auth_hmac import TRAILER_SIZE
-from lvskeeper.core.vrrp.packet import HEADER_SIZE, MAX_ADDRESSES
-from lvskeeper.core.vrrp.timers import OWNER, PRIORITY
+from lvskeeper.core.vrrp.machine.timers import OWNER, PRIORITY
+from lvskeeper.core.vrrp.wire.auth_hmac import TRAILER_SIZE
+from lvskeeper.core.vrrp.wire.packet import HEADER_SIZE, MAX_ADDRESSES
 from lvskeeper.units import Address
 
 T = TypeVar("T")

@@ -13,7 +13,7 @@ from lvskeeper.config.values import readers as v
 from lvskeeper.config.values.numbers import to_address, to_int, to_port, to_whole_seconds
 from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.config.values.value_type import Kind, typed, whole
-from lvskeeper.core.vrrp.timers import PRIORITY
+from lvskeeper.core.vrrp.machine.timers import PRIORITY
 
 MAX_WEIGHT: Final = 253
 MAX_FILE_WEIGHT: Final = 254

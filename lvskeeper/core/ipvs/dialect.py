@@ -11,7 +11,7 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.core.ipvs.family import LOCAL_ADDRESS_COMMANDS
+from lvskeeper.core.ipvs.codec.family import LOCAL_ADDRESS_COMMANDS
 
 V3_SYSCTLS: Final = ("conn_max_num", "reserve_core", "csum_offload", "fast_response_xmit_inside")
 """Files in ``/proc/sys/net/ipv4/vs`` that the fork's third version has and the second lacks."""

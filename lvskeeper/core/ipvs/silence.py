@@ -14,7 +14,7 @@ from typing import Final, Generic, NamedTuple, TypeVar, final
 
 from msgspec import Struct
 
-from lvskeeper.core.ipvs.decode_traffic import Traffic
+from lvskeeper.core.ipvs.codec.decode_traffic import Traffic
 
 K = TypeVar("K", bound=Hashable)
 

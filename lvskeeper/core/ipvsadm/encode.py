@@ -1,9 +1,9 @@
-"""Encodes the requests of a command line, in the same form as :mod:`lvskeeper.core.ipvs.encode`."""
+"""Encodes the requests of a command line, in the same form as :mod:`lvskeeper.core.ipvs.codec.encode`."""
 
 from struct import Struct
 from typing import Final
 
-from lvskeeper.core.ipvs.family import FAMILY_VERSION
+from lvskeeper.core.ipvs.codec.family import FAMILY_VERSION
 from lvskeeper.core.ipvsadm.request import SYNPROXY, Key, Request
 from lvskeeper.netlink import GENERIC, NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, attribute, message
 

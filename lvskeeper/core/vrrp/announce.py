@@ -14,9 +14,9 @@ from typing import Final, final
 
 from msgspec import Struct, field
 
+from lvskeeper.core.vrrp.machine.timers import Deadlines
 from lvskeeper.core.vrrp.spec import AnnounceSpec
 from lvskeeper.core.vrrp.states import Occasion
-from lvskeeper.core.vrrp.timers import Deadlines
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.units import Address
 

@@ -19,7 +19,7 @@ from typing import Final, NamedTuple, final
 from msgspec import Struct
 
 from lvskeeper.core.vrrp.announce import Place
-from lvskeeper.core.vrrp.contention import SILENT_AFTER
+from lvskeeper.core.vrrp.machine.contention import SILENT_AFTER
 
 FIRST_ANSWER_DELAY: Final = 0.2
 """Seconds. Time before the first answer: some routers announce a new master before its advert."""

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import assert_never
 
-from lvskeeper.core.vrrp.instance import Instance
+from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.states import Fault, State
 from lvskeeper.units import format_address, format_duration
 

@@ -11,13 +11,13 @@ from typing import Final, NamedTuple, TypeAlias, final
 
 from msgspec import Struct
 
-from lvskeeper.core.vrrp import events as ev
-from lvskeeper.core.vrrp.contention import Claim
-from lvskeeper.core.vrrp.effects import StateChanged
-from lvskeeper.core.vrrp.fast_failover import Suspicion
+from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.machine.contention import Claim
+from lvskeeper.core.vrrp.machine.effects import StateChanged
+from lvskeeper.core.vrrp.machine.fast_failover import Suspicion
 from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
 from lvskeeper.core.vrrp.states import Cause, Fault, Occasion, State
-from lvskeeper.core.vrrp.tracking import Status, TrackId
+from lvskeeper.core.vrrp.tracking.priority import Status, TrackId
 from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.units import NO_ADDRESS, Address
 

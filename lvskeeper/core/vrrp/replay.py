@@ -4,9 +4,9 @@ from typing import assert_never, final
 
 from msgspec import Struct
 
-from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp.machine import effects as fx
+from lvskeeper.core.vrrp.machine.router import Effects, Router
 from lvskeeper.core.vrrp.recording import Change, Input, Kind, Segment, event_of
-from lvskeeper.core.vrrp.router import Effects, Router
 
 
 @final

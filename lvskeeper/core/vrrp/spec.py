@@ -5,8 +5,8 @@ from typing import final
 
 from msgspec import Struct, field
 
-from lvskeeper.core.vrrp.timers import OWNER
-from lvskeeper.core.vrrp.tracking import Track, TrackId, TrackKind
+from lvskeeper.core.vrrp.machine.timers import OWNER
+from lvskeeper.core.vrrp.tracking.priority import Track, TrackId, TrackKind
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.units import NO_ADDRESS, Address
 

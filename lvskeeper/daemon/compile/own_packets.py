@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 
 def of_vrrp(router: "RouterSpec") -> Iterator[OwnPackets]:
     """Yield adverts and reports, and the BFD of ``fast_failover``."""
-    from lvskeeper.core.vrrp.auth import AuthKind
-    from lvskeeper.core.vrrp.packet import AH, GROUP4, GROUP6, VRRP
+    from lvskeeper.core.vrrp.wire.auth import AuthKind
+    from lvskeeper.core.vrrp.wire.packet import AH, GROUP4, GROUP6, VRRP
 
     for config in router.instances:
         group = config.group or (GROUP6 if config.spec.key.family == 6 else GROUP4)

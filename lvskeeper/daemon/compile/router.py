@@ -25,15 +25,27 @@ from lvskeeper.config.model.vrrp_resolve import (
     spacing_of,
     weight_of,
 )
-from lvskeeper.core.vrrp.auth import NO_AUTH, Authentication, AuthKind
-from lvskeeper.core.vrrp.auth_hmac import HmacAuth, HmacKey, HmacMode, ReplayMode, default_window
-from lvskeeper.core.vrrp.packet import LOCAL_TTL, ChecksumKind
+from lvskeeper.core.vrrp.machine.timers import OWNER
 from lvskeeper.core.vrrp.spec import AnnounceSpec, FastFailover, GroupSpec, InstanceSpec, Start
-from lvskeeper.core.vrrp.timers import OWNER
-from lvskeeper.core.vrrp.tracking import FILE_WEIGHT, Track, TrackId, TrackKind, without_weights
+from lvskeeper.core.vrrp.tracking.priority import (
+    FILE_WEIGHT,
+    Track,
+    TrackId,
+    TrackKind,
+    without_weights,
+)
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.core.vrrp.validate import Peer, Rules
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
+from lvskeeper.core.vrrp.wire.auth import NO_AUTH, Authentication, AuthKind
+from lvskeeper.core.vrrp.wire.auth_hmac import (
+    HmacAuth,
+    HmacKey,
+    HmacMode,
+    ReplayMode,
+    default_window,
+)
+from lvskeeper.core.vrrp.wire.packet import LOCAL_TTL, ChecksumKind
+from lvskeeper.core.vrrp.wire.validate import Peer, Rules
 from lvskeeper.daemon.compile import tracking as t
 from lvskeeper.daemon.compile.notify import fifos, mail, notify_timeout, script
 from lvskeeper.daemon.compile.vrrp_entries import Priorities, held_address, route, rule

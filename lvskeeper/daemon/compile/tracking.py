@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from lvskeeper.config.model.base import ScriptDefaults
 from lvskeeper.config.model.vrrp_config import VrrpConfig
 from lvskeeper.config.model.vrrp_resolve import first, used_names
-from lvskeeper.core.vrrp.trackers import ProcessSpec, ScriptSpec
+from lvskeeper.core.vrrp.tracking.trackers import ProcessSpec, ScriptSpec
 from lvskeeper.daemon.compile.notify import script
 from lvskeeper.daemon.specs import router as r
 

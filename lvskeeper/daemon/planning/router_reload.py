@@ -12,8 +12,8 @@ from typing import Final, Protocol, TypeVar
 from msgspec.structs import replace
 
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.core.vrrp.validate import Rules
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
+from lvskeeper.core.vrrp.wire.validate import Rules
 from lvskeeper.daemon.planning.change import Change, Effect, Meaning, field_changes, other_changes
 from lvskeeper.daemon.specs.router import GroupConfig, InstanceConfig, RouterSpec
 from lvskeeper.units import Address, format_address

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from lvskeeper.config.model.vrrp import Peer, SyncGroup, VrrpInstance
 from lvskeeper.config.model.vrrp_config import VrrpConfig
 from lvskeeper.config.values.vrrp import IMPAIRED
-from lvskeeper.core.vrrp.tracking import Track
+from lvskeeper.core.vrrp.tracking.priority import Track
 from lvskeeper.daemon.rehearsal.layout import Part
 from lvskeeper.daemon.rehearsal.node import Member, Node
 from lvskeeper.units import format_address

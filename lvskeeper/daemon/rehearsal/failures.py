@@ -6,7 +6,7 @@ from enum import Enum
 from math import inf
 from typing import Final, NamedTuple, assert_never, final
 
-from lvskeeper.core.vrrp.tracking import Track, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import Track, TrackKind
 from lvskeeper.daemon.rehearsal.layout import Part
 from lvskeeper.daemon.rehearsal.node import Member, Node, status_of
 from lvskeeper.daemon.rehearsal.simulation import Simulation

@@ -6,9 +6,9 @@ from math import inf
 from typing import Final, NamedTuple, final
 
 from lvskeeper.config.diagnostics.codes import Code
-from lvskeeper.core.vrrp.packet_verdict import Reject, RejectKind
-from lvskeeper.core.vrrp.timers import OWNER
-from lvskeeper.core.vrrp.tracking import MAX_TERM, Track, TrackKind, evaluate
+from lvskeeper.core.vrrp.machine.timers import OWNER
+from lvskeeper.core.vrrp.tracking.priority import MAX_TERM, Track, TrackKind, evaluate
+from lvskeeper.core.vrrp.wire.packet_verdict import Reject, RejectKind
 from lvskeeper.daemon.rehearsal import edits
 from lvskeeper.daemon.rehearsal.edits import Edit
 from lvskeeper.daemon.rehearsal.failures import Kind, has_reporting_peer

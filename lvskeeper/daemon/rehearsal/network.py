@@ -5,10 +5,10 @@ from typing import TYPE_CHECKING, Final, final
 
 from msgspec.structs import replace
 
-from lvskeeper.core.vrrp.packet import read_message
-from lvskeeper.core.vrrp.timers import PRIORITY
+from lvskeeper.core.vrrp.machine.timers import PRIORITY
 from lvskeeper.core.vrrp.types import Advert
-from lvskeeper.core.vrrp.validate import Accepted, Received, Reject, received_ipv4
+from lvskeeper.core.vrrp.wire.packet import read_message
+from lvskeeper.core.vrrp.wire.validate import Accepted, Received, Reject, received_ipv4
 from lvskeeper.daemon.rehearsal.layout import Part
 from lvskeeper.daemon.rehearsal.node import Member
 from lvskeeper.daemon.router.instance import InstanceRuntime

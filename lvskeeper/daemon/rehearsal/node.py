@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, final
 from lvskeeper.config.builder.origin import Origin
 from lvskeeper.config.model.config import Config
 from lvskeeper.core.ipvs.types import ServiceKey
-from lvskeeper.core.vrrp.tracking import Status, Track, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import Status, Track, TrackId, TrackKind
 from lvskeeper.daemon.compile.router import compile_router, written_tracks
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.daemon.specs.router import GroupConfig, InstanceConfig, RouterSpec

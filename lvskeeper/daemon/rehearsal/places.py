@@ -8,7 +8,7 @@ from lvskeeper.config.lint.context import place
 from lvskeeper.config.lint.vrrp_instance import entries_of
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.core.ipvs.types import ServiceKey
-from lvskeeper.core.vrrp.tracking import TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import TrackId, TrackKind
 from lvskeeper.daemon.rehearsal.edits import model_of
 from lvskeeper.daemon.rehearsal.node import Member
 from lvskeeper.units import Address, format_address

@@ -5,7 +5,7 @@ from math import inf
 from typing import Final, NamedTuple, final
 
 from lvskeeper.core.ipvs.types import ServiceKey
-from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.daemon.rehearsal.failures import Failure, Kind, fail, failures_of, repair
 from lvskeeper.daemon.rehearsal.layout import AddressSet, Part
 from lvskeeper.daemon.rehearsal.network import Network

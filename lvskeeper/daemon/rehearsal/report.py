@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, final
 from msgspec.structs import replace
 
 from lvskeeper.config.diagnostics.diagnostic import as_json, printable, render_text
-from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.daemon.rehearsal.mistakes import names
 from lvskeeper.daemon.rehearsal.play import Outcome

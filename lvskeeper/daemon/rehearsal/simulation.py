@@ -9,13 +9,13 @@ from collections.abc import Iterable, Iterator
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, final
 
-from lvskeeper.core.vrrp import effects as fx
-from lvskeeper.core.vrrp import events as ev
+from lvskeeper.core.vrrp.machine import effects as fx
+from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.machine.router import Router
+from lvskeeper.core.vrrp.machine.timers import LOWEST, master_down_time
 from lvskeeper.core.vrrp.recording import Start
-from lvskeeper.core.vrrp.router import Router
 from lvskeeper.core.vrrp.states import Fault, FaultKind, State
-from lvskeeper.core.vrrp.timers import LOWEST, master_down_time
-from lvskeeper.core.vrrp.tracking import FAILED, WELL, Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import FAILED, WELL, Status, TrackId, TrackKind
 from lvskeeper.daemon.rehearsal.layout import Part
 from lvskeeper.daemon.rehearsal.network import Network
 from lvskeeper.daemon.rehearsal.node import Member, Node, status_of

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from functools import cache
 
 from lvskeeper.config.model.config import Config
-from lvskeeper.core.vrrp.timers import LOWEST, OWNER
-from lvskeeper.core.vrrp.tracking import Track, evaluate, in_group
+from lvskeeper.core.vrrp.machine.timers import LOWEST, OWNER
+from lvskeeper.core.vrrp.tracking.priority import Track, evaluate, in_group
 from lvskeeper.daemon.rehearsal.node import Member, Node, members_of, status_of, takes_any_number
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.units import format_address

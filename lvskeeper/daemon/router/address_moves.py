@@ -9,12 +9,12 @@ import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final, NamedTuple, TypeAlias, final
 
-from lvskeeper.core.vrrp import events as ev
-from lvskeeper.core.vrrp.contention import SILENT_AFTER
+from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.machine.contention import SILENT_AFTER
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.core.vrrp.validate import Accepted, Received
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
+from lvskeeper.core.vrrp.wire.validate import Accepted, Received
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.observe.events.vips import VipMoving

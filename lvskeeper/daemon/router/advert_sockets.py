@@ -7,8 +7,8 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.core.vrrp.packet import AH, VRRP, without_vrid
-from lvskeeper.core.vrrp.timers import LOWEST
+from lvskeeper.core.vrrp.machine.timers import LOWEST
+from lvskeeper.core.vrrp.wire.packet import AH, VRRP, without_vrid
 from lvskeeper.daemon.router.instance import InstanceRuntime, SocketKey
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network.interfaces import InterfaceGoneError, find_interface

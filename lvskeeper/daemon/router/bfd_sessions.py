@@ -7,9 +7,9 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from lvskeeper.core.vrrp import events as ev
-from lvskeeper.core.vrrp.instance import Instance
-from lvskeeper.core.vrrp.tracking import FAILED, WELL, Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.machine.instance import Instance
+from lvskeeper.core.vrrp.tracking.priority import FAILED, WELL, Status, TrackId, TrackKind
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.ipc.bfd import (
     MasterAddress,

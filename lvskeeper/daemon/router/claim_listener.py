@@ -5,9 +5,9 @@ from collections.abc import Callable
 from math import inf
 from typing import Final, final
 
-from lvskeeper.core.vrrp import events as ev
 from lvskeeper.core.vrrp.announce import Announcement, Place
 from lvskeeper.core.vrrp.claims import Claims, LastAdvert, Rival
+from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Occasion, State
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime, SocketKey

@@ -12,18 +12,18 @@ from contextlib import contextmanager
 from math import inf
 from typing import Final, Protocol, final
 
-from lvskeeper.core.vrrp import effects as fx
-from lvskeeper.core.vrrp import events as ev
 from lvskeeper.core.vrrp.announce import Announcement, Planner
-from lvskeeper.core.vrrp.contention import SILENT_AFTER
-from lvskeeper.core.vrrp.packet import NO_VRID
+from lvskeeper.core.vrrp.machine import effects as fx
+from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.machine.contention import SILENT_AFTER
+from lvskeeper.core.vrrp.machine.router import Effects, Faults, Router
 from lvskeeper.core.vrrp.recording import Tape
-from lvskeeper.core.vrrp.router import Effects, Faults, Router
 from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
 from lvskeeper.core.vrrp.states import Fault, FaultKind, State
-from lvskeeper.core.vrrp.tracking import Status, TrackId
+from lvskeeper.core.vrrp.tracking.priority import Status, TrackId
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.core.vrrp.validate import Accepted, Received, Reject, RejectKind
+from lvskeeper.core.vrrp.wire.packet import NO_VRID
+from lvskeeper.core.vrrp.wire.validate import Accepted, Received, Reject, RejectKind
 from lvskeeper.daemon.router.advert_sockets import AdvertSockets
 from lvskeeper.daemon.router.events import address_text, event_of, report
 from lvskeeper.daemon.router.garp_sender import GarpSender

@@ -3,11 +3,11 @@
 from math import isfinite
 from typing import assert_never
 
-from lvskeeper.core.vrrp import effects as fx
 from lvskeeper.core.vrrp.announce import Planner
 from lvskeeper.core.vrrp.explain import explain
-from lvskeeper.core.vrrp.instance import Instance
-from lvskeeper.core.vrrp.instance_state import MAX_COMPLAINTS
+from lvskeeper.core.vrrp.machine import effects as fx
+from lvskeeper.core.vrrp.machine.instance import Instance
+from lvskeeper.core.vrrp.machine.instance_state import MAX_COMPLAINTS
 from lvskeeper.core.vrrp.states import Cause, State
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.observe.events import vrrp as events

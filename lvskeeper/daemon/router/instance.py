@@ -9,10 +9,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple, final
 from msgspec import Struct, field
 
 from lvskeeper.core.vrrp.announce import Place
-from lvskeeper.core.vrrp.auth import AuthKind
-from lvskeeper.core.vrrp.auth_hmac import ReplayGuard, next_sequence
-from lvskeeper.core.vrrp.effects import StateChanged
-from lvskeeper.core.vrrp.packet import (
+from lvskeeper.core.vrrp.machine.effects import StateChanged
+from lvskeeper.core.vrrp.machine.restraint import Restraint
+from lvskeeper.core.vrrp.states import State
+from lvskeeper.core.vrrp.types import Advert, InstanceKey
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
+from lvskeeper.core.vrrp.wire.auth import AuthKind
+from lvskeeper.core.vrrp.wire.auth_hmac import ReplayGuard, next_sequence
+from lvskeeper.core.vrrp.wire.packet import (
     GROUP4,
     GROUP6,
     ChecksumKind,
@@ -20,10 +24,7 @@ from lvskeeper.core.vrrp.packet import (
     encode_signed,
     encode_with_hmac,
 )
-from lvskeeper.core.vrrp.restraint import Restraint
-from lvskeeper.core.vrrp.states import State
-from lvskeeper.core.vrrp.types import Advert, InstanceKey
-from lvskeeper.core.vrrp.validate import (
+from lvskeeper.core.vrrp.wire.validate import (
     Accepted,
     NoteKind,
     Received,
@@ -32,7 +33,6 @@ from lvskeeper.core.vrrp.validate import (
     other_cluster,
     validate,
 )
-from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.specs.router import InstanceConfig
 from lvskeeper.units import NO_ADDRESS, Address
 
@@ -129,7 +129,7 @@ class InstanceRuntime:
         """Problems reported since the last transition."""
         self.insisted: Final[set[Address]] = set()
         """Weaker routers reported since the last transition, at most
-        :data:`~lvskeeper.core.vrrp.instance_state.MAX_COMPLAINTS`.
+        :data:`~lvskeeper.core.vrrp.machine.instance_state.MAX_COMPLAINTS`.
         """
         self.aside = -inf
         """When addresses were last announced on interfaces without adverts."""

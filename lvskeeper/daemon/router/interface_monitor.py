@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Final, assert_never, final
 
 from msgspec.structs import replace
 
-from lvskeeper.core.vrrp import events as ev
+from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Fault, FaultKind, Occasion, State
-from lvskeeper.core.vrrp.tracking import Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import Status, TrackId, TrackKind
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.virtual_resources import PROTOCOL
 from lvskeeper.daemon.router.driver import VrrpDriver
@@ -46,7 +46,7 @@ from lvskeeper.observe.status.problems import ProblemEvent
 from lvskeeper.units import NO_ADDRESS, Address
 
 if TYPE_CHECKING:
-    from lvskeeper.core.vrrp.packet import ChecksumKind
+    from lvskeeper.core.vrrp.wire.packet import ChecksumKind
 
 _MONITORED: Final = frozenset({
     FaultKind.INTERFACE_DOWN, FaultKind.INTERFACE_MISSING, FaultKind.BASE_INTERFACE_DOWN,

@@ -7,8 +7,8 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.core.vrrp.trackers import LinkTracker
-from lvskeeper.core.vrrp.tracking import FAILED, Status
+from lvskeeper.core.vrrp.tracking.priority import FAILED, Status
+from lvskeeper.core.vrrp.tracking.trackers import LinkTracker
 from lvskeeper.kernel.network.rtnetlink_codec import Link, PresentAddress
 from lvskeeper.units import NO_ADDRESS, Address
 

@@ -6,9 +6,9 @@ from typing import Final, Literal, TypeAlias, assert_never, final
 import msgspec
 from msgspec.structs import replace
 
-from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.states import Cause, State
-from lvskeeper.core.vrrp.tracking import TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import TrackId, TrackKind
 from lvskeeper.daemon.ipc.channel import Mail, SyncRole
 from lvskeeper.daemon.notify.fifo_reader import FIRST_RESTART_DELAY
 from lvskeeper.daemon.notify.fifos import Fifos

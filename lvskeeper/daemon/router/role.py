@@ -16,13 +16,13 @@ from typing import Final, assert_never, final
 
 import msgspec
 
-from lvskeeper.core.vrrp import effects as fx
-from lvskeeper.core.vrrp import events as ev
-from lvskeeper.core.vrrp.packet import NO_VRID
+from lvskeeper.core.vrrp.machine import effects as fx
+from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Fault, FaultKind, State
-from lvskeeper.core.vrrp.tracking import Status, TrackId
+from lvskeeper.core.vrrp.tracking.priority import Status, TrackId
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.core.vrrp.validate import Received
+from lvskeeper.core.vrrp.wire.packet import NO_VRID
+from lvskeeper.core.vrrp.wire.validate import Received
 from lvskeeper.daemon.ipc.channel import (
     Applied,
     Apply,

@@ -14,11 +14,11 @@ from msgspec import Struct, field
 
 from lvskeeper.core.health.comparison import Comparison, Decision
 from lvskeeper.core.health.evidence import Evidence
-from lvskeeper.core.vrrp import service_report as wire
 from lvskeeper.core.vrrp.states import FaultKind, State
-from lvskeeper.core.vrrp.tracking import FAILED, WELL, Status, TrackId
+from lvskeeper.core.vrrp.tracking.priority import FAILED, WELL, Status, TrackId
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.core.vrrp.validate import Received
+from lvskeeper.core.vrrp.wire import service_report as wire
+from lvskeeper.core.vrrp.wire.validate import Received
 from lvskeeper.daemon.ipc.channel import CheckServices
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import SocketKey

@@ -7,9 +7,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from lvskeeper.core.vrrp.instance import Instance
+from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.states import State
-from lvskeeper.core.vrrp.tracking import TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import TrackId, TrackKind
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.router.address_moves import describe_moves
 from lvskeeper.daemon.router.claim_listener import UNHEARD

@@ -1,12 +1,12 @@
-"""Postpones take-overs as :mod:`lvskeeper.core.vrrp.restraint` decides, and collects its facts."""
+"""Postpones take-overs as :mod:`lvskeeper.core.vrrp.machine.restraint` decides, and collects its facts."""
 
 import contextlib
 from typing import Final, final
 
-from lvskeeper.core.vrrp.instance import Instance
-from lvskeeper.core.vrrp.restraint import CATCH_UP_TIMEOUT, Master, Obstacles
+from lvskeeper.core.vrrp.machine.instance import Instance
+from lvskeeper.core.vrrp.machine.restraint import CATCH_UP_TIMEOUT, Master, Obstacles
+from lvskeeper.core.vrrp.machine.timers import LOWEST
 from lvskeeper.core.vrrp.states import Cause
-from lvskeeper.core.vrrp.timers import LOWEST
 from lvskeeper.daemon.ipc.channel import DirectorHeartbeat
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.daemon.specs.router import RouterSpec

@@ -7,7 +7,7 @@ from math import inf
 from pathlib import Path
 from typing import Final, TypeAlias, final
 
-from lvskeeper.core.vrrp import events as ev
+from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Fault, FaultKind, Occasion, State
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Rule

@@ -16,8 +16,8 @@ from lvskeeper.core.snmp.values import (
     ticks,
     truth,
 )
-from lvskeeper.core.vrrp.packet_verdict import RejectKind
 from lvskeeper.core.vrrp.states import Cause
+from lvskeeper.core.vrrp.wire.packet_verdict import RejectKind
 from lvskeeper.daemon.snmp.common import YES
 from lvskeeper.daemon.snmp.vrrp_rows import Instance
 from lvskeeper.observe.status.keepalived_counters import stats_of

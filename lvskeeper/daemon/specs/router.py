@@ -9,11 +9,11 @@ from typing import final
 
 from msgspec import Struct, field
 
-from lvskeeper.core.vrrp.packet import LOCAL_TTL
 from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
-from lvskeeper.core.vrrp.trackers import ProcessSpec, ScriptSpec
-from lvskeeper.core.vrrp.validate import Rules
+from lvskeeper.core.vrrp.tracking.trackers import ProcessSpec, ScriptSpec
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
+from lvskeeper.core.vrrp.wire.packet import LOCAL_TTL
+from lvskeeper.core.vrrp.wire.validate import Rules
 from lvskeeper.daemon.specs.common import NOTIFY_TIMEOUT, Fifo, MailSpec, ProcessClass, Script
 from lvskeeper.units import NO_ADDRESS, Address
 

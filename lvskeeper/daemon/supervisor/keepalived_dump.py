@@ -14,7 +14,7 @@ from typing import Final, final
 
 import msgspec
 
-from lvskeeper.core.vrrp.tracking import TrackKind
+from lvskeeper.core.vrrp.tracking.priority import TrackKind
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.ipc.requests import GetSnapshot, RequestError
 from lvskeeper.daemon.runtime.runtime_dir import DATA_FILE, STATS_FILE

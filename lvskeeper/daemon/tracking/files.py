@@ -15,8 +15,8 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.core.vrrp.trackers import file_status
-from lvskeeper.core.vrrp.tracking import Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.trackers import file_status
 from lvskeeper.daemon.scripts.child import explain
 from lvskeeper.daemon.specs.router import TrackedFile
 from lvskeeper.daemon.tracking.events import FileChanged, FileUnwatched, FileUnwritten, TrackNews

@@ -13,8 +13,8 @@ from typing import Final, assert_never, final
 
 from msgspec import Struct, field
 
-from lvskeeper.core.vrrp.trackers import ProcessTracker
-from lvskeeper.core.vrrp.tracking import UNKNOWN, Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import UNKNOWN, Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.trackers import ProcessTracker
 from lvskeeper.daemon.specs.router import ArgumentMatch, TrackedProcess
 from lvskeeper.daemon.tracking.events import ProcessesPolled, QuorumTurned, TrackNews
 from lvskeeper.errors import OperatorError

@@ -1,6 +1,6 @@
 """Track scripts of the router role: runs them at their interval and reports their results.
 
-:class:`~lvskeeper.core.vrrp.trackers.ScriptTracker` decides; the script host runs them.
+:class:`~lvskeeper.core.vrrp.tracking.trackers.ScriptTracker` decides; the script host runs them.
 """
 
 import asyncio
@@ -11,8 +11,8 @@ from typing import Final, assert_never, final
 
 from msgspec import Struct, field
 
-from lvskeeper.core.vrrp.trackers import ScriptAction, ScriptTracker
-from lvskeeper.core.vrrp.tracking import UNKNOWN, Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import UNKNOWN, Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.trackers import ScriptAction, ScriptTracker
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.scripts.host import Ended, RunOptions, Started, Unstarted
 from lvskeeper.daemon.scripts.host_client import FIRST_RESTART_DELAY, Answer, Lost, ScriptHostClient

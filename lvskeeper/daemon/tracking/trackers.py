@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, final
 
-from lvskeeper.core.vrrp.tracking import Status, TrackId
+from lvskeeper.core.vrrp.tracking.priority import Status, TrackId
 from lvskeeper.daemon.specs.router import TrackedFile, TrackedProcess, TrackedScript
 from lvskeeper.daemon.tracking.events import ScriptEnd, TrackNews
 from lvskeeper.daemon.tracking.files import TrackedFiles

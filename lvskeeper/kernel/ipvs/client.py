@@ -11,18 +11,23 @@ from typing import Final, TypeAlias, TypeVar, final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from lvskeeper.core.ipvs.decode import EST_TIMEOUT, ServiceReader, has_attribute, read_local_address
-from lvskeeper.core.ipvs.decode_control import (
+from lvskeeper.core.ipvs.codec.decode import (
+    EST_TIMEOUT,
+    ServiceReader,
+    has_attribute,
+    read_local_address,
+)
+from lvskeeper.core.ipvs.codec.decode_control import (
     read_daemon,
     read_info,
     read_service_counters,
     read_timeouts,
 )
-from lvskeeper.core.ipvs.decode_dump import DestinationReader
-from lvskeeper.core.ipvs.decode_stats import DestinationStatsReader
+from lvskeeper.core.ipvs.codec.decode_dump import DestinationReader
+from lvskeeper.core.ipvs.codec.decode_stats import DestinationStatsReader
+from lvskeeper.core.ipvs.codec.encode import DialectError, Encoder
+from lvskeeper.core.ipvs.codec.family import FamilyReply, family_request, parse_family
 from lvskeeper.core.ipvs.dialect import MAINLINE, TRAITS, Dialect, Traits, probe
-from lvskeeper.core.ipvs.encode import DialectError, Encoder
-from lvskeeper.core.ipvs.family import FamilyReply, family_request, parse_family
 from lvskeeper.core.ipvs.kernel_info import (
     DestinationStats,
     Info,

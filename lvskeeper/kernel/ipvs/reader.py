@@ -2,8 +2,8 @@
 
 from typing import Final, final
 
-from lvskeeper.core.ipvs.encode import Command
-from lvskeeper.core.ipvs.family import GENL_ID_CTRL
+from lvskeeper.core.ipvs.codec.encode import Command
+from lvskeeper.core.ipvs.codec.family import GENL_ID_CTRL
 from lvskeeper.kernel.network.netlink import NetlinkSocket, SocketFactory, open_socket
 from lvskeeper.netlink import messages
 

@@ -10,7 +10,7 @@ from typing import Final, Self, final
 
 from msgspec import Struct
 
-from lvskeeper.core.vrrp.announcement_frames import gratuitous_arp, unsolicited_advertisement
+from lvskeeper.core.vrrp.wire.announcement_frames import gratuitous_arp, unsolicited_advertisement
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.network.interfaces import Interface, InterfaceGoneError
 from lvskeeper.units import Address, format_address

@@ -19,8 +19,8 @@ from functools import lru_cache
 from struct import Struct
 from typing import Final, Self, TypeAlias, final
 
-from lvskeeper.core.vrrp.packet import AH, GROUP4, GROUP6, LOCAL_TTL, VRRP
-from lvskeeper.core.vrrp.validate import Received, Reject, received_ipv4, received_ipv6
+from lvskeeper.core.vrrp.wire.packet import AH, GROUP4, GROUP6, LOCAL_TTL, VRRP
+from lvskeeper.core.vrrp.wire.validate import Received, Reject, received_ipv4, received_ipv6
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.network.interfaces import Interface, InterfaceGoneError
 from lvskeeper.kernel.system.sockets import attach_filter, set_receive_buffer
@@ -317,7 +317,7 @@ class Membership(_Socket):
 
 @final
 class Sender(_Socket):
-    """Sends what :func:`lvskeeper.core.vrrp.packet.encode` returns. Raises :class:`OperatorError`.
+    """Sends what :func:`lvskeeper.core.vrrp.wire.packet.encode` returns. Raises :class:`OperatorError`.
 
     Without an *interface* the route to a unicast peer decides.
     """
@@ -381,7 +381,7 @@ class Sender(_Socket):
 
 @final
 class SignedSender(_Socket):
-    """Sends what :func:`lvskeeper.core.vrrp.packet.encode_signed` returns, with its IP header."""
+    """Sends what :func:`lvskeeper.core.vrrp.wire.packet.encode_signed` returns, with its IP header."""
 
     def __init__(self, interface: Interface | None) -> None:
         super().__init__(_open_sender(interface, 4, AH, header=True), interface)

@@ -10,7 +10,7 @@ from functools import partial
 from itertools import zip_longest
 from typing import Final
 
-from lvskeeper.core.vrrp.packet_verdict import RejectKind
+from lvskeeper.core.vrrp.wire.packet_verdict import RejectKind
 from lvskeeper.kernel.ipvs.proc import Backend, Totals
 from lvskeeper.observe.metrics.metric import Facts, Kind, Metric, Sample, Suite, single
 from lvskeeper.observe.status.router_views import InstanceView

@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 from typing import Final
 
+from lvskeeper.core.vrrp.machine.timers import OWNER
 from lvskeeper.core.vrrp.states import FaultKind
-from lvskeeper.core.vrrp.timers import OWNER
 from lvskeeper.observe.status.explain import Explanation, Reason
 from lvskeeper.observe.status.kernel_state import missing_addresses, placement
 from lvskeeper.observe.status.router_views import InstanceView, RouterView, TrackView

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
-from lvskeeper.core.vrrp.packet_verdict import RejectKind
+from lvskeeper.core.vrrp.wire.packet_verdict import RejectKind
 from lvskeeper.observe.status.router_views import InstanceView
 
 _PACKET_ERRORS: Final[Mapping[str, tuple[RejectKind, ...]]] = {

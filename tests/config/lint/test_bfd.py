@@ -6,7 +6,7 @@ from support.memfiles import MemoryFiles
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.load import Loaded, load
 from lvskeeper.core.vrrp.spec import FastFailover
-from lvskeeper.core.vrrp.tracking import Track, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import Track, TrackId, TrackKind
 from lvskeeper.daemon.compile.bfd import REAL_TIME, compile_bfd
 from lvskeeper.daemon.compile.router import compile_router
 

@@ -8,11 +8,17 @@ from support.ipvs_captures import Recorded, recorded
 from support.ipvs_strategies import KEYS, entries, services
 from support.netlink_tree import Attribute, Generic, Message, format_message, parse_message
 
-from lvskeeper.core.ipvs import decode_dump
-from lvskeeper.core.ipvs.decode import NO_PREFIX, prefix_of, read_destination, read_service
-from lvskeeper.core.ipvs.decode_dump import DestinationReader
+from lvskeeper.core.ipvs.codec import decode_dump
+from lvskeeper.core.ipvs.codec.decode import NO_PREFIX, prefix_of, read_destination, read_service
+from lvskeeper.core.ipvs.codec.decode_dump import DestinationReader
+from lvskeeper.core.ipvs.codec.encode import (
+    Command,
+    DialectError,
+    Encoder,
+    destination_nest,
+    netmask,
+)
 from lvskeeper.core.ipvs.dialect import FORK_V2, FORK_V3, MAINLINE, Traits
-from lvskeeper.core.ipvs.encode import Command, DialectError, Encoder, destination_nest, netmask
 from lvskeeper.core.ipvs.operation import AddDest, AddService
 from lvskeeper.core.ipvs.types import (
     Destination,

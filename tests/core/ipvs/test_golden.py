@@ -10,8 +10,8 @@ from support.ipvs_captures import CAPTURES, Recorded, everything, recorded
 from support.netlink_tree import format_message, parse_message
 
 from lvskeeper import netlink
-from lvskeeper.core.ipvs import decode_dump
-from lvskeeper.core.ipvs.decode import (
+from lvskeeper.core.ipvs.codec import decode_dump
+from lvskeeper.core.ipvs.codec.decode import (
     has_attribute,
     nest,
     read_destination,
@@ -19,19 +19,19 @@ from lvskeeper.core.ipvs.decode import (
     read_service,
     read_service_key,
 )
-from lvskeeper.core.ipvs.decode_control import (
+from lvskeeper.core.ipvs.codec.decode_control import (
     read_daemon,
     read_destination_stats,
     read_info,
     read_service_counters,
     read_timeouts,
 )
-from lvskeeper.core.ipvs.decode_dump import DestinationReader
-from lvskeeper.core.ipvs.decode_stats import DestinationStatsReader
-from lvskeeper.core.ipvs.decode_traffic import TrafficReader, read_name
+from lvskeeper.core.ipvs.codec.decode_dump import DestinationReader
+from lvskeeper.core.ipvs.codec.decode_stats import DestinationStatsReader
+from lvskeeper.core.ipvs.codec.decode_traffic import TrafficReader, read_name
+from lvskeeper.core.ipvs.codec.encode import ATTR_DEST, Command, Encoder
+from lvskeeper.core.ipvs.codec.family import GENL_ID_CTRL, FamilyReply, family_request, parse_family
 from lvskeeper.core.ipvs.dialect import FORK_V2, FORK_V3, Dialect, probe
-from lvskeeper.core.ipvs.encode import ATTR_DEST, Command, Encoder
-from lvskeeper.core.ipvs.family import GENL_ID_CTRL, FamilyReply, family_request, parse_family
 from lvskeeper.core.ipvs.kernel_info import SyncState
 from lvskeeper.core.ipvs.operation import (
     AddDest,

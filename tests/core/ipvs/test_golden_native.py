@@ -7,15 +7,15 @@ from dataclasses import dataclass, field
 import pytest
 from support.ipvs_captures import Recorded, recorded
 
-from lvskeeper.core.ipvs.decode import (
+from lvskeeper.core.ipvs.codec.decode import (
     EST_TIMEOUT,
     has_attribute,
     read_local_address,
     read_service,
     read_service_key,
 )
-from lvskeeper.core.ipvs.decode_control import read_timeouts
-from lvskeeper.core.ipvs.encode import ALL_FLAGS, Command, Encoder
+from lvskeeper.core.ipvs.codec.decode_control import read_timeouts
+from lvskeeper.core.ipvs.codec.encode import ALL_FLAGS, Command, Encoder
 from lvskeeper.core.ipvs.kernel_info import Timeouts
 from lvskeeper.core.ipvs.operation import AddLocal, DelLocal, SetService
 from lvskeeper.core.ipvs.types import HASHED, Family, Protocol, Service, ServiceFlag, ServiceKey

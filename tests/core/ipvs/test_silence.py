@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 import pytest
 
-from lvskeeper.core.ipvs.decode_traffic import Traffic
+from lvskeeper.core.ipvs.codec.decode_traffic import Traffic
 from lvskeeper.core.ipvs.silence import VERDICT_TIMEOUT, SilenceDetector, Symptom
 
 SYN, ACK, REQUEST, RESPONSE = 60, 52, 200, 1400

@@ -16,9 +16,9 @@ from support.vrrp_duel import Duel, Match, all_kinds, match
 from support.vrrp_lan import HAS_KEEPALIVED, OWN, THEIRS
 from support.vrrp_net import HERE4
 
-from lvskeeper.core.vrrp import effects as fx
-from lvskeeper.core.vrrp import events as ev
-from lvskeeper.core.vrrp.instance import Instance
+from lvskeeper.core.vrrp.machine import effects as fx
+from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.replay import Step
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.units import format_address, parse_address

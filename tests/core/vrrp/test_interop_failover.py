@@ -14,8 +14,8 @@ from support.vrrp_lan import HAS_KEEPALIVED, OWN, SECOND, THEIRS, Announced, wai
 from support.vrrp_net import DEVICE, HERE_LINK, THERE_LINK
 from support.waiting import LIMIT
 
-from lvskeeper.core.vrrp.auth import AuthKind
 from lvskeeper.core.vrrp.states import State
+from lvskeeper.core.vrrp.wire.auth import AuthKind
 from lvskeeper.units import format_address, parse_address
 
 pytestmark = [

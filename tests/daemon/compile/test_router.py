@@ -8,15 +8,15 @@ from support.memfiles import MemoryFiles
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.load import load
-from lvskeeper.core.vrrp.auth import NO_AUTH, Authentication, AuthKind
-from lvskeeper.core.vrrp.auth_hmac import HmacAuth, HmacKey, HmacMode, ReplayMode
-from lvskeeper.core.vrrp.packet import ChecksumKind
 from lvskeeper.core.vrrp.spec import AnnounceSpec, GroupSpec, InstanceSpec, Start
-from lvskeeper.core.vrrp.trackers import ProcessSpec, ScriptSpec
-from lvskeeper.core.vrrp.tracking import Track, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import Track, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.trackers import ProcessSpec, ScriptSpec
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.core.vrrp.validate import Peer, Rules
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
+from lvskeeper.core.vrrp.wire.auth import NO_AUTH, Authentication, AuthKind
+from lvskeeper.core.vrrp.wire.auth_hmac import HmacAuth, HmacKey, HmacMode, ReplayMode
+from lvskeeper.core.vrrp.wire.packet import ChecksumKind
+from lvskeeper.core.vrrp.wire.validate import Peer, Rules
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.compile.router import compile_router

@@ -9,8 +9,8 @@ from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace, run
 from support.toa import NEEDS_PROGRAMS
 
+from lvskeeper.core.ipvs.codec.encode import Command
 from lvskeeper.core.ipvs.dialect import MAINLINE
-from lvskeeper.core.ipvs.encode import Command
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio, NEEDS_PROGRAMS]
 

@@ -25,9 +25,9 @@ from support.director_site import PORTS, configuration, listening, site
 from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace, run
 
+from lvskeeper.core.ipvs.codec.encode import Command
 from lvskeeper.core.ipvs.cpu_placement import uncovered
 from lvskeeper.core.ipvs.dialect import FORK_V3, MAINLINE
-from lvskeeper.core.ipvs.encode import Command
 from lvskeeper.core.ipvs.kernel_info import Timeouts
 from lvskeeper.core.ipvs.operation import AddService, DelService
 from lvskeeper.core.ipvs.types import ServiceKey

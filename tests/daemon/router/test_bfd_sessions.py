@@ -2,7 +2,7 @@
 
 from support.vrrp import HIGH, KEY, OWN_IP, advert, spec
 
-from lvskeeper.core.vrrp.router import Router
+from lvskeeper.core.vrrp.machine.router import Router
 from lvskeeper.core.vrrp.spec import FastFailover
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.ipc.bfd import MasterAddress, MasterWatch, VrrpSessions

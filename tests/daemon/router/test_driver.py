@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 import pytest
 from support.waiting import until
 
-from lvskeeper.core.vrrp import effects as fx
+from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.core.vrrp.validate import Peer, Received, Rules
+from lvskeeper.core.vrrp.wire.validate import Peer, Received, Rules
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.daemon.specs.router import InstanceConfig

@@ -2,14 +2,14 @@
 
 from msgspec.structs import replace
 
-from lvskeeper.core.vrrp import effects as fx
-from lvskeeper.core.vrrp.auth import Authentication, AuthKind
-from lvskeeper.core.vrrp.instance_state import MAX_COMPLAINTS
-from lvskeeper.core.vrrp.packet import GROUP4, ChecksumKind, encode, read_message, summed
+from lvskeeper.core.vrrp.machine import effects as fx
+from lvskeeper.core.vrrp.machine.instance_state import MAX_COMPLAINTS
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.states import Cause, State
 from lvskeeper.core.vrrp.types import Advert, InstanceKey
-from lvskeeper.core.vrrp.validate import (
+from lvskeeper.core.vrrp.wire.auth import Authentication, AuthKind
+from lvskeeper.core.vrrp.wire.packet import GROUP4, ChecksumKind, encode, read_message, summed
+from lvskeeper.core.vrrp.wire.validate import (
     Accepted,
     Peer,
     Received,

@@ -16,13 +16,13 @@ from support.fullnat_net import namespace
 from support.vrrp_net import DEVICE, HERE4, two_hosts
 from support.waiting import until
 
-from lvskeeper.core.vrrp import effects as fx
 from lvskeeper.core.vrrp.announce import Announcement
+from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.core.vrrp.validate import Rules
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
+from lvskeeper.core.vrrp.wire.validate import Rules
 from lvskeeper.daemon.router import interface_monitor as guard_module
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime

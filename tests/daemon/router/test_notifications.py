@@ -18,7 +18,7 @@ from support.waiting import LIMIT, until
 from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.core.vrrp.validate import Rules
+from lvskeeper.core.vrrp.wire.validate import Rules
 from lvskeeper.daemon.notify.script_events import script_events
 from lvskeeper.daemon.notify.script_queue import MAX_WAITING, ScriptOutcome
 from lvskeeper.daemon.router import notifications

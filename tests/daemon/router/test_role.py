@@ -18,8 +18,8 @@ from lvskeeper.core.fullnat.ruleset import Ruleset, render
 from lvskeeper.core.fullnat.takeover_hold import Hold
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.core.vrrp.validate import Peer, Rules
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
+from lvskeeper.core.vrrp.wire.validate import Peer, Rules
 from lvskeeper.daemon.ipc.channel import (
     Applied,
     Apply,

@@ -14,8 +14,8 @@ from support.waiting import until
 
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.core.vrrp.validate import Rules
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
+from lvskeeper.core.vrrp.wire.validate import Rules
 from lvskeeper.daemon.router.vip_firewall import VipFirewallManager
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec

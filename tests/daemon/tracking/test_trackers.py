@@ -16,8 +16,8 @@ from support.processes import alive, state
 from support.steady_clock import loop_delays
 from support.waiting import LIMIT, until
 
-from lvskeeper.core.vrrp.trackers import ProcessSpec, ScriptSpec
-from lvskeeper.core.vrrp.tracking import FAILED, UNKNOWN, WELL, Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import FAILED, UNKNOWN, WELL, Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.trackers import ProcessSpec, ScriptSpec
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.daemon.specs.router import ArgumentMatch, TrackedFile, TrackedProcess, TrackedScript
 from lvskeeper.daemon.tracking.events import (

@@ -17,9 +17,9 @@ from msgspec.structs import replace
 from support.fullnat_net import namespace
 
 from lvskeeper.checksum import internet_sum as checksum
-from lvskeeper.core.vrrp.auth import Authentication, AuthKind, packet_icv, parse_auth_header
-from lvskeeper.core.vrrp.packet import AH, GROUP4, VRRP, ChecksumKind, encode, encode_signed
 from lvskeeper.core.vrrp.types import Advert
+from lvskeeper.core.vrrp.wire.auth import Authentication, AuthKind, packet_icv, parse_auth_header
+from lvskeeper.core.vrrp.wire.packet import AH, GROUP4, VRRP, ChecksumKind, encode, encode_signed
 from lvskeeper.units import Address, parse_address
 
 US: Final = parse_address(LISTENER[0])

@@ -12,10 +12,10 @@ from support.ipvs_captures import recorded
 from support.ipvs_entries import effects
 from support.ipvs_strategies import KEYS, tables
 
+from lvskeeper.core.ipvs.codec.encode import Command
+from lvskeeper.core.ipvs.codec.family import GENL_ID_CTRL
 from lvskeeper.core.ipvs.dialect import FORK_V2, FORK_V3, MAINLINE, Dialect, Traits
 from lvskeeper.core.ipvs.diff import diff
-from lvskeeper.core.ipvs.encode import Command
-from lvskeeper.core.ipvs.family import GENL_ID_CTRL
 from lvskeeper.core.ipvs.kernel_info import Counters, SyncState
 from lvskeeper.core.ipvs.operation import (
     AddDest,

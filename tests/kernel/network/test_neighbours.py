@@ -11,7 +11,7 @@ import pytest
 from support.vrrp_net import DEVICE, HERE4, HERE6, inside, two_hosts
 from support.waiting import LIMIT
 
-from lvskeeper.core.vrrp.announcement_frames import gratuitous_arp, unsolicited_advertisement
+from lvskeeper.core.vrrp.wire.announcement_frames import gratuitous_arp, unsolicited_advertisement
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network.interfaces import InterfaceGoneError, find_interface
 from lvskeeper.kernel.network.neighbours import NeighbourAnnouncer, Unsent

@@ -24,10 +24,10 @@ from support.vrrp_net import (
 )
 from support.waiting import LIMIT, wait_until
 
-from lvskeeper.core.vrrp.auth import NO_AUTH, Authentication, AuthKind
-from lvskeeper.core.vrrp.packet import AH, GROUP4, GROUP6, encode, encode_signed
 from lvskeeper.core.vrrp.types import Advert
-from lvskeeper.core.vrrp.validate import (
+from lvskeeper.core.vrrp.wire.auth import NO_AUTH, Authentication, AuthKind
+from lvskeeper.core.vrrp.wire.packet import AH, GROUP4, GROUP6, encode, encode_signed
+from lvskeeper.core.vrrp.wire.validate import (
     Accepted,
     Peer,
     Received,

@@ -9,7 +9,7 @@ from support.tshark import HAS_TSHARK, listen
 from support.vrrp_net import DEVICE, HERE4, inside, receive_packets, two_hosts
 
 from lvskeeper.core.vrrp.types import Advert
-from lvskeeper.core.vrrp.validate import Received
+from lvskeeper.core.vrrp.wire.validate import Received
 from lvskeeper.kernel.network.vrrp_socket import Receiver
 from lvskeeper.units import parse_address
 

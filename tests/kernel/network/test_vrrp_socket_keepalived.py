@@ -24,10 +24,10 @@ from support.vrrp_net import (
 )
 from support.waiting import LIMIT, wait_until
 
-from lvskeeper.core.vrrp.auth import Authentication, AuthKind
-from lvskeeper.core.vrrp.packet import AH, GROUP4, GROUP6, VRRP, encode, encode_signed
 from lvskeeper.core.vrrp.types import Advert
-from lvskeeper.core.vrrp.validate import Accepted, Peer, Received, Rules, validate
+from lvskeeper.core.vrrp.wire.auth import Authentication, AuthKind
+from lvskeeper.core.vrrp.wire.packet import AH, GROUP4, GROUP6, VRRP, encode, encode_signed
+from lvskeeper.core.vrrp.wire.validate import Accepted, Peer, Received, Rules, validate
 from lvskeeper.kernel.network.vrrp_socket import Receiver, Sender, SignedSender
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import Address, format_address, parse_address

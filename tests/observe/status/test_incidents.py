@@ -16,7 +16,7 @@ from lvskeeper.core.fullnat.capacity import Snapshot as Capacity
 from lvskeeper.core.fullnat.sync_readiness import Doubt
 from lvskeeper.core.health.spec import Phase
 from lvskeeper.core.ipvs.types import DestKey, Protocol
-from lvskeeper.core.vrrp import events as ev
+from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Fault, FaultKind
 from lvskeeper.observe.status.explain import explain_server, explain_virtual
 from lvskeeper.observe.status.explain_vrrp import explain_instance

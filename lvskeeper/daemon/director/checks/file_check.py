@@ -10,7 +10,7 @@ from typing import Final, final
 
 from lvskeeper.core.health.pool import MAX_WEIGHT
 from lvskeeper.core.health.spec import CheckSpec, FileNumber, Phase, ProbeResult
-from lvskeeper.core.vrrp.tracking import Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import Status, TrackId, TrackKind
 from lvskeeper.daemon.specs.router import TrackedFile
 from lvskeeper.daemon.tracking.events import FileUnwatched, FileUnwritten, TrackNews
 from lvskeeper.daemon.tracking.files import TrackedFiles

@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterable, Mapping
 from typing import Final, TypeAlias, final
 
-from lvskeeper.core.ipvs.decode_traffic import Traffic, TrafficReader, read_name
+from lvskeeper.core.ipvs.codec.decode_traffic import Traffic, TrafficReader, read_name
 from lvskeeper.core.ipvs.silence import Found, SilenceDetector
 from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Protocol, ServiceKey
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec

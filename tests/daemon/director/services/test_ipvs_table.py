@@ -11,8 +11,8 @@ from support.bigtable import big_table
 from support.fake_ipvs import FakeIpvs
 from support.ipvs_strategies import KEYS
 
+from lvskeeper.core.ipvs.codec.encode import Command
 from lvskeeper.core.ipvs.dialect import MAINLINE
-from lvskeeper.core.ipvs.encode import Command
 from lvskeeper.core.ipvs.operation import AddService, DelDest, DelService, SetDest
 from lvskeeper.core.ipvs.types import SCHEDULERS, Destination, DestKey, Entry, Forward, Service
 from lvskeeper.daemon.director.services import ipvs_table

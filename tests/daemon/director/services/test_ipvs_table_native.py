@@ -6,9 +6,9 @@ from support.fake_ipvs import EST_DEFAULT, FakeIpvs
 from support.fullnat_net import empty_namespace, run
 from support.ipvs_strategies import KEYS
 
-from lvskeeper.core.ipvs.decode import EST_TIMEOUT, has_attribute
+from lvskeeper.core.ipvs.codec.decode import EST_TIMEOUT, has_attribute
+from lvskeeper.core.ipvs.codec.encode import Command
 from lvskeeper.core.ipvs.dialect import FORK_V2, FORK_V3, Traits
-from lvskeeper.core.ipvs.encode import Command
 from lvskeeper.core.ipvs.types import (
     Destination,
     DestKey,

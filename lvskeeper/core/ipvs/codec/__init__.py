@@ -1,0 +1,1 @@
+"""The netlink messages of the IPVS family."""

@@ -1,0 +1,1 @@
+"""The state machines of instances and sync groups."""

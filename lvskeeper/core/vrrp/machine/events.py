@@ -1,0 +1,165 @@
+"""Events that a VRRP instance handles: one class per event."""
+
+from typing import TypeAlias, final
+
+from msgspec import Struct
+
+from lvskeeper.core.vrrp.spec import InstanceSpec
+from lvskeeper.core.vrrp.states import Fault, Occasion
+from lvskeeper.core.vrrp.tracking.priority import Verdict
+from lvskeeper.core.vrrp.types import Advert
+from lvskeeper.units import Address
+
+
+@final
+class Started(Struct, frozen=True):
+    """The instance starts to take part; leftover addresses are already removed."""
+
+    succeeds: bool = False
+    """Another instance of this router was master with the same addresses until now."""
+
+
+@final
+class Stopped(Struct, frozen=True):
+    """The instance stops; a master resigns first."""
+
+
+@final
+class AdvertHeard(Struct, frozen=True):
+    """A valid advert came from *source*."""
+
+    advert: Advert
+    source: Address
+
+
+@final
+class MasterLost(Struct, frozen=True):
+    """No BFD packet came from the router *address*: its session timed out at the time *at*.
+
+    Send it for a timeout only. If the other side ends the session, it is alive.
+    """
+
+    address: Address
+    at: float
+
+
+@final
+class TimerFired(Struct, frozen=True):
+    """The deadline of the instance is reached."""
+
+
+@final
+class Faulted(Struct, frozen=True):
+    """There is a new reason for FAULT."""
+
+    fault: Fault
+
+
+@final
+class Healed(Struct, frozen=True):
+    """A reason for FAULT is gone."""
+
+    fault: Fault
+
+
+@final
+class Judged(Struct, frozen=True):
+    """Tracking has a new result for the instance."""
+
+    verdict: Verdict
+
+
+@final
+class SourceChanged(Struct, frozen=True):
+    """The source address of sent adverts changed, or is gone (``NO_ADDRESS``)."""
+
+    source: Address
+
+
+@final
+class AddressesLost(Struct, frozen=True):
+    """Another program removed addresses that the instance holds."""
+
+
+@final
+class AddressesElsewhere(Struct, frozen=True):
+    """The master of another virtual router has all addresses of a backup, at least *until* then."""
+
+    until: float
+
+
+@final
+class Postponed(Struct, frozen=True):
+    """The take-over that is due must wait *until* then; see :mod:`lvskeeper.core.vrrp.machine.restraint`."""
+
+    until: float
+
+
+@final
+class AnnouncementDue(Struct, frozen=True):
+    """The neighbours may have lost their entries for the addresses, so announce them again."""
+
+    occasion: Occasion
+
+
+@final
+class Resumed(Struct, frozen=True):
+    """The machine was suspended, and its monotonic clock stood still meanwhile."""
+
+
+@final
+class LoopStalled(Struct, frozen=True):
+    """The event loop was blocked for *by* seconds: a tick came that late. Send this event first."""
+
+    by: float
+
+
+@final
+class TakeOver(Struct, frozen=True):
+    """All members of the sync group want to be master."""
+
+
+@final
+class StandBack(Struct, frozen=True):
+    """Another member of the sync group is not master, or no longer."""
+
+
+@final
+class Offered(Struct, frozen=True):
+    """Another member of the sync group offers its role to healthy routers, until *until*."""
+
+    until: float
+
+
+@final
+class Reconfigured(Struct, frozen=True):
+    """A reload gave the instance another *spec* with the same key and version."""
+
+    spec: InstanceSpec
+    verdict: Verdict
+    """The result of tracking with the new *spec*."""
+    grouped: bool = False
+    """Whether it is a member of a sync group now."""
+
+
+Event: TypeAlias = (
+    Started
+    | Stopped
+    | AdvertHeard
+    | MasterLost
+    | TimerFired
+    | Faulted
+    | Healed
+    | Judged
+    | SourceChanged
+    | AddressesLost
+    | AddressesElsewhere
+    | Postponed
+    | AnnouncementDue
+    | Resumed
+    | LoopStalled
+    | TakeOver
+    | StandBack
+    | Offered
+    | Reconfigured
+)

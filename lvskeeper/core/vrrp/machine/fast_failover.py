@@ -1,0 +1,56 @@
+"""Fast fail-over: a backup watches its master by BFD, and takes over soon after the last packet.
+
+BFD only shortens the wait for the master: the timer still depends on the priority, and the sockets
+are still read before a take-over. If only BFD packets are lost, the master's adverts prove that it
+is alive. Until it has had time for that, the new master advertises less than its priority, so that
+a live master stays, also with equal priorities or ``nopreempt``. BFD is then ignored for a pause,
+so that a link that loses BFD packets does not cause one take-over after another.
+"""
+
+from typing import Final, NamedTuple, final
+
+from lvskeeper.core.vrrp.machine.contention import Claim
+from lvskeeper.core.vrrp.machine.timers import LOWEST
+from lvskeeper.units import NO_ADDRESS, Address
+
+DISTRUST_TIMEOUT: Final = 60.0
+"""Seconds that BFD is ignored after a false alarm; each further one soon after doubles the pause.
+"""
+MAX_DISTRUST_TIMEOUT: Final = 3600.0
+MIN_ADVERT_TIMEOUT: Final = 1.0
+"""Seconds. A live master gets at least this long to send an advert; a dead one returns later."""
+
+
+@final
+class Suspicion(NamedTuple):
+    """Which router BFD found dead, and until when BFD is not trusted. Times of 0 mean never."""
+
+    address: Address = NO_ADDRESS
+    until: float = 0.0
+    """If the router is alive, it sends an advert until then."""
+    paused_until: float = 0.0
+    pause: float = 0.0
+    """The length of the latest pause."""
+    priority: int = 0
+    """The priority of the suspected router."""
+
+    def of(self, master: Claim, taken: float, interval: float) -> "Suspicion":
+        """Suspect *master*, which sends an advert each *interval* if it is alive.
+
+        At the time *taken*, the backup takes over.
+        """
+        until = taken + max(interval, MIN_ADVERT_TIMEOUT)
+        return self._replace(address=master.address, until=until, priority=master.priority)
+
+    def limit(self, priority: int, now: float) -> int:
+        """Return what a router with *priority* advertises at the time *now*."""
+        waits = self.address != NO_ADDRESS and self.priority and now <= self.until
+        return max(LOWEST, min(priority, self.priority - 1)) if waits else priority
+
+    def after_advert(self, now: float) -> "Suspicion":
+        """End the suspicion; if the router proved to be alive in time, begin a pause."""
+        if now > self.until:
+            return self._replace(address=NO_ADDRESS)
+        again = now < self.paused_until + self.pause
+        pause = min(2 * self.pause, MAX_DISTRUST_TIMEOUT) if again else DISTRUST_TIMEOUT
+        return Suspicion(paused_until=now + pause, pause=pause)

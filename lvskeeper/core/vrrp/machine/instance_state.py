@@ -1,0 +1,346 @@
+"""The data of an instance, and the operations that its handlers share."""
+
+from dataclasses import replace
+from math import inf
+from typing import Final, NamedTuple, final
+
+from msgspec import Struct, field
+
+from lvskeeper.core.vrrp.machine import effects as fx
+from lvskeeper.core.vrrp.machine.contention import Claim, Contention, ContentionWatch
+from lvskeeper.core.vrrp.machine.fast_failover import Suspicion
+from lvskeeper.core.vrrp.machine.timers import LOWEST, OWNER, skew_time
+from lvskeeper.core.vrrp.spec import InstanceSpec
+from lvskeeper.core.vrrp.states import IMPAIRMENTS, Cause, Fault, FaultKind, State
+from lvskeeper.core.vrrp.tracking.priority import PrioritySum, Verdict
+from lvskeeper.core.vrrp.types import Advert, InstanceKey
+from lvskeeper.units import NO_ADDRESS, Address
+
+MAX_COMPLAINTS: Final = 32
+"""Peers reported until a transition; the limit matters when somebody forges source addresses."""
+OFFER_INTERVAL: Final = 10.0
+"""Seconds between two offers of an impaired master. They are for healthy routers with
+``nopreempt``; all others take over anyway.
+"""
+TOLERATED_LOOP_DELAY: Final = 0.010
+"""Seconds. Any event loop may be this late, even where the skew time is shorter."""
+
+
+def offer_time(version: int, interval: float) -> float:
+    """Return how long a master that offers its role sends no advert: more than any skew time."""
+    return skew_time(version, LOWEST, interval) + interval / 2
+
+
+@final
+class Renewal(NamedTuple):
+    """The last advert of a backup's master, to recognise repetitions; any other event clears it."""
+
+    advert: Advert
+    source: Address
+    wait: float
+    """The master-down time."""
+
+
+@final
+class InstanceState(Struct, eq=False):
+    """State of one instance. Only the handlers write it; others read it through ``Instance``."""
+
+    spec: InstanceSpec
+    grouped: bool
+    verdict: Verdict
+    source: Address
+    known: float
+    """The advert interval in force: as configured, or the master's in version 3."""
+    faults: set[Fault] = field(default_factory=set)
+    """Reasons for FAULT, except the faults that tracking found."""
+    state: State = State.INIT
+    since: float = -inf
+    seen: float = -inf
+    """The time of the latest event."""
+    started: bool = False
+    deadline: float = inf
+    sent: float = -inf
+    """When the last advert as master went out."""
+    master: Claim | None = None
+    """The master of a backup; :meth:`current_master` includes repeated adverts."""
+    renewal: Renewal | None = None
+    """Set while only repetitions arrive; the master's last one came at ``seen``."""
+    cause: Cause = Cause.SILENCE
+    """The cause to report when the timer of a backup expires."""
+    installing: bool = False
+    """A backup is installing its addresses, and becomes master if the kernel accepts them."""
+    installed: bool = False
+    """The addresses are installed; a member of a sync group waits for the other members."""
+    joining: bool = False
+    """New in a sync group whose other members are masters. It does not hold them back until it has
+    found a master itself.
+    """
+    waits_for_group: bool = False
+    """A member of a sync group found no master, and waits for the other members."""
+    reread_sockets: bool = False
+    """The sockets were read again after the timer expired."""
+    extended: bool = False
+    preempt_at: float = -inf
+    """End of the preempt delay; minus infinity if none is running."""
+    demoted: bool = False
+    """An owner that lowered its priority because of another owner."""
+    owner_since: tuple[float, int] | None = None
+    """When the first advert of another owner came, and how many adverts were sent since."""
+    offer_ends: float = -inf
+    """Until then, an impaired master waits for a healthy router to take over."""
+    former: Address = NO_ADDRESS
+    """The router that yields to the present master, and has one last advert to send."""
+    former_until: float = -inf
+    weaker_advert_at: float = -inf
+    """When the last advert of a master of lower priority came, which this backup will replace."""
+    reported_peers: set[Address] = field(default_factory=set)
+    """Peers reported since the last transition, at most :data:`MAX_COMPLAINTS`."""
+    watched: Address = NO_ADDRESS
+    """The router that BFD watches."""
+    suspicion: Suspicion = field(default_factory=Suspicion)
+    stalled: float = 0.0
+    """When the event loop was blocked last, and adverts may have been lost; 0 for never."""
+    watch: ContentionWatch = field(default_factory=ContentionWatch)
+    out: list[fx.Effect] = field(default_factory=list)
+    own_advert: fx.SendAdvert | None = None
+    """The last advert sent, used again while the priority stays the same."""
+    repetition: fx.SendAdvert | None = None
+    """Set while a master's timer only sends this advert."""
+
+    @property
+    def key(self) -> InstanceKey:
+        """Interface, family and VRID."""
+        return self.spec.key
+
+    @property
+    def all_faults(self) -> frozenset[Fault]:
+        """Every fault, including impairments."""
+        return self.verdict.faults | self.verdict.impairments | self.faults
+
+    @property
+    def blocking(self) -> frozenset[Fault]:
+        """Every reason for FAULT."""
+        return self.all_faults - self.impairments if self.faults else self.verdict.faults
+
+    @property
+    def impairments(self) -> frozenset[Fault]:
+        """The faults with which the instance serves only while no healthy router does.
+
+        A member of a sync group may serve without addresses, because other members have some.
+        """
+        if not self.faults:
+            return self.verdict.impairments
+        return self.verdict.impairments | frozenset(
+            fault
+            for fault in self.faults
+            if fault.kind in IMPAIRMENTS or (self.grouped and fault.kind is FaultKind.REFUSED)
+        )
+
+    @property
+    def impaired(self) -> bool:
+        """Whether the instance leaves the addresses to any healthy router."""
+        return bool(self.impairments)
+
+    @property
+    def offering(self) -> bool:
+        """Whether an impaired master waits for a healthy router to take over."""
+        return self.seen < self.offer_ends and self.impaired
+
+    @property
+    def _tracked_priority(self) -> PrioritySum:
+        """A master counts missing results as good ones, so that they cannot cost it its role."""
+        best = self.verdict.best
+        return best if best is not None and self.state is State.MASTER else self.verdict.priority
+
+    @property
+    def priority_sum(self) -> PrioritySum:
+        """The effective priority with its terms."""
+        found = self._tracked_priority
+        return replace(found, impaired=True) if self.impaired else found
+
+    @property
+    def _undemoted(self) -> int:
+        return LOWEST if self.impaired else self._tracked_priority.total
+
+    @property
+    def priority(self) -> int:
+        """The effective priority."""
+        return OWNER - 1 if self.demoted and not self.impaired else self._undemoted
+
+    @property
+    def advertised(self) -> int:
+        """The priority in adverts: lower while the master that BFD found dead may still answer."""
+        return self.suspicion.limit(self.priority, self.seen)
+
+    @property
+    def skew(self) -> float:
+        """The skew time in force."""
+        return skew_time(self.spec.version, self._undemoted, self.known)
+
+    @property
+    def resignation_skew(self) -> float:
+        """The skew after the master left: a fraction of the BFD interval with fast fail-over."""
+        fast = self.spec.fast_failover
+        return skew_time(3, self._undemoted, fast.interval) if fast else self.skew
+
+    @property
+    def master_down(self) -> float:
+        """The master-down time in force."""
+        return self.spec.down_timer_adverts * self.known + self.skew
+
+    def end_repetitions(self) -> None:
+        """Stop counting repetitions, because another event arrived."""
+        if self.renewal is not None:
+            self.master = self.current_master()
+            self.renewal = None
+
+    def current_master(self) -> Claim | None:
+        """Return the master of a backup, with the time of its last repeated advert."""
+        if self.renewal is None or self.master is None:
+            return self.master
+        return self.master._replace(received=self.seen)
+
+    def follow_master(self) -> None:
+        """Let BFD watch the present master of a backup, and no router in any other state."""
+        fast = self.spec.fast_failover is not None and self.state is State.BACKUP
+        master = self.master.address if fast and self.master else NO_ADDRESS
+        if master != self.watched:
+            self.watched = master
+            self.out.append(fx.WatchMaster(self.key, master))
+
+    def acquit(self, source: Address, now: float) -> None:
+        """Ignore BFD for a pause if it had found *source* dead, which has just sent an advert."""
+        if source != self.suspicion.address:
+            return
+        self.suspicion = self.suspicion.after_advert(now)
+        if self.suspicion.paused_until > now:
+            self.out.append(fx.FalseAlarm(self.key, source, self.suspicion.pause))
+
+    def change(
+        self,
+        new: State,
+        cause: Cause,
+        now: float,
+        *,
+        peer: Address = NO_ADDRESS,
+        peer_priority: int = 0,
+    ) -> None:
+        """Enter state *new* and reset the data of the old state; the caller sets the deadline."""
+        self.report_end(self.watch.clear(), now)
+        if new is not State.MASTER:
+            self.stop_taking()
+        old, self.state = self.state, new
+        self.since = now
+        self.deadline = inf
+        self.known = self.spec.interval
+        self.master = self.owner_since = self.renewal = None
+        self.cause = Cause.SILENCE
+        self.waits_for_group = self.reread_sockets = self.extended = self.installing = (
+            self.installed
+        ) = False
+        self.joining = self.joining and new is State.BACKUP
+        self.preempt_at = self.offer_ends = self.weaker_advert_at = -inf
+        self.former = NO_ADDRESS
+        self.reported_peers.clear()
+        self.out.append(
+            fx.StateChanged(self.key, old, new, cause, self.priority, peer, peer_priority)
+        )
+
+    def take(self, now: float) -> None:
+        """Install the addresses; the timer, due at once, then checks the result."""
+        self.installing = True
+        self.deadline = now
+        self.out.append(fx.HoldAddresses(self.key))
+
+    def stop_taking(self) -> None:
+        """Remove the addresses again if a take-over was in progress."""
+        if self.installing:
+            self.installing = self.installed = False
+            self.out.append(fx.ReleaseAddresses(self.key))
+
+    def give_up(self, *, resign: bool) -> None:
+        """Release the addresses; with *resign*, notify the peers, so that they need not wait."""
+        if resign:
+            self.out.append(fx.SendAdvert(self.key, 0))
+        self.out.append(fx.ReleaseAddresses(self.key))
+
+    def advertise(self) -> None:
+        """Send an advert."""
+        priority = self.advertised
+        if self.own_advert is None or self.own_advert.priority != priority:
+            self.own_advert = fx.SendAdvert(self.key, priority)
+        self.out.append(self.own_advert)
+
+    def wait_for_healthy(self, now: float) -> None:
+        """Send no advert for a while after priority 0, but keep the addresses.
+
+        A healthy router takes over within its skew time, with ``nopreempt`` too.
+        """
+        self.deadline = self.offer_ends = now + offer_time(self.spec.version, self.spec.interval)
+
+    def expect_last_advert(self, former: Address, now: float) -> None:
+        """Expect one more advert from *former*: it yields, and does not contend."""
+        self.former, self.former_until = former, now + self.known
+
+    def is_last_advert(self, source: Address, now: float) -> bool:
+        """Return whether an advert from *source* is the last one expected from it."""
+        if source != self.former:
+            return False
+        self.former = NO_ADDRESS
+        return now <= self.former_until
+
+    def is_new(self, source: Address) -> bool:
+        """Return whether *source* has not been reported yet, and the limit allows it."""
+        return source not in self.reported_peers and len(self.reported_peers) < MAX_COMPLAINTS
+
+    def complains(self, source: Address) -> bool:
+        """Return whether to report *source*, and mark it as reported."""
+        new = self.is_new(source)
+        if new:
+            self.reported_peers.add(source)
+        return new
+
+    def learn(self, interval: float) -> float:
+        """Adopt the master's *interval* (version 3) and return the master-down time.
+
+        An interval of 0, as from a broken router, is ignored: it leaves no time for the next
+        advert.
+        """
+        if self.spec.version == 3 and interval and interval != self.known:
+            self.out.append(fx.IntervalLearned(self.key, self.known, interval))
+            self.known = interval
+        return self.master_down
+
+    def needs_recheck(self, now: float) -> bool:
+        """Return whether to read the sockets before acting on the timer.
+
+        A backup always does, because the missing advert may be waiting in a socket. A master does
+        if it was late, because another router may be master by now.
+        """
+        if self.reread_sockets:
+            self.reread_sockets = False
+            return False
+        late = now - self.deadline
+        if late > TOLERATED_LOOP_DELAY and late > self.skew:
+            self.out.append(fx.Late(self.key, self.state, late))
+        elif self.state is State.MASTER:
+            return False
+        self.reread_sockets = True
+        self.out.append(fx.RecheckTimer(self.key))
+        return True
+
+    def own_claim(self) -> Claim:
+        """Return the claim of this router itself."""
+        return Claim(self.source, self.priority, self.spec.interval, inf)
+
+    def note_claim(self, advert: Advert, source: Address, holder: Claim | None, now: float) -> None:
+        """Record that *source* advertises besides *holder*."""
+        claim = Claim(source, advert.priority, advert.interval, now)
+        self.report_end(self.watch.end(now), now)
+        if began := self.watch.on_claim(claim, holder):
+            self.out.append(fx.ContentionBegan(self.key, began))
+
+    def report_end(self, ended: Contention | None, now: float) -> None:
+        """Report that a contention ended, if one did."""
+        if ended:
+            self.out.append(fx.ContentionEnded(self.key, ended, now - ended.since))

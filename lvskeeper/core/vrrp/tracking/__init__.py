@@ -1,0 +1,1 @@
+"""Tracked objects, and their effect on the priority of an instance."""

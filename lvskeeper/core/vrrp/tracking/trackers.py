@@ -1,0 +1,258 @@
+"""State machines of tracked objects: from results, links, files and process counts to a status.
+
+Each one receives what the shell observes, and returns when to call it next (``deadline()``). The
+status goes to :meth:`lvskeeper.core.vrrp.machine.router.Router.on_status`.
+"""
+
+from enum import Enum
+from math import inf
+from typing import Final, final
+
+from msgspec import Struct
+
+from lvskeeper.core.vrrp.states import IllegalTransitionError
+from lvskeeper.core.vrrp.tracking.priority import FAILED, UNKNOWN, WELL, Status
+
+KILL_DELAY: Final = 2.0
+"""Seconds from SIGTERM to SIGKILL for a script that timed out (keepalived)."""
+STALL_DELAY: Final = 0.1
+"""Seconds. If a timeout fires later than this, lvskeeper was blocked, and the script gets more
+time.
+"""
+FLAP_DELAY: Final = 1.0
+"""Seconds that a flapping link must stay up at first; the time doubles with each flap."""
+MAX_FLAP_DELAY: Final = 60.0
+FLAP_TIMEOUT: Final = 60.0
+"""Seconds. After this time up, a link's earlier flaps no longer count."""
+
+
+@final
+class ScriptSpec(Struct, frozen=True):
+    """A ``vrrp_script``. Times are in seconds."""
+
+    interval: float = 1.0
+    timeout: float = 0.0
+    """0 means the interval."""
+    rise: int = 1
+    fall: int = 1
+    init_fail: bool = False
+    """Count as failed, not as unknown, before the first result."""
+
+
+@final
+class ScriptAction(Enum):
+    """An action that the tracker of a script requests."""
+
+    RUN = "run"
+    SKIP = "still running, not started again"
+    TERMINATE = "send SIGTERM to its process group"
+    KILL = "send SIGKILL to its process group"
+
+
+@final
+class ScriptTracker:
+    """The status of a track script. The first result sets it; later, ``rise`` or ``fall`` apply."""
+
+    __slots__ = ("_due", "_end", "_granted", "_row", "_running", "_spec", "_status")
+
+    def __init__(self, spec: ScriptSpec, due: float, known: Status = UNKNOWN) -> None:
+        """Create the tracker of *spec*; the first run starts at *due*.
+
+        *known* is the status that the script had before its settings changed.
+        """
+        self._spec = spec
+        self._status = FAILED if spec.init_fail and known == UNKNOWN else known
+        self._due = due
+        self._end: tuple[float, ScriptAction] | None = None
+        """When the running script times out, and what to do then."""
+        self._granted = False
+        """Whether the running script got more time because lvskeeper was blocked."""
+        self._running = False
+        self._row = 0
+        """Results in a row that contradict the present status."""
+
+    @property
+    def status(self) -> Status:
+        """Well, failed, or unknown."""
+        return self._status
+
+    @property
+    def running(self) -> bool:
+        """Whether a run has not ended yet."""
+        return self._running
+
+    def deadline(self) -> float:
+        """Return when ``on_timer`` is due."""
+        return min(self._due, self._end[0] if self._end else inf)
+
+    def on_timer(self, now: float) -> list[ScriptAction]:
+        """Return the actions to take now."""
+        actions: list[ScriptAction] = []
+        self._grant(now)
+        if self._end and self._end[0] <= now:
+            actions.append(self._end[1])
+            if self._end[1] is ScriptAction.TERMINATE:
+                self._count(well=False)
+                self._end = (now + KILL_DELAY, ScriptAction.KILL)
+            else:
+                self._end = None
+        if self._due <= now:
+            self._due = max(self._due + self._spec.interval, now)
+            if self._running:
+                actions.append(ScriptAction.SKIP)
+            else:
+                self._running, self._granted = True, False
+                self._end = (now + self._limit, ScriptAction.TERMINATE)
+                actions.append(ScriptAction.RUN)
+        return actions
+
+    def _grant(self, now: float) -> None:
+        """Extend the time of the running script once by the time that lvskeeper was blocked."""
+        if self._end is None or self._end[1] is not ScriptAction.TERMINATE or self._granted:
+            return
+        late = now - self._end[0]
+        if late > STALL_DELAY:
+            self._granted = True
+            self._end = (now + min(late, self._limit), ScriptAction.TERMINATE)
+
+    @property
+    def _limit(self) -> float:
+        return self._spec.timeout or self._spec.interval
+
+    def on_exit(self, *, well: bool) -> None:
+        """Handle the end of the running script; a script that timed out has already failed."""
+        if not self._running:
+            raise IllegalTransitionError("a result, but no script is running")
+        self._running = False
+        if self._end and self._end[1] is ScriptAction.TERMINATE:
+            self._count(well=well)
+        self._end = None
+
+    def _count(self, *, well: bool) -> None:
+        if self._status.well is well:
+            self._row = 0
+            return
+        self._row += 1
+        needed = self._spec.rise if well else self._spec.fall
+        if self._status.well is None or self._row >= needed:
+            self._status = WELL if well else FAILED
+            self._row = 0
+
+
+@final
+class LinkTracker:
+    """An interface that may flap: down counts at once, up after a hold that each flap lengthens."""
+
+    __slots__ = ("_flaps", "_hold", "_up", "_up_since", "_well")
+
+    def __init__(self, *, up: bool, hold: float = 0.0) -> None:
+        """Start with the link state of the kernel; *hold* is how long any link must be up first."""
+        self._up = self._well = up
+        self._hold = hold
+        self._flaps = 0
+        self._up_since = -inf
+
+    @property
+    def status(self) -> Status:
+        """Well or failed."""
+        return WELL if self._well else FAILED
+
+    @property
+    def flaps(self) -> int:
+        """How often the link went down again soon after it came up."""
+        return self._flaps
+
+    def deadline(self) -> float:
+        """Return when a link that is up gets the status well; infinite if it has it, or is down."""
+        return self._up_since + self._wait if self._up and not self._well else inf
+
+    def on_link(self, now: float, *, up: bool) -> None:
+        """Handle a link state from the kernel."""
+        if up == self._up:
+            return
+        self._up = up
+        if not up:
+            lasted = now - self._up_since
+            self._flaps = self._flaps + 1 if lasted < FLAP_TIMEOUT else 0
+            self._well = False
+            return
+        self._up_since = now
+        self._well = self._wait == 0
+
+    def on_timer(self, now: float) -> None:
+        """Set the status to well if the link was up for long enough."""
+        if now >= self.deadline():
+            self._well = True
+
+    @property
+    def _wait(self) -> float:
+        if not self._flaps:
+            return self._hold
+        # The limit avoids an overflow on a link that flaps for days
+        doublings = min(self._flaps - 1, 30)
+        return max(self._hold, min(FLAP_DELAY * 2.0**doublings, MAX_FLAP_DELAY))
+
+
+@final
+class ProcessSpec(Struct, frozen=True):
+    """A ``vrrp_track_process``. Times are in seconds."""
+
+    quorum: int = 1
+    quorum_max: int = 0
+    """More processes than this are a failure too; 0 for no limit."""
+    up_delay: float = 0.0
+    """``fork_delay``."""
+    down_delay: float = 0.0
+    """``terminate_delay``."""
+
+
+@final
+class ProcessTracker:
+    """The number of processes compared with its quorum; a change takes effect after its delay."""
+
+    __slots__ = ("_seen", "_since", "_spec", "_well")
+
+    def __init__(self, spec: ProcessSpec, count: int, known: Status = UNKNOWN) -> None:
+        """Begin with *count*, or with the status that was *known* before the settings changed."""
+        self._spec = spec
+        self._well = self._seen = self._suffices(count) if known.well is None else known.well
+        self._since = -inf
+
+    @property
+    def status(self) -> Status:
+        """Well or failed."""
+        return WELL if self._well else FAILED
+
+    def deadline(self) -> float:
+        """Return when the present count takes effect; infinite if it already has."""
+        if self._seen == self._well:
+            return inf
+        return self._since + (self._spec.up_delay if self._seen else self._spec.down_delay)
+
+    def on_count(self, count: int, now: float) -> None:
+        """Handle the number of processes that match now."""
+        seen = self._suffices(count)
+        if seen != self._seen:
+            self._seen, self._since = seen, now
+        self.on_timer(now)
+
+    def on_timer(self, now: float) -> None:
+        """Apply a change that lasted for long enough."""
+        if now >= self.deadline():
+            self._well = self._seen
+
+    def _suffices(self, count: int) -> bool:
+        quorum_max = self._spec.quorum_max or inf
+        return self._spec.quorum <= count <= quorum_max
+
+
+def file_status(content: str) -> Status:
+    """Return the status of a tracked file: its first word as an integer.
+
+    As in keepalived, a missing file (pass "") and a word that is not a number count as 0.
+    """
+    words = content.split(maxsplit=1)
+    try:
+        return Status(well=True, value=int(words[0]) if words else 0)
+    except ValueError:
+        return Status(well=True, value=0)

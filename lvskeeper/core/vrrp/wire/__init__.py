@@ -1,0 +1,1 @@
+"""The packets of VRRP: encoding, authentication and validation."""
