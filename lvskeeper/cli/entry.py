@@ -32,7 +32,7 @@ def _drop_unwritten() -> None:
 def _run() -> int:
     called, words = os.path.basename(sys.argv[0]), sys.argv[1:]  # noqa: PTH119 - pathlib is slow
     if called == "ipvsadm" or words[:1] == ["ipvs"]:
-        from lvskeeper.cli import ipvs_tool
+        from lvskeeper.cli.ipvsadm import tool as ipvs_tool
 
         if called == "ipvsadm":
             return ipvs_tool.main(called, words)

@@ -7,8 +7,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from lvskeeper.cli import completion, manual, schema, toa
-from lvskeeper.cli.arguments import Command, command_of
+from lvskeeper.cli import toa
+from lvskeeper.cli.commands import schema
+from lvskeeper.cli.generate import completion, manual
+from lvskeeper.cli.generate.arguments import Command, command_of
 from lvskeeper.cli.main import build_parser
 from lvskeeper.config.reference import keywords
 from lvskeeper.daemon.snmp import reference as snmp_reference

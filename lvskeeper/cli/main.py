@@ -91,7 +91,7 @@ def build_parser(only: str | None = None) -> argparse.ArgumentParser:
         text = f"{summary[:1].upper()}{summary[1:]}."
         command = commands.add_parser(name, help=summary, description=text)
         if only != "":
-            module = importlib.import_module(f"lvskeeper.cli.{name}")
+            module = importlib.import_module(f"lvskeeper.cli.commands.{name}")
             module.add_arguments(command)
             command.set_defaults(run=module.run, refuse=command.error)
     return parser

@@ -14,7 +14,7 @@ from textual.containers import VerticalScroll
 from textual.screen import ModalScreen
 from textual.widgets import DataTable, Footer, RichLog, Static, TabbedContent, TabPane
 
-from lvskeeper.cli.explain import explanations
+from lvskeeper.cli.commands.explain import explanations
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.events.event_ring import Entry, EventsView
 from lvskeeper.observe.status.snapshot import Snapshot

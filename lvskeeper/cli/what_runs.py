@@ -101,7 +101,7 @@ def under_keepalived_s_name(run_dir: Path | None = None) -> Installation:
 def parse_options(options: tuple[str, ...]) -> argparse.Namespace | None:
     """Return the *options* as ``run`` reads them; ``None`` if there are none, or invalid ones."""
     if options:
-        from lvskeeper.cli import run
+        from lvskeeper.cli.commands import run
 
         parser = argparse.ArgumentParser(add_help=False, exit_on_error=False)
         run.add_arguments(parser)

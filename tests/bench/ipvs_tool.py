@@ -21,8 +21,8 @@ TOOL = (
 CONNECTIONS = 1_000_000
 LIST_CONNECTIONS = """
 import sys, time
-from lvskeeper.cli.ipvs_tool import Tool
-from lvskeeper.cli.ipvs_kernel import Kernel
+from lvskeeper.cli.ipvsadm.tool import Tool
+from lvskeeper.cli.ipvsadm.kernel import Kernel
 from lvskeeper.core.ipvsadm import connections
 connections.PATH = sys.argv[1]
 Kernel.open = lambda self: None

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from support.paths import ROOT
 
-from lvskeeper.cli.arguments import command_of
+from lvskeeper.cli.generate.arguments import command_of
 from lvskeeper.cli.generated import FILES
 from lvskeeper.cli.main import COMMANDS, build_parser
 from lvskeeper.config.diagnostics.codes import Code

@@ -8,8 +8,8 @@ import sys
 
 import pytest
 
-from lvskeeper.cli import doctor
-from lvskeeper.cli.arguments import command_of
+from lvskeeper.cli.commands import doctor
+from lvskeeper.cli.generate.arguments import command_of
 from lvskeeper.cli.main import COMMANDS, build_parser
 
 

@@ -17,8 +17,9 @@ from support.fullnat_net import empty_namespace, run
 from support.supervised import Running, running
 from support.waiting import wait_until
 
-from lvskeeper.cli import handover, orders
+from lvskeeper.cli import orders
 from lvskeeper.cli.client import Client
+from lvskeeper.cli.commands import handover
 from lvskeeper.cli.main import main
 from lvskeeper.cli.orders import duration
 from lvskeeper.core.ipvs.dialect import MAINLINE

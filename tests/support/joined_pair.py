@@ -14,8 +14,8 @@ from support.table_server import TableServer
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.cli.client import Client
+from lvskeeper.cli.commands.pair import HOME
 from lvskeeper.cli.main import main
-from lvskeeper.cli.pair import HOME
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.lab.daemon import Daemon
 

@@ -6,8 +6,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from lvskeeper.cli.commands.restart import control_unit, keeping_services
 from lvskeeper.cli.defaults import DEFAULT_RUN_DIR, DEFAULT_STATE_DIR
-from lvskeeper.cli.restart import control_unit, keeping_services
 from lvskeeper.cli.what_runs import Installation, under_keepalived_s_name
 from lvskeeper.daemon.compile.service import KEEPALIVED_UNIT, UNIT, read_state
 from lvskeeper.errors import ExitStatus, OperatorError

@@ -6,7 +6,7 @@ import sys
 import sysconfig
 from pathlib import Path
 
-from lvskeeper.cli.restart import restart
+from lvskeeper.cli.commands.restart import restart
 from lvskeeper.cli.what_runs import what_runs
 from lvskeeper.daemon.compile.service import read_state
 from lvskeeper.errors import ExitStatus, OperatorError

@@ -1,6 +1,6 @@
 """The list of connections, from lines of Linux 6.1 and of a FULLNAT kernel."""
 
-from lvskeeper.cli.ipvs_names import numeric
+from lvskeeper.cli.ipvsadm.names import numeric
 from lvskeeper.core.ipvsadm.connections import ConnectionReader, lines, title
 
 HEAD = "Pro FromIP   FPrt ToIP     TPrt DestIP   DPrt State       Expires PEName PEData\n"

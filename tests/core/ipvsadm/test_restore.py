@@ -2,7 +2,7 @@
 
 import random
 
-from lvskeeper.cli.ipvs_names import Resolver
+from lvskeeper.cli.ipvsadm.names import Resolver
 from lvskeeper.core.ipvsadm.command_line import parse
 from lvskeeper.core.ipvsadm.encode import change
 from lvskeeper.core.ipvsadm.request import CommandLineError

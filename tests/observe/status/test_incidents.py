@@ -10,7 +10,7 @@ import pytest
 from support.incidents import SITE, START, Incident
 from support.paths import GOLDEN
 
-from lvskeeper.cli.events import line_of
+from lvskeeper.cli.commands.events import line_of
 from lvskeeper.core.fullnat.capacity import Load, Place, PoolUse, State
 from lvskeeper.core.fullnat.capacity import Snapshot as Capacity
 from lvskeeper.core.fullnat.sync_readiness import Doubt

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from lvskeeper.cli.explain import explanations
+from lvskeeper.cli.commands.explain import explanations
 from lvskeeper.core.bfd.reasons import ONE_WAY
 from lvskeeper.observe.metrics.exposition import expose
 from lvskeeper.observe.metrics.metric import Facts

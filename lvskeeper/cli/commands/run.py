@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, TextIO, cast
 
 from msgspec.structs import replace
 
-from lvskeeper.cli.check import add_reading, load_options
+from lvskeeper.cli.commands.check import add_reading, load_options
 from lvskeeper.cli.defaults import DEFAULT_FILE, DEFAULT_RUN_DIR, add_state_dir, state_dir_of
 from lvskeeper.cli.keepalived_options import add_keepalived
 from lvskeeper.cli.service_view import host_for

@@ -18,8 +18,8 @@ from support.fullnat_net import (
     run,
 )
 
-from lvskeeper.cli.ipvs_kernel import Kernel
-from lvskeeper.cli.ipvs_tool import Tool
+from lvskeeper.cli.ipvsadm.kernel import Kernel
+from lvskeeper.cli.ipvsadm.tool import Tool
 
 pytestmark = [pytest.mark.ipvs, pytest.mark.root]
 

@@ -6,8 +6,8 @@ import re
 import pytest
 from support.fake_ipvs import FakeIpvs
 
-from lvskeeper.cli.ipvs_kernel import Kernel
-from lvskeeper.cli.ipvs_tool import Tool
+from lvskeeper.cli.ipvsadm.kernel import Kernel
+from lvskeeper.cli.ipvsadm.tool import Tool
 from lvskeeper.core.ipvs.types import ServiceFlag
 
 

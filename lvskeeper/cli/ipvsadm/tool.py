@@ -7,10 +7,10 @@ from io import TextIOWrapper
 from itertools import islice
 from typing import Final, TextIO, final
 
-from lvskeeper.cli.ipvs_changes import RUN_DIR, UNREADABLE, Changes
-from lvskeeper.cli.ipvs_kernel import BATCH, Kernel
-from lvskeeper.cli.ipvs_names import Resolver, numeric, plain_address
-from lvskeeper.cli.ipvs_table import ShownTable
+from lvskeeper.cli.ipvsadm.changes import RUN_DIR, UNREADABLE, Changes
+from lvskeeper.cli.ipvsadm.kernel import BATCH, Kernel
+from lvskeeper.cli.ipvsadm.names import Resolver, numeric, plain_address
+from lvskeeper.cli.ipvsadm.table import ShownTable
 from lvskeeper.core.ipvsadm import connections, listing, rules
 from lvskeeper.core.ipvsadm.command_line import parse
 from lvskeeper.core.ipvsadm.description import Label
@@ -79,7 +79,7 @@ class Tool:
     def _run(self, request: Request) -> int:
         """Run one command; return the exit status. Raises :class:`CommandLineError`."""
         if request.command == "help":
-            from lvskeeper.cli.ipvs_help import help_text
+            from lvskeeper.cli.ipvsadm.help import help_text
 
             self._output.write(help_text(self._program))
             return 0

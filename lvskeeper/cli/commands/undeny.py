@@ -2,7 +2,8 @@
 
 import argparse
 
-from lvskeeper.cli import deny, orders
+from lvskeeper.cli import orders
+from lvskeeper.cli.commands import deny
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -5,7 +5,7 @@ import textwrap
 from collections.abc import Iterator
 from typing import Final
 
-from lvskeeper.cli.arguments import Argument, Command, Takes
+from lvskeeper.cli.generate.arguments import Argument, Command, Takes
 
 DATE: Final = "2026-11-27"
 """Day of the pages' last change of form; what they say follows the program."""

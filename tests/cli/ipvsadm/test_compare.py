@@ -7,8 +7,8 @@ import subprocess
 
 import pytest
 
-from lvskeeper.cli.ipvs_kernel import Kernel
-from lvskeeper.cli.ipvs_tool import Tool
+from lvskeeper.cli.ipvsadm.kernel import Kernel
+from lvskeeper.cli.ipvsadm.tool import Tool
 from lvskeeper.lab.netns import delete, inside, laboratory_prefix, run_ip
 
 pytestmark = [pytest.mark.ipvs, pytest.mark.root, pytest.mark.usefixtures("_ipvs_modules")]

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from lvskeeper.cli import check
+from lvskeeper.cli.commands import check
 from lvskeeper.cli.main import main
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.specs.load_options import LoadOptions

@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Iterator
 from typing import Final
 
-from lvskeeper.cli.arguments import RUNNING, Argument, Command, Takes
+from lvskeeper.cli.generate.arguments import RUNNING, Argument, Command, Takes
 
 _MADE: Final = "# Made by: python -m lvskeeper.cli.generated"
 

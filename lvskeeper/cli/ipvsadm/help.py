@@ -1,6 +1,6 @@
 """The commands of ipvsadm, described for the help, the manual and completion.
 
-:mod:`lvskeeper.cli.ipvs_tool` reads and runs the command line itself, with the rules of ipvsadm.
+:mod:`lvskeeper.cli.ipvsadm.tool` reads and runs the command line itself, with the rules of ipvsadm.
 """
 
 import argparse

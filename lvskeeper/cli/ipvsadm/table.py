@@ -3,13 +3,13 @@
 import os
 from typing import TYPE_CHECKING, Final, final
 
-from lvskeeper.cli.ipvs_changes import Changes
-from lvskeeper.cli.ipvs_kernel import Kernel
+from lvskeeper.cli.ipvsadm.changes import Changes
+from lvskeeper.cli.ipvsadm.kernel import Kernel
 from lvskeeper.core.ipvsadm.request import FULLNAT, MASQ, SYNPROXY, Request
 from lvskeeper.core.ipvsadm.table import FORWARD, Row, ServerReader, Service
 
 if TYPE_CHECKING:
-    from lvskeeper.cli.ipvs_fast_path import FastTraffic
+    from lvskeeper.cli.ipvsadm.fast_path import FastTraffic
 
 
 @final
@@ -25,7 +25,7 @@ class ShownTable:
     def add_fast_path(self, run_dir: str) -> None:
         """Add the traffic of ``fast_path`` to all counters, if the daemon of *run_dir* has any."""
         if os.path.exists(f"{run_dir}/fast_path.json"):  # noqa: PTH110 - pathlib is slow
-            from lvskeeper.cli.ipvs_fast_path import FastTraffic
+            from lvskeeper.cli.ipvsadm.fast_path import FastTraffic
 
             self._fast = FastTraffic(run_dir)
 

@@ -5,8 +5,8 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Final, final
 
-from lvskeeper.cli.ipvs_kernel import Kernel
-from lvskeeper.cli.ipvs_names import numeric
+from lvskeeper.cli.ipvsadm.kernel import Kernel
+from lvskeeper.cli.ipvsadm.names import numeric
 from lvskeeper.core.ipvsadm.kernel_messages import explain
 from lvskeeper.core.ipvsadm.request import (
     FULLNAT,
@@ -20,7 +20,7 @@ from lvskeeper.core.ipvsadm.request import (
 from lvskeeper.kernel.network.netlink import NetlinkError
 
 if TYPE_CHECKING:
-    from lvskeeper.cli.ipvs_fullnat import StockFullnat
+    from lvskeeper.cli.ipvsadm.fullnat import StockFullnat
 
 UNREADABLE: Final = 1
 """Exit status of a list that the kernel refuses."""
@@ -69,7 +69,7 @@ class Changes:
     def stock_fullnat(self, *, needed: bool = False) -> "StockFullnat | None":
         """Return the FULLNAT rules of a stock kernel; None if there are none, unless *needed*."""
         if self._stock is None and (needed or self._kernel.translates()):
-            from lvskeeper.cli.ipvs_fullnat import StockFullnat
+            from lvskeeper.cli.ipvsadm.fullnat import StockFullnat
 
             self._stock = StockFullnat()
             self._stock.read()
@@ -132,7 +132,7 @@ class Changes:
         """Return the services of a running lvskeeper, None if no director runs here."""
         if not os.path.exists(f"{self._run_dir}/control.sock"):  # noqa: PTH110 - pathlib is slow
             return None
-        from lvskeeper.cli.ipvs_owner import owned_services
+        from lvskeeper.cli.ipvsadm.owner import owned_services
 
         return owned_services(self._run_dir)
 

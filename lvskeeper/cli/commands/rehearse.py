@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
-from lvskeeper.cli.check import add_leniency
+from lvskeeper.cli.commands.check import add_leniency
 from lvskeeper.cli.defaults import DEFAULT_FILE
 from lvskeeper.cli.output import print_json
 from lvskeeper.errors import ExitStatus

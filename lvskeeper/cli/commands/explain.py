@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from lvskeeper.observe.status.snapshot import Snapshot
     from lvskeeper.observe.status.views import VirtualView
 
-EXAMPLES: Final = Path(__file__).parents[1] / "config" / "examples.json"
+EXAMPLES: Final = Path(__file__).parents[2] / "config" / "examples.json"
 KINDS: Final = {
     "vs": "virtual server",
     "rs": "real server",

@@ -13,7 +13,7 @@ from textual.app import App
 from textual.pilot import Pilot
 from textual.widgets import DataTable, RichLog, Static
 
-from lvskeeper.cli.top import install_command
+from lvskeeper.cli.commands.top import install_command
 from lvskeeper.cli.top_app import TopApp
 from lvskeeper.core.health.spec import Phase
 from lvskeeper.errors import ExitStatus, OperatorError

@@ -3,13 +3,13 @@
 import argparse
 import sys
 
-from lvskeeper.cli.ipvs_help import add_arguments
+from lvskeeper.cli.ipvsadm.help import add_arguments
 
 __all__ = ["add_arguments", "run"]
 
 
 def run(_: argparse.Namespace) -> int:
     """Run the command line of this process with the rules of ipvsadm; return the exit status."""
-    from lvskeeper.cli.ipvs_tool import main
+    from lvskeeper.cli.ipvsadm.tool import main
 
     return main("lvskeeper ipvs", sys.argv[2:])

@@ -14,7 +14,7 @@ from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.safe_paths import make_folder, remove, write_file
 
-_PACKAGE: Final = Path(__file__).parents[1]
+_PACKAGE: Final = Path(__file__).parents[2]
 _PREFIX: Final = Path("/usr/local/lib")
 _OTHER_FILES: Final = {
     "lvskeeper.sysusers": _PREFIX / "sysusers.d/lvskeeper.conf",

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import asdict
 
-from lvskeeper.cli.check import add_file, add_reading, load_options
 from lvskeeper.cli.client import Client
+from lvskeeper.cli.commands.check import add_file, add_reading, load_options
 from lvskeeper.cli.defaults import add_state_dir, state_dir_of
 from lvskeeper.cli.service_view import host_for
 from lvskeeper.errors import ExitStatus, OperatorError
@@ -147,7 +147,7 @@ def _load(
 
 def _failures(args: argparse.Namespace) -> list[str]:
     """Return the mistakes that a rehearsal finds, or what becomes worse than with the old file."""
-    from lvskeeper.cli.rehearse import read_nodes
+    from lvskeeper.cli.commands.rehearse import read_nodes
     from lvskeeper.daemon.rehearsal.files import nodes_of
     from lvskeeper.daemon.rehearsal.rehearsal import Rehearsal
     from lvskeeper.daemon.rehearsal.report import worse

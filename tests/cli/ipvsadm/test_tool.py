@@ -14,8 +14,8 @@ from support.fake_ipvs import FakeIpvs
 from support.ipvs_captures import CAPTURES, commands
 
 from lvskeeper.cli.defaults import DEFAULT_RUN_DIR
-from lvskeeper.cli.ipvs_kernel import Kernel
-from lvskeeper.cli.ipvs_tool import RUN_DIR, Tool
+from lvskeeper.cli.ipvsadm.kernel import Kernel
+from lvskeeper.cli.ipvsadm.tool import RUN_DIR, Tool
 from lvskeeper.core.ipvs.dialect import FORK_V3
 from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile
@@ -275,7 +275,7 @@ def test_timeouts_of_services_need_a_fullnat_kernel(run):
 
 
 def test_it_starts_without_slow_modules():
-    code = "import sys, lvskeeper.cli.entry, lvskeeper.cli.ipvs_tool; print(*sys.modules)"
+    code = "import sys, lvskeeper.cli.entry, lvskeeper.cli.ipvsadm.tool; print(*sys.modules)"
     done = subprocess.run(
         [sys.executable, "-I", "-S", "-c", f"import sys; sys.path[:] = {sys.path}; {code}"],
         capture_output=True,

@@ -1,0 +1,1 @@
+"""``lvskeeper ipvs``, which is also installed as ``ipvsadm``."""
