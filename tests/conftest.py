@@ -9,8 +9,8 @@ from hypothesis import HealthCheck, find, settings, strategies
 from open_checkout import open_checkout
 
 from lvskeeper.lab import warm
-from lvskeeper.lab.kernels import ipvs_is_here, lab_kernel
 from lvskeeper.lab.topology import Laboratory
+from lvskeeper.lab.vm.kernels import ipvs_is_here, lab_kernel
 
 # Let their assertions show the compared values, as assertions in tests do
 pytest.register_assert_rewrite("support")

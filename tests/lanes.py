@@ -27,7 +27,7 @@ from support.isolation import isolate_files, isolate_network_and_processes
 from support.privileges import why_no_namespaces
 from support.stalls import Stalls
 
-from lvskeeper.lab.kernels import inside_vm
+from lvskeeper.lab.vm.kernels import inside_vm
 
 COMPUTING_LANES: Final = 2
 TIMED_NICENESS: Final = -10

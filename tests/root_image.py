@@ -17,7 +17,7 @@ from typing import Final
 
 from support.paths import ROOT
 
-from lvskeeper.lab.kernels import find_kernel_image, modules_folder
+from lvskeeper.lab.vm.kernels import find_kernel_image, modules_folder
 
 PURPOSES: Final = ("python", "all", "test")
 GENERATED: Final = (

@@ -6,9 +6,9 @@ import sys
 from pathlib import Path
 
 from lvskeeper.errors import OperatorError
-from lvskeeper.lab.kernels import KERNEL_VARIABLE
-from lvskeeper.lab.machine import Machine
-from lvskeeper.lab.vm import run_where_ipvs_is, where_ipvs_is
+from lvskeeper.lab.vm.kernels import KERNEL_VARIABLE
+from lvskeeper.lab.vm.machine import Machine
+from lvskeeper.lab.vm.runner import run_where_ipvs_is, where_ipvs_is
 
 
 def main() -> int:

@@ -16,12 +16,12 @@ from pathlib import Path
 from typing import Final, Literal, Self, final
 
 from lvskeeper.daemon.runtime.runtime_dir import KEEP_MARK
+from lvskeeper.lab.clients.traffic import Answer, Counts, Traffic
 from lvskeeper.lab.daemon import START_TIMEOUT, Daemon
 from lvskeeper.lab.frr import Frr
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.lab.servers import Server, start_servers
 from lvskeeper.lab.topology import Laboratory, Plan, director_front, local_addresses
-from lvskeeper.lab.traffic import Answer, Counts, Traffic
 
 CONF: Final = Path(__file__).parents[2] / "conf/cluster"
 VIP: Final = "198.51.100.1"

@@ -209,7 +209,7 @@ class Namespace:
         stderr: int | IO[Any] | None = None,
         stdin: int | IO[Any] | None = subprocess.DEVNULL,
     ) -> subprocess.Popen[str]:
-        """Start this interpreter here: ``python("-m", "lvskeeper.lab.traffic", ...)``."""
+        """Start this interpreter here: ``python("-m", "lvskeeper.lab.clients.traffic", ...)``."""
         return self.popen([sys.executable, *arguments], stdin=stdin, stdout=stdout, stderr=stderr)
 
 

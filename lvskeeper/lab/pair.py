@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Self, final
 
+from lvskeeper.lab.clients.traffic import Counts, Traffic
 from lvskeeper.lab.daemon import Daemon, LoggedEvent
 from lvskeeper.lab.servers import Server, start_servers
 from lvskeeper.lab.topology import FRONT, Laboratory, Plan, director_front, local_addresses
-from lvskeeper.lab.traffic import Counts, Traffic
 from lvskeeper.lab.wire import Advert, Announced, Seen, Wire
 
 CONF: Final = Path(__file__).parents[2] / "conf/pair"

@@ -15,10 +15,8 @@ from pathlib import Path
 from typing import Final, NamedTuple, Self, final
 
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd
-from lvskeeper.lab.longlived import LongLived
-from lvskeeper.lab.netns import inside
-from lvskeeper.lab.pair import ECHO, PRIORITIES, VIP4, VIP6, WEB, Pair
-from lvskeeper.lab.survivors import (
+from lvskeeper.lab.clients.longlived import LongLived
+from lvskeeper.lab.clients.survivors import (
     DOWNLOAD_INTERVAL,
     TIMEOUT,
     Chatty,
@@ -30,6 +28,8 @@ from lvskeeper.lab.survivors import (
     Stream,
     Upload,
 )
+from lvskeeper.lab.netns import inside
+from lvskeeper.lab.pair import ECHO, PRIORITIES, VIP4, VIP6, WEB, Pair
 from lvskeeper.lab.topology import BACK, FRONT, local_addresses, real_server
 
 SYNC: Final = "sync"

@@ -28,7 +28,7 @@ from lvskeeper.lab.syscalls import CLONE_NEWNS, MS_REC, MS_SLAVE, mount, setns, 
 
 PRELOADED: Final = (
     "cli.entry", "cli.main", "cli.commands.run", "config.load", "daemon.compile.director",
-    "daemon.director.role", "daemon.supervisor.supervisor", "lab.servers", "lab.traffic",
+    "daemon.director.role", "daemon.supervisor.supervisor", "lab.servers", "lab.clients.traffic",
     "observe.logs.log_file", "observe.logs.setup",
 )  # fmt: skip
 """What every daemon needs."""
@@ -36,7 +36,7 @@ LOADED_WHEN_IDLE: Final = (
     "daemon.router.role", "daemon.compile.router", "daemon.compile.bfd", "daemon.compile.cluster",
     "config.builder.vrrp", "config.builder.secrets", "config.lint.vrrp", "config.lint.bfd",
     "config.lint.tracked_services", "daemon.bfd.role", "daemon.control.http_server", "cli.client",
-    "cli.commands.status", "cli.commands.explain", "cli.commands.reload", "lab.survivors", "doctor.needs",
+    "cli.commands.status", "cli.commands.explain", "cli.commands.reload", "lab.clients.survivors", "doctor.needs",
 )  # fmt: skip
 """A fork imports all other modules itself, which only takes longer."""
 IDLE_DELAY: Final = 2.0

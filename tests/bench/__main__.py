@@ -39,8 +39,8 @@ from bench.measure import CONSOLE, HEADING, MISSED, with_console_file
 from support.keepalived_program import keepalived_version
 from support.paths import TESTS
 
-from lvskeeper.lab.machine import Machine
-from lvskeeper.lab.vm import run_where_ipvs_is
+from lvskeeper.lab.vm.machine import Machine
+from lvskeeper.lab.vm.runner import run_where_ipvs_is
 
 
 def short() -> int:

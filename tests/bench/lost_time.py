@@ -34,7 +34,7 @@ from bench.lost_time_files import (
 from bench.measure import Bound, Row, show
 from support.keepalived_program import pid_files
 
-from lvskeeper.lab.longlived import connect_in
+from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.netns import inside, set_sysctls
 from lvskeeper.lab.pair import PRIORITIES, VIP4
 from lvskeeper.lab.synced import SyncedPair, wait_until

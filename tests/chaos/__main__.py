@@ -20,9 +20,9 @@ from chaos.site import Site
 from chaos.trials import Trials, parse, random_trials
 from support.paths import ROOT, TESTS
 
-from lvskeeper.lab.kernels import inside_vm
-from lvskeeper.lab.machine import Machine
-from lvskeeper.lab.vm import run_where_ipvs_is
+from lvskeeper.lab.vm.kernels import inside_vm
+from lvskeeper.lab.vm.machine import Machine
+from lvskeeper.lab.vm.runner import run_where_ipvs_is
 from lvskeeper.lab.warm_server import serving
 
 TRIALS = 100

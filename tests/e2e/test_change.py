@@ -19,10 +19,10 @@ import pytest
 from support.changes import Model, Place, Table
 
 from lvskeeper.cli.client import Client
+from lvskeeper.lab.clients.traffic import Traffic
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import BACK, VIPS4, Laboratory, Plan, real_server
-from lvskeeper.lab.traffic import Traffic
 from lvskeeper.observe.status.snapshot import ReloadView
 from lvskeeper.observe.status.views import OverridesView
 

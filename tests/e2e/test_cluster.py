@@ -16,9 +16,9 @@ from support.cluster_host import stand_in
 from support.paths import ROOT
 from support.waiting import wait_until
 
+from lvskeeper.lab.clients.longlived import LongLived
 from lvskeeper.lab.cluster import CONF, VIP, Cluster, Timers
 from lvskeeper.lab.frr import has_frr
-from lvskeeper.lab.longlived import LongLived
 from lvskeeper.lab.topology import BACK
 
 BIRD = shutil.which("bird", path="/usr/sbin:/sbin")

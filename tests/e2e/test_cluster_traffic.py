@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from lvskeeper.lab.clients.traffic import Traffic
 from lvskeeper.lab.cluster import Cluster, Timers
 from lvskeeper.lab.frr import has_frr
-from lvskeeper.lab.traffic import Traffic
 
 pytestmark = [
     pytest.mark.root,

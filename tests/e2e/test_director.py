@@ -15,8 +15,9 @@ from support.asking import ask
 from support.toa import NEEDS_PROGRAMS, place
 
 from lvskeeper.kernel.bpf.toa_server import enable
+from lvskeeper.lab.clients.longlived import LongLived
+from lvskeeper.lab.clients.traffic import Counts, Traffic
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.lab.longlived import LongLived
 from lvskeeper.lab.servers import Server, nginx_server, start_servers
 from lvskeeper.lab.topology import (
     BACK,
@@ -27,7 +28,6 @@ from lvskeeper.lab.topology import (
     local_addresses,
     real_server,
 )
-from lvskeeper.lab.traffic import Counts, Traffic
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
 

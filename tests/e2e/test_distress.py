@@ -18,12 +18,12 @@ from support.kernel_limits import (
 )
 from support.waiting import wait_until
 
+from lvskeeper.lab.clients.survivors import Idle
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.lab.kernels import inside_vm
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.servers import Server, start_servers
-from lvskeeper.lab.survivors import Idle
 from lvskeeper.lab.topology import VIPS4
+from lvskeeper.lab.vm.kernels import inside_vm
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.first_namespaces]
 

@@ -6,8 +6,8 @@ import pytest
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
+from lvskeeper.lab.clients.survivors import TIMEOUT
 from lvskeeper.lab.pair import PRIORITIES, VIP4
-from lvskeeper.lab.survivors import TIMEOUT
 from lvskeeper.lab.synced import SyncedPair
 from lvskeeper.lab.topology import real_server
 from lvskeeper.observe.status.views import OverridesView

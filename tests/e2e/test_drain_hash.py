@@ -10,10 +10,10 @@ import pytest
 from support.asking import ask
 
 from lvskeeper.cli.client import Client
+from lvskeeper.lab.clients.traffic import Traffic
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import BACK, VIPS4, Laboratory, Plan, real_server
-from lvskeeper.lab.traffic import Traffic
 from lvskeeper.observe.status.views import OverridesView
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.long, pytest.mark.timeout(600)]

@@ -29,9 +29,9 @@ from support.waiting import LIMIT, wait_until
 from lvskeeper.cli.client import Client
 from lvskeeper.kernel.bpf.libbpf import LIBRARY
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.lab.kernels import inside_vm
 from lvskeeper.lab.netns import inside, set_sysctls
 from lvskeeper.lab.topology import CLIENT4, CLIENT6, VIPS6
+from lvskeeper.lab.vm.kernels import inside_vm
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, NEEDS_PROGRAMS]
 

@@ -19,8 +19,8 @@ import pytest
 from support.exchanges import PORT, Datagrams, Servers, Stream
 from support.fast_site import PLAIN, Twins, route_replies, tallies_of
 
+from lvskeeper.lab.clients.survivors import TIMEOUT
 from lvskeeper.lab.pair import VIP4, VIP6
-from lvskeeper.lab.survivors import TIMEOUT
 from lvskeeper.lab.synced import SyncedPair, configuration
 from lvskeeper.lab.topology import real_server
 

@@ -35,8 +35,8 @@ from lvskeeper.doctor.findings import Verdict
 from lvskeeper.doctor.firewalls import firewalls
 from lvskeeper.doctor.needs import needs_of
 from lvskeeper.kernel.ipvs.proc import count_packets
+from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.lab.longlived import connect_in
 from lvskeeper.lab.netns import Namespace, inside, set_sysctls
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import VIPS4, Laboratory, Plan

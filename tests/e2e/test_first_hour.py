@@ -32,10 +32,10 @@ from lvskeeper.core.ipvs.types import (
     Service,
 )
 from lvskeeper.core.ipvs.types import ServiceKey as Key
-from lvskeeper.lab.kernels import ipvs_is_here
-from lvskeeper.lab.longlived import LongLived
+from lvskeeper.lab.clients.longlived import LongLived
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.lab.topology import VIPS4, Laboratory, real_server
+from lvskeeper.lab.vm.kernels import ipvs_is_here
 from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(1800)]

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 import pytest
 from support.fullnat_kernel import README, Director, FullnatSite, fullnat_site, missing
 
-from lvskeeper.lab.traffic import Traffic
+from lvskeeper.lab.clients.traffic import Traffic
 
 pytestmark = [
     pytest.mark.root,

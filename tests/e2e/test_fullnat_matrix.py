@@ -15,8 +15,8 @@ from typing import Final
 import pytest
 from support.asking import ask, ask_udp, family_of, fetch, icmp_witness
 
+from lvskeeper.lab.clients.longlived import LongLived
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.lab.longlived import LongLived
 from lvskeeper.lab.netns import Namespace, inside, set_sysctls
 from lvskeeper.lab.servers import Server, start_servers
 from lvskeeper.lab.topology import (

@@ -18,8 +18,8 @@ import pytest
 from support.asking import ask
 
 from lvskeeper.core.fullnat.capacity import MIN_LOST
+from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.lab.longlived import connect_in
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import VIPS4, VIPS6, Laboratory, Plan, local_addresses, real_server
 

@@ -5,7 +5,7 @@ from support.keepalived_site import route_back, start_server
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.daemon.control import sampler
-from lvskeeper.lab.longlived import connect_in
+from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.topology import VIPS4, real_server
 

@@ -9,9 +9,9 @@ from support.joined_pair import FIRST_CONFIGURATION, SERVERS, STATE_SYNC, TEXT, 
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.core.fullnat.sync_readiness import Doubt
+from lvskeeper.lab.clients.survivors import Idle
 from lvskeeper.lab.netns import set_sysctls
 from lvskeeper.lab.servers import Server, start_servers
-from lvskeeper.lab.survivors import Idle
 from lvskeeper.lab.synced import OpenConnections
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs]

@@ -16,8 +16,8 @@ from support.keepalived_site import PATIENCE, PORT, KeepalivedSite, keepalived_s
 from support.own_user import as_nobody
 from support.waiting import wait_until
 
+from lvskeeper.lab.clients.longlived import LongLived
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.lab.longlived import LongLived
 from lvskeeper.lab.netns import Namespace, set_sysctls
 from lvskeeper.lab.servers import Server, start_servers
 from lvskeeper.lab.topology import BACK, DIRECT, FRONT, VIPS4, Plan, real_server

@@ -15,8 +15,8 @@ from support.kernel_limits import without_conntrack, without_neighbours, without
 from support.paths import ROOT
 from support.waiting import wait_until
 
-from lvskeeper.lab.kernels import inside_vm
 from lvskeeper.lab.netns import set_sysctls
+from lvskeeper.lab.vm.kernels import inside_vm
 
 pytestmark = pytest.mark.root
 

@@ -13,6 +13,7 @@ from typing import Final
 import pytest
 from support.vip_times import VipTimes
 
+from lvskeeper.lab.clients.traffic import Traffic
 from lvskeeper.lab.pair import (
     DIRECTOR_TIMEOUT,
     FENCE_TIMEOUT,
@@ -23,7 +24,6 @@ from lvskeeper.lab.pair import (
     master_down,
     skew,
 )
-from lvskeeper.lab.traffic import Traffic
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
 

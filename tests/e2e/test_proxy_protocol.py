@@ -33,8 +33,8 @@ from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.doctor.needs import needs_of
 from lvskeeper.doctor.proxy_protocol import proxy_servers as doctor
+from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.lab.longlived import connect_in
 from lvskeeper.lab.netns import Namespace, inside, set_sysctls
 from lvskeeper.lab.pair import VIP4
 from lvskeeper.lab.synced import SyncedPair

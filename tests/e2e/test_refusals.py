@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from lvskeeper.errors import ExitStatus
-from lvskeeper.lab.kernels import ipvs_is_here
+from lvskeeper.lab.vm.kernels import ipvs_is_here
 
 GOOD = """
 virtual_server 198.51.100.1 80 {

@@ -7,9 +7,9 @@ from typing import Final
 import pytest
 from support.paths import TESTS
 
+from lvskeeper.lab.clients.traffic import Counts, Traffic
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import VIPS4, Laboratory, Plan, real_server
-from lvskeeper.lab.traffic import Counts, Traffic
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(600)]
 

@@ -11,9 +11,9 @@ import pytest
 from support.sane_metrics import SANE, SERVERS, Director, insane, series_of
 from support.scraping import Metrics, scrape
 
+from lvskeeper.lab.clients.survivors import TIMEOUT
 from lvskeeper.lab.netns import Namespace, inside
 from lvskeeper.lab.pair import ECHO, PRIORITIES, VIP4, WEB
-from lvskeeper.lab.survivors import TIMEOUT
 from lvskeeper.lab.synced import COOKIES, OVER6, SyncedPair
 from lvskeeper.lab.topology import CLIENT4, real_server
 from lvskeeper.observe.metrics.catalogue import METRICS

@@ -19,10 +19,10 @@ from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.lab.kernels import inside_vm
 from lvskeeper.lab.netns import Namespace, inside
 from lvskeeper.lab.servers import Server, start_servers
 from lvskeeper.lab.topology import VIPS4, VIPS6
+from lvskeeper.lab.vm.kernels import inside_vm
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs]
 

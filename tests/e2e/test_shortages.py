@@ -29,8 +29,8 @@ from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.director.checks.agent_check import probe_agent
 from lvskeeper.daemon.director.checks.script_check import ScriptProber
 from lvskeeper.daemon.director.checks.shortages import CONNTRACK_FULL, NO_MEMORY, Shortages
-from lvskeeper.lab.kernels import inside_vm
 from lvskeeper.lab.netns import set_sysctls
+from lvskeeper.lab.vm.kernels import inside_vm
 from lvskeeper.probes.runner import ProbeRunner
 from lvskeeper.units import parse_address
 

@@ -11,7 +11,7 @@ from typing import Final
 import pytest
 
 from lvskeeper.lab import warm
-from lvskeeper.lab.survivors import TIMEOUT
+from lvskeeper.lab.clients.survivors import TIMEOUT
 from lvskeeper.lab.synced import COOKIES, OVER6, SyncedPair, wait_until
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(600)]

@@ -5,7 +5,7 @@ from typing import Final
 
 import pytest
 
-from lvskeeper.lab.survivors import TIMEOUT
+from lvskeeper.lab.clients.survivors import TIMEOUT
 from lvskeeper.lab.synced import KINDS, SyncedPair
 
 pytestmark = [

@@ -13,8 +13,8 @@ from typing import Final
 
 import pytest
 
+from lvskeeper.lab.clients.survivors import TIMEOUT
 from lvskeeper.lab.pair import PRIORITIES
-from lvskeeper.lab.survivors import TIMEOUT
 from lvskeeper.lab.synced import COOKIES, OVER6, SYNC, SyncedPair
 
 pytestmark = [

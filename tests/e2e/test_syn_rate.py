@@ -19,8 +19,8 @@ from support.flood import Flood
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
+from lvskeeper.lab.clients.longlived import LongLived, connect_in
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.lab.longlived import LongLived, connect_in
 from lvskeeper.lab.netns import Namespace, inside
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import VIPS4, VIPS6, Laboratory

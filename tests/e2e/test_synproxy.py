@@ -19,8 +19,8 @@ from support.flood import CLIENT_NETWORKS, Flood, Kind, forged_sources
 from support.speaker import SACK, TIMESTAMPS, WSCALE, Agreed, Speaker, greeted
 from support.syn_count import SynCounter
 
+from lvskeeper.lab.clients.longlived import LongLived, connect_in
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.lab.longlived import LongLived, connect_in
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.servers import Server, nginx_server, start_servers
 from lvskeeper.lab.topology import BACK, FRONT, VIPS4, VIPS6, Laboratory, Plan, real_server

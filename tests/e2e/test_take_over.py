@@ -10,8 +10,8 @@ import pytest
 from support.keepalived_site import PATIENCE, KeepalivedSite, keepalived_site
 from support.waiting import wait_until
 
+from lvskeeper.lab.clients.longlived import LongLived
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.lab.longlived import LongLived
 from lvskeeper.lab.topology import VIPS4, real_server
 
 if TYPE_CHECKING:

@@ -16,6 +16,7 @@ from support.asking import TIMEOUT, Page, ask
 from support.toa import NEEDS_PROGRAMS, place, without_ipvs
 
 from lvskeeper.kernel.bpf.toa_server import enable, status
+from lvskeeper.lab.clients.traffic import Counts, Traffic
 from lvskeeper.lab.daemon import START_TIMEOUT, Daemon
 from lvskeeper.lab.netns import set_sysctls
 from lvskeeper.lab.pair import VIP4
@@ -23,7 +24,6 @@ from lvskeeper.lab.servers import Server, nginx_server
 from lvskeeper.lab.synced import SyncedPair
 from lvskeeper.lab.toa import Place
 from lvskeeper.lab.topology import VIPS4, VIPS6, Laboratory, Plan, local_addresses, real_server
-from lvskeeper.lab.traffic import Counts, Traffic
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(600), NEEDS_PROGRAMS]
 

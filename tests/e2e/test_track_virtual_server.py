@@ -21,8 +21,8 @@ from support.vrrp_site import VIP, Site, instance, site
 from support.waiting import wait_until
 
 from lvskeeper.core.ipvs.dialect import MAINLINE
+from lvskeeper.lab.clients.longlived import LongLived
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.lab.longlived import LongLived
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.lab.pair import VIP4
 from lvskeeper.lab.servers import nginx_server

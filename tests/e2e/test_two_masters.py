@@ -17,8 +17,8 @@ from support.vrrp_lan import HAS_KEEPALIVED, OWN, THEIRS, Keepalived, Lan, lan, 
 from support.vrrp_net import DEVICE
 from support.vrrp_site import VIP, instance, site
 
+from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.lab.longlived import connect_in
 from lvskeeper.lab.netns import inside
 from lvskeeper.units import parse_address
 

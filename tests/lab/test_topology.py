@@ -11,7 +11,7 @@ from support.waiting import wait_until
 
 from lvskeeper.errors import OperatorError
 from lvskeeper.lab import netns
-from lvskeeper.lab.longlived import connect_in
+from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.netns import FOLDER, run_ip
 from lvskeeper.lab.topology import (
     BACK,

@@ -11,7 +11,7 @@ from typing import Final
 from support.debian_box import Machine
 from support.debian_builds import CACHE, clone_into
 
-from lvskeeper.lab.boot import initramfs, module_files, unpack_kernel
+from lvskeeper.lab.vm.boot import initramfs, module_files, unpack_kernel
 
 KEPT_DISKS: Final = 4
 """Of each release. Every build of the package has a disk of its own."""

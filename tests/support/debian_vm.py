@@ -20,8 +20,8 @@ from typing import Final, Self
 from support.debian_disk import Disk
 from support.waiting import wait_until
 
-from lvskeeper.lab.machine import EMULATED_CPU, EMULATED_OPTIONS, KERNEL_OPTIONS
 from lvskeeper.lab.netns import Namespace, delete, laboratory_prefix, run_ip, set_sysctls
+from lvskeeper.lab.vm.machine import EMULATED_CPU, EMULATED_OPTIONS, KERNEL_OPTIONS
 
 BRIDGES: Final = ("front", "back")
 """The networks of eth0 and eth1."""

@@ -11,7 +11,7 @@ from typing import Final, Self, final
 
 from support.waiting import LIMIT
 
-from lvskeeper.lab.longlived import connect_in
+from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.netns import Namespace, inside
 
 BANNER: Final = b"220 laboratory\r\n"

@@ -15,8 +15,8 @@ from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.libbpf import Programs, require_installed
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.lab.kernels import inside_vm
 from lvskeeper.lab.toa import Place, toa_place
+from lvskeeper.lab.vm.kernels import inside_vm
 
 
 @cache

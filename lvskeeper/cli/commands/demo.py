@@ -28,7 +28,7 @@ def run(args: argparse.Namespace) -> int:
             status=ExitStatus.PERMISSION,
             hint="Run `sudo lvskeeper demo`.",
         )
-    from lvskeeper.lab.vm import run_where_ipvs_is
+    from lvskeeper.lab.vm.runner import run_where_ipvs_is
 
     if args.act == "cluster":
         from lvskeeper.lab.frr import need_frr
@@ -36,4 +36,4 @@ def run(args: argparse.Namespace) -> int:
         need_frr()
     acts = [args.act] if args.act else ["director", "pair"]
     warm = [sys.executable, "-m", "lvskeeper.lab.warm_server"]
-    return run_where_ipvs_is([*warm, "lvskeeper.lab.demo", *acts])
+    return run_where_ipvs_is([*warm, "lvskeeper.lab.demo.director", *acts])

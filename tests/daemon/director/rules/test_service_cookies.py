@@ -32,7 +32,7 @@ from lvskeeper.core.fullnat.nft_parts import FLOOD_TIMEOUT
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.director.rules import service_cookies, xdp_answers
 from lvskeeper.daemon.director.rules.service_cookies import ServiceCookies
-from lvskeeper.lab.longlived import connect_in
+from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import CLIENT4, CLIENT6, FRONT, VIPS4, VIPS6, Laboratory, Plan

@@ -2,7 +2,7 @@
 
 The VM sees the host's files and keeps its own changes in memory, so the same command with the same
 paths works in both places. The command's output appears at once, and its exit status is returned.
-The part inside the VM is :mod:`lvskeeper.lab.guest`.
+The part inside the VM is :mod:`lvskeeper.lab.vm.guest`.
 """
 
 import compileall
@@ -19,16 +19,16 @@ from pathlib import Path
 from typing import Final
 
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.lab.kernels import (
+from lvskeeper.lab.signals import signals_unwind
+from lvskeeper.lab.vm.kernels import (
     find_kernel_image,
     inside_vm,
     ipvs_is_here,
     kernel_release,
     lab_kernel,
 )
-from lvskeeper.lab.machine import Accelerator, Machine
-from lvskeeper.lab.qemu import CONSOLE_LOG, TIMED_OUT, WORK_PREFIX, BootError, Vm
-from lvskeeper.lab.signals import signals_unwind
+from lvskeeper.lab.vm.machine import Accelerator, Machine
+from lvskeeper.lab.vm.qemu import CONSOLE_LOG, TIMED_OUT, WORK_PREFIX, BootError, Vm
 
 ACCELERATOR_VARIABLE: Final = "LVSKEEPER_ACCELERATOR"
 """Environment variable that allows only ``emulation``, or only ``kvm``."""
@@ -166,7 +166,7 @@ def _first_up(machines: Sequence[Vm], image: Path) -> Vm:
 def _compile() -> None:
     """Compile all modules to bytecode, because the VM cannot store it and would repeat the work."""
     # If it cannot be written here either, the VM is only slower.
-    compileall.compile_dir(Path(__file__).parents[1], quiet=2)
+    compileall.compile_dir(Path(__file__).parents[2], quiet=2)
 
 
 def _sweep() -> None:

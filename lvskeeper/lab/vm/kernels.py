@@ -18,7 +18,7 @@ or the path of an image. It forces a VM, even if the running kernel has ip_vs.""
 VM_VARIABLE: Final = "LVSKEEPER_VM"
 """Environment variable inside the VM: how it runs (``emulation`` or ``KVM``)."""
 
-FETCHED: Final = Path(__file__).resolve().parents[2] / ".cache" / "kernels"
+FETCHED: Final = Path(__file__).resolve().parents[3] / ".cache" / "kernels"
 """Folder where ``packaging/kernel.sh`` unpacks a Debian kernel that is not installed."""
 WHERE_FROM: Final = (
     "apt-get install linux-image-amd64, or run packaging/kernel.sh for a newer one. Only the VM"

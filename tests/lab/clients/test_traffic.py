@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 from support.waiting import LIMIT
 
+from lvskeeper.lab.clients.traffic import Answer, Traffic, count
 from lvskeeper.lab.servers import Server, nginx_server, start_servers
 from lvskeeper.lab.topology import Laboratory, real_server
-from lvskeeper.lab.traffic import Answer, Traffic, count
 
 pytestmark = pytest.mark.root
 

@@ -6,10 +6,7 @@ from collections.abc import Iterator
 import pytest
 from support.waiting import LIMIT, wait_until
 
-from lvskeeper.lab.netns import Namespace
-from lvskeeper.lab.pair import ECHO, WEB
-from lvskeeper.lab.servers import Server
-from lvskeeper.lab.survivors import (
+from lvskeeper.lab.clients.survivors import (
     Chatty,
     Connection,
     Datagrams,
@@ -19,6 +16,9 @@ from lvskeeper.lab.survivors import (
     Stream,
     Upload,
 )
+from lvskeeper.lab.netns import Namespace
+from lvskeeper.lab.pair import ECHO, WEB
+from lvskeeper.lab.servers import Server
 from lvskeeper.lab.topology import Laboratory, Plan, real_server
 
 pytestmark = pytest.mark.root
@@ -54,7 +54,7 @@ def test_it_goes_on_until_its_packets_are_dropped_and_again_afterwards(
     space: Namespace, make: type[Connection], port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for pause in ("CHAT_PAUSE", "UPLOAD_PACE"):
-        monkeypatch.setattr(f"lvskeeper.lab.survivors.{pause}", 0.1)
+        monkeypatch.setattr(f"lvskeeper.lab.clients.survivors.{pause}", 0.1)
     with Source([space], SPEAKER) as speaker, Sink([space], UPLOAD):
         one = make(space, real_server(1)[0], port)
         try:

@@ -8,7 +8,7 @@ import pytest
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.daemon.specs.router import RouterSpec
-from lvskeeper.lab.demo_pair import copy_files
+from lvskeeper.lab.demo.pair import copy_files
 
 
 @pytest.mark.parametrize("name", ["director1.conf", "director2.conf"])

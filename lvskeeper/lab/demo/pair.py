@@ -9,8 +9,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, final
 
-from lvskeeper.lab.demo_priority import higher_priority
-from lvskeeper.lab.demo_survivors import what_survives
+from lvskeeper.lab.clients.traffic import count
+from lvskeeper.lab.demo.priority import higher_priority
+from lvskeeper.lab.demo.stage import Stage
+from lvskeeper.lab.demo.survivors import what_survives
 from lvskeeper.lab.pair import (
     BFD,
     CONF,
@@ -23,9 +25,7 @@ from lvskeeper.lab.pair import (
     master_down,
     skew,
 )
-from lvskeeper.lab.stage import Stage
 from lvskeeper.lab.synced import SyncedPair
-from lvskeeper.lab.traffic import count
 
 MAX_EXTRA_DELAY: Final = 1.5
 """Seconds that a busy or emulated machine may add."""

@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 from support.paths import ROOT
 
-from lvskeeper.lab import kernels, vm
+from lvskeeper.lab.vm import kernels
+from lvskeeper.lab.vm import runner as vm
 
 REPOSITORY = ROOT
 RUN = [sys.executable, "-m", "lvskeeper.lab", "run"]

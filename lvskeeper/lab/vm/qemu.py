@@ -1,6 +1,6 @@
 """Boots one virtual machine with qemu, runs one command in it, and removes all traces.
 
-The part inside the VM is :mod:`lvskeeper.lab.guest`.
+The part inside the VM is :mod:`lvskeeper.lab.vm.guest`.
 """
 
 import contextlib
@@ -22,9 +22,9 @@ from pathlib import Path
 from typing import Final, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.lab import guest
-from lvskeeper.lab.kernels import VM_VARIABLE
-from lvskeeper.lab.machine import CACHE, Accelerator, Machine, qemu_command
+from lvskeeper.lab.vm import guest
+from lvskeeper.lab.vm.kernels import VM_VARIABLE
+from lvskeeper.lab.vm.machine import CACHE, Accelerator, Machine, qemu_command
 
 CONSOLE_LOG: Final = CACHE / "console.log"
 WORK_PREFIX: Final = "lvskeeper-vm-"

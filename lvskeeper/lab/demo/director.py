@@ -19,16 +19,16 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.libbpf import Programs
 from lvskeeper.kernel.bpf.toa_server import enable
 from lvskeeper.kernel.ipvs.client import IpvsClient
+from lvskeeper.lab.clients.longlived import LongLived
+from lvskeeper.lab.clients.traffic import Counts, Traffic, count
 from lvskeeper.lab.daemon import START_TIMEOUT, Daemon
-from lvskeeper.lab.demo_cluster import third_act
-from lvskeeper.lab.demo_pair import second_act
-from lvskeeper.lab.kernels import inside_vm
-from lvskeeper.lab.longlived import LongLived
+from lvskeeper.lab.demo.cluster import third_act
+from lvskeeper.lab.demo.pair import second_act
+from lvskeeper.lab.demo.stage import Stage
 from lvskeeper.lab.servers import Server, start_servers
-from lvskeeper.lab.stage import Stage
 from lvskeeper.lab.toa import Place, toa_place
 from lvskeeper.lab.topology import BACK, CLIENT4, VIPS4, Laboratory, Plan, real_server
-from lvskeeper.lab.traffic import Counts, Traffic, count
+from lvskeeper.lab.vm.kernels import inside_vm
 from lvskeeper.units import format_count
 
 VIP: Final = VIPS4[0]

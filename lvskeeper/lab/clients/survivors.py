@@ -13,7 +13,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import Final, Self, TypeAlias, final
 
-from lvskeeper.lab.longlived import LongLived, connect_in
+from lvskeeper.lab.clients.longlived import LongLived, connect_in
 from lvskeeper.lab.netns import Namespace, inside
 
 BLOCK: Final = 500

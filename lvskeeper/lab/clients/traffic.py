@@ -1,6 +1,6 @@
 """Sends requests continuously and records the result of each.
 
-``python -m lvskeeper.lab.traffic --url http://198.51.100.1/ --rate 50`` opens a new connection for
+``python -m lvskeeper.lab.clients.traffic --url http://198.51.100.1/ --rate 50`` opens a new connection for
 each request and prints a line of JSON when the request has ended. ``--url udp://198.51.100.1:53``
 sends datagrams. :class:`Traffic` runs this in a namespace and counts the results.
 """
@@ -226,7 +226,7 @@ class Traffic:
     ) -> None:
         """With *fresh_ports*, a TCP request does not use the port of a recent request."""
         self.timeout: Final = timeout
-        arguments = ["-m", "lvskeeper.lab.traffic", "--url", url]
+        arguments = ["-m", "lvskeeper.lab.clients.traffic", "--url", url]
         arguments += ["--rate", str(rate), "--concurrency", str(concurrency)]
         arguments += ["--timeout", str(timeout), *(["--fresh-ports"] if fresh_ports else [])]
         self._answers: list[Answer] = []
@@ -357,7 +357,9 @@ class Traffic:
 
 def main() -> None:
     """Parse the command line and send."""
-    parser = argparse.ArgumentParser(prog="python -m lvskeeper.lab.traffic", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog="python -m lvskeeper.lab.clients.traffic", description=__doc__
+    )
     parser.add_argument(
         "--url", required=True, help="http://ADDRESS:PORT/PATH or udp://ADDRESS:PORT"
     )

@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from lvskeeper.errors import OperatorError
-from lvskeeper.lab import boot, guest, kernels, vm
-from lvskeeper.lab.machine import Machine
+from lvskeeper.lab.vm import boot, guest, kernels
+from lvskeeper.lab.vm import runner as vm
+from lvskeeper.lab.vm.machine import Machine
 
 
 def test_frames_come_out_as_they_went_in() -> None:

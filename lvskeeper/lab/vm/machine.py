@@ -10,10 +10,10 @@ from enum import Enum
 from pathlib import Path
 from typing import Final, final
 
-from lvskeeper.lab import boot, guest
-from lvskeeper.lab.kernels import modules_folder
+from lvskeeper.lab.vm import boot, guest
+from lvskeeper.lab.vm.kernels import modules_folder
 
-CACHE: Final = Path(__file__).resolve().parents[2] / ".cache" / "lab"
+CACHE: Final = Path(__file__).resolve().parents[3] / ".cache" / "lab"
 """Folder for unpacked kernels, and for the console log of the last VM that failed."""
 KERNEL_OPTIONS: Final = "quiet panic=-1 mitigations=off"
 """Switches off protections against CPU attacks: the VM needs none, and they cost seconds."""

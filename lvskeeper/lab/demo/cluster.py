@@ -6,10 +6,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, final
 
+from lvskeeper.lab.clients.traffic import Counts
 from lvskeeper.lab.cluster import CONF, VIP, Cluster
-from lvskeeper.lab.stage import Stage
+from lvskeeper.lab.demo.stage import Stage
 from lvskeeper.lab.topology import BACK
-from lvskeeper.lab.traffic import Counts
 
 RATE: Final = 10.0
 REQUEST_TIMEOUT: Final = 2.0

@@ -4,9 +4,9 @@ import time
 from dataclasses import dataclass
 from typing import final
 
+from lvskeeper.lab.clients.longlived import LongLived
+from lvskeeper.lab.clients.traffic import Counts
 from lvskeeper.lab.daemon import LoggedEvent
-from lvskeeper.lab.longlived import LongLived
-from lvskeeper.lab.traffic import Counts
 
 
 @final

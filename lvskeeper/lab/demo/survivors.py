@@ -8,9 +8,9 @@ import time
 from collections.abc import Mapping
 from typing import Final, final
 
+from lvskeeper.lab.clients.survivors import TIMEOUT
+from lvskeeper.lab.demo.stage import Stage
 from lvskeeper.lab.pair import START_TIMEOUT, VIP4
-from lvskeeper.lab.stage import Stage
-from lvskeeper.lab.survivors import TIMEOUT
 from lvskeeper.lab.synced import COOKIES, OpenConnections, SyncedPair
 
 EACH: Final = 5

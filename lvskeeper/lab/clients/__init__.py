@@ -1,0 +1,1 @@
+"""The laboratory's clients, which record what they experience."""
