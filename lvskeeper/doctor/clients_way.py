@@ -15,10 +15,10 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.device_programs import detach, read_filters
 from lvskeeper.kernel.bpf.obstacles import devices_toward, find_obstacles, receiving_devices
 from lvskeeper.kernel.bpf.vip_check import ONCE_HOOK, ONCE_MARK, VipCheckPrograms, give_marks
+from lvskeeper.kernel.netlink.rtnetlink import ways_out
+from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
+from lvskeeper.kernel.netlink.tc_codec import INGRESS
 from lvskeeper.kernel.network.addresses import Network
-from lvskeeper.kernel.network.rtnetlink import ways_out
-from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
-from lvskeeper.kernel.network.tc_codec import INGRESS
 from lvskeeper.probes.ask import run_checks
 from lvskeeper.units import Address, format_address
 

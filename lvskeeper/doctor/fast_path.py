@@ -9,8 +9,8 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.bpf.device_programs import require_room
 from lvskeeper.kernel.bpf.fast_path import MAX_SERVERS, devices_with_addresses
 from lvskeeper.kernel.bpf.obstacles import BRIDGE_FILTERS
-from lvskeeper.kernel.network.rtnetlink import RouteClient
-from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.units import Address, format_address
 

@@ -15,9 +15,9 @@ from lvskeeper.daemon.compile.service import DROP_IN
 from lvskeeper.daemon.runtime.fork import PROCESS_PREFIX
 from lvskeeper.doctor.findings import Finding, Needs, Router, ok, problem, warning
 from lvskeeper.errors import OperatorError
+from lvskeeper.kernel.netlink.rtnetlink import ways_out
 from lvskeeper.kernel.network.addresses import Network
 from lvskeeper.kernel.network.interfaces import find_interface
-from lvskeeper.kernel.network.rtnetlink import ways_out
 from lvskeeper.kernel.network.vrrp_socket import Receiver
 from lvskeeper.kernel.system.older_kernels import network_namespace
 from lvskeeper.kernel.system.sysctls import ROOT, read_number, strict_filter

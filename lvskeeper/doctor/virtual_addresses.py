@@ -10,9 +10,9 @@ from typing import Final
 from lvskeeper.core.ipvs.types import Forward
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import OperatorError
+from lvskeeper.kernel.netlink.rtnetlink import ways_out
 from lvskeeper.kernel.network.address_probe import find_holders
 from lvskeeper.kernel.network.addresses import Network
-from lvskeeper.kernel.network.rtnetlink import ways_out
 from lvskeeper.kernel.nft.vip_firewall import FAMILY, own_tables
 from lvskeeper.kernel.system.programs import find_program
 from lvskeeper.observe.status.text_table import in_words

@@ -19,7 +19,7 @@ from support.xdp import receiving_xdp
 
 from lvskeeper.core.fullnat.synproxy import SynProxy
 from lvskeeper.kernel.bpf.syn_cookies import Answer, XdpCookies
-from lvskeeper.kernel.network.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 from lvskeeper.kernel.nft.cookie_sets import read_answered
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.topology import FRONT, VIPS4, Laboratory, Plan

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkLostError
+from lvskeeper.kernel.netlink.channel import NetlinkChannel, NetlinkLostError
 from lvskeeper.kernel.nft.client import Generation
 
 

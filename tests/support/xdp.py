@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Iterator
 
 from lvskeeper.kernel.bpf.syn_cookies import XdpCookies
-from lvskeeper.kernel.network.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.topology import Laboratory
 

@@ -16,7 +16,7 @@ from typing import IO, Final
 
 from support.keepalived_program import pid_files
 
-from lvskeeper.kernel.network.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import format_address

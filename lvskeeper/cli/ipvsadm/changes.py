@@ -17,7 +17,7 @@ from lvskeeper.core.ipvsadm.request import (
     Key,
     Request,
 )
-from lvskeeper.kernel.network.netlink import NetlinkError
+from lvskeeper.kernel.netlink.channel import NetlinkError
 
 if TYPE_CHECKING:
     from lvskeeper.cli.ipvsadm.fullnat import StockFullnat

@@ -22,7 +22,7 @@ from lvskeeper.core.ipvsadm.table import (
     read_local_addresses,
     read_service,
 )
-from lvskeeper.kernel.network.netlink import (
+from lvskeeper.kernel.netlink.channel import (
     KernelSocket,
     NetlinkChannel,
     NetlinkError,

@@ -23,7 +23,7 @@ from lvskeeper.core.ipvsadm.request import CommandLineError, OptionError, Reques
 from lvskeeper.core.ipvsadm.restore import RestoreReader
 from lvskeeper.core.ipvsadm.table import ServerReader
 from lvskeeper.errors import OperatorError
-from lvskeeper.kernel.network.netlink import NetlinkError, NetlinkLostError
+from lvskeeper.kernel.netlink.channel import NetlinkError, NetlinkLostError
 from lvskeeper.netlink import CodecError
 
 FAILED: Final = 255

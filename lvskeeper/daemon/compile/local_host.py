@@ -126,8 +126,8 @@ class LocalHost:
 
     def is_itself(self, address: Address) -> bool:
         """Return whether packets to *address* stay on this machine."""
-        from lvskeeper.kernel.network.rtnetlink import ways_out
-        from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
+        from lvskeeper.kernel.netlink.rtnetlink import ways_out
+        from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
 
         try:
             with _inside(self._ipvs):

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING
 
 from lvskeeper.config.lint.host import Refused
 from lvskeeper.daemon.compile.router import compile_router
+from lvskeeper.kernel.netlink.rtnetlink_changes import AddAddress, AddRoute, AddRule, Change
 from lvskeeper.kernel.network.network_copy import refused_in_copy
-from lvskeeper.kernel.network.rtnetlink_changes import AddAddress, AddRoute, AddRule, Change
 
 if TYPE_CHECKING:
     from lvskeeper.config.model.config import Config

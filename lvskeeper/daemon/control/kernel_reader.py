@@ -13,8 +13,8 @@ from lvskeeper.daemon.runtime.fast_traffic_file import read_tallies, with_tally
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.reader import ReadingSocket
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient, index_of
 from lvskeeper.kernel.network.late_traffic import withdrawn_addresses
-from lvskeeper.kernel.network.rtnetlink import RouteClient, index_of
 from lvskeeper.kernel.system.namespace import ipvs_is_separate, outside_ipvs
 from lvskeeper.observe.status.kernel_state import (
     LOCAL_ROUTE,

@@ -19,8 +19,8 @@ from lvskeeper.daemon.specs.own_packets import OwnPackets
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.conntrack.own_entries import OwnEntries
 from lvskeeper.kernel.conntrack.table_size import entries, entry_limit
+from lvskeeper.kernel.netlink.channel import NetlinkError, NetlinkLostError
 from lvskeeper.kernel.network.neighbour_table import Neighbour, NeighbourTable
-from lvskeeper.kernel.network.netlink import NetlinkError, NetlinkLostError
 from lvskeeper.kernel.nft import own_flows
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.own_flows import Flow

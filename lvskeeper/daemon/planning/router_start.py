@@ -15,9 +15,9 @@ from lvskeeper.daemon.router.vip_installer import Holdings, noted_holdings
 from lvskeeper.daemon.router.vip_manager import devices_of
 from lvskeeper.daemon.runtime.runtime_dir import is_taken
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient, index_of
+from lvskeeper.kernel.netlink.rtnetlink_codec import comparable
 from lvskeeper.kernel.network.addresses import PlacedAddress, read_network
-from lvskeeper.kernel.network.rtnetlink import RouteClient, index_of
-from lvskeeper.kernel.network.rtnetlink_codec import comparable
 from lvskeeper.observe.status.router_views import InstanceView
 
 

@@ -28,11 +28,10 @@ from lvskeeper.daemon.router.vip_manager import VipManager
 from lvskeeper.daemon.router.vmacs import VIRTUAL_MAC, VmacManager, advert_source
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec, VmacKind
 from lvskeeper.errors import OperatorError
-from lvskeeper.kernel.network.ipv6 import has_ipv6
-from lvskeeper.kernel.network.netlink_monitor import Overrun
-from lvskeeper.kernel.network.rtnetlink import RouteClient
-from lvskeeper.kernel.network.rtnetlink_codec import Link
-from lvskeeper.kernel.network.rtnetlink_monitor import (
+from lvskeeper.kernel.netlink.monitor import Overrun
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink_codec import Link
+from lvskeeper.kernel.netlink.rtnetlink_monitor import (
     AddressNews,
     LinkNews,
     News,
@@ -40,6 +39,7 @@ from lvskeeper.kernel.network.rtnetlink_monitor import (
     RouteNews,
     RuleNews,
 )
+from lvskeeper.kernel.network.ipv6 import has_ipv6
 from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.status.problems import ProblemEvent

@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from lvskeeper.core.vrrp.tracking.priority import FAILED, Status
 from lvskeeper.core.vrrp.tracking.trackers import LinkTracker
-from lvskeeper.kernel.network.rtnetlink_codec import Link, PresentAddress
+from lvskeeper.kernel.netlink.rtnetlink_codec import Link, PresentAddress
 from lvskeeper.units import NO_ADDRESS, Address
 
 IFA_F_SECONDARY: Final = 0x01

@@ -20,8 +20,8 @@ from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
 from lvskeeper.daemon.router.link_table import LinkTable
 from lvskeeper.daemon.runtime.saved_file import this_kernel, write_whole
 from lvskeeper.errors import OperatorError
-from lvskeeper.kernel.network.rtnetlink import Refusal, RouteClient
-from lvskeeper.kernel.network.rtnetlink_changes import (
+from lvskeeper.kernel.netlink.rtnetlink import Refusal, RouteClient
+from lvskeeper.kernel.netlink.rtnetlink_changes import (
     AddAddress,
     AddRoute,
     AddRule,
@@ -30,7 +30,7 @@ from lvskeeper.kernel.network.rtnetlink_changes import (
     DeleteRoute,
     DeleteRule,
 )
-from lvskeeper.kernel.network.rtnetlink_codec import comparable
+from lvskeeper.kernel.netlink.rtnetlink_codec import comparable
 from lvskeeper.kernel.network.secondaries import kept_secondaries
 from lvskeeper.kernel.system.safe_paths import remove
 from lvskeeper.units import Address

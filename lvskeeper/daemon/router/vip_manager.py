@@ -20,7 +20,7 @@ from lvskeeper.daemon.router.vmacs import master_address
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.kernel.network.rtnetlink import Refusal, RouteClient, forbidden
+from lvskeeper.kernel.netlink.rtnetlink import Refusal, RouteClient, forbidden
 from lvskeeper.observe.events import vips as vip_events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.status.problems import ProblemEvent

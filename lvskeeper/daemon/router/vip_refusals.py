@@ -10,8 +10,8 @@ from msgspec import Struct
 from lvskeeper.core.vrrp.states import Fault, FaultKind
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
 from lvskeeper.daemon.router.vip_installer import Holdings
-from lvskeeper.kernel.network.rtnetlink import Refusal
-from lvskeeper.kernel.network.rtnetlink_changes import AddAddress, AddRoute, AddRule, Change
+from lvskeeper.kernel.netlink.rtnetlink import Refusal
+from lvskeeper.kernel.netlink.rtnetlink_changes import AddAddress, AddRoute, AddRule, Change
 
 MAX_RETRY_DELAY: Final = 10.0
 """Seconds. Longest time between two attempts; changed interfaces and addresses cause one too."""

@@ -9,8 +9,8 @@ from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.router.link_table import LINK_LOCAL, LinkTable
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.router import RouterSpec, VmacKind, VmacSpec
-from lvskeeper.kernel.network.rtnetlink import Refusal, RouteClient
-from lvskeeper.kernel.network.rtnetlink_changes import (
+from lvskeeper.kernel.netlink.rtnetlink import Refusal, RouteClient
+from lvskeeper.kernel.netlink.rtnetlink_changes import (
     AddAddress,
     AddIpvlan,
     AddMacvlan,

@@ -9,7 +9,7 @@ from lvskeeper.daemon.control.kernel_reader import reading_client
 from lvskeeper.daemon.runtime.fast_traffic_file import read_tallies, with_tallies
 from lvskeeper.daemon.snmp.lvs_tables import Traffic
 from lvskeeper.daemon.snmp.vrrp_rows import Links
-from lvskeeper.kernel.network.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 from lvskeeper.kernel.system.namespace import outside_ipvs
 
 

@@ -28,8 +28,8 @@ SHARED: Final = (
     "lvskeeper.daemon.notify.script_events",
     "lvskeeper.daemon.notify.fifos",
     "lvskeeper.kernel.network.neighbours",
-    "lvskeeper.kernel.network.rtnetlink",
-    "lvskeeper.kernel.network.rtnetlink_monitor",
+    "lvskeeper.kernel.netlink.rtnetlink",
+    "lvskeeper.kernel.netlink.rtnetlink_monitor",
     "lvskeeper.observe.events.vips",
 )
 """Modules that several child processes need. The supervisor imports them once, before it forks."""

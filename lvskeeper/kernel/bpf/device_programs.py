@@ -9,9 +9,9 @@ from typing import Any, Final, TypeVar
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.objects import Hook
-from lvskeeper.kernel.network.iproute import pyroute2, with_route
-from lvskeeper.kernel.network.rtnetlink import RouteClient
-from lvskeeper.kernel.network.tc_codec import SIDES, Filter
+from lvskeeper.kernel.netlink.iproute import pyroute2, with_route
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.tc_codec import SIDES, Filter
 from lvskeeper.kernel_names import PREFIX, daemon_number, numbered
 
 TIMEOUT: Final = 10.0

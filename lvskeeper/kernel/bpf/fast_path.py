@@ -11,8 +11,8 @@ from lvskeeper.core.ipvs.fast_traffic import Counts, Server
 from lvskeeper.core.ipvs.types import Family, ServiceKey
 from lvskeeper.kernel.bpf.objects import FAST_PATH
 from lvskeeper.kernel.bpf.program_set import ProgramSet
-from lvskeeper.kernel.network.rtnetlink import RouteClient
-from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
 from lvskeeper.units import mapped_address
 
 MAX_SERVERS: Final = 65_536

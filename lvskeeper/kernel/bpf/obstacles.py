@@ -5,10 +5,10 @@ from typing import Final, NamedTuple
 
 from lvskeeper.kernel.bpf.libbpf import count_tcx
 from lvskeeper.kernel.bpf.objects import FAST_PATH, Hook
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient, name_of
+from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
+from lvskeeper.kernel.netlink.tc_codec import INGRESS, SIDES, Filter
 from lvskeeper.kernel.network.address_probe import MAC_SIZE
-from lvskeeper.kernel.network.rtnetlink import RouteClient, name_of
-from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
-from lvskeeper.kernel.network.tc_codec import INGRESS, SIDES, Filter
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.kernel_names import PREFIX
 from lvskeeper.units import Address

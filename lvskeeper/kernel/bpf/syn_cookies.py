@@ -14,7 +14,7 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.bpf.libbpf import attach_xdp
 from lvskeeper.kernel.bpf.objects import SYN_COOKIES
 from lvskeeper.kernel.bpf.program_set import ProgramSet
-from lvskeeper.kernel.network.rtnetlink_codec import Link
+from lvskeeper.kernel.netlink.rtnetlink_codec import Link
 from lvskeeper.units import mapped_address
 
 MAX_SERVICES: Final = 4096

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple, NoReturn, final
 from lvskeeper.core.fullnat.capacity import ConntrackStats
 from lvskeeper.core.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.network.netlink import (
+from lvskeeper.kernel.netlink.channel import (
     NetlinkChannel,
     NetlinkError,
     NetlinkLostError,

@@ -6,7 +6,7 @@ from typing import Final, final
 from lvskeeper.core.ipvs.types import Family, Protocol
 from lvskeeper.kernel.conntrack import client as ct
 from lvskeeper.kernel.conntrack.own_entries import LASTING, tuple_of
-from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError
+from lvskeeper.kernel.netlink.channel import NetlinkChannel, NetlinkError, NetlinkLostError
 from lvskeeper.kernel.nft.nfnetlink import open_netfilter_socket, request
 from lvskeeper.kernel.nft.own_flows import Flow
 from lvskeeper.netlink import NLM_F_ACK, NLM_F_CREATE, attribute

@@ -41,7 +41,7 @@ from lvskeeper.core.ipvs.operation import Operation
 from lvskeeper.core.ipvs.types import Destination, DestKey, Entry, Service, ServiceKey
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.ipvs.errors import explain
-from lvskeeper.kernel.network.netlink import (
+from lvskeeper.kernel.netlink.channel import (
     NetlinkChannel,
     NetlinkError,
     NetlinkLostError,

@@ -7,7 +7,7 @@ clients. It checks the route again only when the real server is set again.
 from typing import Final
 
 from lvskeeper.core.ipvs.types import Forward, Table
-from lvskeeper.kernel.network.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 from lvskeeper.units import Address
 
 _HERE: Final = frozenset({0, 1})

@@ -4,7 +4,7 @@ from typing import Final, final
 
 from lvskeeper.core.ipvs.codec.encode import Command
 from lvskeeper.core.ipvs.codec.family import GENL_ID_CTRL
-from lvskeeper.kernel.network.netlink import NetlinkSocket, SocketFactory, open_socket
+from lvskeeper.kernel.netlink.channel import NetlinkSocket, SocketFactory, open_socket
 from lvskeeper.netlink import messages
 
 _READS: Final = frozenset(

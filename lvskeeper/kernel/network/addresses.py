@@ -16,18 +16,18 @@ from msgspec import Struct
 
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.network.interfaces import find_interface
-from lvskeeper.kernel.network.iproute import pyroute2, with_route
-from lvskeeper.kernel.network.neighbours import NeighbourAnnouncer
-from lvskeeper.kernel.network.rtnetlink import RouteClient
-from lvskeeper.kernel.network.rtnetlink_changes import (
+from lvskeeper.kernel.netlink.iproute import pyroute2, with_route
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink_changes import (
     AddAddress,
     Change,
     DeleteAddress,
     hint_for,
     is_settled,
 )
-from lvskeeper.kernel.network.rtnetlink_codec import IFF_RUNNING, IFF_UP, Link, PresentAddress
+from lvskeeper.kernel.netlink.rtnetlink_codec import IFF_RUNNING, IFF_UP, Link, PresentAddress
+from lvskeeper.kernel.network.interfaces import find_interface
+from lvskeeper.kernel.network.neighbours import NeighbourAnnouncer
 from lvskeeper.units import Address, format_address, parse_address
 
 TIMEOUT: Final = 10.0

@@ -8,8 +8,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from lvskeeper.core.vrrp.virtual_resources import PROTOCOL, Route
-from lvskeeper.kernel.network.rtnetlink import RouteClient
-from lvskeeper.kernel.network.rtnetlink_changes import AddRoute, DeleteRoute
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink_changes import AddRoute, DeleteRoute
 from lvskeeper.units import Address
 
 LOOPBACK: Final = "lo"

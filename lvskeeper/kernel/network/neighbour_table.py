@@ -9,7 +9,7 @@ from struct import Struct
 from typing import Final, NamedTuple, final
 
 from lvskeeper.errors import OperatorError
-from lvskeeper.kernel.network.netlink import (
+from lvskeeper.kernel.netlink.channel import (
     NetlinkChannel,
     NetlinkError,
     NetlinkLostError,

@@ -12,12 +12,12 @@ from typing import Final
 
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route
 from lvskeeper.errors import OperatorError
-from lvskeeper.kernel.network import rtnetlink_codec as codec
-from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, open_route_socket
-from lvskeeper.kernel.network.rtnetlink import Refusal, RouteClient
-from lvskeeper.kernel.network.rtnetlink_changes import AddAddress, AddRoute, Change, SetLink
-from lvskeeper.kernel.network.rtnetlink_codec import Link, PresentAddress, PresentRoute
-from lvskeeper.kernel.network.rtnetlink_encode import NLM_F_EXCL, RTM_NEWLINK
+from lvskeeper.kernel.netlink import rtnetlink_codec as codec
+from lvskeeper.kernel.netlink.channel import NetlinkChannel, NetlinkError, open_route_socket
+from lvskeeper.kernel.netlink.rtnetlink import Refusal, RouteClient
+from lvskeeper.kernel.netlink.rtnetlink_changes import AddAddress, AddRoute, Change, SetLink
+from lvskeeper.kernel.netlink.rtnetlink_codec import Link, PresentAddress, PresentRoute
+from lvskeeper.kernel.netlink.rtnetlink_encode import NLM_F_EXCL, RTM_NEWLINK
 from lvskeeper.kernel.system.namespace import leave_for_new_namespace
 from lvskeeper.netlink import NLM_F_ACK, NLM_F_CREATE, NLM_F_REQUEST, attribute, message
 from lvskeeper.units import NO_ADDRESS, Address

@@ -13,9 +13,9 @@ from typing import Final, TypeAlias, final
 
 from msgspec import Struct
 
-from lvskeeper.kernel.network.rtnetlink import Refusal, RouteClient
-from lvskeeper.kernel.network.rtnetlink_changes import AddIpvlan, AddMacvlan, SetGroup, SetLink
-from lvskeeper.kernel.network.rtnetlink_codec import Link
+from lvskeeper.kernel.netlink.rtnetlink import Refusal, RouteClient
+from lvskeeper.kernel.netlink.rtnetlink_changes import AddIpvlan, AddMacvlan, SetGroup, SetLink
+from lvskeeper.kernel.netlink.rtnetlink_codec import Link
 from lvskeeper.kernel.system.sysctls import ROOT, Finding, Requirement, State
 from lvskeeper.kernel.system.temporary_sysctls import HeldSysctls
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple, Self, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError
+from lvskeeper.kernel.netlink.channel import NetlinkChannel, NetlinkError, NetlinkLostError
 from lvskeeper.kernel.nft.nfnetlink import (
     FIRST,
     GET_TABLE,

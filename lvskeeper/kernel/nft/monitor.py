@@ -7,7 +7,7 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.kernel.network.netlink_monitor import Monitor
+from lvskeeper.kernel.netlink.monitor import Monitor
 from lvskeeper.kernel.nft.nfnetlink import FIRST, NETLINK_NETFILTER, NFTABLES, attributes
 from lvskeeper.kernel.system.sockets import attach_filter
 from lvskeeper.netlink import messages

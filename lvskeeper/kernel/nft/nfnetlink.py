@@ -3,7 +3,7 @@
 from struct import Struct
 from typing import Final
 
-from lvskeeper.kernel.network.netlink import KernelSocket, NetlinkSocket
+from lvskeeper.kernel.netlink.channel import KernelSocket, NetlinkSocket
 from lvskeeper.netlink import HEADER_SIZE, NLM_F_REQUEST, attribute, message, walk
 
 NETLINK_NETFILTER: Final = 12

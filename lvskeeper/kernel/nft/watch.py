@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final, final
 
 from lvskeeper.errors import OperatorError
-from lvskeeper.kernel.network.netlink_monitor import Overrun
+from lvskeeper.kernel.netlink.monitor import Overrun
 from lvskeeper.kernel.nft.monitor import Commit, NftMonitor
 
 REMEMBERED: Final = 32

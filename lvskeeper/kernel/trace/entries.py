@@ -11,7 +11,7 @@ from lvskeeper.core.ipvs.types import Family
 from lvskeeper.core.trace.steps import Endpoint, IpvsConnection, TrackedConnection
 from lvskeeper.kernel.conntrack.client import TUPLE_ORIGINAL, TUPLE_REPLY, ends_of
 from lvskeeper.kernel.ipvs.proc import LISTING_TIMEOUT, connection_lines
-from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError
+from lvskeeper.kernel.netlink.channel import NetlinkChannel, NetlinkError, NetlinkLostError
 from lvskeeper.kernel.nft.nfnetlink import FIRST, attributes, open_netfilter_socket, request
 from lvskeeper.netlink import NLM_F_DUMP, NLMSG_DONE, NLMSG_ERROR, CodecError, messages
 from lvskeeper.units import Address

@@ -16,7 +16,7 @@ from msgspec import Struct
 from lvskeeper.core.fullnat.nft_parts import TABLE
 from lvskeeper.core.trace.steps import Endpoint, Flag, Place, Step, Verdict
 from lvskeeper.errors import OperatorError
-from lvskeeper.kernel.network.netlink_monitor import Monitor, Overrun
+from lvskeeper.kernel.netlink.monitor import Monitor, Overrun
 from lvskeeper.kernel.nft.client import Generation, refusal
 from lvskeeper.kernel.nft.libnftables import Context
 from lvskeeper.kernel.nft.nfnetlink import FIRST, NETLINK_NETFILTER, NFTABLES, attributes

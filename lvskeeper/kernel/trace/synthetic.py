@@ -17,8 +17,8 @@ from typing import Any, Final, Self, TypeVar, final
 
 from lvskeeper.core.trace.steps import SYNTHETIC_DEVICE, Endpoint
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.netlink.iproute import pyroute2, with_route
 from lvskeeper.kernel.network.address_probe import find_holders
-from lvskeeper.kernel.network.iproute import pyroute2, with_route
 from lvskeeper.kernel.system.namespace import change_namespace
 from lvskeeper.units import Address, format_address, parse_address
 

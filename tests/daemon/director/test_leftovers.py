@@ -17,7 +17,7 @@ from lvskeeper.daemon.ipc.channel import Stop, Stopped
 from lvskeeper.doctor.needs import leftovers
 from lvskeeper.kernel.bpf.objects import Hook
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
-from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
+from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
 
 pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
 

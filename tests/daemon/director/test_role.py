@@ -39,8 +39,8 @@ from lvskeeper.daemon.director.services.ipvs_table import IpvsTable, Outcome
 from lvskeeper.daemon.ipc.channel import Failed, Report, Stop, Stopped
 from lvskeeper.daemon.ipc.requests import GetSnapshot
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.netlink.channel import NetlinkSocket
 from lvskeeper.kernel.network.addresses import AddressOutcome, add_addresses
-from lvskeeper.kernel.network.netlink import NetlinkSocket
 from lvskeeper.kernel.nft.guard_table import RulesetGuard
 from lvskeeper.observe.events.fullnat import OptionsPassedOver
 from lvskeeper.observe.events.syn_cookies import SynCounters

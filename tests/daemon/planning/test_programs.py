@@ -11,7 +11,7 @@ from lvskeeper.daemon.planning.change import Effect
 from lvskeeper.daemon.planning.programs import program_changes
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
-from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
+from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
 
 SAME_TIME = "; the servers must change at the same time"
 

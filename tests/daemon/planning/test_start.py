@@ -31,8 +31,8 @@ from lvskeeper.daemon.specs.director import (
 )
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.kernel.ipvs.client import IpvsClient
-from lvskeeper.kernel.network.rtnetlink import RouteClient
-from lvskeeper.kernel.network.rtnetlink_changes import AddRoute, AddRule
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink_changes import AddRoute, AddRule
 from lvskeeper.units import parse_address
 
 pytestmark = pytest.mark.root

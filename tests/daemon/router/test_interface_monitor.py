@@ -28,9 +28,9 @@ from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.daemon.router.interface_monitor import ADDRESS_LOSS_DELAY, InterfaceMonitor
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec, VmacSpec
-from lvskeeper.kernel.network.netlink import NETLINK_ROUTE, KernelSocket
-from lvskeeper.kernel.network.rtnetlink import RouteClient
-from lvskeeper.kernel.network.rtnetlink_monitor import RouteMonitor
+from lvskeeper.kernel.netlink.channel import NETLINK_ROUTE, KernelSocket
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink_monitor import RouteMonitor
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event

@@ -3,7 +3,7 @@
 import pytest
 
 from lvskeeper.daemon.router.link_table import LinkTable
-from lvskeeper.kernel.network.rtnetlink_codec import Link
+from lvskeeper.kernel.netlink.rtnetlink_codec import Link
 
 
 @pytest.mark.parametrize(

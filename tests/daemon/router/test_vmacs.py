@@ -10,7 +10,7 @@ from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.router import compile_router
 from lvskeeper.daemon.router.link_table import LinkTable
 from lvskeeper.daemon.router.vmacs import MAX_REPAIRS, VmacManager
-from lvskeeper.kernel.network.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 
 pytestmark = pytest.mark.root
 

@@ -39,7 +39,7 @@ from lvskeeper.core.ipvs.types import (
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.ipvs.client import Failure, IpvsClient
 from lvskeeper.kernel.ipvs.errors import explain
-from lvskeeper.kernel.network.netlink import NetlinkChannel, NetlinkError, NetlinkLostError
+from lvskeeper.kernel.netlink.channel import NetlinkChannel, NetlinkError, NetlinkLostError
 from lvskeeper.netlink import NLMSG_ERROR, message
 from lvskeeper.units import parse_address
 

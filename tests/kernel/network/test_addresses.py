@@ -11,6 +11,7 @@ import pytest
 from support.fullnat_net import empty_namespace, run
 from support.waiting import until
 
+from lvskeeper.kernel.netlink.rtnetlink_codec import PresentAddress
 from lvskeeper.kernel.network import addresses
 from lvskeeper.kernel.network.addresses import (
     AddressMonitor,
@@ -21,7 +22,6 @@ from lvskeeper.kernel.network.addresses import (
 )
 from lvskeeper.kernel.network.interfaces import find_interface
 from lvskeeper.kernel.network.neighbour_claims import Claim, ClaimReceiver
-from lvskeeper.kernel.network.rtnetlink_codec import PresentAddress
 from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio]

@@ -4,8 +4,8 @@ import pytest
 from support.fullnat_net import empty_namespace, run
 
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route
+from lvskeeper.kernel.netlink.rtnetlink_changes import AddAddress, AddRoute
 from lvskeeper.kernel.network.network_copy import refused_in_copy
-from lvskeeper.kernel.network.rtnetlink_changes import AddAddress, AddRoute
 from lvskeeper.units import parse_address
 
 pytestmark = pytest.mark.root

@@ -12,8 +12,8 @@ from support.vrrp_net import DEVICE, two_hosts
 from support.waiting import LIMIT
 
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
-from lvskeeper.kernel.network.rtnetlink import RouteClient, index_of
-from lvskeeper.kernel.network.rtnetlink_changes import (
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient, index_of
+from lvskeeper.kernel.netlink.rtnetlink_changes import (
     AddAddress,
     AddIpvlan,
     AddMacvlan,

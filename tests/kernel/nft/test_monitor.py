@@ -11,7 +11,7 @@ import pytest
 from support.fullnat_net import empty_namespace, run
 
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.network.netlink_monitor import Overrun
+from lvskeeper.kernel.netlink.monitor import Overrun
 from lvskeeper.kernel.nft import monitor as nft_monitor
 from lvskeeper.kernel.nft.client import Generation
 from lvskeeper.kernel.nft.monitor import Commit, NftMonitor

@@ -18,8 +18,8 @@ from lvskeeper.core.fullnat.synproxy import Cookies, SynProxy
 from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.network.rtnetlink import RouteClient
-from lvskeeper.kernel.network.rtnetlink_changes import AddAddress, AddMacvlan, SetLink
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink_changes import AddAddress, AddMacvlan, SetLink
 from lvskeeper.kernel.nft.client import Generation
 from lvskeeper.kernel.nft.vip_firewall import FAMILY, TABLE, VipFirewall, table_text
 from lvskeeper.lab.netns import Namespace

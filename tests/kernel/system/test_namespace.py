@@ -22,7 +22,7 @@ from lvskeeper.daemon.scripts.host import PLAIN, Started
 from lvskeeper.daemon.scripts.host_client import ScriptHostClient
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.core.health.spec import Source
-from lvskeeper.kernel.network.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 from lvskeeper.kernel.system.namespace import choose_ipvs_namespace, separate_ipvs
 from lvskeeper.probes.sockets import open_socket
 from lvskeeper.units import format_address, parse_address

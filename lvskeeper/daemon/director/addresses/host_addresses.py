@@ -9,6 +9,7 @@ from typing import Final, Literal, TypeAlias, final
 
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import LocalAddressSpec
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 from lvskeeper.kernel.network.addresses import (
     AddressMonitor,
     AddressOutcome,
@@ -18,7 +19,6 @@ from lvskeeper.kernel.network.addresses import (
     read_network,
     remove_addresses,
 )
-from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.system.namespace import outside_ipvs
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.logs.render import Emit

@@ -15,7 +15,7 @@ from lvskeeper.daemon.director.base.ping_range import PING_RANGE, allow_ping, pi
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.kernel.network.rtnetlink import RouteClient, index_of
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient, index_of
 from lvskeeper.kernel.system.sysctls import (
     ASYMMETRIC,
     CHECKSUMS,

@@ -19,8 +19,8 @@ from lvskeeper.core.health.spec import CheckKind, CheckSpec, Phase, ProbeResult
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.table_size import is_nearly_full
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 from lvskeeper.kernel.network.neighbour_table import Neighbour, NeighbourTable, overflows
-from lvskeeper.kernel.network.rtnetlink import RouteClient
 from lvskeeper.kernel.system.counters import first_packets, memory_kills
 from lvskeeper.kernel.system.namespace import outside_ipvs
 from lvskeeper.probes.errors import EXHAUSTED, describe_os_error

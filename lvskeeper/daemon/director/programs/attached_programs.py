@@ -30,9 +30,9 @@ from lvskeeper.kernel.bpf.device_programs import (
 from lvskeeper.kernel.bpf.loader import RETRY_INTERVAL
 from lvskeeper.kernel.bpf.obstacles import Obstacle, bridges_filter, devices_toward, find_obstacles
 from lvskeeper.kernel.bpf.program_set import ProgramSet
-from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
-from lvskeeper.kernel.network.rtnetlink_monitor import FILTERS, WAYS, PathMonitor
-from lvskeeper.kernel.network.tc_codec import SIDES
+from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
+from lvskeeper.kernel.netlink.rtnetlink_monitor import FILTERS, WAYS, PathMonitor
+from lvskeeper.kernel.netlink.tc_codec import SIDES
 from lvskeeper.kernel.system.safe_paths import remove, write_file
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.programs import ProgramsRepaired

@@ -20,8 +20,8 @@ from lvskeeper.daemon.director.programs.fast_counters import FastCounters
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.bpf.fast_path import FastPathPrograms, devices_with_addresses
-from lvskeeper.kernel.network.netlink_monitor import Monitor
-from lvskeeper.kernel.network.rtnetlink_monitor import PathMonitor
+from lvskeeper.kernel.netlink.monitor import Monitor
+from lvskeeper.kernel.netlink.rtnetlink_monitor import PathMonitor
 from lvskeeper.kernel.nft.monitor import NftMonitor
 from lvskeeper.kernel.system.sysctls import Requirement, ensure
 from lvskeeper.observe.events import programs as events

@@ -21,7 +21,7 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.daemon.specs.needed_programs import need_of
 from lvskeeper.kernel.bpf.objects import PROXY_PROTOCOL
 from lvskeeper.kernel.bpf.proxy_protocol import ProxyPrograms
-from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
+from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
 from lvskeeper.observe.events import programs as events
 from lvskeeper.observe.status.views import DirectorView, ProblemView
 from lvskeeper.probes.proxy_mismatch import Mismatch, misses_header, refuses_header

@@ -20,7 +20,7 @@ from lvskeeper.daemon.director.programs.attached_programs import AttachedProgram
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.bpf.obstacles import Obstacle, receiving_devices
 from lvskeeper.kernel.bpf.vip_check import VipCheckPrograms, give_marks
-from lvskeeper.kernel.network.tc_codec import INGRESS
+from lvskeeper.kernel.netlink.tc_codec import INGRESS
 from lvskeeper.observe.events import vips as events
 from lvskeeper.observe.events.programs import ProgramsBypassed, ProgramsPassed
 from lvskeeper.observe.status.views import ProblemView

@@ -15,7 +15,7 @@ from lvskeeper.core.firewall.programs import TRACK
 from lvskeeper.core.ipvs.types import Forward
 from lvskeeper.daemon.director.base.desired_ipvs import uses_fullnat
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.kernel.network.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 from lvskeeper.units import Address
 
 MAX_SERVERS: Final = 8

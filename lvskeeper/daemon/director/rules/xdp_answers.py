@@ -11,8 +11,8 @@ from lvskeeper.daemon.specs.director import XdpMode
 from lvskeeper.errors import OperatorError, for_operator
 from lvskeeper.kernel.bpf.loader import RETRY_INTERVAL
 from lvskeeper.kernel.bpf.syn_cookies import Answer, XdpCookies
-from lvskeeper.kernel.network.rtnetlink import RouteClient
-from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK, Link
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK, Link
 from lvskeeper.observe.events import syn_cookies as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.views import ProblemView

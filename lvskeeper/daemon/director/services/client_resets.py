@@ -23,8 +23,8 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.proc import LISTING_TIMEOUT, clients_of
-from lvskeeper.kernel.network.rtnetlink import ways_out
-from lvskeeper.kernel.network.rtnetlink_codec import LOOPBACK
+from lvskeeper.kernel.netlink.rtnetlink import ways_out
+from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
 from lvskeeper.kernel.nft.client_resets import nudge
 from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.observe.events import health as events

@@ -44,7 +44,7 @@ from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.client import IpvsClient
-from lvskeeper.kernel.network.netlink import NetlinkError
+from lvskeeper.kernel.netlink.channel import NetlinkError
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.observe.events import operator as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed

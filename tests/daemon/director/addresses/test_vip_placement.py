@@ -331,7 +331,7 @@ async def test_a_director_that_needs_no_address_does_not_load_pyroute2(
 ) -> None:
     loads: list[None] = []
     importer = SimpleNamespace(import_module=lambda _: loads.append(None) or pyroute2)
-    monkeypatch.setattr("lvskeeper.kernel.network.iproute.importlib", importer)
+    monkeypatch.setattr("lvskeeper.kernel.netlink.iproute.importlib", importer)
     monkeypatch.setattr("lvskeeper.daemon.director.upkeep.SLOW_TURN_INTERVAL", 0.02)
     async with site(kernel, tmp_path) as here, listening(PORTS[0]):
         await here.applied(configuration(PORTS[0]))

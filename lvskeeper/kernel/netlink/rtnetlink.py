@@ -18,8 +18,8 @@ from msgspec.structs import replace
 
 from lvskeeper.core.vrrp.virtual_resources import MAIN_TABLE, PROTOCOL, HeldAddress, Route, Rule
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.network import tc_codec as tc
-from lvskeeper.kernel.network.netlink import (
+from lvskeeper.kernel.netlink import tc_codec as tc
+from lvskeeper.kernel.netlink.channel import (
     NetlinkChannel,
     NetlinkError,
     NetlinkLostError,
@@ -27,7 +27,7 @@ from lvskeeper.kernel.network.netlink import (
     SocketFactory,
     open_route_socket,
 )
-from lvskeeper.kernel.network.rtnetlink_changes import (
+from lvskeeper.kernel.netlink.rtnetlink_changes import (
     AddAddress,
     AddRoute,
     Change,
@@ -39,7 +39,7 @@ from lvskeeper.kernel.network.rtnetlink_changes import (
     hint_for,
     is_settled,
 )
-from lvskeeper.kernel.network.rtnetlink_codec import (
+from lvskeeper.kernel.netlink.rtnetlink_codec import (
     AF_INET,
     AF_INET6,
     IFADDR,
@@ -62,7 +62,7 @@ from lvskeeper.kernel.network.rtnetlink_codec import (
     route_interface,
     route_interfaces,
 )
-from lvskeeper.kernel.network.rtnetlink_encode import (
+from lvskeeper.kernel.netlink.rtnetlink_encode import (
     RTM_NEWADDR,
     RTM_NEWLINK,
     RTM_NEWROUTE,

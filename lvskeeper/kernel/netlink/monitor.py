@@ -10,7 +10,7 @@ from typing import Final, Generic, Self, TypeVar, final
 from msgspec import Struct
 
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.network.netlink import DATAGRAM
+from lvskeeper.kernel.netlink.channel import DATAGRAM
 
 MAX_DATAGRAMS: Final = 256
 """Most datagrams of one read, unless the caller chooses another number."""

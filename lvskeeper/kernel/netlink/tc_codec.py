@@ -6,7 +6,7 @@ pyroute2 is too slow for a check each second, and cannot read some kinds of filt
 from struct import Struct
 from typing import Final, NamedTuple
 
-from lvskeeper.kernel.network.rtnetlink_codec import attributes
+from lvskeeper.kernel.netlink.rtnetlink_codec import attributes
 from lvskeeper.netlink import HEADER_SIZE
 
 RTM_NEWQDISC, RTM_GETQDISC, RTM_NEWTFILTER, RTM_GETTFILTER = 36, 38, 44, 46

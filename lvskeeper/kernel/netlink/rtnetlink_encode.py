@@ -14,8 +14,8 @@ from lvskeeper.core.vrrp.virtual_resources import (
     Route,
     Rule,
 )
-from lvskeeper.kernel.network import rtnetlink_codec as codec
-from lvskeeper.kernel.network.rtnetlink_changes import (
+from lvskeeper.kernel.netlink import rtnetlink_codec as codec
+from lvskeeper.kernel.netlink.rtnetlink_changes import (
     IPVLAN_MODES,
     AddAddress,
     AddIpvlan,
@@ -31,7 +31,7 @@ from lvskeeper.kernel.network.rtnetlink_changes import (
     SetGroup,
     SetLink,
 )
-from lvskeeper.kernel.network.rtnetlink_codec import AF_INET, AF_INET6, FOREVER, NUMBER
+from lvskeeper.kernel.netlink.rtnetlink_codec import AF_INET, AF_INET6, FOREVER, NUMBER
 from lvskeeper.netlink import NLM_F_ACK, NLM_F_CREATE, NLM_F_REQUEST, attribute, message
 from lvskeeper.units import Address
 

@@ -8,9 +8,9 @@ from support.fullnat_net import empty_namespace, run
 from support.old_kernel import spoil_unknown
 
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
-from lvskeeper.kernel.network.netlink import open_route_socket
-from lvskeeper.kernel.network.rtnetlink import RouteClient
-from lvskeeper.kernel.network.rtnetlink_changes import (
+from lvskeeper.kernel.netlink.channel import open_route_socket
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink_changes import (
     AddAddress,
     AddMacvlan,
     AddRoute,

@@ -6,9 +6,9 @@ from typing import Final, TypeAlias, final
 from msgspec import Struct
 
 from lvskeeper.core.vrrp.virtual_resources import Rule
-from lvskeeper.kernel.network.netlink import NETLINK_ROUTE
-from lvskeeper.kernel.network.netlink_monitor import Monitor, Overrun
-from lvskeeper.kernel.network.rtnetlink_codec import (
+from lvskeeper.kernel.netlink.channel import NETLINK_ROUTE
+from lvskeeper.kernel.netlink.monitor import Monitor, Overrun
+from lvskeeper.kernel.netlink.rtnetlink_codec import (
     Link,
     PresentAddress,
     PresentRoute,
@@ -18,7 +18,7 @@ from lvskeeper.kernel.network.rtnetlink_codec import (
     decode_rule,
     protocol_of_route,
 )
-from lvskeeper.kernel.network.rtnetlink_encode import (
+from lvskeeper.kernel.netlink.rtnetlink_encode import (
     NLM_F_REPLACE,
     RTM_DELADDR,
     RTM_DELLINK,

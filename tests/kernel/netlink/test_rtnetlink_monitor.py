@@ -12,9 +12,9 @@ from support.vrrp_net import DEVICE, two_hosts
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.core.vrrp.virtual_resources import PROTOCOL, HeldAddress, Route, Rule
-from lvskeeper.kernel.network.netlink_monitor import Overrun
-from lvskeeper.kernel.network.rtnetlink import RouteClient, index_of
-from lvskeeper.kernel.network.rtnetlink_changes import (
+from lvskeeper.kernel.netlink.monitor import Overrun
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient, index_of
+from lvskeeper.kernel.netlink.rtnetlink_changes import (
     AddAddress,
     AddMacvlan,
     AddRoute,
@@ -24,8 +24,8 @@ from lvskeeper.kernel.network.rtnetlink_changes import (
     DeleteRoute,
     SetLink,
 )
-from lvskeeper.kernel.network.rtnetlink_codec import comparable
-from lvskeeper.kernel.network.rtnetlink_monitor import (
+from lvskeeper.kernel.netlink.rtnetlink_codec import comparable
+from lvskeeper.kernel.netlink.rtnetlink_monitor import (
     AddressNews,
     LinkNews,
     News,

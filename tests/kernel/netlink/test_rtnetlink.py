@@ -14,9 +14,9 @@ from support.vrrp_net import DEVICE, HERE4, two_hosts
 from support.waiting import wait_until
 
 from lvskeeper.core.vrrp.virtual_resources import PROTOCOL, HeldAddress, Route, Rule
-from lvskeeper.kernel.network.netlink import open_route_socket
-from lvskeeper.kernel.network.rtnetlink import Refusal, RouteClient, index_of
-from lvskeeper.kernel.network.rtnetlink_changes import (
+from lvskeeper.kernel.netlink.channel import open_route_socket
+from lvskeeper.kernel.netlink.rtnetlink import Refusal, RouteClient, index_of
+from lvskeeper.kernel.netlink.rtnetlink_changes import (
     AddAddress,
     AddIpvlan,
     AddMacvlan,
@@ -29,14 +29,14 @@ from lvskeeper.kernel.network.rtnetlink_changes import (
     DeleteRule,
     SetLink,
 )
-from lvskeeper.kernel.network.rtnetlink_codec import (
+from lvskeeper.kernel.netlink.rtnetlink_codec import (
     IFA_F_NODAD,
     Link,
     PresentAddress,
     PresentRoute,
     comparable,
 )
-from lvskeeper.kernel.network.rtnetlink_encode import RTM_NEWADDR
+from lvskeeper.kernel.netlink.rtnetlink_encode import RTM_NEWADDR
 from lvskeeper.lab.netns import Namespace, set_sysctls
 from lvskeeper.netlink import messages
 from lvskeeper.units import Address, format_address, parse_address

@@ -1,0 +1,1 @@
+"""Netlink sockets, and the requests of rtnetlink."""
