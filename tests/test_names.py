@@ -38,7 +38,7 @@ from lvskeeper.observe.logs.keepalived_log import lines_of
 from lvskeeper.observe.logs.render import LogFormat, make_emit
 from lvskeeper.observe.metrics.exposition import expose
 from lvskeeper.observe.metrics.metric import Facts
-from lvskeeper.observe.status.snapshot import Snapshot
+from lvskeeper.observe.views.snapshot import Snapshot
 
 NAMES = st.one_of(
     st.text(

@@ -14,7 +14,7 @@ import msgspec
 from lvskeeper.cli.defaults import DEFAULT_RUN_DIR
 from lvskeeper.cli.running_daemons import further_daemons
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.observe.status.snapshot import API_VERSION, SOCKET_NAME, Failure, Problem, Snapshot
+from lvskeeper.observe.views.snapshot import API_VERSION, SOCKET_NAME, Failure, Problem, Snapshot
 
 REQUEST_TIMEOUT: Final = 60.0
 """Seconds for a request; the first one after a start also waits for an import."""

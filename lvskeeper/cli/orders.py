@@ -12,10 +12,10 @@ from typing import Final, TypeVar, final
 from lvskeeper.cli.client import Client, add_run_dir
 from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.observe.status.nodes import ClusterView, DirectorHealth, SharedOrder
 from lvskeeper.observe.status.override_text import in_words
-from lvskeeper.observe.status.snapshot import Snapshot
-from lvskeeper.observe.status.views import OrderView, OverridesView, OverrideView, VirtualView
+from lvskeeper.observe.views.director import OrderView, OverridesView, OverrideView, VirtualView
+from lvskeeper.observe.views.nodes import ClusterView, DirectorHealth, SharedOrder
+from lvskeeper.observe.views.snapshot import Snapshot
 from lvskeeper.units import format_count
 
 T = TypeVar("T")

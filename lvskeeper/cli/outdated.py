@@ -7,7 +7,7 @@ from typing import Final
 from lvskeeper import __version__
 from lvskeeper.cli.client import Client
 from lvskeeper.errors import OperatorError
-from lvskeeper.observe.status.snapshot import FilesView, Snapshot
+from lvskeeper.observe.views.snapshot import FilesView, Snapshot
 
 MAX_NAMED: Final = 3
 

@@ -17,8 +17,8 @@ from textual.widgets import DataTable, Footer, RichLog, Static, TabbedContent, T
 from lvskeeper.cli.commands.explain import explanations
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.events.event_ring import Entry, EventsView
-from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.text import SECTIONS, render_daemon, summary
+from lvskeeper.observe.views.snapshot import Snapshot
 
 TITLES: Final = {
     "vrrp": "VRRP", "vs": "Virtual", "rs": "Real", "checks": "Checks", "overrides": "Overrides",

@@ -9,7 +9,7 @@ from lvskeeper.daemon.control.node_credentials import NodeCredentials, expiry_pr
 from lvskeeper.daemon.specs.cluster import ClusterSpec
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import OperatorError
-from lvskeeper.observe.status.nodes import NodeAnswer
+from lvskeeper.observe.views.nodes import NodeAnswer
 
 DAY: Final = 86_400.0
 EXPIRY_WARNING_DAYS: Final = 14.0

@@ -7,7 +7,7 @@ from lvskeeper.daemon.compile.service import UNIT, Service
 from lvskeeper.doctor.findings import Finding, carried, problem
 from lvskeeper.doctor.weights import weights
 from lvskeeper.observe.status.kernel_state import misplaced_vips
-from lvskeeper.observe.status.snapshot import DEATH_TIMEOUT, Snapshot
+from lvskeeper.observe.views.snapshot import DEATH_TIMEOUT, Snapshot
 from lvskeeper.units import format_count, format_duration
 
 OFTEN: Final = 3

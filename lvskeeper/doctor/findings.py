@@ -12,7 +12,7 @@ from lvskeeper.core.ipvs.types import Family
 from lvskeeper.daemon.specs.cluster import ClusterSpec
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.observe.status.views import StateSyncView
+from lvskeeper.observe.views.director import StateSyncView
 from lvskeeper.units import Address, format_count
 
 

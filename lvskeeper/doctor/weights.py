@@ -5,7 +5,7 @@ from typing import Final
 
 from lvskeeper.core.vrrp.machine.timers import LOWEST, OWNER
 from lvskeeper.doctor.findings import Finding, ok, warning
-from lvskeeper.observe.status.router_views import InstanceView, TrackView
+from lvskeeper.observe.views.router import InstanceView, TrackView
 
 TOPIC: Final = "fail-over"
 

@@ -26,7 +26,7 @@ from support.waiting import wait_until
 from lvskeeper.cli.client import Client
 from lvskeeper.lab.netns import set_sysctls
 from lvskeeper.lab.topology import VIPS4
-from lvskeeper.observe.status.snapshot import ReloadView
+from lvskeeper.observe.views.snapshot import ReloadView
 
 # Seconds, from docs/operate.md and the settings of pair.conf
 REPAIR = 1.0

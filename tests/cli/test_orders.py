@@ -29,8 +29,8 @@ from lvskeeper.daemon.director.role import DirectorRole
 from lvskeeper.daemon.ipc.channel import Channel
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
-from lvskeeper.observe.status.snapshot import Snapshot
-from lvskeeper.observe.status.views import OverridesView
+from lvskeeper.observe.views.director import OverridesView
+from lvskeeper.observe.views.snapshot import Snapshot
 from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio]

@@ -17,7 +17,7 @@ from lvskeeper.daemon.compile.service import Service, UnitState
 from lvskeeper.doctor.daemon import restarts, running
 from lvskeeper.doctor.findings import Verdict
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.observe.status.views import ProblemView
+from lvskeeper.observe.views.director import ProblemView
 
 ROUTER = """vrrp_instance web {
     interface front

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from lvskeeper.doctor.findings import Verdict, carried
-from lvskeeper.observe.status.views import StateSyncView
+from lvskeeper.observe.views.director import StateSyncView
 
 WELL = StateSyncView(
     link="eth2 10.255.0.1 to 10.255.0.2", age=0.4, running=True, peer=True, active=True,

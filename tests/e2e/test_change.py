@@ -23,8 +23,8 @@ from lvskeeper.lab.clients.traffic import Traffic
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import BACK, VIPS4, Laboratory, Plan, real_server
-from lvskeeper.observe.status.snapshot import ReloadView
-from lvskeeper.observe.status.views import OverridesView
+from lvskeeper.observe.views.director import OverridesView
+from lvskeeper.observe.views.snapshot import ReloadView
 
 SEED: Final = int(os.environ.get("LVSKEEPER_SEED", "20261127"))
 CHANGES: Final = int(os.environ.get("LVSKEEPER_CHANGES", "500"))

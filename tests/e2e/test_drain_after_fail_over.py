@@ -10,7 +10,7 @@ from lvskeeper.lab.clients.survivors import TIMEOUT
 from lvskeeper.lab.pair import PRIORITIES, VIP4
 from lvskeeper.lab.synced import SyncedPair
 from lvskeeper.lab.topology import real_server
-from lvskeeper.observe.status.views import OverridesView
+from lvskeeper.observe.views.director import OverridesView
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.long]
 

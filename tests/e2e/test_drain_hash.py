@@ -14,7 +14,7 @@ from lvskeeper.lab.clients.traffic import Traffic
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import BACK, VIPS4, Laboratory, Plan, real_server
-from lvskeeper.observe.status.views import OverridesView
+from lvskeeper.observe.views.director import OverridesView
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.long, pytest.mark.timeout(600)]
 

@@ -40,7 +40,7 @@ from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import Namespace, inside, set_sysctls
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import VIPS4, Laboratory, Plan
-from lvskeeper.observe.status.snapshot import ReloadView
+from lvskeeper.observe.views.snapshot import ReloadView
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(900)]
 

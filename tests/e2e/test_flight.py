@@ -12,7 +12,7 @@ from support.vrrp_site import instance, site
 from lvskeeper.core.vrrp.recording import Kind
 from lvskeeper.core.vrrp.replay import differences, replay
 from lvskeeper.core.vrrp.states import State
-from lvskeeper.observe.status.recording import read_flight
+from lvskeeper.observe.views.recording import read_flight
 
 pytestmark = pytest.mark.root
 

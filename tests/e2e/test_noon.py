@@ -30,8 +30,8 @@ from lvskeeper.cli.client import Client
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.core.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.errors import OperatorError
-from lvskeeper.observe.status.snapshot import ReloadView, Snapshot
-from lvskeeper.observe.status.views import OverridesView
+from lvskeeper.observe.views.director import OverridesView
+from lvskeeper.observe.views.snapshot import ReloadView, Snapshot
 from lvskeeper.units import format_address, parse_address
 
 pytestmark = [pytest.mark.root, pytest.mark.long, pytest.mark.timeout(3000)]

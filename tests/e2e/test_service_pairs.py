@@ -30,8 +30,8 @@ from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import Namespace, inside, set_sysctls
 from lvskeeper.lab.servers import Server, facts, nginx_server, start_servers
 from lvskeeper.lab.topology import BACK, DIRECT, FRONT, Laboratory, Plan, real_server
-from lvskeeper.observe.status.snapshot import ReloadView
-from lvskeeper.observe.status.views import OverridesView
+from lvskeeper.observe.views.director import OverridesView
+from lvskeeper.observe.views.snapshot import ReloadView
 
 CLIENTS = 8
 """Services that are asked at the same time."""

@@ -18,7 +18,7 @@ from lvskeeper.core.vrrp.recording import Checkpoint, Segment, Tape
 from lvskeeper.core.vrrp.replay import differences, replay
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import Advert
-from lvskeeper.observe.status.recording import read_flight
+from lvskeeper.observe.views.recording import read_flight
 
 SMALL = 40
 """Inputs a segment, so that most runs begin in the middle of something."""

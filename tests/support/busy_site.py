@@ -10,7 +10,7 @@ from lvskeeper.core.health.spec import Phase
 from lvskeeper.daemon.ipc.requests import RequestError
 from lvskeeper.observe.page.history import HOUR, History, Reading
 from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
-from lvskeeper.observe.status.views import TrafficView
+from lvskeeper.observe.views.director import TrafficView
 
 DOWN = "198.51.100.2:8080"
 LONG = "2001:db8:1234:5678:9abc:def0:1234"

@@ -7,7 +7,7 @@ import msgspec
 
 from lvskeeper.daemon.ipc.requests import NodesChanged, Question, Response
 from lvskeeper.daemon.specs.cluster import ClusterSpec, NodeSpec
-from lvskeeper.observe.status.nodes import DirectorHealth, NodeView, ServiceHealth
+from lvskeeper.observe.views.nodes import DirectorHealth, NodeView, ServiceHealth
 
 TOKEN = "0123456789abcdef0123456789abcdef"
 _EXPIRED = """

@@ -34,8 +34,8 @@ from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.event_ring import EventRing, ForwardedEvent
 from lvskeeper.observe.logs.render import LEVEL_NAMES, event_fields
 from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
-from lvskeeper.observe.status.snapshot import DaemonView, Problem, RoleView, Snapshot
-from lvskeeper.observe.status.views import StateSyncView, TrafficView
+from lvskeeper.observe.views.director import StateSyncView, TrafficView
+from lvskeeper.observe.views.snapshot import DaemonView, Problem, RoleView, Snapshot
 from lvskeeper.units import parse_address
 
 START = 1000.0

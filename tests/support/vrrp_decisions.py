@@ -7,8 +7,8 @@ from support.commands import output
 from lvskeeper.cli.client import Client
 from lvskeeper.core.vrrp.recording import Segment
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.observe.status.recording import read_flight
-from lvskeeper.observe.status.router_views import InstanceView
+from lvskeeper.observe.views.recording import read_flight
+from lvskeeper.observe.views.router import InstanceView
 
 
 def view_of(daemon: Daemon, name: str) -> InstanceView:

@@ -8,8 +8,8 @@ from lvskeeper.cli.client import Client
 from lvskeeper.cli.output import print_json
 from lvskeeper.core.access.denials import stored
 from lvskeeper.errors import ExitStatus
-from lvskeeper.observe.status.access_views import DenyResult
 from lvskeeper.observe.status.text_access import ends_text
+from lvskeeper.observe.views.access import DenyResult
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

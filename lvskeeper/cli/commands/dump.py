@@ -29,7 +29,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Request the recording and print its path; return the exit status."""
-    from lvskeeper.observe.status.snapshot import RecordingView
+    from lvskeeper.observe.views.snapshot import RecordingView
 
     if args.list:
         return _list(args)
@@ -43,8 +43,8 @@ def run(args: argparse.Namespace) -> int:
 
 def _list(args: argparse.Namespace) -> int:
     from lvskeeper.observe.logs.event_store import recordings
-    from lvskeeper.observe.status.recording import read_flight
     from lvskeeper.observe.status.text_table import render_table
+    from lvskeeper.observe.views.recording import read_flight
 
     paths = {path.name: path for path in recordings(args.run_dir)}
     if folder := state_dir_of(args):

@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from lvskeeper.config.diagnostics.codes import Code
     from lvskeeper.config.reference.codes import Example
     from lvskeeper.observe.status.explain import Explanation
-    from lvskeeper.observe.status.snapshot import Snapshot
-    from lvskeeper.observe.status.views import VirtualView
+    from lvskeeper.observe.views.director import VirtualView
+    from lvskeeper.observe.views.snapshot import Snapshot
 
 EXAMPLES: Final = Path(__file__).parents[2] / "config" / "examples.json"
 KINDS: Final = {

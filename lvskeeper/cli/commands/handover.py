@@ -10,7 +10,7 @@ from lvskeeper.cli.orders import add_daemon, add_reason, duration
 from lvskeeper.cli.output import print_json
 from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.status.text_table import in_words
-from lvskeeper.observe.status.views import HandoverProgressView
+from lvskeeper.observe.views.director import HandoverProgressView
 from lvskeeper.units import format_count, format_duration
 
 POLL_INTERVAL: Final = 1.0

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from lvskeeper.daemon.specs.common import Namespaces
     from lvskeeper.daemon.specs.director import DirectorSpec
     from lvskeeper.daemon.specs.router import RouterSpec
-    from lvskeeper.observe.status.router_views import InstanceView
+    from lvskeeper.observe.views.router import InstanceView
 
     Specs: TypeAlias = tuple[DirectorSpec, RouterSpec | None, Namespaces, BfdSpec | None]
     """What a file says to the roles, and its network namespaces."""

@@ -12,7 +12,7 @@ from lvskeeper.cli.client import Client, add_run_dir, problem_of
 from lvskeeper.cli.orders import duration
 from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.observe.status.snapshot import MAX_LINES, ReloadView
+from lvskeeper.observe.views.snapshot import MAX_LINES, ReloadView
 from lvskeeper.units import format_count, format_duration
 
 RELOAD_TIMEOUT: Final = 320.0

@@ -14,8 +14,8 @@ if TYPE_CHECKING:
 
     from lvskeeper.core.vrrp.recording import Segment
     from lvskeeper.core.vrrp.replay import Step
-    from lvskeeper.observe.status.probe_records import ProbeRecord
-    from lvskeeper.observe.status.recording import Flight
+    from lvskeeper.observe.views.probe_records import ProbeRecord
+    from lvskeeper.observe.views.recording import Flight
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -36,7 +36,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Show the recording; return the exit status."""
-    from lvskeeper.observe.status.recording import read_flight
+    from lvskeeper.observe.views.recording import read_flight
 
     try:
         flight = read_flight(args.file)

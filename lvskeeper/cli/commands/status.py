@@ -11,8 +11,8 @@ from lvskeeper.errors import ExitStatus, OperatorError
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from lvskeeper.observe.status.nodes import ClusterView
-    from lvskeeper.observe.status.snapshot import Snapshot
+    from lvskeeper.observe.views.nodes import ClusterView
+    from lvskeeper.observe.views.snapshot import Snapshot
 
 PARTS: Final = (
     "vs", "rs", "vrrp", "bfd", "checks", "overrides", "drains", "access", "denials", "lips", "sync",
@@ -123,7 +123,7 @@ def _show(client: Client, args: argparse.Namespace) -> int:
 
 
 def _show_cluster(client: Client, args: argparse.Namespace) -> int:
-    from lvskeeper.observe.status.nodes import ClusterView
+    from lvskeeper.observe.views.nodes import ClusterView
 
     view = client.get("/cluster", ClusterView)
     sys.stdout.write(_cluster_text(view, args))
@@ -175,7 +175,7 @@ def _part(snapshot: "Snapshot", part: str | None) -> object:
 
 def _watch(client: Client, args: argparse.Namespace) -> int:
     """Repeat until Ctrl-C; if the daemon does not answer, say so and show no old values."""
-    from lvskeeper.observe.status.nodes import ClusterView
+    from lvskeeper.observe.views.nodes import ClusterView
 
     clear = CLEAR if sys.stdout.isatty() else ""
     seen: float | None = None

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from lvskeeper.core.trace.findings import Explanation
     from lvskeeper.core.trace.steps import Endpoint
-    from lvskeeper.observe.status.snapshot import Snapshot
+    from lvskeeper.observe.views.snapshot import Snapshot
 
 DEFAULT_TIMEOUT: Final = 60.0
 CONNECTIONS: Final = 1

@@ -4,7 +4,7 @@ from math import inf
 
 from lvskeeper.core.bfd.session import Session
 from lvskeeper.daemon.bfd.driver import BfdDriver
-from lvskeeper.observe.status.router_views import BfdSessionView, BfdView
+from lvskeeper.observe.views.router import BfdSessionView, BfdView
 from lvskeeper.units import format_address
 
 

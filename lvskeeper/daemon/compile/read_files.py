@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, final
 
 from lvskeeper.kernel.system.config_files import LocalFiles
-from lvskeeper.observe.status.snapshot import FilesView
+from lvskeeper.observe.views.snapshot import FilesView
 
 if TYPE_CHECKING:
     from lvskeeper.config.diagnostics.source import Files, Source

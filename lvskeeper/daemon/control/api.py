@@ -31,8 +31,8 @@ from lvskeeper.daemon.ipc.requests import (
     WriteRecording,
 )
 from lvskeeper.daemon.runtime.name_lookup import start_lookup
-from lvskeeper.observe.status.nodes import ClusterView
-from lvskeeper.observe.status.snapshot import API_VERSION, CODES, Failure, Problem
+from lvskeeper.observe.views.nodes import ClusterView
+from lvskeeper.observe.views.snapshot import API_VERSION, CODES, Failure, Problem
 
 MAX_BODY: Final = 512 * 1024
 """Bytes. Longest body of a request: `deny` may have 10,000 IPv6 networks."""

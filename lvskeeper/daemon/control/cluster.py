@@ -32,14 +32,14 @@ from lvskeeper.daemon.ipc.requests import (
 )
 from lvskeeper.daemon.specs.cluster import ClusterSpec, NodeSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.observe.status.nodes import (
+from lvskeeper.observe.views.director import OverridesView
+from lvskeeper.observe.views.nodes import (
     ClusterSummary,
     ClusterView,
     DifferenceView,
     NodeAnswer,
     NodeView,
 )
-from lvskeeper.observe.status.views import OverridesView
 
 OWN_STATE_TIMEOUT: Final = 4.0
 """Seconds. Time limit for the state of this node; that for its director is shorter."""

@@ -23,9 +23,9 @@ from lvskeeper.observe.status.kernel_state import (
     addresses_of,
     with_kernel,
 )
-from lvskeeper.observe.status.nodes import ClusterSummary
-from lvskeeper.observe.status.snapshot import Snapshot
-from lvskeeper.observe.status.views import TrafficView
+from lvskeeper.observe.views.director import TrafficView
+from lvskeeper.observe.views.nodes import ClusterSummary
+from lvskeeper.observe.views.snapshot import Snapshot
 from lvskeeper.units import Address, parse_address
 
 

@@ -7,7 +7,7 @@ from lvskeeper.core.health.agreement import Change, Difference, NodeReport, Serv
 from lvskeeper.daemon.ipc.requests import NodesChanged
 from lvskeeper.observe.events import cluster as events
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.status.nodes import (
+from lvskeeper.observe.views.nodes import (
     ClusterSummary,
     ClusterView,
     DifferenceView,

@@ -13,7 +13,7 @@ from lvskeeper.daemon.control.node_credentials import NodeCredentials
 from lvskeeper.daemon.control.node_listener import FETCH_PATH, PATH
 from lvskeeper.daemon.specs.cluster import ClusterSpec, NodeSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.observe.status.nodes import NodeAnswer, NodeView
+from lvskeeper.observe.views.nodes import NodeAnswer, NodeView
 from lvskeeper.probes.tls import describe_tls_error
 
 ANSWER_TIMEOUT: Final = 3.0

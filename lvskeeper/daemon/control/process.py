@@ -39,14 +39,14 @@ from lvskeeper.daemon.runtime.name_lookup import REPORT_DELAY, start_lookup
 from lvskeeper.errors import ExitStatus
 from lvskeeper.kernel.system.namespace import separate_ipvs
 from lvskeeper.kernel.system.safe_paths import held, located
-from lvskeeper.observe.status.access_views import DenyResult
-from lvskeeper.observe.status.snapshot import SOCKET_NAME, Snapshot
+from lvskeeper.observe.views.access import DenyResult
+from lvskeeper.observe.views.snapshot import SOCKET_NAME, Snapshot
 
 if TYPE_CHECKING:
     from lvskeeper.daemon.control.cluster import Cluster
     from lvskeeper.daemon.control.kernel_reader import KernelReader
     from lvskeeper.daemon.specs.cluster import ClusterSpec
-    from lvskeeper.observe.status.nodes import ClusterView
+    from lvskeeper.observe.views.nodes import ClusterView
 
 BACKLOG: Final = 32
 """Connections that may wait while aiohttp is imported."""

@@ -20,8 +20,8 @@ from lvskeeper.daemon.ipc.requests import GetSnapshot, RequestError
 from lvskeeper.daemon.runtime.gc_pause import GC
 from lvskeeper.kernel.ipvs.proc import read_traffic
 from lvskeeper.observe.metrics.metric import Facts, Suite
-from lvskeeper.observe.status.snapshot import Snapshot
-from lvskeeper.observe.status.views import STALE_TIMEOUT
+from lvskeeper.observe.views.director import STALE_TIMEOUT
+from lvskeeper.observe.views.snapshot import Snapshot
 
 if TYPE_CHECKING:
     from lvskeeper.observe.page.history import History

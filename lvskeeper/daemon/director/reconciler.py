@@ -65,7 +65,7 @@ from lvskeeper.kernel.nft.reject_filter import RejectFilter
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events.health import HealthApplied
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.views import ProblemView
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.probes.dns import load_reader
 from lvskeeper.units import format_duration
 

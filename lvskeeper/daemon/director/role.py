@@ -72,9 +72,9 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.system.heap import share_one_heap
 from lvskeeper.kernel.system.namespace import separate_ipvs
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.access_views import DenyResult
-from lvskeeper.observe.status.nodes import DirectorHealth
-from lvskeeper.observe.status.views import DirectorView, HandoverProgressView, OverridesView
+from lvskeeper.observe.views.access import DenyResult
+from lvskeeper.observe.views.director import DirectorView, HandoverProgressView, OverridesView
+from lvskeeper.observe.views.nodes import DirectorHealth
 
 SWITCH_INTERVAL: Final = 0.001
 """Seconds that a thread may compute while the event loop waits; Python's default is 5 ms."""

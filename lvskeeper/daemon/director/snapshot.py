@@ -19,9 +19,8 @@ from lvskeeper.daemon.director.services.virtual_servers import VirtualServerStat
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import RealServerSpec
 from lvskeeper.kernel.system.sysctls import read_number
-from lvskeeper.observe.status.nodes import DirectorHealth, ServiceHealth
 from lvskeeper.observe.status.served import Served, ServedView
-from lvskeeper.observe.status.views import (
+from lvskeeper.observe.views.director import (
     CheckView,
     DirectorView,
     ProbesView,
@@ -30,6 +29,7 @@ from lvskeeper.observe.status.views import (
     VirtualView,
     virtual_state,
 )
+from lvskeeper.observe.views.nodes import DirectorHealth, ServiceHealth
 from lvskeeper.units import format_address
 
 FIRST_RESULTS_TIMEOUT: Final = 10.0

@@ -11,8 +11,8 @@ import msgspec
 
 from lvskeeper.core.access.denials import Denial
 from lvskeeper.daemon.specs.cluster import ClusterSpec
-from lvskeeper.observe.status.nodes import DifferenceView, SharedOrder
-from lvskeeper.observe.status.snapshot import Problem
+from lvskeeper.observe.views.nodes import DifferenceView, SharedOrder
+from lvskeeper.observe.views.snapshot import Problem
 
 NOTHING: Final = msgspec.Raw(b"null")
 """An empty body, or an empty part of a configuration."""

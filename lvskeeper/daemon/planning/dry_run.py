@@ -79,8 +79,8 @@ from lvskeeper.kernel.system.namespace import separate_ipvs
 from lvskeeper.observe.events import dry_run as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.snapshot import Problem
-from lvskeeper.observe.status.views import OverridesView
+from lvskeeper.observe.views.director import OverridesView
+from lvskeeper.observe.views.snapshot import Problem
 
 BEAT_INTERVAL: Final = 1.0
 """Seconds between two heartbeats to the supervisor."""

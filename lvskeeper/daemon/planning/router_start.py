@@ -18,7 +18,7 @@ from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.kernel.netlink.rtnetlink import RouteClient, index_of
 from lvskeeper.kernel.netlink.rtnetlink_codec import comparable
 from lvskeeper.kernel.network.addresses import PlacedAddress, read_network
-from lvskeeper.observe.status.router_views import InstanceView
+from lvskeeper.observe.views.router import InstanceView
 
 
 def plan_router(

@@ -18,7 +18,8 @@ from lvskeeper.daemon.router.events import address_text
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.daemon.tracking.events import ScriptEnd
 from lvskeeper.observe.status.problems import ProblemEvent, view_problem
-from lvskeeper.observe.status.router_views import (
+from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.views.router import (
     CountersView,
     GroupView,
     InstanceView,
@@ -27,7 +28,6 @@ from lvskeeper.observe.status.router_views import (
     TermView,
     TrackView,
 )
-from lvskeeper.observe.status.views import ProblemView
 from lvskeeper.units import NO_ADDRESS, format_address
 
 MAX_OUTPUT: Final = 400

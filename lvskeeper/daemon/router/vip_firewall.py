@@ -13,7 +13,7 @@ from lvskeeper.kernel.nft.vip_firewall import VipFirewall
 from lvskeeper.kernel.nft.watch import RulesetWatch
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.status.views import ProblemView
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import format_duration
 
 POLL_INTERVAL: Final = 1.0

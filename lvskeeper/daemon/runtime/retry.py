@@ -7,7 +7,7 @@ from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.errors import NotStoredError, OperatorError, for_operator
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.views import ProblemView
+from lvskeeper.observe.views.director import ProblemView
 
 T = TypeVar("T")
 

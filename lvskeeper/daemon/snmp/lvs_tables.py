@@ -23,7 +23,7 @@ from lvskeeper.core.snmp.values import (
 from lvskeeper.daemon.snmp.common import KEEPALIVED, NO, address_type, command
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.daemon.specs.snmp import Member, SnmpSpec, VirtualSettings, Written
-from lvskeeper.observe.status.views import DirectorView, ServerView, VirtualView
+from lvskeeper.observe.views.director import DirectorView, ServerView, VirtualView
 
 CHECK: Final = (*KEEPALIVED, 3)
 FWMARK, ADDRESS, GROUP = 1, 2, 3

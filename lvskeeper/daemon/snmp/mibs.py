@@ -23,8 +23,8 @@ from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.daemon.specs.snmp import SnmpSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.observe.status.router_views import RouterView
-from lvskeeper.observe.status.views import DirectorView
+from lvskeeper.observe.views.director import DirectorView
+from lvskeeper.observe.views.router import RouterView
 
 ROUTER, DIRECTOR = RoleName.ROUTER, RoleName.DIRECTOR
 

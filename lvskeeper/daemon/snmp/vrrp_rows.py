@@ -4,7 +4,7 @@ from collections.abc import Collection, Mapping
 from typing import NamedTuple, final
 
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
-from lvskeeper.observe.status.router_views import InstanceView, RouterView
+from lvskeeper.observe.views.router import InstanceView, RouterView
 from lvskeeper.units import Address, parse_address
 
 

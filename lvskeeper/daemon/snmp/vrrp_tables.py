@@ -10,7 +10,7 @@ from lvskeeper.daemon.snmp.common import KEEPALIVED, NO, address_type, command
 from lvskeeper.daemon.snmp.vrrp_rows import Instance
 from lvskeeper.daemon.specs.router import GroupConfig, Notifies, RouterSpec, TrackedScript
 from lvskeeper.daemon.specs.snmp import SnmpSpec
-from lvskeeper.observe.status.router_views import RouterView, TrackView
+from lvskeeper.observe.views.router import RouterView, TrackView
 from lvskeeper.units import parse_address
 
 VRRP: Final = (*KEEPALIVED, 2)

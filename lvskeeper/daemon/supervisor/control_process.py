@@ -39,7 +39,7 @@ from lvskeeper.daemon.runtime.fork import (
 )
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.snapshot import SOCKET_NAME
+from lvskeeper.observe.views.snapshot import SOCKET_NAME
 from lvskeeper.units import format_duration
 
 if TYPE_CHECKING:

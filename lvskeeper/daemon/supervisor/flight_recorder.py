@@ -17,8 +17,8 @@ from lvskeeper.kernel.system.safe_paths import held, make_folder
 from lvskeeper.observe.events.catalogue import FlightRecorded, UpkeepFailed
 from lvskeeper.observe.events.event_ring import Entry, EventRing
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.probe_records import FORM, LEVEL
-from lvskeeper.observe.status.snapshot import SOCKET_NAME
+from lvskeeper.observe.views.probe_records import FORM, LEVEL
+from lvskeeper.observe.views.snapshot import SOCKET_NAME
 from lvskeeper.units import format_duration
 
 FOLDER: Final = "flight"
@@ -40,7 +40,7 @@ TRIGGERS: Final = frozenset(
 
 @final
 class _Recording(msgspec.Struct, frozen=True):
-    """:class:`~lvskeeper.observe.status.recording.Flight` with the JSON that the roles sent."""
+    """:class:`~lvskeeper.observe.views.recording.Flight` with the JSON that the roles sent."""
 
     form: int
     version: str

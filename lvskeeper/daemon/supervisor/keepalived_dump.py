@@ -26,7 +26,7 @@ from lvskeeper.daemon.supervisor.role_manager import RoleSlot
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.keepalived_counters import stats_of
-from lvskeeper.observe.status.router_views import InstanceView, RouterView
+from lvskeeper.observe.views.router import InstanceView, RouterView
 
 _STATES: Final = {"INIT": 0, "BACKUP": 1, "MASTER": 2, "FAULT": 3}
 _SCOPES: Final = {0: "global", 200: "site", 253: "link", 254: "host", 255: "nowhere"}

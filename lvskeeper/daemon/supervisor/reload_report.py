@@ -14,7 +14,6 @@ from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.supervisor.reloads import APPLIED, APPLIED_IN_PART
 from lvskeeper.daemon.supervisor.request_handler import RequestHandler
 from lvskeeper.daemon.supervisor.role_manager import RoleSlot
-from lvskeeper.observe.status.router_views import RouterView
 from lvskeeper.observe.status.served import (
     Served,
     ServedView,
@@ -22,7 +21,8 @@ from lvskeeper.observe.status.served import (
     served_instances,
     time_to_decide,
 )
-from lvskeeper.observe.status.snapshot import MAX_LINES, ReloadView, ServedChange
+from lvskeeper.observe.views.router import RouterView
+from lvskeeper.observe.views.snapshot import MAX_LINES, ReloadView, ServedChange
 
 REPORT_TIMEOUT: Final = 30.0
 """Seconds. The result of a reload is reported no later than this."""

@@ -18,7 +18,7 @@ from lvskeeper.daemon.ipc.requests import RequestError
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events import operator as order_events
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.status.snapshot import MAX_LINES, ReloadView
+from lvskeeper.observe.views.snapshot import MAX_LINES, ReloadView
 from lvskeeper.units import format_count, format_duration
 
 MAX_WAITING: Final = 16

@@ -40,8 +40,9 @@ from lvskeeper.daemon.supervisor.role_manager import RoleManager, RoleSlot
 from lvskeeper.observe.events import operator as events
 from lvskeeper.observe.events.event_ring import EventsView
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.nodes import DirectorHealth
-from lvskeeper.observe.status.snapshot import (
+from lvskeeper.observe.views.director import DirectorView, HandoverProgressView, OverridesView
+from lvskeeper.observe.views.nodes import DirectorHealth
+from lvskeeper.observe.views.snapshot import (
     DEATH_TIMEOUT,
     DaemonView,
     Problem,
@@ -49,7 +50,6 @@ from lvskeeper.observe.status.snapshot import (
     ReloadView,
     RoleView,
 )
-from lvskeeper.observe.status.views import DirectorView, HandoverProgressView, OverridesView
 
 ROLE_TIMEOUT: Final = 3.0
 """Seconds. How long a role may take to answer; it sends a heartbeat every second."""
@@ -75,7 +75,7 @@ class _Snapshot(msgspec.Struct, frozen=True):
 
 @final
 class _Node(msgspec.Struct, frozen=True):
-    """A :class:`~lvskeeper.observe.status.nodes.NodeView` with the JSON of the director."""
+    """A :class:`~lvskeeper.observe.views.nodes.NodeView` with the JSON of the director."""
 
     version: str
     configuration: str

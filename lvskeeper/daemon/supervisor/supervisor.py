@@ -72,7 +72,7 @@ from lvskeeper.kernel_names import daemon_number
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events import notify as notify_events
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.snapshot import ReloadView
+from lvskeeper.observe.views.snapshot import ReloadView
 from lvskeeper.units import format_duration
 
 if TYPE_CHECKING:

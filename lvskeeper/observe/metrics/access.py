@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from lvskeeper.observe.metrics.metric import Facts, Kind, Metric, Sample, single
-from lvskeeper.observe.status.access_views import AccessView
+from lvskeeper.observe.views.access import AccessView
 
 
 def _access(facts: Facts) -> AccessView:

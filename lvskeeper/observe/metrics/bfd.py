@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from lvskeeper.observe.metrics.metric import Facts, Kind, Metric, Sample
-from lvskeeper.observe.status.router_views import BfdSessionView
+from lvskeeper.observe.views.router import BfdSessionView
 
 
 def _each(value: Callable[[BfdSessionView], float | None]) -> Callable[[Facts], Iterable[Sample]]:

@@ -10,7 +10,7 @@ from lvskeeper.observe.metrics.compat import COMPAT_METRICS
 from lvskeeper.observe.metrics.metric import Facts, Metric, Sample, single
 from lvskeeper.observe.metrics.services import SERVICE_METRICS
 from lvskeeper.observe.metrics.vrrp import VRRP_METRICS
-from lvskeeper.observe.status.snapshot import RoleView
+from lvskeeper.observe.views.snapshot import RoleView
 
 ROLES: Final = ("director", "router", "bfd")
 

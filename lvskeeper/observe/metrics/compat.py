@@ -13,7 +13,7 @@ from typing import Final
 from lvskeeper.core.vrrp.wire.packet_verdict import RejectKind
 from lvskeeper.kernel.ipvs.proc import Backend, Totals
 from lvskeeper.observe.metrics.metric import Facts, Kind, Metric, Sample, Suite, single
-from lvskeeper.observe.status.router_views import InstanceView
+from lvskeeper.observe.views.router import InstanceView
 
 _NUMBERS: Final = {"INIT": 0, "BACKUP": 1, "MASTER": 2, "FAULT": 3}
 """keepalived's number of each state."""

@@ -7,7 +7,7 @@ from typing import Final, TypeAlias, final
 from msgspec import Struct
 
 from lvskeeper.kernel.ipvs.proc import IpvsTraffic
-from lvskeeper.observe.status.snapshot import Snapshot
+from lvskeeper.observe.views.snapshot import Snapshot
 
 
 @final

@@ -6,7 +6,7 @@ from typing import Final
 
 from lvskeeper.observe.metrics.metric import Facts, Histogram, Kind, Metric, Sample, single
 from lvskeeper.observe.status.kernel_state import placed_addresses
-from lvskeeper.observe.status.views import (
+from lvskeeper.observe.views.director import (
     CheckView,
     CookiesView,
     PoolView,

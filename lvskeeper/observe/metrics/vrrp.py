@@ -6,7 +6,7 @@ from typing import Final
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.observe.metrics.metric import Facts, Kind, Metric, Sample
 from lvskeeper.observe.status.kernel_state import placed_addresses
-from lvskeeper.observe.status.router_views import InstanceView
+from lvskeeper.observe.views.router import InstanceView
 
 # Not "instance": that is Prometheus's own label of what is scraped.
 STATES: Final = tuple(state.value for state in State)

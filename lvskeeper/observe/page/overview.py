@@ -8,14 +8,14 @@ from xml.etree.ElementTree import Element
 
 from lvskeeper.observe.page.markup import state, tag
 from lvskeeper.observe.status.causes import causes, late_checks
-from lvskeeper.observe.status.nodes import ClusterSummary
-from lvskeeper.observe.status.router_views import InstanceView, RouterView
-from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.state_age import virtual_age
 from lvskeeper.observe.status.text import why_down, why_instance
 from lvskeeper.observe.status.text_nodes import cluster_lines, difference_lines, node_text
 from lvskeeper.observe.status.text_table import count, format_age, in_words
-from lvskeeper.observe.status.views import DirectorView, ServerView, VirtualView
+from lvskeeper.observe.views.director import DirectorView, ServerView, VirtualView
+from lvskeeper.observe.views.nodes import ClusterSummary
+from lvskeeper.observe.views.router import InstanceView, RouterView
+from lvskeeper.observe.views.snapshot import Snapshot
 
 MAX_PROBLEMS: Final = 12
 

@@ -10,9 +10,9 @@ from lvskeeper.observe.page.markup import document, table, tag
 from lvskeeper.observe.page.overview import directors, problems, verdict
 from lvskeeper.observe.page.services import MAX_SHOWN, Choice, services
 from lvskeeper.observe.status import text
-from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.text_bfd import bfd_section
 from lvskeeper.observe.status.text_table import Rows, Section, format_age
+from lvskeeper.observe.views.snapshot import Snapshot
 
 REFRESH_INTERVAL: Final = 15
 """Seconds after which a browser without scripts loads the page again."""

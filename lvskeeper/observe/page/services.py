@@ -10,11 +10,11 @@ from lvskeeper.observe.page.history import DAY, HOUR, History, Span
 from lvskeeper.observe.page.markup import state, table, tag
 from lvskeeper.observe.page.overview import is_served
 from lvskeeper.observe.status.override_text import in_words
-from lvskeeper.observe.status.snapshot import DaemonView
 from lvskeeper.observe.status.state_age import server_age, virtual_age
 from lvskeeper.observe.status.text import server_notes, server_state, virtual_state_text
 from lvskeeper.observe.status.text_table import count, format_age
-from lvskeeper.observe.status.views import ServerView, TrafficView, VirtualView
+from lvskeeper.observe.views.director import ServerView, TrafficView, VirtualView
+from lvskeeper.observe.views.snapshot import DaemonView
 
 MAX_SHOWN: Final = 50
 """Virtual servers on the page, and real servers of each; the filter finds the others."""

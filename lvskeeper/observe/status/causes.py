@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from lvskeeper.core.health.spec import Phase
 from lvskeeper.observe.events.health import ChecksLate
 from lvskeeper.observe.status.text_table import count, format_age, in_words
-from lvskeeper.observe.status.views import DirectorView, ServerView, VirtualView
+from lvskeeper.observe.views.director import DirectorView, ServerView, VirtualView
 
 
 def causes(virtual: VirtualView) -> Iterator[str]:

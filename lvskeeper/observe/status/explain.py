@@ -12,11 +12,10 @@ from lvskeeper.core.health.spec import CheckKind, Phase
 from lvskeeper.observe.status.causes import causes
 from lvskeeper.observe.status.kernel_state import missing_addresses, placement
 from lvskeeper.observe.status.override_text import in_words
-from lvskeeper.observe.status.router_views import RouterView
 from lvskeeper.observe.status.text_access import explain_access
 from lvskeeper.observe.status.text_table import count, format_age
 from lvskeeper.observe.status.text_table import in_words as in_names
-from lvskeeper.observe.status.views import (
+from lvskeeper.observe.views.director import (
     CheckView,
     DirectorView,
     ProblemView,
@@ -24,6 +23,7 @@ from lvskeeper.observe.status.views import (
     TrafficView,
     VirtualView,
 )
+from lvskeeper.observe.views.router import RouterView
 
 MAX_SERVERS: Final = 20
 """Highest number of real servers that are listed one by one."""

@@ -7,8 +7,8 @@ from lvskeeper.core.vrrp.machine.timers import OWNER
 from lvskeeper.core.vrrp.states import FaultKind
 from lvskeeper.observe.status.explain import Explanation, Reason
 from lvskeeper.observe.status.kernel_state import missing_addresses, placement
-from lvskeeper.observe.status.router_views import InstanceView, RouterView, TrackView
 from lvskeeper.observe.status.text_table import count, format_age, in_words
+from lvskeeper.observe.views.router import InstanceView, RouterView, TrackView
 from lvskeeper.units import CONTROL
 
 _ACCEPTED: Final = (

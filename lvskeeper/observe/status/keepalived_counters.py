@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from lvskeeper.core.vrrp.wire.packet_verdict import RejectKind
-from lvskeeper.observe.status.router_views import InstanceView
+from lvskeeper.observe.views.router import InstanceView
 
 _PACKET_ERRORS: Final[Mapping[str, tuple[RejectKind, ...]]] = {
     "packet_len_err": (RejectKind.LENGTH, RejectKind.IP_LENGTH),

@@ -10,10 +10,10 @@ from typing import Final, TypeAlias, final
 from msgspec import Struct
 from msgspec.structs import astuple, replace
 
-from lvskeeper.observe.status.router_views import InstanceView
-from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.text_table import in_words
-from lvskeeper.observe.status.views import ServerView, TrafficView, VirtualView
+from lvskeeper.observe.views.director import ServerView, TrafficView, VirtualView
+from lvskeeper.observe.views.router import InstanceView
+from lvskeeper.observe.views.snapshot import Snapshot
 
 KERNEL_UPDATE_TIMEOUT: Final = 1.0
 """Seconds in a state after which the kernel must agree with it."""

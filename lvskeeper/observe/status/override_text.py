@@ -1,7 +1,7 @@
 """Describe an override, with the same text in every command and page."""
 
 from lvskeeper.observe.status.text_table import format_age
-from lvskeeper.observe.status.views import OverrideView
+from lvskeeper.observe.views.director import OverrideView
 
 
 def state_of(override: OverrideView) -> str:

@@ -5,7 +5,7 @@ from typing import TypeAlias, assert_never
 from lvskeeper.observe.events.catalogue import SysctlWrong, UpkeepFailed
 from lvskeeper.observe.events.vips import VipRefused
 from lvskeeper.observe.events.vrrp import SchedulingFailed
-from lvskeeper.observe.status.views import ProblemView
+from lvskeeper.observe.views.director import ProblemView
 
 ProblemEvent: TypeAlias = UpkeepFailed | SysctlWrong | VipRefused | SchedulingFailed | ProblemView
 

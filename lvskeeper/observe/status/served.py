@@ -7,9 +7,9 @@ from typing import Final, final
 import msgspec
 
 from lvskeeper.core.ipvs.types import DestKey
-from lvskeeper.observe.status.router_views import InstanceView, RouterView
-from lvskeeper.observe.status.snapshot import ServedChange
-from lvskeeper.observe.status.views import ProblemView
+from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.views.router import InstanceView, RouterView
+from lvskeeper.observe.views.snapshot import ServedChange
 
 EXTRA_ELECTION_DELAY: Final = 1.5
 """Seconds that an election may take in addition to its timer."""

@@ -1,6 +1,6 @@
 """For how long a server has had the state that tables show; ``None`` if that is not known."""
 
-from lvskeeper.observe.status.views import ServerView, VirtualView
+from lvskeeper.observe.views.director import ServerView, VirtualView
 
 
 def server_age(server: ServerView) -> float | None:

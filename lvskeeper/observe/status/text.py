@@ -11,14 +11,13 @@ from lvskeeper.observe.status.causes import causes, late_checks
 from lvskeeper.observe.status.explain_vrrp import priority_text
 from lvskeeper.observe.status.kernel_state import missing_addresses
 from lvskeeper.observe.status.override_text import state_of
-from lvskeeper.observe.status.router_views import InstanceView, RouterView
-from lvskeeper.observe.status.snapshot import DaemonView, Snapshot
 from lvskeeper.observe.status.state_age import server_age, virtual_age
 from lvskeeper.observe.status.text_access import denial_table, refused_table
 from lvskeeper.observe.status.text_bfd import bfd_section
 from lvskeeper.observe.status.text_nodes import cluster_lines, director_lines
 from lvskeeper.observe.status.text_table import Rows, Section, format_age, format_summary, in_words
-from lvskeeper.observe.status.views import (
+from lvskeeper.observe.status.virtual_names import names_of
+from lvskeeper.observe.views.director import (
     CheckView,
     DirectorView,
     OverrideView,
@@ -26,7 +25,8 @@ from lvskeeper.observe.status.views import (
     TrafficView,
     VirtualView,
 )
-from lvskeeper.observe.status.virtual_names import names_of
+from lvskeeper.observe.views.router import InstanceView, RouterView
+from lvskeeper.observe.views.snapshot import DaemonView, Snapshot
 
 MAX_DOWN: Final = 20
 """Highest number of failed real servers, or of denied clients, that the overview lists."""

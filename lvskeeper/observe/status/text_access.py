@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping
 
-from lvskeeper.observe.status.access_views import AccessView, DenialView, RefusedView
 from lvskeeper.observe.status.text_table import Section, count, format_age
+from lvskeeper.observe.views.access import AccessView, DenialView, RefusedView
 
 
 def busiest_text(busiest: Mapping[str, int], shown: int = 3) -> str:

@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 
 from lvskeeper.observe.status.explain import Explanation, Reason
-from lvskeeper.observe.status.router_views import BfdSessionView
-from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.text_table import Section, count, format_age
+from lvskeeper.observe.views.router import BfdSessionView
+from lvskeeper.observe.views.snapshot import Snapshot
 from lvskeeper.units import format_duration
 
 

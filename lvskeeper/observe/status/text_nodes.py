@@ -3,7 +3,8 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from lvskeeper.observe.status.nodes import (
+from lvskeeper.observe.status.text_table import count, format_age, in_words, render_table
+from lvskeeper.observe.views.nodes import (
     ClusterSummary,
     ClusterView,
     DifferenceView,
@@ -12,7 +13,6 @@ from lvskeeper.observe.status.nodes import (
     NodeSummary,
     OrderDifference,
 )
-from lvskeeper.observe.status.text_table import count, format_age, in_words, render_table
 
 UNKNOWN: Final = "?"
 """Shown for a node that does not answer."""

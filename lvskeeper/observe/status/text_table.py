@@ -5,7 +5,7 @@ from typing import Final, TypeAlias, final
 
 from msgspec import Struct
 
-from lvskeeper.observe.status.views import STALE_TIMEOUT
+from lvskeeper.observe.views.director import STALE_TIMEOUT
 
 GAP: Final = "  "
 """Space between two columns."""

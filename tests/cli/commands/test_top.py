@@ -18,7 +18,7 @@ from lvskeeper.cli.top_app import TopApp
 from lvskeeper.core.health.spec import Phase
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.observe.events.event_ring import EventsView
-from lvskeeper.observe.status.snapshot import Snapshot
+from lvskeeper.observe.views.snapshot import Snapshot
 
 pytestmark = pytest.mark.asyncio
 

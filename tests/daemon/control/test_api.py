@@ -26,8 +26,8 @@ from lvskeeper.daemon.control.api import ROUTES
 from lvskeeper.daemon.ipc.channel import Applied, Apply, Heartbeat, Stop, Stopped, encode
 from lvskeeper.daemon.ipc.requests import Request, Response
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.observe.status.snapshot import CODES, Snapshot
-from lvskeeper.observe.status.views import DirectorView
+from lvskeeper.observe.views.director import DirectorView
+from lvskeeper.observe.views.snapshot import CODES, Snapshot
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 

@@ -12,7 +12,7 @@ from support.waiting import until
 from lvskeeper.core.access.denials import Denial, Denials
 from lvskeeper.daemon.control.cluster import Cluster
 from lvskeeper.daemon.ipc.requests import MergeDenials, Response
-from lvskeeper.observe.status.nodes import DirectorHealth
+from lvskeeper.observe.views.nodes import DirectorHealth
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 

@@ -21,7 +21,7 @@ from lvskeeper.daemon.ipc.channel import Applied, Apply, Heartbeat, Stop, Stoppe
 from lvskeeper.daemon.ipc.requests import GetNode, Request, Response
 from lvskeeper.daemon.supervisor.supervisor import Settings
 from lvskeeper.observe.events.cluster import NodeConfigurationDiffers, NodeHealthDiffers
-from lvskeeper.observe.status.views import DirectorView
+from lvskeeper.observe.views.director import DirectorView
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 

@@ -22,8 +22,8 @@ from lvskeeper.core.ipvs.types import (
 )
 from lvskeeper.daemon.control.kernel_reader import KernelReader
 from lvskeeper.kernel.ipvs.client import IpvsClient
-from lvskeeper.observe.status.snapshot import Snapshot
-from lvskeeper.observe.status.views import TrafficView
+from lvskeeper.observe.views.director import TrafficView
+from lvskeeper.observe.views.snapshot import Snapshot
 from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio]

@@ -28,7 +28,7 @@ from lvskeeper.kernel.conntrack.conntrackd import Conntrackd
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.kernel.system.programs import find_program
-from lvskeeper.observe.status.views import DirectorView
+from lvskeeper.observe.views.director import DirectorView
 
 pytestmark = [
     pytest.mark.root,

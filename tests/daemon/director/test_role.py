@@ -44,7 +44,7 @@ from lvskeeper.kernel.network.addresses import AddressOutcome, add_addresses
 from lvskeeper.kernel.nft.guard_table import RulesetGuard
 from lvskeeper.observe.events.fullnat import OptionsPassedOver
 from lvskeeper.observe.events.syn_cookies import SynCounters
-from lvskeeper.observe.status.views import DirectorView
+from lvskeeper.observe.views.director import DirectorView
 
 pytestmark = [pytest.mark.root, pytest.mark.steady_clock, pytest.mark.first_namespaces]
 

@@ -15,7 +15,7 @@ from lvskeeper.daemon.ipc.requests import RequestError, Response
 from lvskeeper.daemon.supervisor import flight_recorder as room
 from lvskeeper.daemon.supervisor.flight_recorder import FlightRecorder
 from lvskeeper.observe.events.event_ring import Entry, EventRing, ForwardedEvent
-from lvskeeper.observe.status.recording import RouterFlight, read_flight
+from lvskeeper.observe.views.recording import RouterFlight, read_flight
 
 if TYPE_CHECKING:
     from lvskeeper.observe.events.event import Event

@@ -18,7 +18,7 @@ from lvskeeper.cli.client import Client
 from lvskeeper.daemon.ipc.channel import Applied, Apply, Failed, Heartbeat, Stop, Stopped, encode
 from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.errors import ExitStatus
-from lvskeeper.observe.status.snapshot import ReloadView
+from lvskeeper.observe.views.snapshot import ReloadView
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 

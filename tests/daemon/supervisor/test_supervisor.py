@@ -20,10 +20,10 @@ from lvskeeper.daemon.ipc.requests import GetSnapshot, Request, Response
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.supervisor.role_manager import STOP_TIMEOUT
 from lvskeeper.errors import ExitStatus
-from lvskeeper.observe.status.router_views import RouterView
-from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.text import render_daemon
-from lvskeeper.observe.status.views import DirectorView
+from lvskeeper.observe.views.director import DirectorView
+from lvskeeper.observe.views.router import RouterView
+from lvskeeper.observe.views.snapshot import Snapshot
 
 
 def leaves_something(sock: socket.socket) -> int:

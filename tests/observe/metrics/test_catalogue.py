@@ -16,7 +16,7 @@ from lvskeeper.observe.metrics import dashboards as monitoring
 from lvskeeper.observe.metrics.catalogue import METRICS
 from lvskeeper.observe.metrics.exposition import expose
 from lvskeeper.observe.metrics.metric import Facts, Kind, Suite
-from lvskeeper.observe.status.snapshot import Problem, Snapshot
+from lvskeeper.observe.views.snapshot import Problem, Snapshot
 
 SERVER = "198.51.100.1:8080"
 TRAFFIC = IpvsTraffic(

@@ -14,9 +14,9 @@ from lvskeeper.observe.page.graphs import graph, last_drop, number
 from lvskeeper.observe.page.history import DAY, HOUR, History, Reading
 from lvskeeper.observe.page.page import render_page
 from lvskeeper.observe.page.services import Choice
-from lvskeeper.observe.status.access_views import AccessView, DenialView
-from lvskeeper.observe.status.snapshot import Problem
-from lvskeeper.observe.status.views import CookiesView, OverrideView
+from lvskeeper.observe.views.access import AccessView, DenialView
+from lvskeeper.observe.views.director import CookiesView, OverrideView
+from lvskeeper.observe.views.snapshot import Problem
 
 
 def words(snapshot, history=None):

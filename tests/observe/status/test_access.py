@@ -6,9 +6,9 @@ from support.incidents import Incident
 
 from lvskeeper.observe.metrics.exposition import expose
 from lvskeeper.observe.metrics.metric import Facts
-from lvskeeper.observe.status.access_views import AccessView, DenialView, RefusedView
 from lvskeeper.observe.status.explain import explain_virtual
 from lvskeeper.observe.status.text import render_status
+from lvskeeper.observe.views.access import AccessView, DenialView, RefusedView
 
 NAME = "tcp 192.0.2.1:80"
 SITE = "virtual_server 192.0.2.1 80 {\nprotocol TCP\nreal_server 198.51.100.1 80 {\n}\n}\n"

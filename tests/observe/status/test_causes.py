@@ -9,9 +9,9 @@ from lvskeeper.core.health.spec import Phase
 from lvskeeper.daemon.director import snapshot as director_snapshot
 from lvskeeper.observe.status.explain import explain_server, explain_virtual
 from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
-from lvskeeper.observe.status.snapshot import Snapshot
 from lvskeeper.observe.status.text import render_status, server_section
-from lvskeeper.observe.status.views import CookiesView, TrafficView
+from lvskeeper.observe.views.director import CookiesView, TrafficView
+from lvskeeper.observe.views.snapshot import Snapshot
 
 pytestmark = pytest.mark.asyncio
 

@@ -7,8 +7,8 @@ from support.incidents import SITE, Incident
 from lvskeeper.core.vrrp.states import FaultKind
 from lvskeeper.observe.status.explain_vrrp import CURES, explain_instance
 from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
-from lvskeeper.observe.status.router_views import PeerView
-from lvskeeper.observe.status.views import ProblemView
+from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.views.router import PeerView
 
 NO_IPVLAN = ProblemView("make ipvlan vrrp.5 on eth0", "Operation not supported")
 

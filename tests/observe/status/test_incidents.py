@@ -20,9 +20,9 @@ from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Fault, FaultKind
 from lvskeeper.observe.status.explain import explain_server, explain_virtual
 from lvskeeper.observe.status.explain_vrrp import explain_instance
-from lvskeeper.observe.status.snapshot import Problem, Snapshot
 from lvskeeper.observe.status.text import SECTIONS, render_status
-from lvskeeper.observe.status.views import StateSyncView
+from lvskeeper.observe.views.director import StateSyncView
+from lvskeeper.observe.views.snapshot import Problem, Snapshot
 from lvskeeper.units import parse_address
 
 EXPECTED = GOLDEN / "observe"

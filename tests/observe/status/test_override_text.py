@@ -4,9 +4,9 @@ from msgspec.structs import replace
 
 from lvskeeper.observe.status.explain import explain_server
 from lvskeeper.observe.status.override_text import in_words
-from lvskeeper.observe.status.snapshot import DaemonView, Snapshot
 from lvskeeper.observe.status.text import override_section, render_status, server_section
-from lvskeeper.observe.status.views import DirectorView, OverrideView, ServerView, VirtualView
+from lvskeeper.observe.views.director import DirectorView, OverrideView, ServerView, VirtualView
+from lvskeeper.observe.views.snapshot import DaemonView, Snapshot
 
 DRAIN = OverrideView("drain", "draining", 0, 60.0, 1740.0, 240.0, 3, 0, "", "anna", "new disks")
 SERVER = ServerView("192.0.2.1:80", True, False, 0, 1, 0, "NAT", 90.0, (), DRAIN)

@@ -5,8 +5,8 @@ from math import inf
 import pytest
 from msgspec.structs import replace
 
-from lvskeeper.observe.status.router_views import CountersView, InstanceView, RouterView
 from lvskeeper.observe.status.served import Served, served_changes, served_instances, time_to_decide
+from lvskeeper.observe.views.router import CountersView, InstanceView, RouterView
 
 VIP = "192.0.2.100"
 OTHER = "192.0.2.101"

@@ -6,9 +6,9 @@ from lvskeeper.cli.commands.explain import explanations
 from lvskeeper.core.bfd.reasons import ONE_WAY
 from lvskeeper.observe.metrics.exposition import expose
 from lvskeeper.observe.metrics.metric import Facts
-from lvskeeper.observe.status.router_views import BfdSessionView, BfdView
-from lvskeeper.observe.status.snapshot import DaemonView, Snapshot
 from lvskeeper.observe.status.text import render_status
+from lvskeeper.observe.views.router import BfdSessionView, BfdView
+from lvskeeper.observe.views.snapshot import DaemonView, Snapshot
 
 UP = BfdSessionView(
     "gateway", "192.0.2.254", "", "", "configured", False, "UP", 65.0, "", 2, 0.05, 0.15, 3, "UP",

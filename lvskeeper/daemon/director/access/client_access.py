@@ -31,8 +31,8 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import NotStoredError, OperatorError
 from lvskeeper.observe.events import access as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
-from lvskeeper.observe.status.access_views import AccessView, DenialView
-from lvskeeper.observe.status.views import DirectorView, ProblemView
+from lvskeeper.observe.views.access import AccessView, DenialView
+from lvskeeper.observe.views.director import DirectorView, ProblemView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import Address, format_duration
 

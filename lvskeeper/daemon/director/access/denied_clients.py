@@ -12,8 +12,8 @@ from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events import access as events
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.access_views import RefusedView
 from lvskeeper.observe.status.text_access import busiest_text
+from lvskeeper.observe.views.access import RefusedView
 from lvskeeper.units import Address, format_address, format_duration
 
 BUSIEST: Final = 5

@@ -12,7 +12,7 @@ from lvskeeper.core.access.spec import Networks
 from lvskeeper.daemon.runtime.saved_file import save_state
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.observe.events.access import ListUnusable
-from lvskeeper.observe.status.views import ProblemView
+from lvskeeper.observe.views.director import ProblemView
 
 NAME: Final = "lists.json"
 

@@ -23,7 +23,7 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.proc import count_packets
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.observe.events import operator as events
-from lvskeeper.observe.status.views import DirectorView, HandoverProgressView, HandoverView
+from lvskeeper.observe.views.director import DirectorView, HandoverProgressView, HandoverView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import escape_controls
 

@@ -32,7 +32,7 @@ from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events import fullnat as events
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.status.views import DirectorView, PoolView
+from lvskeeper.observe.views.director import DirectorView, PoolView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 

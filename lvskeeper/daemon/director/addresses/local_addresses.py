@@ -22,7 +22,7 @@ from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.network.addresses import AddressRefusal, PlacedAddress
 from lvskeeper.observe.events import fullnat as events
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.views import ProblemView
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import Address, format_address, format_duration
 
 DRAIN_TIMEOUT: Final = 3600.0

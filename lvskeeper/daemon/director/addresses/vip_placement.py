@@ -23,7 +23,7 @@ from lvskeeper.kernel.system.namespace import ipvs_is_separate
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.events import vips as vip_events
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.views import ProblemView
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import format_address
 
 if TYPE_CHECKING:

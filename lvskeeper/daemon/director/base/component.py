@@ -13,7 +13,7 @@ from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.views import DirectorView, ProblemView
+from lvskeeper.observe.views.director import DirectorView, ProblemView
 
 
 class Job(NamedTuple):

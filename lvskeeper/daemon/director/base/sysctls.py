@@ -43,7 +43,7 @@ from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.sysctls import sysctl_event
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.problems import view_problem
-from lvskeeper.observe.status.views import ProblemView
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import Address
 
 BELOW: Final = "net/ipv4/vs"

@@ -43,7 +43,7 @@ from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.daemon.runtime.time_slice import TimeSlice, in_step
 from lvskeeper.observe.events.health import ChecksLate, ChecksOnTime, ClientRefused
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.probe_records import DirectorFlight, ProbeRecord
+from lvskeeper.observe.views.probe_records import DirectorFlight, ProbeRecord
 from lvskeeper.probes.closing import MAX_CLOSING
 from lvskeeper.probes.runner import MAX_PROBES, ProbeRunner
 from lvskeeper.units import Address, format_address, format_duration

@@ -36,7 +36,7 @@ from lvskeeper.kernel.netlink.tc_codec import SIDES
 from lvskeeper.kernel.system.safe_paths import remove, write_file
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.programs import ProgramsRepaired
-from lvskeeper.observe.status.views import DirectorView, ProblemView
+from lvskeeper.observe.views.director import DirectorView, ProblemView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 

@@ -25,7 +25,7 @@ from lvskeeper.kernel.netlink.rtnetlink_monitor import PathMonitor
 from lvskeeper.kernel.nft.monitor import NftMonitor
 from lvskeeper.kernel.system.sysctls import Requirement, ensure
 from lvskeeper.observe.events import programs as events
-from lvskeeper.observe.status.views import DirectorView
+from lvskeeper.observe.views.director import DirectorView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 

@@ -14,7 +14,7 @@ from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events import programs as events
 from lvskeeper.observe.status.text_table import in_words
-from lvskeeper.observe.status.views import ProblemView
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 

@@ -23,7 +23,7 @@ from lvskeeper.kernel.bpf.objects import PROXY_PROTOCOL
 from lvskeeper.kernel.bpf.proxy_protocol import ProxyPrograms
 from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
 from lvskeeper.observe.events import programs as events
-from lvskeeper.observe.status.views import DirectorView, ProblemView
+from lvskeeper.observe.views.director import DirectorView, ProblemView
 from lvskeeper.probes.proxy_mismatch import Mismatch, misses_header, refuses_header
 from lvskeeper.typing_compat import override
 

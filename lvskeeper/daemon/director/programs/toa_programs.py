@@ -14,7 +14,7 @@ from lvskeeper.daemon.director.programs.proven_programs import ProvenPrograms
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
 from lvskeeper.observe.events import programs as events
-from lvskeeper.observe.status.views import DirectorView
+from lvskeeper.observe.views.director import DirectorView
 from lvskeeper.typing_compat import override
 
 

@@ -23,7 +23,7 @@ from lvskeeper.kernel.bpf.vip_check import VipCheckPrograms, give_marks
 from lvskeeper.kernel.netlink.tc_codec import INGRESS
 from lvskeeper.observe.events import vips as events
 from lvskeeper.observe.events.programs import ProgramsBypassed, ProgramsPassed
-from lvskeeper.observe.status.views import ProblemView
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.probes.ask import run_checks
 from lvskeeper.typing_compat import override
 

@@ -18,7 +18,7 @@ from lvskeeper.kernel.nft.client import Generation
 from lvskeeper.kernel.nft.firewalls import read_firewalls
 from lvskeeper.kernel.system.sysctls import CONNTRACK, read_number
 from lvskeeper.observe.events import fullnat as events
-from lvskeeper.observe.status.views import DirectorView
+from lvskeeper.observe.views.director import DirectorView
 from lvskeeper.typing_compat import override
 
 if TYPE_CHECKING:

@@ -21,7 +21,7 @@ from lvskeeper.daemon.specs.needed_programs import need_of
 from lvskeeper.kernel.bpf.objects import SYN_COOKIES
 from lvskeeper.kernel.bpf.syn_cookies import Answer
 from lvskeeper.observe.events import syn_cookies as events
-from lvskeeper.observe.status.views import CookiesView, DirectorView, ProblemView
+from lvskeeper.observe.views.director import CookiesView, DirectorView, ProblemView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import format_duration
 

@@ -15,7 +15,7 @@ from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK, Link
 from lvskeeper.observe.events import syn_cookies as events
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.views import ProblemView
+from lvskeeper.observe.views.director import ProblemView
 
 _MAC_SIZE: Final = 6
 

@@ -29,7 +29,7 @@ from lvskeeper.kernel.nft.client_resets import nudge
 from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
-from lvskeeper.observe.status.views import DirectorView
+from lvskeeper.observe.views.director import DirectorView
 from lvskeeper.typing_compat import override
 
 INTERVAL: Final = 0.25

@@ -9,8 +9,8 @@ from lvskeeper.daemon.director.base.desired_ipvs import server_key
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServerState
 from lvskeeper.daemon.ipc.requests import Override, RequestError
 from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec
-from lvskeeper.observe.status.nodes import SharedOrder
 from lvskeeper.observe.status.virtual_names import first_unknown, names_of
+from lvskeeper.observe.views.nodes import SharedOrder
 from lvskeeper.units import Address, escape_controls, format_address, parse_address
 
 MAX_WEIGHT: Final = 2**31 - 1

@@ -50,9 +50,9 @@ from lvskeeper.observe.events import operator as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.nodes import SharedOrder
-from lvskeeper.observe.status.views import OrderView, OverridesView, OverrideView
 from lvskeeper.observe.status.virtual_names import first_unknown, names_of
+from lvskeeper.observe.views.director import OrderView, OverridesView, OverrideView
+from lvskeeper.observe.views.nodes import SharedOrder
 from lvskeeper.units import escape_controls, format_count, format_duration
 
 OVERRIDE_INTERVAL: Final = 1.0

@@ -33,7 +33,7 @@ from lvskeeper.kernel.conntrack.conntrackd import Request
 from lvskeeper.kernel.conntrack.sentinel import Sentinel
 from lvskeeper.kernel.conntrack.table_size import entries
 from lvskeeper.observe.events import state_sync as events
-from lvskeeper.observe.status.views import DirectorView, StateSyncView
+from lvskeeper.observe.views.director import DirectorView, StateSyncView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import format_duration
 

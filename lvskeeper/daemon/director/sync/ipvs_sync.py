@@ -15,7 +15,7 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.sync_socket import target_of
 from lvskeeper.kernel.netlink.rtnetlink import index_of
 from lvskeeper.observe.events import vrrp as events
-from lvskeeper.observe.status.views import ProblemView
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.typing_compat import override
 
 BOTH: Final = frozenset(SyncState)

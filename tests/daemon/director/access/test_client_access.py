@@ -33,7 +33,7 @@ from lvskeeper.daemon.ipc.requests import Deny, GetSnapshot, MergeDenials
 from lvskeeper.daemon.planning.director_start import plan
 from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.kernel.ipvs.client import IpvsClient
-from lvskeeper.observe.status.views import DirectorView
+from lvskeeper.observe.views.director import DirectorView
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 

@@ -18,7 +18,7 @@ from lvskeeper.daemon.ipc.requests import GetSnapshot
 from lvskeeper.kernel.bpf import libbpf
 from lvskeeper.kernel.bpf.fast_path import FastPathPrograms
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
-from lvskeeper.observe.status.views import DirectorView
+from lvskeeper.observe.views.director import DirectorView
 
 pytestmark = [
     pytest.mark.root,

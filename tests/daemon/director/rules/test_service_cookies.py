@@ -37,7 +37,7 @@ from lvskeeper.lab.netns import inside
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import CLIENT4, CLIENT6, FRONT, VIPS4, VIPS6, Laboratory, Plan
 from lvskeeper.lab.wire import ETH_P_ALL
-from lvskeeper.observe.status.views import CookiesView
+from lvskeeper.observe.views.director import CookiesView
 from lvskeeper.units import format_address
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio]

@@ -25,7 +25,7 @@ from lvskeeper.daemon.director.services.override_file import OverrideFile
 from lvskeeper.daemon.ipc.requests import GetSnapshot, ListOverrides, Override
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.conntrack.client import ConntrackClient
-from lvskeeper.observe.status.views import DirectorView, OverridesView
+from lvskeeper.observe.views.director import DirectorView, OverridesView
 from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock]

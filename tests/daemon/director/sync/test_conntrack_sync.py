@@ -44,7 +44,7 @@ from lvskeeper.kernel.nft.takeover_hold import HoldSwitch
 from lvskeeper.kernel.system.programs import find_program
 from lvskeeper.observe.events import state_sync as events
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.status.views import StateSyncView
+from lvskeeper.observe.views.director import StateSyncView
 from lvskeeper.units import parse_address
 
 E = TypeVar("E", bound=Event)

@@ -5,7 +5,7 @@ from typing import final
 import msgspec
 
 from lvskeeper.core.access.denials import Denial
-from lvskeeper.observe.status.views import OverrideView
+from lvskeeper.observe.views.director import OverrideView
 
 
 @final
@@ -13,7 +13,7 @@ class ServiceHealth(msgspec.Struct, frozen=True):
     """A virtual server on one node."""
 
     state: str
-    """See :func:`lvskeeper.observe.status.views.virtual_state`."""
+    """See :func:`lvskeeper.observe.views.director.virtual_state`."""
     servers: dict[str, bool]
     """Whether each real server is up."""
 

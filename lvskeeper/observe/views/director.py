@@ -11,7 +11,7 @@ from typing import Final, final
 from msgspec import Struct
 
 from lvskeeper.core.firewall.blocking_rule import BlockingRule
-from lvskeeper.observe.status.access_views import AccessView
+from lvskeeper.observe.views.access import AccessView
 
 STALE_TIMEOUT: Final = 5.0
 """Seconds after which a view counts as outdated."""

@@ -8,9 +8,9 @@ from typing import Final, final
 
 import msgspec
 
-from lvskeeper.observe.status.nodes import ClusterSummary
-from lvskeeper.observe.status.router_views import BfdView, RouterView
-from lvskeeper.observe.status.views import DirectorView, ProblemView
+from lvskeeper.observe.views.director import DirectorView, ProblemView
+from lvskeeper.observe.views.nodes import ClusterSummary
+from lvskeeper.observe.views.router import BfdView, RouterView
 
 API_VERSION: Final = 1
 """Version in the paths of the control socket; it increases when a field changes its meaning."""

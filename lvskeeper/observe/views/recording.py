@@ -11,7 +11,7 @@ import msgspec
 
 from lvskeeper.core.vrrp.recording import Segment
 from lvskeeper.observe.events.event_ring import Entry
-from lvskeeper.observe.status.probe_records import FORM, DirectorFlight
+from lvskeeper.observe.views.probe_records import FORM, DirectorFlight
 
 
 @final

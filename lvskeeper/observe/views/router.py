@@ -1,10 +1,10 @@
-"""State of VRRP and BFD, with the conventions of :mod:`lvskeeper.observe.status.views`."""
+"""State of VRRP and BFD, with the conventions of :mod:`lvskeeper.observe.views.director`."""
 
 from typing import final
 
 from msgspec import Struct
 
-from lvskeeper.observe.status.views import ProblemView
+from lvskeeper.observe.views.director import ProblemView
 
 
 @final
