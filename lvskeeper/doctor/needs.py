@@ -15,7 +15,7 @@ from lvskeeper.daemon.director.addresses.lip_usage import wanted_entries
 from lvskeeper.daemon.director.base.desired_ruleset import needs_conntrack
 from lvskeeper.daemon.director.base.sysctls import servers_behind
 from lvskeeper.daemon.director.leftovers import find_leftovers
-from lvskeeper.daemon.router.vip_firewall import blocked_by
+from lvskeeper.daemon.router.addresses.vip_firewall import blocked_by
 from lvskeeper.daemon.runtime.fork import PROCESS_PREFIX
 from lvskeeper.daemon.specs.bfd import BfdSpec
 from lvskeeper.daemon.specs.common import Script

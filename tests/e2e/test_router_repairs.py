@@ -23,8 +23,8 @@ from support.vrrp_net import DEVICE
 from support.waiting import LIMIT
 
 from lvskeeper.core.vrrp.wire.validate import Received
+from lvskeeper.daemon.router.addresses.vip_manager import ROUTE_CHECK_DELAY
 from lvskeeper.daemon.router.role import UPKEEP_INTERVAL
-from lvskeeper.daemon.router.vip_manager import ROUTE_CHECK_DELAY
 from lvskeeper.daemon.runtime.open_files import MAX_FILES
 from lvskeeper.kernel.nft.client import SEARCH_PATH
 from lvskeeper.lab.daemon import Daemon

@@ -13,7 +13,7 @@ from support.vrrp_lan import OWN, THEIRS, wait_until
 from support.vrrp_net import DEVICE, inside
 from support.vrrp_site import VIP, instance, site
 
-from lvskeeper.daemon.router.claim_listener import UPDATE_DELAY
+from lvskeeper.daemon.router.addresses.claim_listener import UPDATE_DELAY
 from lvskeeper.kernel.network.neighbours import NeighbourAnnouncer
 from lvskeeper.units import format_address, parse_address
 

@@ -11,7 +11,7 @@ from support.vrrp_lan import OWN, THEIRS, wait_until
 from support.vrrp_site import VIP, Site, instance, site
 from support.vrrp_watch import check_frames
 
-from lvskeeper.daemon.router.vmacs import link_local
+from lvskeeper.daemon.router.addresses.vmacs import link_local
 from lvskeeper.units import format_address, parse_address
 
 pytestmark = pytest.mark.root

@@ -11,7 +11,7 @@ from lvskeeper.core.bfd.spec import SessionSpec
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.router import Router
 from lvskeeper.daemon.bfd.vrrp_sessions import VrrpSessionTable
-from lvskeeper.daemon.router.bfd_sessions import needed_sessions
+from lvskeeper.daemon.router.tracking.bfd_sessions import needed_sessions
 from lvskeeper.units import Address
 
 

@@ -11,8 +11,8 @@ from pathlib import Path
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
 from lvskeeper.daemon.planning.change import Change, Effect
 from lvskeeper.daemon.planning.router_reload import held_text, joins_again, links_below
-from lvskeeper.daemon.router.vip_installer import Holdings, noted_holdings
-from lvskeeper.daemon.router.vip_manager import devices_of
+from lvskeeper.daemon.router.addresses.vip_installer import Holdings, noted_holdings
+from lvskeeper.daemon.router.addresses.vip_manager import devices_of
 from lvskeeper.daemon.runtime.runtime_dir import is_taken
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.kernel.netlink.rtnetlink import RouteClient, index_of

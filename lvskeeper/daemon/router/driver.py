@@ -24,9 +24,9 @@ from lvskeeper.core.vrrp.tracking.priority import Status, TrackId
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire.packet import NO_VRID
 from lvskeeper.core.vrrp.wire.validate import Accepted, Received, Reject, RejectKind
+from lvskeeper.daemon.router.addresses.garp_sender import GarpSender
 from lvskeeper.daemon.router.advert_sockets import AdvertSockets
 from lvskeeper.daemon.router.events import address_text, event_of, report
-from lvskeeper.daemon.router.garp_sender import GarpSender
 from lvskeeper.daemon.router.instance import InstanceRuntime, OtherCluster, SocketKey
 from lvskeeper.daemon.router.takeover_restraint import TakeoverRestraint
 from lvskeeper.daemon.runtime.event_queue import EventQueue

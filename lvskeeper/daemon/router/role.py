@@ -38,17 +38,17 @@ from lvskeeper.daemon.ipc.channel import (
 )
 from lvskeeper.daemon.ipc.event_forwarder import EventForwarder
 from lvskeeper.daemon.ipc.requests import GetRecording, Request, Response
-from lvskeeper.daemon.router.address_moves import AddressMoves
-from lvskeeper.daemon.router.bfd_sessions import BfdSessions
-from lvskeeper.daemon.router.claim_listener import ClaimListener
+from lvskeeper.daemon.router.addresses.address_moves import AddressMoves
+from lvskeeper.daemon.router.addresses.claim_listener import ClaimListener
+from lvskeeper.daemon.router.addresses.vip_firewall import VipFirewallManager
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime, SocketKey
-from lvskeeper.daemon.router.interface_monitor import InterfaceMonitor
 from lvskeeper.daemon.router.notifications import VrrpNotifier
-from lvskeeper.daemon.router.service_tracking import ServiceTracking
 from lvskeeper.daemon.router.snapshot import other_clusters, view_router
 from lvskeeper.daemon.router.takeover_hold import TakeoverHold
-from lvskeeper.daemon.router.vip_firewall import VipFirewallManager
+from lvskeeper.daemon.router.tracking.bfd_sessions import BfdSessions
+from lvskeeper.daemon.router.tracking.interface_monitor import InterfaceMonitor
+from lvskeeper.daemon.router.tracking.service_tracking import ServiceTracking
 from lvskeeper.daemon.runtime.fork import abort_on_unhandled_error
 from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems

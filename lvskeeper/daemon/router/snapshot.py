@@ -11,8 +11,8 @@ from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.tracking.priority import TrackId, TrackKind
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.daemon.router.address_moves import describe_moves
-from lvskeeper.daemon.router.claim_listener import UNHEARD
+from lvskeeper.daemon.router.addresses.address_moves import describe_moves
+from lvskeeper.daemon.router.addresses.claim_listener import UNHEARD
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.events import address_text
 from lvskeeper.daemon.router.instance import InstanceRuntime

@@ -14,7 +14,7 @@ from typing import Final, TypeAlias
 from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile
 from lvskeeper.daemon.director.base.sync_file import SyncFile
 from lvskeeper.daemon.ipc.channel import Channel, Stop, Stopped
-from lvskeeper.daemon.router.vip_installer import STATE_FILE
+from lvskeeper.daemon.router.addresses.vip_installer import STATE_FILE
 from lvskeeper.daemon.runtime.daemon_number import claim_number
 from lvskeeper.daemon.runtime.fork import fork_child
 from lvskeeper.daemon.runtime.runtime_dir import take_run_dir

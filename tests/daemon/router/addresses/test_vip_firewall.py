@@ -16,7 +16,7 @@ from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.core.vrrp.wire.validate import Rules
-from lvskeeper.daemon.router.vip_firewall import VipFirewallManager
+from lvskeeper.daemon.router.addresses.vip_firewall import VipFirewallManager
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.kernel.nft.dumps import TableReader
@@ -61,7 +61,7 @@ def blocked() -> bool:
 
 
 async def test_a_flushed_table_is_back_at_the_news_of_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.router.vip_firewall.POLL_INTERVAL", 3600)
+    monkeypatch.setattr("lvskeeper.daemon.router.addresses.vip_firewall.POLL_INTERVAL", 3600)
     events: list[Event] = []
     async with guarding(events):
         await asyncio.sleep(0)
@@ -73,7 +73,7 @@ async def test_a_flushed_table_is_back_at_the_news_of_it(monkeypatch: pytest.Mon
 async def test_a_reload_does_not_take_a_flushed_table_for_its_own(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.router.vip_firewall.POLL_INTERVAL", 0.05)
+    monkeypatch.setattr("lvskeeper.daemon.router.addresses.vip_firewall.POLL_INTERVAL", 0.05)
     async with guarding([]) as guard:
         run("nft flush ruleset")
         await guard.configure(replace(BLOCKING, router_id="another"))
@@ -83,7 +83,7 @@ async def test_a_reload_does_not_take_a_flushed_table_for_its_own(
 async def test_a_repair_that_fails_is_reported_once_until_a_repair_works(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    monkeypatch.setattr("lvskeeper.daemon.router.vip_firewall.POLL_INTERVAL", 0.02)
+    monkeypatch.setattr("lvskeeper.daemon.router.addresses.vip_firewall.POLL_INTERVAL", 0.02)
     broken = tmp_path / "broken"
     path = run("command -v nft").strip()
     nft = tmp_path / "nft"
@@ -106,7 +106,7 @@ async def test_a_repair_that_fails_is_reported_once_until_a_repair_works(
 
 
 async def test_a_busy_firewall_does_not_make_the_router_read_its_table_at_each_change(monkeypatch):
-    monkeypatch.setattr("lvskeeper.daemon.router.vip_firewall.CHANGE_DELAY", 3600)
+    monkeypatch.setattr("lvskeeper.daemon.router.addresses.vip_firewall.CHANGE_DELAY", 3600)
     async with guarding([]):
         with patch.object(
             TableReader, "fingerprint", autospec=True, side_effect=TableReader.fingerprint

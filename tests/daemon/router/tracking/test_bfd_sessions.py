@@ -6,7 +6,7 @@ from lvskeeper.core.vrrp.machine.router import Router
 from lvskeeper.core.vrrp.spec import FastFailover
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.ipc.bfd import MasterAddress, MasterWatch, VrrpSessions
-from lvskeeper.daemon.router.bfd_sessions import needed_sessions
+from lvskeeper.daemon.router.tracking.bfd_sessions import needed_sessions
 from lvskeeper.units import NO_ADDRESS
 
 FAST = FastFailover(0.05, 4)

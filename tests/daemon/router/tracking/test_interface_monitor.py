@@ -23,10 +23,10 @@ from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.core.vrrp.wire.validate import Rules
-from lvskeeper.daemon.router import interface_monitor as guard_module
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime
-from lvskeeper.daemon.router.interface_monitor import ADDRESS_LOSS_DELAY, InterfaceMonitor
+from lvskeeper.daemon.router.tracking import interface_monitor as guard_module
+from lvskeeper.daemon.router.tracking.interface_monitor import ADDRESS_LOSS_DELAY, InterfaceMonitor
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec, VmacSpec
 from lvskeeper.kernel.netlink.channel import NETLINK_ROUTE, KernelSocket
 from lvskeeper.kernel.netlink.rtnetlink import RouteClient

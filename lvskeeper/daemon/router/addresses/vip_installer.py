@@ -17,7 +17,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
-from lvskeeper.daemon.router.link_table import LinkTable
+from lvskeeper.daemon.router.tracking.link_table import LinkTable
 from lvskeeper.daemon.runtime.saved_file import this_kernel, write_whole
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.netlink.rtnetlink import Refusal, RouteClient

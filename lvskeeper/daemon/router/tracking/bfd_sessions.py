@@ -21,7 +21,7 @@ from lvskeeper.daemon.ipc.bfd import (
 )
 from lvskeeper.daemon.ipc.bfd_client import BfdClient
 from lvskeeper.daemon.router.driver import VrrpDriver
-from lvskeeper.daemon.router.interface_monitor import InterfaceMonitor
+from lvskeeper.daemon.router.tracking.interface_monitor import InterfaceMonitor
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.units import NO_ADDRESS, Address, format_address
 

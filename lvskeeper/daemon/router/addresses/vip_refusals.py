@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from lvskeeper.core.vrrp.states import Fault, FaultKind
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
-from lvskeeper.daemon.router.vip_installer import Holdings
+from lvskeeper.daemon.router.addresses.vip_installer import Holdings
 from lvskeeper.kernel.netlink.rtnetlink import Refusal
 from lvskeeper.kernel.netlink.rtnetlink_changes import AddAddress, AddRoute, AddRule, Change
 

@@ -19,13 +19,13 @@ from lvskeeper.core.vrrp.states import Fault, FaultKind, Occasion, State
 from lvskeeper.core.vrrp.tracking.priority import Status, TrackId, TrackKind
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.virtual_resources import PROTOCOL
+from lvskeeper.daemon.router.addresses.vip_installer import AddressName
+from lvskeeper.daemon.router.addresses.vip_manager import VipManager
+from lvskeeper.daemon.router.addresses.vmacs import VIRTUAL_MAC, VmacManager, advert_source
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime
-from lvskeeper.daemon.router.link_table import LinkTable
 from lvskeeper.daemon.router.resignation import SavedInstances, resign
-from lvskeeper.daemon.router.vip_installer import AddressName
-from lvskeeper.daemon.router.vip_manager import VipManager
-from lvskeeper.daemon.router.vmacs import VIRTUAL_MAC, VmacManager, advert_source
+from lvskeeper.daemon.router.tracking.link_table import LinkTable
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec, VmacKind
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.netlink.monitor import Overrun

@@ -11,12 +11,17 @@ from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Fault, FaultKind, Occasion, State
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Rule
+from lvskeeper.daemon.router.addresses.vip_installer import (
+    AddressName,
+    Holdings,
+    Result,
+    VipInstaller,
+)
+from lvskeeper.daemon.router.addresses.vip_refusals import VipRefusals
+from lvskeeper.daemon.router.addresses.vmacs import master_address
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime
-from lvskeeper.daemon.router.link_table import LinkTable
-from lvskeeper.daemon.router.vip_installer import AddressName, Holdings, Result, VipInstaller
-from lvskeeper.daemon.router.vip_refusals import VipRefusals
-from lvskeeper.daemon.router.vmacs import master_address
+from lvskeeper.daemon.router.tracking.link_table import LinkTable
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.errors import OperatorError

@@ -1,0 +1,1 @@
+"""What a master holds: virtual addresses, routes, rules and devices."""

@@ -1,0 +1,1 @@
+"""What instances depend on: interfaces, BFD sessions and virtual servers."""
