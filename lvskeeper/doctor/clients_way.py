@@ -19,7 +19,7 @@ from lvskeeper.kernel.netlink.rtnetlink import ways_out
 from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
 from lvskeeper.kernel.netlink.tc_codec import INGRESS
 from lvskeeper.kernel.network.addresses import Network
-from lvskeeper.probes.ask import run_checks
+from lvskeeper.probes.run_once import run_checks
 from lvskeeper.units import Address, format_address
 
 MAX_SERVERS: Final = 200

@@ -61,7 +61,7 @@ class DnsQuestion:
 
 @final
 class DnsProtocol:
-    """A :class:`~lvskeeper.probes.talk.ProbeProtocol` with the same query over TCP."""
+    """A :class:`~lvskeeper.probes.protocol.ProbeProtocol` with the same query over TCP."""
 
     def __init__(self, question: DnsQuestion) -> None:
         self.phase = Phase.STATUS

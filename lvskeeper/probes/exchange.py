@@ -18,7 +18,7 @@ MAX_ANSWER: Final = 65_536
 
 @final
 class ExchangeProtocol:
-    """A :class:`~lvskeeper.probes.talk.ProbeProtocol` that ends with the expected answer."""
+    """A :class:`~lvskeeper.probes.protocol.ProbeProtocol` that ends with the expected answer."""
 
     def __init__(self, exchange: Exchange) -> None:
         self.phase = Phase.STATUS

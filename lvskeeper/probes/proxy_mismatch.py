@@ -6,8 +6,8 @@ from msgspec.structs import replace
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, Exchange, Phase, Regex
 from lvskeeper.core.ipvs.types import DestKey
-from lvskeeper.probes.ask import run_checks
 from lvskeeper.probes.proxy_header import SIGNATURE
+from lvskeeper.probes.run_once import run_checks
 
 CLOSE_TIMEOUT: Final = 1.0
 """Seconds in which a server that does not know the header closes the connection."""

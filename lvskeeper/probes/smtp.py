@@ -26,7 +26,7 @@ class _Stage(Enum):
 
 @final
 class SmtpProtocol:
-    """A :class:`~lvskeeper.probes.talk.ProbeProtocol` with a mail server."""
+    """A :class:`~lvskeeper.probes.protocol.ProbeProtocol` with a mail server."""
 
     def __init__(self, helo: str) -> None:
         self.phase = Phase.STATUS

@@ -14,10 +14,10 @@ import msgspec
 from lvskeeper.core.health.spec import CheckSpec, Phase, Regex, Source, Tls
 from lvskeeper.probes.engine import FAILED, READ, WRITE, Engine, Flow
 from lvskeeper.probes.errors import ProbeError, timeout_detail
+from lvskeeper.probes.protocol import ProbeProtocol
 from lvskeeper.probes.proxy_header import header_for
 from lvskeeper.probes.regex_search import Searcher
 from lvskeeper.probes.sockets import open_socket
-from lvskeeper.probes.talk import ProbeProtocol
 from lvskeeper.probes.tcp_options import read_offer
 from lvskeeper.probes.tls import Contexts, TlsProtocol
 from lvskeeper.units import Address

@@ -13,7 +13,7 @@ from lvskeeper.core.health.spec import Phase, Tls
 from lvskeeper.probes.errors import ProbeError, one_line
 
 if TYPE_CHECKING:
-    from lvskeeper.probes.talk import ProbeProtocol
+    from lvskeeper.probes.protocol import ProbeProtocol
 
 _VERSIONS: Final = {
     "1.0": ssl.TLSVersion.TLSv1,
@@ -65,7 +65,7 @@ class Contexts:
 
 @final
 class TlsProtocol:
-    """A :class:`~lvskeeper.probes.talk.ProbeProtocol` that runs another one over TLS, in memory.
+    """A :class:`~lvskeeper.probes.protocol.ProbeProtocol` that runs another one over TLS, in memory.
 
     *name* is the server name to request.
     """

@@ -39,8 +39,8 @@ from lvskeeper.lab.netns import Namespace, inside, set_sysctls
 from lvskeeper.lab.pair import VIP4
 from lvskeeper.lab.synced import SyncedPair
 from lvskeeper.lab.topology import VIPS4, VIPS6, Laboratory, Plan, real_server
-from lvskeeper.probes.ask import run_checks
 from lvskeeper.probes.proxy_mismatch import UNEXPECTED, Mismatch, refuses_header
+from lvskeeper.probes.run_once import run_checks
 from lvskeeper.units import parse_address
 
 pytestmark = [

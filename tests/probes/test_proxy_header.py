@@ -8,7 +8,7 @@ import pytest
 from lvskeeper.core.health.spec import CheckKind, CheckSpec
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.specs.director_message import read_director
-from lvskeeper.probes.ask import run_checks
+from lvskeeper.probes.run_once import run_checks
 from lvskeeper.units import parse_address
 
 SERVICE = """virtual_server 192.0.2.1 {0} {{

@@ -9,7 +9,7 @@ from ipaddress import ip_address
 from typing import Final
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, HttpVersion, Source, Tls, Url
-from lvskeeper.probes.ask import run_checks
+from lvskeeper.probes.run_once import run_checks
 
 _NO_DIGEST: Final = "-"
 """No page has it, so the check itself names the digest that it would accept."""

@@ -24,7 +24,7 @@ from lvskeeper.kernel.netlink.tc_codec import INGRESS
 from lvskeeper.observe.events import vips as events
 from lvskeeper.observe.events.programs import ProgramsBypassed, ProgramsPassed
 from lvskeeper.observe.views.director import ProblemView
-from lvskeeper.probes.ask import run_checks
+from lvskeeper.probes.run_once import run_checks
 from lvskeeper.typing_compat import override
 
 MAX_CONCURRENT_PROBES: Final = 32
