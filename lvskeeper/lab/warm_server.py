@@ -33,11 +33,24 @@ PRELOADED: Final = (
 )  # fmt: skip
 """What every daemon needs."""
 LOADED_WHEN_IDLE: Final = (
-    "daemon.router.role", "daemon.compile.router", "daemon.compile.bfd", "daemon.compile.cluster",
-    "config.builder.vrrp", "config.builder.secrets", "config.lint.vrrp", "config.lint.bfd",
-    "config.lint.tracked_services", "daemon.bfd.role", "daemon.control.http_server", "cli.client",
-    "cli.commands.status", "cli.commands.explain", "cli.commands.reload", "lab.clients.survivors", "doctor.needs",
-)  # fmt: skip
+    "daemon.router.role",
+    "daemon.compile.router",
+    "daemon.compile.bfd",
+    "daemon.compile.cluster",
+    "config.builder.vrrp",
+    "config.builder.secrets",
+    "config.lint.vrrp",
+    "config.lint.bfd",
+    "config.lint.tracked_services",
+    "daemon.bfd.role",
+    "daemon.control.http_server",
+    "cli.client",
+    "cli.commands.status",
+    "cli.commands.explain",
+    "cli.commands.reload",
+    "lab.clients.survivors",
+    "doctor.needs",
+)
 """A fork imports all other modules itself, which only takes longer."""
 IDLE_DELAY: Final = 2.0
 """Seconds without a caller. An import makes the next caller wait."""

@@ -65,7 +65,7 @@ class Contexts:
 
 @final
 class TlsProtocol:
-    """A :class:`~lvskeeper.probes.protocol.ProbeProtocol` that runs another one over TLS, in memory.
+    """A :class:`.protocol.ProbeProtocol` that runs another one over TLS, in memory.
 
     *name* is the server name to request.
     """

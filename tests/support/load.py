@@ -4,8 +4,8 @@
 connections, each of which asks again after a pause, and opens 50 a second for one request each. It
 prints the score as a line of JSON each half second. :class:`Load` runs that in a namespace.
 
-:mod:`lvskeeper.lab.clients.traffic` records more about each request; this one is for an emulated machine,
-where its loop of plain sockets carries several times as many.
+:mod:`.clients.traffic` records more about each request; this one is for an
+emulated machine, where its loop of plain sockets carries several times as many.
 """
 
 import argparse

@@ -30,7 +30,7 @@ MEMBER: Final = ""
 """In place of a target: the element belongs to a set."""
 
 SWITCH: Final = "hold"
-"""The set that decides whether packets are held; see :mod:`lvskeeper.core.fullnat.takeover_hold`."""
+"""The set that decides whether packets are held; see :mod:`.fullnat.takeover_hold`."""
 
 FELLOW_MACS: Final = "fellow_mac"
 """The MAC addresses of other real servers; see :mod:`lvskeeper.core.fullnat.shared_machine`."""

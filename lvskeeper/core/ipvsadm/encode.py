@@ -1,4 +1,4 @@
-"""Encodes the requests of a command line, in the same form as :mod:`lvskeeper.core.ipvs.codec.encode`."""
+"""Encodes the requests of a command line, in the same form as :mod:`.codec.encode`."""
 
 from struct import Struct
 from typing import Final

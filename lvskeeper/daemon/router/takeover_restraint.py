@@ -1,4 +1,4 @@
-"""Postpones take-overs as :mod:`lvskeeper.core.vrrp.machine.restraint` decides, and collects its facts."""
+"""Postpones take-overs as :mod:`.machine.restraint` decides, and collects its facts."""
 
 import contextlib
 from typing import Final, final

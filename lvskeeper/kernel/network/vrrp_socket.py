@@ -317,7 +317,7 @@ class Membership(_Socket):
 
 @final
 class Sender(_Socket):
-    """Sends what :func:`lvskeeper.core.vrrp.wire.packet.encode` returns. Raises :class:`OperatorError`.
+    """Sends what :func:`.packet.encode` returns. Raises :class:`OperatorError`.
 
     Without an *interface* the route to a unicast peer decides.
     """
@@ -381,7 +381,7 @@ class Sender(_Socket):
 
 @final
 class SignedSender(_Socket):
-    """Sends what :func:`lvskeeper.core.vrrp.wire.packet.encode_signed` returns, with its IP header."""
+    """Sends what :func:`.packet.encode_signed` returns, with its IP header."""
 
     def __init__(self, interface: Interface | None) -> None:
         super().__init__(_open_sender(interface, 4, AH, header=True), interface)

@@ -1,7 +1,7 @@
 """Turns on, for some seconds, the rules that hold packets after a take-over.
 
 The switch is one element with a timeout per family, in the set ``hold`` of the director's table
-(see :mod:`lvskeeper.core.fullnat.takeover_hold`). One netlink transaction of some 40 microseconds adds
+(see :mod:`.fullnat.takeover_hold`). One netlink transaction of some 40 microseconds adds
 the elements, and the kernel removes them when they expire. The numbers are from
 ``linux/netfilter/nf_tables.h`` and ``nfnetlink.h``.
 """

@@ -45,7 +45,7 @@ class RulesetWatch:
             self._monitor = None
 
     async def changed(self, time_limit: float) -> bool:
-        """Return whether a transaction came since the last call; wait up to *time_limit* seconds."""
+        """Return whether a transaction came since the last call; wait up to *time_limit* for it."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(time_limit):
                 await self._changed.wait()

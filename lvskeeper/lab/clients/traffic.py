@@ -1,7 +1,7 @@
 """Sends requests continuously and records the result of each.
 
-``python -m lvskeeper.lab.clients.traffic --url http://198.51.100.1/ --rate 50`` opens a new connection for
-each request and prints a line of JSON when the request has ended. ``--url udp://198.51.100.1:53``
+``python -m lvskeeper.lab.clients.traffic --url http://198.51.100.1/ --rate 50`` opens a new
+connection for each request and prints a line of JSON when the request has ended. ``--url udp://198.51.100.1:53``
 sends datagrams. :class:`Traffic` runs this in a namespace and counts the results.
 """
 

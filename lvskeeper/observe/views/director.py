@@ -336,7 +336,7 @@ class ProbesView(Struct, frozen=True):
     seconds: float
     """Total duration."""
     lengths: tuple[int, ...]
-    """Number of probes by duration, in the buckets of :data:`lvskeeper.core.health.tally.BOUNDS`."""
+    """Number of probes by duration, in the buckets of :data:`.tally.BOUNDS`."""
     silent: int = 0
     """Probes with neither a response nor an error, where none is required."""
 

@@ -90,7 +90,7 @@ class AddressesElsewhere(Struct, frozen=True):
 
 @final
 class Postponed(Struct, frozen=True):
-    """The take-over that is due must wait *until* then; see :mod:`lvskeeper.core.vrrp.machine.restraint`."""
+    """The take-over that is due must wait *until* then; see :mod:`.machine.restraint`."""
 
     until: float
 

@@ -204,7 +204,7 @@ def encode_with_hmac(
 ) -> bytes:
     """Return the IP payload of an advert of an instance with ``auth_hmac``.
 
-    *sequence* comes from :func:`lvskeeper.core.vrrp.wire.auth_hmac.next_sequence`; all destinations of one
+    *sequence* comes from :func:`.auth_hmac.next_sequence`; all destinations of one
     advert share it. The mode ``receive-only`` sends no trailer. As in keepalived, the IPv4 checksum
     excludes the trailer; the IPv6 checksum includes it, because there the kernel computes it.
     Raises ``ValueError`` as :func:`encode` does.

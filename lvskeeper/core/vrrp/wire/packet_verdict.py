@@ -1,4 +1,4 @@
-"""Why a packet is rejected, or accepted with a note; :mod:`lvskeeper.core.vrrp.wire.validate` decides."""
+"""Why a packet is rejected, or accepted with a note; :mod:`.wire.validate` decides."""
 
 from enum import StrEnum
 from typing import final
