@@ -101,10 +101,10 @@ def under_keepalived_s_name(run_dir: Path | None = None) -> Installation:
 def parse_options(options: tuple[str, ...]) -> argparse.Namespace | None:
     """Return the *options* as ``run`` reads them; ``None`` if there are none, or invalid ones."""
     if options:
-        from lvskeeper.cli.commands import run
+        from lvskeeper.cli.run_options import add_run_options
 
         parser = argparse.ArgumentParser(add_help=False, exit_on_error=False)
-        run.add_arguments(parser)
+        add_run_options(parser)
         with contextlib.suppress(argparse.ArgumentError, SystemExit):
             return parser.parse_known_args(options)[0]
     return None

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from lvskeeper.cli.commands.check import add_reading
+from lvskeeper.cli.reading_options import add_reading
 from lvskeeper.daemon.runtime.saved_file import write_whole
 from lvskeeper.errors import ExitStatus, OperatorError
 

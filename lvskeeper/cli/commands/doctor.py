@@ -7,9 +7,9 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from lvskeeper.cli.commands.check import add_reading, load_options
 from lvskeeper.cli.defaults import DEFAULT_RUN_DIR
 from lvskeeper.cli.output import add_output, print_json, use_colors
+from lvskeeper.cli.reading_options import add_reading, load_options
 from lvskeeper.cli.service_view import DEFAULT, host_for
 from lvskeeper.errors import ExitStatus, OperatorError
 

@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING
 from msgspec.structs import asdict
 
 from lvskeeper.cli.client import Client
-from lvskeeper.cli.commands.check import add_file, add_reading, load_options
+from lvskeeper.cli.commands.check import add_file
 from lvskeeper.cli.defaults import add_state_dir, state_dir_of
+from lvskeeper.cli.reading_options import add_reading, load_options
 from lvskeeper.cli.service_view import host_for
 from lvskeeper.errors import ExitStatus, OperatorError
 

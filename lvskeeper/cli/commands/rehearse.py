@@ -8,9 +8,9 @@ import time
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
-from lvskeeper.cli.commands.check import add_leniency
 from lvskeeper.cli.defaults import DEFAULT_FILE
 from lvskeeper.cli.output import print_json
+from lvskeeper.cli.reading_options import add_leniency
 from lvskeeper.errors import ExitStatus
 from lvskeeper.units import format_count
 
