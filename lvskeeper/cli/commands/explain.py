@@ -1,13 +1,12 @@
 """``lvskeeper explain``: what a code of ``check`` means, and why something is in its state."""
 
 import argparse
-import json
 import sys
 import time
-from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from lvskeeper.cli.client import Client, add_run_dir
+from lvskeeper.cli.explain import read_examples
 from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.errors import ExitStatus, OperatorError
 
@@ -15,12 +14,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from lvskeeper.config.diagnostics.codes import Code
-    from lvskeeper.config.reference.codes import Example
     from lvskeeper.observe.status.explain import Explanation
     from lvskeeper.observe.views.director import VirtualView
     from lvskeeper.observe.views.snapshot import Snapshot
 
-EXAMPLES: Final = Path(__file__).parents[2] / "config" / "examples.json"
 KINDS: Final = {
     "vs": "virtual server",
     "rs": "real server",
@@ -162,19 +159,3 @@ def _explain_codes(codes: list[str], output: str) -> int:
     else:
         print("\n".join(explain(code, examples[code.number]) for code in found), end="")
     return status
-
-
-def read_examples() -> dict[str, "Example"]:
-    """Return the examples by code."""
-    examples: dict[str, Example] = json.loads(EXAMPLES.read_text())
-    return examples
-
-
-def _page() -> str:
-    from lvskeeper.config.reference.codes import render
-
-    return render(read_examples())
-
-
-if __name__ == "__main__":
-    sys.stdout.write(_page())

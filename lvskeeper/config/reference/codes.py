@@ -19,7 +19,7 @@ The errors and warnings of `lvskeeper check`, by code. `lvskeeper explain CODE` 
 An error rejects the file, a warning does not. To switch a warning off, add `warnings_off CODE ...`
 to `global_defs`, or use `--off CODE`.
 
-This page is generated (`python -m lvskeeper.cli.commands.explain`).
+This page is generated (`python -m lvskeeper.cli.explain`).
 """
 
 

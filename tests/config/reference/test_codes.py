@@ -10,7 +10,7 @@ from config.test_golden import NAMES, load_bad
 from support.memfiles import MemoryFiles
 from support.paths import ROOT
 
-from lvskeeper.cli.commands.explain import EXAMPLES, read_examples
+from lvskeeper.cli.explain import EXAMPLES, read_examples
 from lvskeeper.cli.main import main
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, printable
@@ -65,7 +65,7 @@ def test_the_page_is_up_to_date() -> None:
     if WRITE:
         PAGE.write_text(render(read_examples()))
     assert PAGE.read_text() == render(read_examples()), (
-        "python -m lvskeeper.cli.commands.explain > docs/diagnostics.md"
+        "python -m lvskeeper.cli.explain > docs/diagnostics.md"
     )
 
 

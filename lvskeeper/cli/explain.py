@@ -1,0 +1,27 @@
+"""The examples of the codes of ``check``; ``python -m lvskeeper.cli.explain`` prints their page."""
+
+import json
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from lvskeeper.config.reference.codes import Example
+
+EXAMPLES: Final = Path(__file__).parents[1] / "config" / "examples.json"
+
+
+def read_examples() -> dict[str, "Example"]:
+    """Return the examples by code."""
+    examples: dict[str, Example] = json.loads(EXAMPLES.read_text())
+    return examples
+
+
+def _page() -> str:
+    from lvskeeper.config.reference.codes import render
+
+    return render(read_examples())
+
+
+if __name__ == "__main__":
+    sys.stdout.write(_page())
