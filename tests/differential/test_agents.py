@@ -16,7 +16,8 @@ import time
 import pytest
 from support.waiting import until
 
-from lvskeeper.core.health.pool import Pool, Server
+from lvskeeper.core.health.pool import Pool
+from lvskeeper.core.health.pool_server import Server
 from lvskeeper.core.health.spec import Agent, CheckKind, CheckSpec, QuorumSpec
 from lvskeeper.daemon.director.checks.agent_check import probe_agent
 

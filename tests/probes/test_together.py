@@ -8,17 +8,17 @@ from support.http_servers import answer, http, serving, tcp
 from support.replacing import replace
 
 from lvskeeper.core.health.checker import Checker
-from lvskeeper.core.health.pool import (
-    Pool,
+from lvskeeper.core.health.pool import Pool
+from lvskeeper.core.health.pool_effects import (
     PoolEffect,
     ProbeFailed,
     QuorumGained,
     QuorumLost,
     QuorumPresent,
-    Server,
     ServerDown,
     ServerUp,
 )
+from lvskeeper.core.health.pool_server import Server
 from lvskeeper.core.health.schedule import Wheel
 from lvskeeper.core.health.spec import Phase, ProbeResult, QuorumSpec
 from lvskeeper.probes.runner import ProbeRunner

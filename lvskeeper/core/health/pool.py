@@ -16,208 +16,39 @@ not count for the quorum. A server that has served keeps its connections while t
 stays live with weight 0. The sorry server serves if no backup server is up either.
 """
 
-from collections.abc import Hashable, Iterable, Iterator, Mapping
-from math import inf
+from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType
-from typing import Final, Generic, TypeAlias, TypeVar, assert_never, final
+from typing import Final, Generic, final
 
 import msgspec
 
 from lvskeeper.core.health.agent import SILENCE, AgentState
-from lvskeeper.core.health.checker import (
-    CheckBroken,
-    CheckDown,
-    CheckEffect,
-    Checker,
-    CheckFailed,
-    CheckHeld,
-    CheckUp,
-    IllegalTransitionError,
+from lvskeeper.core.health.checker import CheckDown, Checker, CheckUp, IllegalTransitionError
+from lvskeeper.core.health.pool_effects import (
+    BackupsRest,
+    BackupsServe,
+    CheckUnknown,
+    K,
+    PoolEffect,
+    QuorumGained,
+    QuorumLost,
+    QuorumMissing,
+    QuorumPresent,
+    ServerUp,
+    WeightChanged,
+    server_effect,
+)
+from lvskeeper.core.health.pool_server import (
+    PoolServer,
+    Server,
+    all_up,
+    continued_checkers,
+    unique_checks,
 )
 from lvskeeper.core.health.schedule import first_delay, spread
-from lvskeeper.core.health.spec import CheckSpec, ProbeResult, QuorumSpec
-
-K = TypeVar("K", bound=Hashable)
+from lvskeeper.core.health.spec import ProbeResult, QuorumSpec
 
 MAX_WEIGHT: Final = 2**31 - 1
-
-
-@final
-class Server(msgspec.Struct, Generic[K], frozen=True):
-    """A real server of the pool. *key* is the caller's name for it, unique in the pool."""
-
-    key: K
-    weight: int = 1
-    checks: tuple[CheckSpec, ...] = ()
-    backup: bool = False
-
-
-@final
-class PoolServer(msgspec.Struct, eq=False, gc=False):
-    """A real server with its state, for reading only."""
-
-    configured: int
-    """Its weight in the configuration."""
-    checkers: tuple[Checker, ...]
-    up: bool
-    """Whether all its checks are up."""
-    weight: int
-    """Its weight while it serves, with the changes by its checks."""
-    since: float
-    """Since when it has been up, or down."""
-    backup: bool = False
-    served: bool = False
-    """Whether it has got clients since it came up; only known if there are backup servers."""
-    weighted_since: float = -inf
-    """When its weight last rose from 0."""
-
-    @property
-    def returned(self) -> float:
-        """Since when it has been up with a weight."""
-        return max(self.since, self.weighted_since)
-
-
-@final
-class ServerUp(msgspec.Struct, Generic[K], frozen=True):
-    """A real server may serve from now on; without a *result*, a reload has dropped its check."""
-
-    key: K
-    check: CheckSpec | None = None
-    result: ProbeResult | None = None
-
-
-@final
-class ServerDown(msgspec.Struct, Generic[K], frozen=True):
-    """A real server must stop serving; *result* is the reason, *attempts* the number of probes."""
-
-    key: K
-    check: CheckSpec
-    result: ProbeResult
-    attempts: int
-
-
-@final
-class ProbeFailed(msgspec.Struct, Generic[K], frozen=True):
-    """A failure that does not decide yet: number *attempt* of the *attempts* that are needed."""
-
-    key: K
-    check: CheckSpec
-    result: ProbeResult
-    attempt: int
-    attempts: int
-
-
-@final
-class ProbeBroken(msgspec.Struct, Generic[K], frozen=True):
-    """The director could not probe, so nothing is known about the server."""
-
-    key: K
-    check: CheckSpec
-    result: ProbeResult
-
-
-@final
-class ServerHeld(msgspec.Struct, Generic[K], frozen=True):
-    """A server would be up, but it flaps: its check must succeed for *seconds* more."""
-
-    key: K
-    check: CheckSpec
-    seconds: float
-
-
-@final
-class CheckUnknown(msgspec.Struct, Generic[K], frozen=True):
-    """A check had no result for *seconds*; its server stays as it is."""
-
-    key: K
-    check: CheckSpec
-    seconds: float
-
-
-@final
-class WeightChanged(msgspec.Struct, Generic[K], frozen=True):
-    """A check has given its server another weight."""
-
-    key: K
-    check: CheckSpec
-    before: int
-    weight: int
-
-
-@final
-class QuorumGained(msgspec.Struct, frozen=True):
-    """The live *weight* has reached the *needed* one."""
-
-    weight: int
-    needed: int
-    sorry: bool = True
-    """Whether this also ends the work of the sorry server, if there is one."""
-
-
-@final
-class QuorumLost(msgspec.Struct, frozen=True):
-    """The live *weight* is 0 or below *needed*."""
-
-    weight: int
-    needed: int
-    sorry: bool = True
-    """Whether the sorry server takes over, if there is one, and not the backup servers."""
-
-
-@final
-class QuorumPresent(msgspec.Struct, frozen=True):
-    """The pool starts with its quorum: its servers count as up until a check fails.
-
-    This is not a transition, but it is reported like one, as in keepalived.
-    """
-
-    weight: int
-    needed: int
-
-
-@final
-class QuorumMissing(msgspec.Struct, frozen=True):
-    """The pool starts below the *needed* weight, so the sorry server serves from the start.
-
-    This is not a transition, but with a sorry server it is reported like one, as in keepalived.
-    """
-
-    weight: int
-    needed: int
-    known: bool = False
-    """Whether an earlier director had already recorded this state."""
-
-
-@final
-class BackupsServe(msgspec.Struct, frozen=True):
-    """Backup servers replace the others: *down* of *servers* are down, or the quorum is lost."""
-
-    down: int
-    servers: int
-
-
-@final
-class BackupsRest(msgspec.Struct, frozen=True):
-    """The other servers serve again, or no backup server is up (then *up* is false)."""
-
-    up: bool
-
-
-PoolEffect: TypeAlias = (
-    ServerUp[K]
-    | ServerDown[K]
-    | ProbeFailed[K]
-    | ProbeBroken[K]
-    | ServerHeld[K]
-    | CheckUnknown[K]
-    | WeightChanged[K]
-    | QuorumGained
-    | QuorumLost
-    | QuorumPresent
-    | QuorumMissing
-    | BackupsServe
-    | BackupsRest
-)
 
 
 @final
@@ -294,7 +125,7 @@ class Pool(Generic[K]):
             places = places or spread(str(key))
             prior = priors.get(key)
             up, checkers, asks_agent = True, [], False
-            for spec in _unique(server.checks):
+            for spec in unique_checks(server.checks):
                 place, phase = next(places)
                 own, weight = prior, None
                 if spec.agent is not None:
@@ -432,8 +263,8 @@ class Pool(Generic[K]):
         for key, server in self._servers.items():
             before = old.servers.get(key)
             if before is not None:
-                server.checkers = _continued(server.checkers, before, now)
-                server.up = _all_up(server.checkers)
+                server.checkers = continued_checkers(server.checkers, before, now)
+                server.up = all_up(server.checkers)
                 server.served = before.served
                 server.weight, server.weighted_since = before.weight, before.weighted_since
                 if server.up is before.up:
@@ -486,10 +317,10 @@ class Pool(Generic[K]):
             effects.append(WeightChanged(key, checker.spec, before, server.weight))
         for effect in turned:
             if isinstance(effect, CheckUp | CheckDown):
-                if _all_up(server.checkers) is server.up:
+                if all_up(server.checkers) is server.up:
                     continue  # another check keeps the server's state
                 server.up, server.since, flipped = not server.up, now, True
-            effects.append(_of_server(key, checker.spec, effect))
+            effects.append(server_effect(key, checker.spec, effect))
         return effects + self._update(now) if flipped or changed else effects
 
     def _begin(self) -> None:
@@ -555,58 +386,3 @@ class Pool(Generic[K]):
         if self._backups_serve is before:
             return []
         return [BackupsServe(down, len(others)) if self._backups_serve else BackupsRest(ready)]
-
-
-def _of_server(key: K, spec: CheckSpec, effect: CheckEffect) -> PoolEffect[K]:
-    """Return the effect on the server for an effect of its check."""
-    match effect:
-        case CheckFailed(result=result, attempt=attempt, attempts=attempts):
-            return ProbeFailed(key, spec, result, attempt, attempts)
-        case CheckBroken(result=result):
-            return ProbeBroken(key, spec, result)
-        case CheckHeld(seconds=seconds):
-            return ServerHeld(key, spec, seconds)
-        case CheckUp(result=result):
-            return ServerUp(key, spec, result)
-        case CheckDown(result=result, attempts=attempts):
-            return ServerDown(key, spec, result, attempts)
-        case _:
-            assert_never(effect)
-
-
-def _unique(checks: tuple[CheckSpec, ...]) -> Iterable[CheckSpec]:
-    """Return the first of the *checks* with each target."""
-    if len(checks) < 2:
-        return checks  # the usual case, and a comparison of targets takes long
-    found: dict[CheckSpec, CheckSpec] = {}
-    for spec in checks:
-        found.setdefault(spec.target, spec)
-    return found.values()
-
-
-def _all_up(checkers: Iterable[Checker]) -> bool:
-    for checker in checkers:  # noqa: SIM110 - all() takes twice as long
-        if not checker.up:
-            return False
-    return True
-
-
-def _continued(
-    checkers: tuple[Checker, ...], before: PoolServer, now: float
-) -> tuple[Checker, ...]:
-    """Return *checkers* after a reload; those that the server had *before* continue."""
-    if [checker.spec for checker in checkers] == [checker.spec for checker in before.checkers]:
-        for fresh, old in zip(checkers, before.checkers, strict=True):
-            old.follow(fresh.spec, now)
-        return before.checkers  # the usual case, and a comparison of targets takes long
-    known = {checker.spec.target: checker for checker in before.checkers}
-    found = []
-    for checker in checkers:
-        if (same := known.get(checker.spec.target)) is not None:
-            same.follow(checker.spec, now)
-            found.append(same)
-        else:
-            if checker.spec.agent is None:
-                checker.prior = before.up
-            found.append(checker)
-    return tuple(found)

@@ -7,7 +7,8 @@ from typing import Final, Generic, NamedTuple, TypeVar, final
 
 from msgspec.structs import replace
 
-from lvskeeper.core.health.pool import PoolServer, Serving, Share
+from lvskeeper.core.health.pool import Serving, Share
+from lvskeeper.core.health.pool_server import PoolServer
 
 K = TypeVar("K", bound=Hashable)
 

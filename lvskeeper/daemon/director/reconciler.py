@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, final
 
-from lvskeeper.core.health.pool import PoolEffect
+from lvskeeper.core.health.pool_effects import PoolEffect
 from lvskeeper.core.ipvs.kernel_info import Timeouts
 from lvskeeper.core.ipvs.types import DestKey, Forward, ServiceKey
 from lvskeeper.daemon.director.access.client_access import ClientAccess

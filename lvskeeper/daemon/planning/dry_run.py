@@ -16,7 +16,8 @@ from typing import Final, assert_never, final
 import msgspec
 from msgspec.structs import replace
 
-from lvskeeper.core.health.pool import (
+from lvskeeper.core.health.pool import Serving
+from lvskeeper.core.health.pool_effects import (
     BackupsRest,
     BackupsServe,
     PoolEffect,
@@ -24,7 +25,6 @@ from lvskeeper.core.health.pool import (
     QuorumLost,
     ServerDown,
     ServerUp,
-    Serving,
 )
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.addresses.host_addresses import HostAddresses

@@ -2,14 +2,9 @@
 
 from dataclasses import dataclass, field
 
-from lvskeeper.core.health.pool import (
-    BackupsRest,
-    BackupsServe,
-    Pool,
-    PoolEffect,
-    QuorumLost,
-    Server,
-)
+from lvskeeper.core.health.pool import Pool
+from lvskeeper.core.health.pool_effects import BackupsRest, BackupsServe, PoolEffect, QuorumLost
+from lvskeeper.core.health.pool_server import Server
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, QuorumSpec
 from lvskeeper.units import Address
 

@@ -10,7 +10,8 @@ from lvskeeper.core.health.comparison import (
     Decision,
 )
 from lvskeeper.core.health.evidence import Evidence, is_served, last_checked
-from lvskeeper.core.health.pool import Pool, Server
+from lvskeeper.core.health.pool import Pool
+from lvskeeper.core.health.pool_server import Server
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, QuorumSpec
 from lvskeeper.units import parse_address
 

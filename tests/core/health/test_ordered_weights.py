@@ -1,6 +1,8 @@
 """Weights that an operator orders, against what checks and the quorum make of them."""
 
-from lvskeeper.core.health.pool import Pool, QuorumGained, QuorumLost, Server, Share
+from lvskeeper.core.health.pool import Pool, Share
+from lvskeeper.core.health.pool_effects import QuorumGained, QuorumLost
+from lvskeeper.core.health.pool_server import Server
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, QuorumSpec
 from lvskeeper.units import Address
 

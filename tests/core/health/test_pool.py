@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 from support.replacing import replace
 
 from lvskeeper.core.health.checker import IllegalTransitionError, State
-from lvskeeper.core.health.pool import (
+from lvskeeper.core.health.pool import Pool, Serving, Share, effective_quorum
+from lvskeeper.core.health.pool_effects import (
     CheckUnknown,
-    Pool,
     PoolEffect,
     ProbeBroken,
     ProbeFailed,
@@ -18,15 +18,12 @@ from lvskeeper.core.health.pool import (
     QuorumLost,
     QuorumMissing,
     QuorumPresent,
-    Server,
     ServerDown,
     ServerHeld,
     ServerUp,
-    Serving,
-    Share,
     WeightChanged,
-    effective_quorum,
 )
+from lvskeeper.core.health.pool_server import Server
 from lvskeeper.core.health.spec import (
     CheckKind,
     CheckSpec,

@@ -10,8 +10,8 @@ from support.health_page import cases, section
 from support.pages import assert_section
 from support.paths import ROOT
 
-from lvskeeper.core.health.pool import (
-    Pool,
+from lvskeeper.core.health.pool import Pool
+from lvskeeper.core.health.pool_effects import (
     PoolEffect,
     QuorumGained,
     QuorumLost,

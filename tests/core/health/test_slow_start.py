@@ -7,7 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from lvskeeper.core.health.pool import PoolServer, Serving, Share
+from lvskeeper.core.health.pool import Serving, Share
+from lvskeeper.core.health.pool_server import PoolServer
 from lvskeeper.core.health.slow_start import (
     MAX_SCALED_WEIGHT,
     STEPS,

@@ -3,7 +3,8 @@
 import pytest
 
 from lvskeeper.core.health.agent import SILENCE, read_agent
-from lvskeeper.core.health.pool import Pool, Server, Share
+from lvskeeper.core.health.pool import Pool, Share
+from lvskeeper.core.health.pool_server import Server
 from lvskeeper.core.health.slow_start import steps_of
 from lvskeeper.core.health.spec import (
     Agent,

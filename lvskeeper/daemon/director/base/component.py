@@ -7,7 +7,8 @@ from math import inf
 from pathlib import Path
 from typing import ClassVar, NamedTuple, Protocol
 
-from lvskeeper.core.health.pool import Pool, PoolEffect
+from lvskeeper.core.health.pool import Pool
+from lvskeeper.core.health.pool_effects import PoolEffect
 from lvskeeper.core.ipvs.dialect import Traits
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.specs.director import DirectorSpec

@@ -12,21 +12,18 @@ from msgspec import Struct
 
 from lvskeeper.core.fullnat.pools import Pool as LocalPool
 from lvskeeper.core.health.agent import AgentState
-from lvskeeper.core.health.pool import (
+from lvskeeper.core.health.pool import Pool, Serving, Share, effective_quorum
+from lvskeeper.core.health.pool_effects import (
     BackupsRest,
     BackupsServe,
-    Pool,
     PoolEffect,
     QuorumGained,
     QuorumLost,
-    Server,
     ServerDown,
     ServerUp,
-    Serving,
-    Share,
     WeightChanged,
-    effective_quorum,
 )
+from lvskeeper.core.health.pool_server import Server
 from lvskeeper.core.ipvs.overrides import NO_ORDERS, Orders
 from lvskeeper.core.ipvs.port_matching import kernel_names
 from lvskeeper.core.ipvs.types import (

@@ -20,7 +20,8 @@ import msgspec
 
 from lvskeeper.core.health.agent import AgentState
 from lvskeeper.core.health.checker import SILENT_INTERVALS, Checker
-from lvskeeper.core.health.pool import Pool, PoolEffect
+from lvskeeper.core.health.pool import Pool
+from lvskeeper.core.health.pool_effects import PoolEffect
 from lvskeeper.core.health.schedule import TICKS, Wheel, first_delay, start_span
 from lvskeeper.core.health.spec import (
     CheckKind,

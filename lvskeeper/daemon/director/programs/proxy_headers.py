@@ -12,7 +12,8 @@ from typing import Final, TypeAlias, final
 from msgspec.structs import replace
 
 from lvskeeper.core.fullnat.handshakes import OF_HEADERS
-from lvskeeper.core.health.pool import Pool, PoolEffect, ServerDown, ServerUp
+from lvskeeper.core.health.pool import Pool
+from lvskeeper.core.health.pool_effects import PoolEffect, ServerDown, ServerUp
 from lvskeeper.core.ipvs.types import DestKey, Protocol
 from lvskeeper.daemon.director.base.component import Director, Job
 from lvskeeper.daemon.director.base.desired_ipvs import server_key

@@ -11,7 +11,8 @@ from itertools import islice
 from typing import Final, final
 
 from lvskeeper.core.health.checker import Checker
-from lvskeeper.core.health.pool import Pool, PoolEffect, ProbeFailed, ServerDown
+from lvskeeper.core.health.pool import Pool
+from lvskeeper.core.health.pool_effects import PoolEffect, ProbeFailed, ServerDown
 from lvskeeper.core.health.spec import CheckSpec, ClientsWay, Phase
 from lvskeeper.core.health.vip_findings import comparisons, find_cause, is_about_vip
 from lvskeeper.core.ipvs.types import DestKey

@@ -6,11 +6,11 @@ from typing import Final, assert_never, final
 
 import msgspec
 
-from lvskeeper.core.health.pool import (
+from lvskeeper.core.health.pool import Pool, effective_quorum
+from lvskeeper.core.health.pool_effects import (
     BackupsRest,
     BackupsServe,
     CheckUnknown,
-    Pool,
     PoolEffect,
     ProbeBroken,
     ProbeFailed,
@@ -22,7 +22,6 @@ from lvskeeper.core.health.pool import (
     ServerHeld,
     ServerUp,
     WeightChanged,
-    effective_quorum,
 )
 from lvskeeper.core.health.spec import QuorumSpec
 from lvskeeper.core.ipvs.types import DestKey

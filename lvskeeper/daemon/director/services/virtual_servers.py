@@ -10,7 +10,8 @@ from typing import Final, NamedTuple, final
 from msgspec import Struct
 
 from lvskeeper.core.health.agent import AgentState
-from lvskeeper.core.health.pool import Pool, PoolEffect, Serving
+from lvskeeper.core.health.pool import Pool, Serving
+from lvskeeper.core.health.pool_effects import PoolEffect
 from lvskeeper.core.health.slow_start import STEPS, Load, WlcStart, reduce_weights, steps_of
 from lvskeeper.core.ipvs.overrides import Book, Orders
 from lvskeeper.core.ipvs.types import DestKey, ServiceKey

@@ -2,7 +2,8 @@ import pytest
 from msgspec.structs import replace
 from support.ipvs_entries import entry
 
-from lvskeeper.core.health.pool import Pool, QuorumLost
+from lvskeeper.core.health.pool import Pool
+from lvskeeper.core.health.pool_effects import QuorumLost
 from lvskeeper.core.health.spec import (
     CheckKind,
     CheckSpec,

@@ -5,7 +5,8 @@ import time
 import pytest
 
 from lvskeeper.core.health.checker import Checker
-from lvskeeper.core.health.pool import Pool, Server
+from lvskeeper.core.health.pool import Pool
+from lvskeeper.core.health.pool_server import Server
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, QuorumSpec, Tls
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.checks.certificate_expiry import (

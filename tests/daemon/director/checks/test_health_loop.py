@@ -15,16 +15,16 @@ from support.replacing import replace
 from support.waiting import LIMIT
 
 from lvskeeper.core.health.checker import State
-from lvskeeper.core.health.pool import (
+from lvskeeper.core.health.pool import Pool
+from lvskeeper.core.health.pool_effects import (
     CheckUnknown,
-    Pool,
     PoolEffect,
     QuorumLost,
-    Server,
     ServerDown,
     ServerUp,
     WeightChanged,
 )
+from lvskeeper.core.health.pool_server import Server
 from lvskeeper.core.health.schedule import TICKS
 from lvskeeper.core.health.spec import (
     CheckKind,
