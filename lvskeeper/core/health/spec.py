@@ -299,26 +299,7 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
         Checks with the same target are the same check: a reload that only changes times keeps the
         state.
         """
-        return CheckSpec(
-            self.kind,
-            self.address,
-            self.port,
-            source=self.source,
-            way=self.way,
-            urls=self.urls,
-            http_version=self.http_version,
-            user_agent=self.user_agent,
-            tls=self.tls,
-            script=self.script,
-            exchange=self.exchange,
-            agent=self.agent,
-            udp=self.udp,
-            dns=self.dns,
-            smtp=self.smtp,
-            file=self.file,
-            session=self.session,
-            proxy_header=self.proxy_header,
-        )
+        return msgspec.structs.replace(self, **_POLICY_DEFAULTS)
 
     @property
     def request(self) -> "CheckSpec":
@@ -392,6 +373,16 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
         # Thousands of names are made at a start, and `value` takes three times as long.
         name = f"{self.kind._value_} {format_endpoint(self.address, self.port)}"
         return name if self.way is None else f"{name} at {format_address(self.way.address)}"
+
+
+_POLICY: Final = frozenset({
+    "connect_timeout", "check_timeout", "delay_loop", "retry", "delay_before_retry", "warmup",
+    "alpha", "damping",
+})  # fmt: skip
+"""The fields of :class:`CheckSpec` that say when to probe. Each other one makes another check."""
+_POLICY_DEFAULTS: Final = {
+    name: getattr(CheckSpec(CheckKind.TCP, b"", 0), name) for name in _POLICY
+}
 
 
 @final

@@ -36,3 +36,14 @@ def test_longest_counts_every_request() -> None:
 @pytest.mark.parametrize("phase", Phase)
 def test_only_done_is_ok(phase: Phase) -> None:
     assert ProbeResult(phase).ok is (phase is Phase.DONE)
+
+
+@pytest.mark.parametrize("field", CheckSpec.__struct_fields__)
+def test_only_times_and_the_start_policy_leave_the_target_as_it_is(field):
+    policy = {
+        "connect_timeout", "check_timeout", "delay_loop", "retry", "delay_before_retry", "warmup",
+        "alpha", "damping",
+    }  # fmt: skip
+    spec = CheckSpec(CheckKind.TCP, bytes(4), 80)
+    changed = msgspec.structs.replace(spec, **{field: "another value"})
+    assert (changed.target == spec.target) is (field in policy)
