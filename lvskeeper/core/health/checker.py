@@ -207,7 +207,7 @@ class Checker(msgspec.Struct, eq=False, gc=False):
         if whole:
             self.phase = 1.0
 
-    def on_rest_over(self, now: float, due: float) -> None:
+    def on_resume(self, now: float, due: float) -> None:
         """End a pause of this check at *now*; the next probe starts by *due*."""
         self.updated = now
         if not self.in_flight:

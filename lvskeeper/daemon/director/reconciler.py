@@ -122,7 +122,9 @@ class Reconciler:
         self.health = HealthLoop(self._on_health, self.server_tcp_options.note, emit, agents.states)
         self.host = HostAddresses()
         self.addresses = LocalAddresses(emit, self.host, left.addresses, self._note_addresses)
-        self.vips = VipPlacement(emit, self.host, left.vips, self.health.rest, self._note_addresses)
+        self.vips = VipPlacement(
+            emit, self.host, left.vips, self.health.pause, self._note_addresses
+        )
         self.overrides = Overrides(emit, run_dir, state_dir)
         self.virtual_servers = VirtualServers(
             emit, self._notifier, self.overrides.book, agents.states

@@ -191,7 +191,7 @@ class DirectorRole:
         view: msgspec.Struct | int
         match request.question:
             case GetRecording():
-                view = await reconciler.health.flight()
+                view = await reconciler.health.history.flight()
             case ListOverrides():
                 view = await reconciler.overrides.view(None, reconciler.virtual_servers, now)
             case Override():
@@ -248,7 +248,9 @@ class DirectorRole:
 
         for component in reconciler.components:
             await reconciler.retrying.guarded(component.describe, partial(add, component))
-        return replace(view, refusals=reconciler.problems(), checks_late=reconciler.health.late)
+        return replace(
+            view, refusals=reconciler.problems(), checks_late=reconciler.health.lateness.seconds
+        )
 
     async def _hand_over(self, request: OrderHandover, by: str) -> HandoverProgressView:
         """Execute *request*; return when the kernel has it. Raises :class:`RequestError`."""

@@ -151,7 +151,7 @@ class DryRun:
         self._spec = DirectorSpec()
         self._health = HealthLoop(self._on_effects, lambda *_: None, emit)
         self._host = HostAddresses()
-        self._vips = VipPlacement(emit, self._host, (), self._health.rest, lambda: None)
+        self._vips = VipPlacement(emit, self._host, (), self._health.pause, lambda: None)
         self._notifier = DirectorNotifier(emit, lambda _mail: None)
         self._virtual_servers = VirtualServers(emit, self._notifier, OverrideFile(beside).load())
         self._sysctls = ManagedSysctls(emit)
@@ -288,7 +288,7 @@ class DryRun:
         body = msgspec.Raw(b"null")
         match request.question:
             case GetRecording():
-                body = msgspec.Raw(msgspec.json.encode(await self._health.flight()))
+                body = msgspec.Raw(msgspec.json.encode(await self._health.history.flight()))
             case ListOverrides():
                 body = msgspec.Raw(msgspec.json.encode(OverridesView(now, ())))
             case GetServed():

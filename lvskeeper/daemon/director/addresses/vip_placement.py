@@ -39,18 +39,18 @@ class VipPlacement:
         emit: Emit,
         host: HostAddresses,
         owned: Iterable[LocalAddressSpec],
-        on_rest: Callable[[frozenset[str]], None],
+        on_pause: Callable[[frozenset[str]], None],
         save: Callable[[], None],
     ) -> None:
         """*owned* are the addresses that an earlier director added; *save* stores :attr:`owned`.
 
-        *on_rest* gets the names of the virtual servers whose checks must pause.
+        *on_pause* gets the names of the virtual servers whose checks must pause.
         """
         self._emit = emit
         self._host = host
         # As in keepalived: a VRRP instance adds them where the daemon works, not beside IPVS.
         self._awaited = OutsideAddresses() if ipvs_is_separate() else host
-        self._on_rest = on_rest
+        self._on_pause = on_pause
         self._owned = OwnedAddresses(
             emit, host, owned, save, changed=vip_events.VipBound, refused=_refused
         )
@@ -178,7 +178,7 @@ class VipPlacement:
             for name in sorted(paused ^ self._paused):
                 self._emit(events.ChecksRest(name, name in paused))
             self._paused = paused
-            self._on_rest(paused)
+            self._on_pause(paused)
 
 
 def _refused(refusal: AddressRefusal) -> vip_events.VipBindFailed:

@@ -1,13 +1,11 @@
 """Runs the checks of all virtual servers: starts due probes, and reports the effects of results.
 
-Checks with the same request and timing share one target, even across virtual servers. It is probed
-once, and each check gets the result. The work per turn of the event loop is limited: the number of
-starts per tick, and a reload works in slices.
+A target is probed once, and each of its checks gets the result. The work per turn of the event loop
+is limited: a tick starts only some probes, and a reload works in slices.
 """
 
 import asyncio
-from collections import deque
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import asynccontextmanager
 from functools import partial
@@ -16,46 +14,43 @@ from math import inf
 from time import monotonic
 from typing import TYPE_CHECKING, Final, TypeAlias, final
 
-import msgspec
-
 from lvskeeper.core.health.agent import AgentState
 from lvskeeper.core.health.checker import SILENT_INTERVALS, Checker
 from lvskeeper.core.health.pool import Pool
 from lvskeeper.core.health.pool_effects import PoolEffect
 from lvskeeper.core.health.schedule import TICKS, Wheel, first_delay, start_span
-from lvskeeper.core.health.spec import (
-    CheckKind,
-    CheckSpec,
-    ClientsWay,
-    Phase,
-    ProbeResult,
-    TcpOffer,
-)
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, ClientsWay, ProbeResult, TcpOffer
 from lvskeeper.core.health.tally import ProbeTally
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.checks.agent_check import probe_agent
 from lvskeeper.daemon.director.checks.bfd_check import BfdProber
 from lvskeeper.daemon.director.checks.certificate_expiry import CertificateExpiry
 from lvskeeper.daemon.director.checks.incomplete_pages import IncompletePages
+from lvskeeper.daemon.director.checks.probe_history import GOOD, ProbeHistory
+from lvskeeper.daemon.director.checks.probe_lateness import ProbeLateness
+from lvskeeper.daemon.director.checks.probe_targets import (
+    STEPS,
+    Member,
+    Probe,
+    ProbeTargets,
+    Target,
+)
 from lvskeeper.daemon.director.checks.script_check import ScriptProber
 from lvskeeper.daemon.director.checks.shortages import Shortages
 from lvskeeper.daemon.ipc.bfd import SessionChanged
 from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.daemon.runtime.time_slice import TimeSlice, in_step
-from lvskeeper.observe.events.health import ChecksLate, ChecksOnTime, ClientRefused
+from lvskeeper.observe.events.health import ClientRefused
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.views.probe_records import DirectorFlight, ProbeRecord
 from lvskeeper.probes.closing import MAX_CLOSING
 from lvskeeper.probes.runner import MAX_PROBES, ProbeRunner
-from lvskeeper.units import Address, format_address, format_duration
+from lvskeeper.units import Address, format_address
 
 if TYPE_CHECKING:
     from lvskeeper.daemon.director.checks.file_check import FileProber
 
 MAX_STARTS: Final = 64
 """Most probes that wait for a turn of the event loop; the others stay due until there is room."""
-MAX_START_DELAY: Final = 2.0
-"""Seconds. If probes start later than that, there are too many."""
 PIECE: Final = 16
 """Probes that start between two readings of the clock."""
 TURN_TIMEOUT: Final = 0.004
@@ -66,56 +61,13 @@ OTHER_FILES: Final = 256 + MAX_CLOSING
 """Open files that the director needs apart from its running probes."""
 MAX_CHECKS_PER_SCAN: Final = 1000
 """Checks per search, in turn."""
-STEPS: Final = 64
-"""Checks that a reload handles between two readings of the clock."""
 CONNECTING: Final = frozenset({CheckKind.TCP, CheckKind.HTTP, CheckKind.SSL, CheckKind.SMTP})
 """Kinds of checks that notice whether a server refuses connections."""
 REFUSAL_CHECK_INTERVAL: Final = 1.0
 """Seconds between two checks of a server because of refused clients."""
-MAX_NOTED: Final = 4000
-"""Probes that the flight recorder remembers, and as many failed ones."""
-GOOD: Final = (Phase.DONE, Phase.SILENT)
-"""Ends of a probe that found no failure, of the server or of the director."""
 
-ProbeNote: TypeAlias = tuple[float, CheckSpec, ProbeResult]
 OnOffer: TypeAlias = Callable[[str, DestKey, TcpOffer], None]
 OnEffects: TypeAlias = Callable[[str, list[PoolEffect[DestKey]]], None]
-
-
-@final
-class Member(msgspec.Struct, eq=False, gc=False):
-    """One of the checks that share a target."""
-
-    name: str
-    """Name of the virtual server."""
-    key: DestKey
-    """The real server."""
-    pool: Pool[DestKey]
-    checker: Checker
-    age: int
-    """Number of the reload that *pool* belongs to."""
-
-
-@final
-class Target(msgspec.Struct, eq=False):
-    """One target, which is probed once for all its checks."""
-
-    spec: CheckSpec
-    members: list[Member]
-    age: int
-    """Number of the last reload that contains it."""
-    probe: "Probe | None" = None
-    """The running probe."""
-
-
-@final
-class Probe(msgspec.Struct, eq=False):
-    """One probe, and the checks that get its result."""
-
-    target: Target
-    members: list[Member]
-    age: int
-    """Number of the last reload that contained its target when it started."""
 
 
 @final
@@ -132,9 +84,7 @@ class HealthLoop:
         """Keep in *agents* what the agents say."""
         self._on_effects = on_effects
         self._on_offer = on_offer
-        self._pools: Mapping[str, Pool[DestKey]] = {}
-        self._targets: dict[CheckSpec, Target] = {}
-        self._age = 0
+        self._targets: Final = ProbeTargets()
         self._complete = True
         """Whether the targets have all checks of the pools; False during a reload."""
         self._wheel: Wheel[Target] = Wheel()
@@ -165,8 +115,7 @@ class HealthLoop:
         """Targets whose file has changed while their probe was running."""
         self._held: list[tuple[Probe, ProbeResult]] | None = None
         """Results that wait for the end of :meth:`hold`; ``None`` if they need not wait."""
-        self._latest: deque[ProbeNote] = deque(maxlen=MAX_NOTED)
-        self._bad: deque[ProbeNote] = deque(maxlen=MAX_NOTED)
+        self.history: Final = ProbeHistory()
         self.tally = ProbeTally()
         """Counters of all probes, by kind."""
         self._loop = asyncio.get_running_loop()
@@ -174,11 +123,9 @@ class HealthLoop:
         self._timer_at = inf
         self._last_tick = 0.0
         self._postponed = False
-        self._late_since = inf
-        self.late = 0.0
-        """Seconds by which probes start too late, while they cannot keep up; otherwise 0."""
-        self._unlooked: Iterator[Member] = iter(())
-        self._looking = self._loop.call_later(SILENCE_SCAN_INTERVAL, self._scan_for_silence)
+        self.lateness: Final = ProbeLateness(emit)
+        self._unscanned: Iterator[Member] = iter(())
+        self._scan_timer = self._loop.call_later(SILENCE_SCAN_INTERVAL, self._scan_for_silence)
 
     @asynccontextmanager
     async def hold(self) -> AsyncIterator[None]:
@@ -201,11 +148,11 @@ class HealthLoop:
             yield
         finally:
             self._postponed = False
-            targets = list(self._targets.values())
+            targets = list(self._targets.by_spec.values())
             await _spread([member.checker for target in targets for member in target.members])
             time_slice = TimeSlice()
             for number, target in enumerate(targets):
-                self._arrange(target)
+                self._schedule(target)
                 if number % STEPS == 0:
                     await time_slice.yield_if_used()
             self._arm()
@@ -215,28 +162,29 @@ class HealthLoop:
     ) -> None:
         """Continue with *pools*; probes of checks that no longer exist are cancelled.
 
-        Results reach *pools* at once. Then *at_once* is called, which may :meth:`rest` checks. The
+        Results reach *pools* at once. Then *at_once* is called, which may :meth:`pause` checks. The
         remaining work is done in slices.
         """
-        before, self._pools = self._pools, pools
+        before, self._targets.pools = self._targets.pools, pools
         self._runner.forget_files()
-        self._age += 1
+        self._targets.age += 1
         at_once()
         # A usual reload changes few of many pools. After a cancelled one, nothing is certain.
         same = {name for name, pool in pools.items() if self._complete and before.get(name) is pool}
         self._complete = False
-        changed = await self._part(same)
-        fresh = await self._gather(before, same, changed)
+        changed = await self._targets.remove_checks(same)
+        fresh, files = await self._targets.add_checks(before, same, changed)
+        self._follow_files(files)
         if not self._postponed:
             await _spread(fresh)
         time_slice = TimeSlice()
         for number, target in enumerate(changed):
             if not target.members:
-                del self._targets[target.spec]
+                del self._targets.by_spec[target.spec]
                 self._wheel.remove(target)
                 self._again.discard(target)
             elif not self._postponed:
-                self._arrange(target)
+                self._schedule(target)
             if number % STEPS == 0:
                 await time_slice.yield_if_used()
         self._complete = True
@@ -246,54 +194,12 @@ class HealthLoop:
         self._by_address, self._hurried = {}, {}
         self._arm()
 
-    async def _part(self, same: AbstractSet[str]) -> dict[Target, None]:
-        """Remove the checks of all but the *same* virtual servers; return the changed targets."""
-        changed: dict[Target, None] = {}
-        time_slice = TimeSlice()
-        for number, target in enumerate(list(self._targets.values())):
-            members = [member for member in target.members if member.name in same]
-            if len(members) < len(target.members):
-                target.members = members
-                changed[target] = None
-            target.age = self._age
-            if number % STEPS == 0:
-                await time_slice.yield_if_used()
-        return changed
-
-    async def _gather(
-        self,
-        before: Mapping[str, Pool[DestKey]],
-        same: AbstractSet[str],
-        changed: dict[Target, None],
-    ) -> list[Checker]:
-        """Add the checks of all but the *same* virtual servers to their targets.
-
-        The targets are added to *changed*. Returns the checks that are new since *before*.
-        """
-        fresh: list[Checker] = []
-        files: list[CheckSpec] = []
-        time_slice = TimeSlice()
-        for name, pool in self._pools.items():
-            old = before.get(name)
-            for number, (key, checker) in enumerate(pool.checkers):
-                if number % STEPS == 0:
-                    await time_slice.yield_if_used()
-                if checker.spec.file is not None:
-                    files.append(checker.spec)
-                if name in same:
-                    continue
-                changed[self._join(Member(name, key, pool, checker, self._age))] = None
-                # Several reloads in a row must not postpone the first probe again and again.
-                if checker.fresh and (old is None or not old.has(key, checker)):
-                    fresh.append(checker)
-        self._follow_files(files)
-        return fresh
-
     def _abandon_probes(self) -> None:
         """Cancel the probes that no check waits for."""
         for probe in self._runner.started():
             if not any(
-                (member.age == self._age or self._renew(member)) and member.checker.in_flight
+                (member.age == self._targets.age or self._targets.renew(member))
+                and member.checker.in_flight
                 for member in probe.members
             ):
                 probe.target.probe = None
@@ -307,7 +213,7 @@ class HealthLoop:
         """Use *marks* for checks that reach real servers at the virtual address."""
         self._runner.use_marks(marks)
 
-    def rest(self, names: frozenset[str]) -> None:
+    def pause(self, names: frozenset[str]) -> None:
         """Pause the checks of the virtual servers *names*, and resume the others.
 
         The state of their servers stays. Running probes continue.
@@ -315,11 +221,11 @@ class HealthLoop:
         ended, begun = self._paused - names, names - self._paused
         self._paused = names
         now = monotonic()
-        for name in begun & self._pools.keys():
-            for _, checker in self._pools[name].checkers:
-                if (target := self._targets.get(checker.spec.request)) is not None:
-                    self._arrange(target)
-        resumed = [self._pools[name] for name in ended & self._pools.keys()]
+        for name in begun & self._targets.pools.keys():
+            for _, checker in self._targets.pools[name].checkers:
+                if (target := self._targets.by_spec.get(checker.spec.request)) is not None:
+                    self._schedule(target)
+        resumed = [self._targets.pools[name] for name in ended & self._targets.pools.keys()]
         count = sum(1 for pool in resumed for _ in pool.checkers)
         for pool in resumed:
             for key, checker in pool.checkers:
@@ -327,45 +233,27 @@ class HealthLoop:
                 spec, place = checker.spec, checker.place
                 first = first_delay(spec, place, serving=pool.servers[key].up)
                 spread = place * start_span(count, spec.delay_loop)
-                checker.on_rest_over(now, now + max(first, spread))
-                if (target := self._targets.get(spec.request)) is not None:
-                    self._arrange(target)
+                checker.on_resume(now, now + max(first, spread))
+                if (target := self._targets.by_spec.get(spec.request)) is not None:
+                    self._schedule(target)
         self._arm()
 
     async def close(self) -> None:
         """Stop probing."""
         if self._timer is not None:
             self._timer.cancel()
-        self._looking.cancel()
+        self._scan_timer.cancel()
         if self._files is not None:
             self._files.close()  # first, because its reports start probes
         await self._runner.close()
         await self._scripts.close()
 
-    def _join(self, member: Member) -> Target:
-        """Add *member* to the checks of its target, and return the target."""
-        key = member.checker.spec.request
-        target = self._targets.get(key)
-        if target is None:
-            target = self._targets[key] = Target(key, [member], self._age)
-        else:
-            target.members.append(member)
-        return target
-
-    def _renew(self, member: Member) -> bool:
-        """Update *member*, which is from before a reload; return whether its check still exists."""
-        pool = self._pools.get(member.name)
-        if pool is None or not pool.has(member.key, member.checker):
-            return False
-        member.pool, member.age = pool, self._age
-        return True
-
-    def _arrange(self, target: Target) -> float:
+    def _schedule(self, target: Target) -> float:
         """Schedule *target* for the time when the first of its checks is due; return that time."""
         due = inf
         for member in target.members:
             if (
-                (member.age == self._age or self._renew(member))
+                (member.age == self._targets.age or self._targets.renew(member))
                 and member.checker.due < due
                 and member.name not in self._paused
             ):
@@ -407,7 +295,7 @@ class HealthLoop:
     def _start(self, target: Target, now: float) -> None:
         started = []
         for member in target.members:
-            if member.age != self._age and not self._renew(member):
+            if member.age != self._targets.age and not self._targets.renew(member):
                 continue
             checker = member.checker
             if not checker.in_flight and member.name not in self._paused:
@@ -416,13 +304,9 @@ class HealthLoop:
         if target.probe is not None:
             target.probe.members += started  # checks that become due meanwhile get its result, too
         elif started:
-            # Not self._age: a reload in progress may still move its checks to another target.
+            # Not self._targets.age: a reload in progress may still move its checks to another target.
             probe = target.probe = Probe(target, started, target.age)
             self._runner.start(probe, target.spec)
-
-    async def flight(self) -> DirectorFlight:
-        """Return the remembered probes, without blocking the event loop."""
-        return DirectorFlight(await _records(self._latest), await _records(self._bad))
 
     def _on_result(self, probe: Probe, result: ProbeResult) -> None:
         if self._held is not None:
@@ -434,13 +318,10 @@ class HealthLoop:
         if result.phase not in GOOD:
             result = self.shortages.classify(target.spec, result, now)
         self.tally.note(target.spec.kind, result)
-        note = (now, target.spec, result)
-        self._latest.append(note)
-        if result.phase not in GOOD:
-            self._bad.append(note)
+        self.history.note(target.spec, result, now)
         reported = self._distribute(probe, result, now)
-        if probe.age == self._age or self._targets.get(target.spec) is target:
-            due = self._arrange(target)
+        if probe.age == self._targets.age or self._targets.by_spec.get(target.spec) is target:
+            due = self._schedule(target)
             if target in self._again:
                 self._again.discard(target)
                 self._wheel.add(target, now)
@@ -456,7 +337,7 @@ class HealthLoop:
         """Give *result* to all checks of *probe*; return the effects by virtual server."""
         reported = []
         for member in probe.members:
-            if member.age != self._age and not self._renew(member):
+            if member.age != self._targets.age and not self._targets.renew(member):
                 continue
             checker = member.checker
             if not checker.in_flight:
@@ -466,15 +347,15 @@ class HealthLoop:
             ):
                 reported.append((member.name, effects))
             if result.offer is not None or result.expires is not None or result.remark:
-                self._note(member, result)
-            if probe.age != self._age:
-                moved = self._targets.get(member.checker.spec.request)
+                self._pass_on_extras(member, result)
+            if probe.age != self._targets.age:
+                moved = self._targets.by_spec.get(member.checker.spec.request)
                 if moved is not None and moved is not probe.target:
-                    self._arrange(moved)  # a reload has changed the check's timing
+                    self._schedule(moved)  # a reload has changed the check's timing
                     self._arm()
         return reported
 
-    def _note(self, member: Member, result: ProbeResult) -> None:
+    def _pass_on_extras(self, member: Member, result: ProbeResult) -> None:
         """Pass on the results of a probe that do not concern the server's health."""
         key = member.key
         # A check may connect to another host than the real server.
@@ -510,7 +391,7 @@ class HealthLoop:
     def on_refusal(self, address: Address) -> None:
         """Make the checks of the server *address* due, because it has refused clients."""
         if not self._by_address:
-            for target in self._targets.values():
+            for target in self._targets.by_spec.values():
                 if target.spec.kind in CONNECTING:
                     self._by_address.setdefault(target.spec.address, []).append(target)
         now = monotonic()
@@ -532,7 +413,7 @@ class HealthLoop:
 
     def _make_due(self, concerns: Callable[[CheckSpec], bool]) -> None:
         now = monotonic()
-        for target in self._targets.values():
+        for target in self._targets.by_spec.values():
             if not concerns(target.spec):
                 continue
             if target in self._wheel:
@@ -544,13 +425,13 @@ class HealthLoop:
     def _scan_for_silence(self) -> None:
         """Report checks that have had no result for long; a limited number per call."""
         now = monotonic()
-        self._note_lateness(now)
-        looked = list(islice(self._unlooked, MAX_CHECKS_PER_SCAN))
-        if not looked:
-            targets = list(self._targets.values())
-            self._unlooked = chain.from_iterable(target.members for target in targets)
-        for member in looked:
-            if member.age != self._age and not self._renew(member):
+        self.lateness.note(0.0 if self._postponed else now - self._wheel.next_due(), now)
+        batch = list(islice(self._unscanned, MAX_CHECKS_PER_SCAN))
+        if not batch:
+            targets = list(self._targets.by_spec.values())
+            self._unscanned = chain.from_iterable(target.members for target in targets)
+        for member in batch:
+            if member.age != self._targets.age and not self._targets.renew(member):
                 continue
             if now - member.checker.updated <= SILENT_INTERVALS * member.checker.spec.delay_loop:
                 continue  # nearly every check has had a result lately
@@ -558,23 +439,9 @@ class HealthLoop:
                 continue
             if effects := member.pool.on_silence(member.key, member.checker, now):
                 self._on_effects(member.name, effects)
-        self._looking = self._loop.call_later(
+        self._scan_timer = self._loop.call_later(
             in_step(SILENCE_SCAN_INTERVAL, now), self._scan_for_silence
         )
-
-    def _note_lateness(self, now: float) -> None:
-        """Report that probes cannot keep up; after a single stall they soon do."""
-        late = 0.0 if self._postponed else now - self._wheel.next_due()
-        if late < (MAX_START_DELAY / 2 if self.late else MAX_START_DELAY):
-            if self.late:
-                self._emit(ChecksOnTime())
-            self.late, self._late_since = 0.0, inf
-            return
-        self._late_since = min(self._late_since, now)
-        if now - self._late_since > MAX_START_DELAY:
-            if not self.late:
-                self._emit(ChecksLate(format_duration(late)))
-            self.late = late
 
 
 def room_for_probes() -> int:
@@ -593,21 +460,3 @@ async def _spread(fresh: Sequence[Checker]) -> None:
             checker.defer(now + checker.place * span, whole=span == loop)
         if number % STEPS == 0:
             await time_slice.yield_if_used()
-
-
-async def _records(notes: Iterable[ProbeNote]) -> tuple[ProbeRecord, ...]:
-    time_slice = TimeSlice()
-    made = []
-    for at, spec, result in list(notes):
-        made.append(
-            ProbeRecord(
-                at,
-                str(spec),
-                result.phase in GOOD,
-                result.phase.value,
-                result.detail,
-                result.elapsed,
-            )
-        )
-        await time_slice.yield_if_used()
-    return tuple(made)

@@ -103,7 +103,7 @@ class ServiceCookies(Component):
             await self._xdp.load(now)
         else:
             self._offloaded = []
-            self._xdp.rest()
+            self._xdp.pause()
         self._update_xdp()
 
     def _update_xdp(self) -> None:

@@ -56,7 +56,7 @@ class XdpAnswers:
                 found[reason] = events.XdpUnavailable(reason)
             self._report("", found)
 
-    def rest(self) -> None:
+    def pause(self) -> None:
         """Forget the problems, because no flood needs XDP now."""
         self._problems, self._next_try = ReportedProblems[events.XdpUnavailable](), 0.0
 

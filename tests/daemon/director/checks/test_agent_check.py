@@ -79,7 +79,7 @@ async def test_silence_is_no_opinion_and_words_outlive_reloads_and_restarts(
         ]
 
     async def after_silence():
-        await here.until(lambda: "refused" in str(here.director._reconciler.health._latest))
+        await here.until(lambda: "refused" in str(here.director._reconciler.health.history._latest))
         return weights()
 
     text = (

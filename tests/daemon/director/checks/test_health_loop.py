@@ -38,6 +38,7 @@ from lvskeeper.core.health.spec import (
 )
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.checks import health_loop as health
+from lvskeeper.daemon.director.checks import probe_lateness, probe_targets
 from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.ipc.bfd import SessionChanged, SessionStatus
 from lvskeeper.units import parse_address
@@ -200,13 +201,13 @@ async def test_many_that_rested_make_no_herd_when_they_go_on() -> None:
     async with running() as (loop, _):
         spec = replace(tcp(1), delay_loop=60.0)
         pool = pool_of(*(replace(spec, connect_timeout=5 + n / 1000) for n in range(3000)))
-        loop.rest(frozenset("a"))
+        loop.pause(frozenset("a"))
         await loop.replace({"a": pool})
         now = asyncio.get_running_loop().time()
         for key, checker in pool.checkers:
             checker.on_start(now - 100)
             pool.on_result(key, checker, ProbeResult(Phase.DONE), now - 100)
-        loop.rest(frozenset())
+        loop.pause(frozenset())
         tenths = Counter(int((tick / TICKS - now) * 10) for tick in loop._wheel._ticks.values())
         assert tenths.total() == 3000
         assert max(tenths.values()) < 2 * 100
@@ -219,11 +220,11 @@ async def test_who_goes_on_does_not_put_off_the_probe_of_others() -> None:
     async with running() as (loop, _):
         spec = replace(tcp(1), delay_loop=60.0)
         pools = {name: pool_of(*(replace(spec, port=1 + n) for n in range(20))) for name in "ab"}
-        loop.rest(frozenset("a"))
+        loop.pause(frozenset("a"))
         await loop.replace(pools)
         before = dict(loop._wheel._ticks)
         time.sleep(0.05)  # noqa: ASYNC251 - so that none of them is started meanwhile
-        loop.rest(frozenset())
+        loop.pause(frozenset())
         after = loop._wheel._ticks
         assert all(after[target] <= tick for target, tick in before.items())
 
@@ -237,7 +238,7 @@ async def test_after_a_stall_no_turn_starts_more_than_its_share(
         pool = pool_of(*(tcp(port, limit=5 + n / 10) for n in range(20)))
         start = loop._runner.start
 
-        def noted(probe: health.Probe, spec: CheckSpec) -> None:
+        def noted(probe: probe_targets.Probe, spec: CheckSpec) -> None:
             turns[loop._last_tick] += 1
             start(probe, spec)
 
@@ -276,7 +277,7 @@ async def test_a_look_at_checks_that_share_a_probe_is_short_and_passes_over_none
 
     def note(name: str, effects: list[PoolEffect[DestKey]]) -> None:
         if any(isinstance(effect, CheckUnknown) for effect in effects):
-            looks[loop._looking.when()] += 1
+            looks[loop._scan_timer.when()] += 1
             names.add(name)
 
     loop = HealthLoop(note, lambda *_: None, lambda _: None)
@@ -319,7 +320,7 @@ async def test_no_change_of_a_file_is_missed(tmp_path: Path) -> None:
             await until_weight(5 + value)
         await until(lambda: not checker.in_flight)
         # The probe has looked, its result is on its way, and the number changes again.
-        (target,) = loop._targets.values()
+        (target,) = loop._targets.by_spec.values()
         loop._start(target, asyncio.get_running_loop().time())
         loop._wheel.remove(target)
         loop._on_file(str(number))
@@ -359,17 +360,17 @@ async def test_checks_pause_unless_another_pool_needs_them_and_resume_afterwards
         await loop.replace(pools)
         ((_, first),) = pools["a"].checkers
         await until(lambda: first.last)
-        loop.rest(frozenset("a"))
+        loop.pause(frozenset("a"))
         await until(lambda: not first.in_flight)
         last, count = first.last, len(times)
         await until(lambda: len(times) > count + 3)  # the other one is asked still
         assert first.last is last
-        loop.rest(frozenset("ab"))
+        loop.pause(frozenset("ab"))
         await until(lambda: not loop._runner.running)
         count = len(times)
         await asyncio.sleep(0.3)
         assert len(times) == count
-        loop.rest(frozenset())
+        loop.pause(frozenset())
         await until(lambda: first.last is not last)
     assert emitted == []
 
@@ -401,6 +402,7 @@ async def test_a_probe_that_is_due_while_a_reload_is_under_way_just_starts(
         checks = [replace(http(port), port=port, delay_loop=0.05 + n / 1000) for n in range(20)]
         with monkeypatch.context() as patched:
             patched.setattr(health, "TimeSlice", Long)
+            patched.setattr(probe_targets, "TimeSlice", Long)
             pools = {str(number): pool_of(check) for number, check in enumerate(checks)}
             await loop.replace({"0": pools["0"]})
             await loop.replace(pools)
@@ -419,10 +421,11 @@ async def test_a_reload_after_a_cancelled_one_has_each_check_once(
         await loop.replace({"a": pools["a"], "b": pools["b"]})
         with monkeypatch.context() as patched:
             patched.setattr(health, "TimeSlice", Cancelled)
+            patched.setattr(probe_targets, "TimeSlice", Cancelled)
             with pytest.raises(asyncio.CancelledError):
                 await loop.replace({"b": pools["b"], "c": pools["c"]})
         await loop.replace({"b": pools["b"], "c": pools["c"]})
-        (target,) = loop._targets.values()
+        (target,) = loop._targets.by_spec.values()
         assert [member.name for member in target.members] == ["b", "c"]
 
 
@@ -449,15 +452,22 @@ async def test_a_probe_that_starts_amid_a_reload_is_not_the_last_of_a_check_with
         pools = pools | {"b": carried(pools["b"], replace(check, delay_loop=0.2))}
         with monkeypatch.context() as patched:
             patched.setattr(health, "TimeSlice", UntilItRuns)
+            patched.setattr(probe_targets, "TimeSlice", UntilItRuns)
             await loop.replace(pools)
         ((_, second),) = pools["b"].checkers
         assert second.in_flight
         await until(lambda: not second.in_flight)
         last = second.last
         await until(lambda: second.last is not last)
-        assert {target.spec.delay_loop for target in loop._targets.values()} == {0.2, 0.25, 30}
-        assert all(target in loop._wheel or target.probe for target in loop._targets.values())
-        assert len(loop._wheel) + loop._runner.running <= len(loop._targets)
+        assert {target.spec.delay_loop for target in loop._targets.by_spec.values()} == {
+            0.2,
+            0.25,
+            30,
+        }
+        assert all(
+            target in loop._wheel or target.probe for target in loop._targets.by_spec.values()
+        )
+        assert len(loop._wheel) + loop._runner.running <= len(loop._targets.by_spec)
 
 
 async def test_probes_are_counted_once_and_kept_for_a_recording() -> None:
@@ -565,15 +575,15 @@ async def test_no_probe_starts_before_the_first_table():
 
 
 async def test_checks_that_cannot_keep_up_are_late_and_reported_once(monkeypatch):
-    monkeypatch.setattr(health, "MAX_START_DELAY", 0.1)
+    monkeypatch.setattr(probe_lateness, "MAX_START_DELAY", 0.1)
     monkeypatch.setattr(health, "SILENCE_SCAN_INTERVAL", 0.02)
     events = []
     async with serving(answer(b"")) as port, running() as (loop, emitted):
-        loop._emit = events.append
+        loop.lateness._emit = events.append
         with monkeypatch.context() as busy:
             busy.setattr(health.ProbeRunner, "backlog", health.MAX_STARTS)
             await loop.replace({"a": pool_of(tcp(port))})
-            await until(lambda: loop.late > 0.3)
-        await until(lambda: not loop.late)
+            await until(lambda: loop.lateness.seconds > 0.3)
+        await until(lambda: not loop.lateness.seconds)
     assert [event.NAME for event in events] == ["checks_late", "checks_on_time"]
     assert not any(isinstance(effect, ServerDown) for _, effect in emitted)
