@@ -19,6 +19,7 @@ from lvskeeper.core.ipvs.diff import diff
 from lvskeeper.core.ipvs.overrides import Orders
 from lvskeeper.core.ipvs.types import DestKey, Forward, ServiceKey
 from lvskeeper.daemon.director.access.access_table import policy_of, read_names
+from lvskeeper.daemon.director.base.desired_addresses import bound_vips, placed_lips, unwanted_lips
 from lvskeeper.daemon.director.base.desired_ipvs import (
     Prior,
     entries,
@@ -120,7 +121,7 @@ def plan(
 
 def _present(spec: DirectorSpec, owned: OwnedState) -> frozenset[PlacedAddress]:
     """Return the addresses of this machine; empty if the daemon does not need any of them."""
-    placed = any(item.device for pool in spec.pools for item in pool.addresses)
+    placed = placed_lips(spec.pools)
     bound = any(virtual.vip_device for virtual in spec.virtual_servers)
     direct = any(
         server.forward is Forward.DR
@@ -143,10 +144,9 @@ def _served(spec: DirectorSpec, health: Health) -> set[ServiceKey]:
 
 def _bound(spec: DirectorSpec, health: Health) -> set[PlacedAddress]:
     return {
-        (address, virtual.vip_device)
+        place
         for virtual in spec.virtual_servers
-        if virtual.vip_device and health[virtual.name][1]
-        for address in virtual.addresses
+        for place in bound_vips(virtual, served=health[virtual.name][1])
     }
 
 
@@ -229,18 +229,13 @@ async def _read_ruleset() -> Content | None:
 def _addresses(
     spec: DirectorSpec, owned: OwnedState, present: frozenset[PlacedAddress]
 ) -> Iterator[Change]:
-    wanted = {
-        (item.address, item.device) for pool in spec.pools for item in pool.addresses if item.device
-    }
+    wanted = set(placed_lips(spec.pools))
     managed: set[PlacedAddress] = {(item.address, item.device) for item in owned.addresses}
     for address, device in sorted(wanted - present):
         yield Change(
             f"add local address {format_address(address)} on {device}", Effect.NOTHING, "addresses"
         )
-    # If a pool names an address without its device, the administrator manages that address.
-    kept = {item.address for pool in spec.pools for item in pool.addresses if not item.device}
-    for address, device in sorted(managed & present - wanted):
-        if address in kept:
-            continue
+    unused, moved = unwanted_lips(spec.pools, managed & present)
+    for address, device in sorted(unused | moved):
         text = f"delete local address {format_address(address)} on {device} once it is idle"
         yield Change(text, Effect.NOTHING, "addresses")

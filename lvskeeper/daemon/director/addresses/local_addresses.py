@@ -16,6 +16,7 @@ from lvskeeper.daemon.director.addresses.host_addresses import (
     HostAddresses,
     OwnedAddresses,
 )
+from lvskeeper.daemon.director.base.desired_addresses import placed_lips, unwanted_lips
 from lvskeeper.daemon.specs.director import LocalAddressSpec, PoolSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack.client import ConntrackClient
@@ -90,7 +91,7 @@ class LocalAddresses:
         Call it regularly: that also restores LIPs that other programs removed. A refusal of the
         kernel is reported, and does not affect the other LIPs.
         """
-        await self._owned.add(_placed(pools))
+        await self._owned.add(placed_lips(pools))
 
     async def release_others(self, pools: Iterable[PoolSpec], *, countable: bool = True) -> None:
         """Start the removal of owned LIPs that are no longer in *pools*; see :meth:`remove_unused`.
@@ -99,16 +100,11 @@ class LocalAddresses:
         without a device stays. *countable* is ``False`` on FULLNAT kernels.
         """
         self._countable = countable
-        every = list(pools)
-        placed = set(_placed(every))
-        used = {item.address for pool in every for item in pool.addresses}
-        there = {address for address, _ in placed}
+        configured = list(pools)
         async with self._lock:
-            owned = self._owned.places
-            self._leaving = {
-                item: self._leaving.get(item) for item in sorted(owned) if item[0] not in used
-            }
-            await self._remove(item for item in owned - placed if item[0] in there)
+            unused, moved = unwanted_lips(configured, self._owned.places)
+            self._leaving = {place: self._leaving.get(place) for place in sorted(unused)}
+            await self._remove(moved)
 
     async def remove_unused(self) -> None:
         """Remove leaving LIPs that have no connections any more, or have waited too long.
@@ -165,10 +161,6 @@ def _changed(address: str, device: str, change: AddressChange) -> events.LocalAd
 def _refused(refusal: AddressRefusal) -> events.LocalAddressFailed:
     reason = ": ".join(filter(None, (refusal.reason, refusal.hint)))
     return events.LocalAddressFailed(format_address(refusal.address), refusal.device, reason)
-
-
-def _placed(pools: Iterable[PoolSpec]) -> list[PlacedAddress]:
-    return [(item.address, item.device) for pool in pools for item in pool.addresses if item.device]
 
 
 def _count(address: Address, limit: int) -> int:

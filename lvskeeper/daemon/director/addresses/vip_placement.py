@@ -15,6 +15,7 @@ from lvskeeper.daemon.director.addresses.host_addresses import (
     OutsideAddresses,
     OwnedAddresses,
 )
+from lvskeeper.daemon.director.base.desired_addresses import bound_vips
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServerState
 from lvskeeper.daemon.specs.director import DirectorSpec, LocalAddressSpec
 from lvskeeper.kernel.network.addresses import AddressRefusal, PlacedAddress
@@ -106,12 +107,9 @@ class VipPlacement:
         with only such services is not needed, so that other directors serve its clients.
         """
         for item in virtual_servers:
-            device = item.spec.vip_device
             refused = bool(unserved) and unserved >= set(item.spec.keys)
-            if device and item.pool.is_served and not refused:
-                self._held[item.spec.name] = tuple(
-                    (address, device) for address in item.spec.addresses
-                )
+            if places := bound_vips(item.spec, served=item.pool.is_served and not refused):
+                self._held[item.spec.name] = places
             else:
                 self._held.pop(item.spec.name, None)
 

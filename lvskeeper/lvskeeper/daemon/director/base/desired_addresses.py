@@ -1,0 +1,41 @@
+"""Which addresses a director adds and removes. The daemon and ``plan`` both decide by this."""
+
+from collections.abc import Collection, Iterable
+from collections.abc import Set as AbstractSet
+from typing import NamedTuple, final
+
+from lvskeeper.daemon.specs.director import PoolSpec, VirtualServerSpec
+from lvskeeper.kernel.network.addresses import PlacedAddress
+
+
+@final
+class UnwantedLips(NamedTuple):
+    """The owned local addresses that must leave their devices."""
+
+    unused: frozenset[PlacedAddress]
+    """They are in no pool, and leave when their connections have ended."""
+    moved: frozenset[PlacedAddress]
+    """They belong on another device, and leave at once."""
+
+
+def placed_lips(pools: Iterable[PoolSpec]) -> list[PlacedAddress]:
+    """Return the local addresses that name a device; the administrator adds the others."""
+    return [(lip.address, lip.device) for pool in pools for lip in pool.addresses if lip.device]
+
+
+def unwanted_lips(pools: Collection[PoolSpec], owned: AbstractSet[PlacedAddress]) -> UnwantedLips:
+    """Return which *owned* addresses leave. An address that a pool names without a device stays."""
+    placed = set(placed_lips(pools))
+    used = {lip.address for pool in pools for lip in pool.addresses}
+    with_device = {address for address, _ in placed}
+    return UnwantedLips(
+        frozenset(place for place in owned if place[0] not in used),
+        frozenset(place for place in owned - placed if place[0] in with_device),
+    )
+
+
+def bound_vips(virtual: VirtualServerSpec, *, served: bool) -> tuple[PlacedAddress, ...]:
+    """Return the virtual addresses that *virtual* needs on its ``vip_bind_dev``."""
+    if not (virtual.vip_device and served):
+        return ()
+    return tuple((address, virtual.vip_device) for address in virtual.addresses)
