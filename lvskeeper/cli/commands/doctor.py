@@ -131,7 +131,8 @@ def _needs(
 
     read = partial(load_file, str(args.file), load_options(args))
     loaded = read(host=host)
-    errors, diagnostics = loaded.errors, (*loaded.errors, *loaded.warnings)
+    diagnostics = list(zip(loaded.codes, (*loaded.errors, *loaded.warnings), strict=True))
+    errors = diagnostics[: len(loaded.errors)]
     if loaded.errors:
         loaded = read()  # the checks below find what is missing here
     if loaded.errors:
@@ -176,12 +177,10 @@ def _needs(
     return [(needs, None), *apart]
 
 
-def _with_code(diagnostics: tuple[str, ...], *codes: "Code") -> tuple[str, ...]:
-    return tuple(
-        diagnostic
-        for diagnostic in diagnostics
-        if any(f"[{code.number}]" in diagnostic for code in codes)
-    )
+def _with_code(diagnostics: list[tuple[str, str]], *codes: "Code") -> tuple[str, ...]:
+    """Return the texts of the *diagnostics*, pairs of code and text, that have one of *codes*."""
+    numbers = {code.number for code in codes}
+    return tuple(text for number, text in diagnostics if number in numbers)
 
 
 def _exists(file: Path) -> bool:

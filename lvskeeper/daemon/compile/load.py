@@ -89,6 +89,7 @@ def load_file(
         errors=tuple(map(str, loaded.errors)),
         warnings=tuple(map(str, loaded.warnings)),
         report="".join(f"{part}\n" for part in report),
+        codes=tuple(found.code.number for found in (*loaded.errors, *loaded.warnings)),
     )
     if loaded.config is None:
         return findings

@@ -189,6 +189,8 @@ class Loaded(msgspec.Struct, frozen=True, tag=True):
     """One line each, with file and line number."""
     report: str
     """All diagnostics as ``lvskeeper check`` prints them."""
+    codes: tuple[str, ...] = ()
+    """The code of each error, and then of each warning."""
     status: ExitStatus = ExitStatus.CONFIG
     """Exit status of a start that cannot use the file."""
     router: msgspec.Raw = msgspec.Raw(b"null")

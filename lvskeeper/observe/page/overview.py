@@ -10,7 +10,7 @@ from lvskeeper.observe.page.markup import state, tag
 from lvskeeper.observe.status.causes import causes, late_checks
 from lvskeeper.observe.status.state_age import virtual_age
 from lvskeeper.observe.status.text import why_down, why_instance
-from lvskeeper.observe.status.text_nodes import cluster_lines, difference_lines, node_text
+from lvskeeper.observe.status.text_nodes import cluster_problems, difference_lines, node_text
 from lvskeeper.observe.status.text_table import count, format_age, in_words
 from lvskeeper.observe.views.director import DirectorView, ServerView, VirtualView
 from lvskeeper.observe.views.nodes import ClusterSummary
@@ -139,8 +139,8 @@ def problem_lines(snapshot: Snapshot) -> Iterator[ProblemLine]:
                 yield ProblemLine(name, "is down", session.for_seconds, session.reason)
     for lack in snapshot.refusals:
         yield ProblemLine(lack.heading, lack.text, remedy=lack.hint and f"{here}: {lack.hint}")
-    for line in cluster_lines(snapshot.cluster):
-        yield ProblemLine("cluster:", line.removeprefix("PROBLEM: "))
+    for text in cluster_problems(snapshot.cluster):
+        yield ProblemLine("cluster:", text)
     daemon = snapshot.daemon
     if daemon.reload_result not in {"", "applied"}:
         yield ProblemLine("last reload:", daemon.last_reload, daemon.reload_age)
@@ -148,7 +148,7 @@ def problem_lines(snapshot: Snapshot) -> Iterator[ProblemLine]:
 
 def _of_kernel(snapshot: Snapshot, here: str) -> Iterator[ProblemLine]:
     blocking = snapshot.director.blocking if snapshot.director else ()
-    rules = {f"{rule}: {rule.advice}": rule for rule in blocking}
+    rules = {rule.problem: rule for rule in blocking}
     for text in snapshot.mismatches:
         if rule := rules.get(text):
             yield ProblemLine(

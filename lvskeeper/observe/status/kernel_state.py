@@ -103,7 +103,7 @@ def _mismatches(snapshot: Snapshot) -> Iterator[str]:
     yield from misplaced_vips(snapshot)
     if snapshot.director:
         for rule in snapshot.director.blocking:
-            yield f"{rule}: {rule.advice}"
+            yield rule.problem
     instances = snapshot.router.instances if snapshot.router else ()
     managed = {address for instance in instances for address in instance.addresses}
     away: dict[str, tuple[str, ...]] = {}

@@ -14,7 +14,7 @@ from lvskeeper.observe.status.override_text import state_of
 from lvskeeper.observe.status.state_age import server_age, virtual_age
 from lvskeeper.observe.status.text_access import denial_table, refused_table
 from lvskeeper.observe.status.text_bfd import bfd_section
-from lvskeeper.observe.status.text_nodes import cluster_lines, director_lines
+from lvskeeper.observe.status.text_nodes import cluster_problems, director_lines
 from lvskeeper.observe.status.text_table import Rows, Section, format_age, format_summary, in_words
 from lvskeeper.observe.status.virtual_names import names_of
 from lvskeeper.observe.views.director import (
@@ -96,7 +96,7 @@ def render_daemon(snapshot: Snapshot, now: float) -> str:
     lines += [f"PROBLEM: {text}" for text in snapshot.mismatches]
     lines += [f"PROBLEM: {problem.heading} {problem}" for problem in snapshot.refusals]
     lines += [f"PROBLEM: checks {text}" for text in late_checks(snapshot.director)]
-    lines += cluster_lines(snapshot.cluster)
+    lines += [f"PROBLEM: {text}" for text in cluster_problems(snapshot.cluster)]
     return "\n".join(lines) + "\n"
 
 

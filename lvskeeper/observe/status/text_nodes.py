@@ -54,13 +54,13 @@ def render_cluster(cluster: ClusterView, *, wide: bool = False) -> str:
     return "".join(parts)
 
 
-def cluster_lines(cluster: ClusterSummary | None) -> Iterator[str]:
+def cluster_problems(cluster: ClusterSummary | None) -> Iterator[str]:
     """Yield the problems of the cluster for the overview of one node."""
     if cluster is None:
         return
     if silent := [name for name, answers in cluster.answers.items() if not answers]:
-        yield f"PROBLEM: no answer from {in_words(silent)}; see `lvskeeper status --cluster`"
-    yield from (f"PROBLEM: {describe(difference)}" for difference in cluster.differences)
+        yield f"no answer from {in_words(silent)}; see `lvskeeper status --cluster`"
+    yield from map(describe, cluster.differences)
 
 
 def director_lines(cluster: ClusterSummary | None) -> Iterator[str]:
