@@ -381,7 +381,7 @@ _POLICY: Final = frozenset({
 })  # fmt: skip
 """The fields of :class:`CheckSpec` that say when to probe. Each other one makes another check."""
 _POLICY_DEFAULTS: Final = {
-    name: getattr(CheckSpec(CheckKind.TCP, b"", 0), name) for name in _POLICY
+    name: getattr(CheckSpec(CheckKind.TCP, NO_ADDRESS, 0), name) for name in _POLICY
 }
 
 

@@ -16,7 +16,6 @@ from typing import Final, assert_never, final
 import msgspec
 from msgspec.structs import replace
 
-from lvskeeper.core.health.pool import Serving
 from lvskeeper.core.health.pool_effects import (
     BackupsRest,
     BackupsServe,

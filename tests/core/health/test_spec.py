@@ -1,3 +1,4 @@
+import msgspec
 import pytest
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, Url

@@ -304,7 +304,7 @@ class HealthLoop:
         if target.probe is not None:
             target.probe.members += started  # checks that become due meanwhile get its result, too
         elif started:
-            # Not self._targets.age: a reload in progress may still move its checks to another target.
+            # Its own age: a reload in progress may still move its checks to another target.
             probe = target.probe = Probe(target, started, target.age)
             self._runner.start(probe, target.spec)
 
