@@ -1,9 +1,10 @@
 """Count words that make a sentence hard to read, per package; none may have more than it had.
 
 It compares with `plain_words.txt` beside it; `--write` stores lower numbers there. CONTRIBUTING.md
-says what to write instead. In tests it reads only docstrings, comments and the names that they
-define. Their data has such words for good reasons, such as the messages of keepalived, and a name
-that they only use counts where it is defined.
+says what to write instead. Names in the source must also avoid the everyday words that have stood
+for technical terms. In tests it reads only docstrings, comments and the names that they define.
+Their data has such words for good reasons, such as the messages of keepalived, and a name that they
+only use counts where it is defined.
 """
 
 import ast
@@ -34,6 +35,16 @@ PARTS: Final = re.compile(
 """The prose of a test file. Other strings match too, so that nothing inside them counts."""
 UNIX_USER: Final = frozenset({"nobody", "NOBODY", "as_nobody"})
 """Names in tests that mean the Unix user `nobody`."""
+VAGUE_NAMES: Final = frozenset({"one", "each", "it"})
+VAGUE_PARTS: Final = frozenset({
+    "patience", "most", "look", "looks", "hear", "heard", "tell", "told", "anew", "judge", "judged",
+    "settle", "talk", "trouble", "troubles", "troubled", "ask", "asked",
+})  # fmt: skip
+RELEASED: Final = frozenset({
+    ("recording.py", "told"), ("events.py", "AdvertHeard"), ("events.py", "Judged"),
+    ("router.py", "lower_heard"), ("steps.py", "asked"),
+})  # fmt: skip
+"""Names that stored files or JSON contain, with the file that defines each."""
 WORD_BREAK: Final = re.compile(r"_|(?<=[a-z])(?=[A-Z])")
 LIMITS: Final = Path(__file__).with_suffix(".txt")
 
@@ -45,9 +56,9 @@ def prose_of(test: str) -> str:
     )
 
 
-def names_in(test: str) -> Iterator[str]:
-    """Yield each name that the text of a test file defines or assigns."""
-    for node in ast.walk(ast.parse(test)):
+def names_in(code: str) -> Iterator[str]:
+    """Yield each name that *code* defines or assigns."""
+    for node in ast.walk(ast.parse(code)):
         match node:
             case (
                 ast.FunctionDef(name=name)
@@ -61,6 +72,16 @@ def names_in(test: str) -> Iterator[str]:
                 | ast.MatchAs(name=str(name))
             ):
                 yield name
+
+
+def vague_names() -> Iterator[str]:
+    """Yield a message for each name in the source that does not say what it stands for."""
+    for file in sorted(ROOT.glob("lvskeeper/**/*.py")):
+        for name in sorted(set(names_in(file.read_text(encoding="utf-8")))):
+            parts = WORD_BREAK.sub(" ", name).lower().split()
+            is_vague = name in VAGUE_NAMES or not VAGUE_PARTS.isdisjoint(parts)
+            if is_vague and (file.name, name) not in RELEASED:
+                yield f"{file.relative_to(ROOT)}: rename `{name}` (CONTRIBUTING.md, Names)"
 
 
 def count() -> Counter[str]:
@@ -77,4 +98,7 @@ def count() -> Counter[str]:
 
 
 if __name__ == "__main__":
-    sys.exit(compare(count(), LIMITS, "words to avoid"))
+    messages = list(vague_names())
+    for message in messages:
+        print(message)
+    sys.exit(compare(count(), LIMITS, "words to avoid") or bool(messages))

@@ -24,7 +24,7 @@ POLL_INTERVAL: Final = 0.5
 """Seconds between two requests of ``drain --wait``."""
 
 RESTART_TIMEOUT: Final = 60.0
-"""Seconds that ``--wait`` waits for a daemon or director that restarts."""
+"""Seconds that ``--wait`` waits for a daemon or IPVS process that restarts."""
 
 _TRANSIENT_ERRORS: Final = frozenset(
     {ExitStatus.NO_DAEMON, ExitStatus.TIMED_OUT, ExitStatus.PERMISSION}

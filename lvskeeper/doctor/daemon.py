@@ -7,6 +7,7 @@ from lvskeeper.daemon.compile.service import UNIT, Service
 from lvskeeper.doctor.findings import Finding, carried, problem
 from lvskeeper.doctor.weights import weights
 from lvskeeper.observe.status.kernel_state import misplaced_vips
+from lvskeeper.observe.views.role_title import role_title
 from lvskeeper.observe.views.snapshot import DEATH_TIMEOUT, Snapshot
 from lvskeeper.units import format_count, format_duration
 
@@ -21,7 +22,7 @@ def running(snapshot: Snapshot, unit: str = UNIT) -> Iterator[Finding]:
     daemon, log = snapshot.daemon, _log_of(unit)
     for role in daemon.roles:
         if role.deaths >= OFTEN:
-            text = f"the {role.name} process has died {role.deaths} times in the last"
+            text = f"the {role_title(role.name)} has died {role.deaths} times in the last"
             yield problem("daemon", f"{text} {format_duration(DEATH_TIMEOUT)}", log)
     yield from (problem("daemon", reported.message, log) for reported in snapshot.problems)
     for refusal in snapshot.refusals:

@@ -108,9 +108,11 @@ def file_page() -> str:
             lines += keyword(candidate)
     lines += [
         ".SH FILES",
-        ".TP", ".I /etc/lvskeeper/lvskeeper.conf", "Read by the daemon, where it is told no other.",
+        ".TP",
+        ".I /etc/lvskeeper/lvskeeper.conf",
+        "Read by the daemon, unless it gets another file.",
         *_foot("lvskeeper.conf(5)"),
-    ]  # fmt: skip
+    ]
     return "\n".join(lines) + "\n"
 
 

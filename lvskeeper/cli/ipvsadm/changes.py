@@ -129,7 +129,7 @@ class Changes:
             request.established = present.established
 
     def _owned(self) -> set[Key] | None:
-        """Return the services of a running lvskeeper, None if no director runs here."""
+        """Return the services of a running lvskeeper, None if no IPVS process runs here."""
         if not os.path.exists(f"{self._run_dir}/control.sock"):  # noqa: PTH110 - pathlib is slow
             return None
         from lvskeeper.cli.ipvsadm.owner import owned_services

@@ -17,7 +17,7 @@ _COUNTERS: Final = 10
 
 @final
 class FastTraffic:
-    """The figures of the director that uses *run_dir*."""
+    """The figures of the IPVS process that uses *run_dir*."""
 
     def __init__(self, run_dir: str) -> None:
         self._tallies: Final[Tallies] = {

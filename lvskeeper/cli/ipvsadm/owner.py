@@ -12,7 +12,7 @@ from lvskeeper.daemon.runtime.saved_file import this_kernel
 def owned_services(run_dir: str) -> set[Key] | None:
     """Return the services that the daemon of *run_dir* owns in this network namespace.
 
-    Returns None if no director runs here, or if this user may not read its state.
+    Returns None if no IPVS process runs here, or if this user may not read its state.
     """
     try:
         with socket.socket(socket.AF_UNIX) as daemon:

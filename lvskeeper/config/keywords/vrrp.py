@@ -128,7 +128,7 @@ _GLOBAL_VRRP: Final = (
             "the VIPs if the daemon dies.",
             w.seconds(1, 86_400), default="off", origin="L"),
     k.value("vrrp_director_timeout", "SECONDS",
-            "Let a healthy peer take over if the director process does not respond for this long; "
+            "Let a healthy peer take over if the IPVS process does not respond for this long; "
             "0: never. Has no effect without a virtual server.",
             v.seconds(zero=True), default="20", origin="L"),
     Keyword("lvs_sync_daemon",

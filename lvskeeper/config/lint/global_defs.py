@@ -35,7 +35,7 @@ def _globals(settings: VrrpGlobals, origin: VrrpOrigin, *, served: bool) -> Iter
             yield warning(Code.DIRECTOR_TIMEOUT, at, message, "Remove the line.")
         elif 0 < timeout < MAX_HEARTBEAT_INTERVAL:
             silence = f"{MAX_HEARTBEAT_INTERVAL:g} s"
-            message = f"this is too short: a busy director may not respond for {silence}"
+            message = f"this is too short: a busy IPVS process may not respond for {silence}"
             hint = f"Set {MAX_HEARTBEAT_INTERVAL:g} or more, or 0 to turn it off."
             yield error(Code.DIRECTOR_TIMEOUT, at, message, hint)
     for fifo in ("notify_fifo", "vrrp_notify_fifo", "lvs_notify_fifo"):

@@ -14,8 +14,8 @@ again after :data:`QUIET_PROBES` probes without an error.
 
 These rules are lvskeeper's own:
 
-- A *prior*, which is the state in the kernel's table when the director starts, holds until a result
-  decides. A prior *up* gets its retries.
+- A *prior*, which is the state in the kernel's table when the IPVS process starts, holds until a
+  result decides. A prior *up* gets its retries.
 - ``delay_loop`` counts from start to start, so a slow answer does not extend it.
 - A flapping check can be held down until it has succeeded for a while.
 - A check without any result for three intervals is *unknown* again. That is reported, but changes

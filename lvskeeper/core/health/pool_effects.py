@@ -127,7 +127,7 @@ class QuorumMissing(msgspec.Struct, frozen=True):
     weight: int
     needed: int
     known: bool = False
-    """Whether an earlier director had already recorded this state."""
+    """Whether an earlier IPVS process had already recorded this state."""
 
 
 @final

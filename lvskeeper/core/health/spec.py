@@ -1,4 +1,4 @@
-"""What to check and how, as the director role receives it."""
+"""What to check and how, as the IPVS process receives it."""
 
 from dataclasses import dataclass, field
 from enum import Enum
@@ -9,7 +9,7 @@ import msgspec
 
 from lvskeeper.core.health.agent import AgentState
 from lvskeeper.keepalived_rules import KeepalivedRules
-from lvskeeper.units import Address, format_address, format_endpoint
+from lvskeeper.units import NO_ADDRESS, Address, format_address, format_endpoint
 
 HOST_TIMEOUT: Final = 4.0
 """Seconds from a datagram to the last error that reports its host as unreachable.

@@ -1,4 +1,4 @@
-"""Turns the configuration model into the director's spec: expands groups and resolves inheritance.
+"""Compiles the spec of the IPVS process: expands groups and resolves inheritance.
 
 The model must have passed the lint. A fault that lint would have refused raises ``KeyError``.
 """
@@ -98,12 +98,12 @@ class LastCompilation(Struct):
 
 
 def compile_director(config: Config) -> DirectorSpec:
-    """Return the director's spec for *config*; see :func:`compile_message`."""
+    """Return the IPVS process's spec for *config*; see :func:`compile_message`."""
     return compile_message(config).expand()
 
 
 def compile_message(config: Config, last: LastCompilation | None = None) -> DirectorMessage:
-    """Return the director's spec for *config*; virtual servers of *last* are not compiled again.
+    """Return the spec for *config*; virtual servers of *last* are not compiled again.
 
     Raises ``ValueError`` if two virtual servers would have the same name, because the name
     identifies their health state. Lint refuses the configurations that would cause this.

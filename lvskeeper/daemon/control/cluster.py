@@ -147,7 +147,7 @@ class Cluster:
         return {node.name: problem for node, problem in zip(others, problems, strict=True)}
 
     async def spread_overrides(self, answer: bytes) -> bytes:
-        """Bring the overrides to the other nodes; add to the director's *answer* who has them."""
+        """Bring the overrides to the other nodes; add to *answer* which nodes have them."""
         given = msgspec.json.decode(answer, type=OverridesView)
         if not self._spec.shares_orders:
             self._report = None

@@ -21,6 +21,7 @@ from lvskeeper.daemon.runtime.gc_pause import GC
 from lvskeeper.kernel.ipvs.proc import read_traffic
 from lvskeeper.observe.metrics.metric import Facts, Suite
 from lvskeeper.observe.views.director import STALE_TIMEOUT
+from lvskeeper.observe.views.role_title import role_title
 from lvskeeper.observe.views.snapshot import Snapshot
 
 if TYPE_CHECKING:
@@ -119,7 +120,7 @@ class Pages:
         except RequestError as error:
             return _answer(503, f"{error.problem.message}\n".encode())
         silent = [
-            f"the {role.name} role has been silent for {role.beat_age:.1f} s\n"
+            f"the {role_title(role.name)} has been silent for {role.beat_age:.1f} s\n"
             for role in snapshot.daemon.roles
             if role.beat_age is not None and role.beat_age > STALE_TIMEOUT
         ]

@@ -1,1 +1,1 @@
-"""The director role: health checks, the IPVS table, FULLNAT."""
+"""The IPVS process: health checks, the IPVS table, FULLNAT."""

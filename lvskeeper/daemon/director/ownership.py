@@ -1,4 +1,4 @@
-"""Keeps the saved state in step with what the director owns in the kernel."""
+"""Keeps the saved state in step with what the IPVS process owns in the kernel."""
 
 import contextlib
 from collections.abc import Iterable
@@ -30,7 +30,7 @@ class Ownership:
         virtual_servers: VirtualServers,
         retrying: Retrying,
     ) -> None:
-        """Begin with *loaded*, which an earlier director left in *file*."""
+        """Begin with *loaded*, which an earlier IPVS process left in *file*."""
         self._file = file
         self.state = loaded
         self._addresses = addresses
@@ -49,7 +49,7 @@ class Ownership:
         self._file.save(self.state)
 
     async def note(self, table: IpvsTable) -> None:
-        """Save the whole state. If that fails, the director serves anyway, and soon tries again."""
+        """Save the whole state. After a failure, go on serving, and soon try again."""
         await self._retrying.guarded("state", partial(self._save, table))
 
     async def note_changes(self, table: IpvsTable) -> None:
@@ -76,7 +76,7 @@ class Ownership:
     async def note_health(self, changed: Iterable[VirtualServerState]) -> None:
         """Save the quorums of *changed*, and the owned virtual addresses.
 
-        Nothing else, because the state of an earlier director is complete only after a reload.
+        Nothing else, because the state of an earlier IPVS process is complete only after a reload.
         """
         # A reload in the meantime has saved its own state, perhaps without these virtual servers,
         # or will do so.

@@ -1,4 +1,4 @@
-"""Keeps the director's part of the kernel as configured: applies, updates and removes it.
+"""Keeps the IPVS process's part of the kernel as configured: applies, updates and removes it.
 
 The IPVS table, health, orders, addresses and the ruleset depend on each other, and this module
 decides in which order they change. Each other feature is a :class:`Component` in one list.
@@ -212,25 +212,25 @@ class Reconciler:
             self._notifier.release()
 
     async def _apply(self, spec: DirectorSpec, table: IpvsTable) -> Outcome:
-        # Any earlier, and a configuration that is refused would leave its LIPs and programs.
+        # After validation, so that a refused file leaves no LIPs and programs behind.
         traits = table.traits
         await self._add_before_table(spec, table)
 
         # The first table comes before all probes, of which there may be too many.
         async with contextlib.nullcontext() if self._adopted else self.health.postpone():
-            # Any earlier, and checks or a change of health would use what is not there yet.
+            # After LIPs and programs, because checks and changes of health use them.
             keys = await self._adopt(spec, table, new_traits=table.traits != traits)
 
-            # Any earlier, and it is not known which services will have no real server.
+            # After the adoption, which shows the services that will have no real server.
             ready = await self._withdraw_unserved()
 
-            # Any earlier, and new services would lack LIPs or rules, and old ones attract clients.
+            # Now new services have their LIPs and rules, and old ones attract no clients.
             outcome = await table.sync()
 
-            # Any earlier, and new services would attract clients, and old ones lack LIPs or rules.
+            # Only now may new services attract clients, and old ones lose LIPs and rules.
             await self._finish_after_table(spec, table, keys=keys, ready=ready)
 
-            # Any earlier, and the file would lack the virtual addresses that were just added.
+            # Last, so that the file has the virtual addresses that were just added.
             await self.ownership.note_changes(table)
         return outcome
 
@@ -284,7 +284,7 @@ class Reconciler:
         keys = frozenset(own).union(*(virtual.keys for virtual in spec.virtual_servers))
         await time_slice.yield_if_used()
         await self.virtual_servers.want(self.virtual_servers if new_traits else changed, table)
-        # What an earlier director left is owned, too.
+        # What an earlier IPVS process left is owned, too.
         table.forget((table.owned | set(self.ownership.state.services)) - keys)
         await time_slice.yield_if_used()
 

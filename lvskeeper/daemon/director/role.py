@@ -1,7 +1,7 @@
-"""The director role: probes, health, quorum, the IPVS table and FULLNAT.
+"""The IPVS process: probes, health, quorum, the IPVS table and FULLNAT.
 
 It receives messages from the supervisor and applies them to the kernel. If the channel ends without
-a stop message, everything stays in place for the next director to adopt.
+a stop message, everything stays in place for the next IPVS process to adopt.
 """
 
 import asyncio
@@ -393,7 +393,7 @@ def director_main(
     bfd: socket.socket | None = None,
     state_dir: Path | None = None,
 ) -> int:
-    """Run the director role on *sock* until its supervisor stops it or ends."""
+    """Run the IPVS process on *sock* until its supervisor stops it or ends."""
     share_one_heap()
     separate_ipvs()
 

@@ -1,4 +1,4 @@
-"""The director's state as values: virtual servers, real servers, checks."""
+"""The IPVS process's state as values: virtual servers, real servers, checks."""
 
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping

@@ -1,4 +1,4 @@
-"""The director's work between two configurations: when each part of the kernel is checked."""
+"""The IPVS process's work between two configurations: when each part of the kernel is checked."""
 
 import asyncio
 import time
@@ -198,7 +198,7 @@ class Upkeep:
 
     async def _save_changes(self) -> None:
         reconciler = self._reconciler
-        # In a reload, or after a refused first one, a save could lose what a director has left.
+        # In a reload, or after a refused first one, a save could lose what was left before.
         if reconciler.table is not None and reconciler.is_steady():
             await reconciler.ownership.note_changes(reconciler.table)
 

@@ -26,7 +26,7 @@ class SessionStatus(StrEnum):
 
 @final
 class SessionChanged(msgspec.Struct, frozen=True, tag=True):
-    """Bfd to router and director: the status of a ``bfd_instance``.
+    """Bfd to router and IPVS process: the status of a ``bfd_instance``.
 
     There is no message before the status is known: a new session first gets time to come up.
     """

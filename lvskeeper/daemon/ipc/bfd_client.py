@@ -1,4 +1,4 @@
-"""The router's and the director's end of the connection to the bfd role."""
+"""The router's and the IPVS process's end of the connection to the bfd role."""
 
 import os
 import socket

@@ -56,7 +56,7 @@ class Stop(msgspec.Struct, frozen=True, tag=True):
 
 @final
 class DirectorHeartbeat(msgspec.Struct, frozen=True, tag=True):
-    """Supervisor to router: the director's event loop runs."""
+    """Supervisor to router: the IPVS process's event loop runs."""
 
     shortage: str = ""
     has_connections: bool = False
@@ -72,7 +72,7 @@ class Report(msgspec.Struct, frozen=True, tag=True):
 
 @final
 class SyncRole(msgspec.Struct, frozen=True, tag=True):
-    """Router to supervisor to director: the state that the IPVS sync daemon must follow."""
+    """Router to supervisor to IPVS process: the state that the IPVS sync daemon must follow."""
 
     master: bool
     """Send connections instead of receiving them."""
@@ -82,14 +82,14 @@ class SyncRole(msgspec.Struct, frozen=True, tag=True):
 
 @final
 class ServiceStates(msgspec.Struct, frozen=True, tag=True):
-    """Director to supervisor to router: the virtual servers that VRRP tracks, by their names."""
+    """IPVS process to supervisor to router: the virtual servers that VRRP tracks, by name."""
 
     states: dict[str, Evidence]
 
 
 @final
 class CheckServices(msgspec.Struct, frozen=True, tag=True):
-    """Router to supervisor to director: check these tracked virtual servers now."""
+    """Router to supervisor to IPVS process: check these tracked virtual servers now."""
 
     names: tuple[str, ...]
 
@@ -114,9 +114,9 @@ class Heartbeat(msgspec.Struct, frozen=True, tag=True):
     total: int = 0
     """All real servers; all instances."""
     shortage: str = ""
-    """What has lately stopped the director's checks."""
+    """What has lately stopped the IPVS process's checks."""
     has_connections: bool = False
-    """Whether state sync has brought the director the connections of its peer."""
+    """Whether state sync has brought the IPVS process the connections of its peer."""
 
 
 @final

@@ -28,7 +28,7 @@ class GetSnapshot(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=T
     roles: bool = True
     """Include the roles; False returns the supervisor's part only."""
     virtual_server: str | None = None
-    """Of the director, only the virtual servers of this name, and those that are blocked.
+    """Of the IPVS process, only the virtual servers of this name, and those that are blocked.
 
     That costs the same with any table. Nothing is read from the kernel.
     """
@@ -36,17 +36,17 @@ class GetSnapshot(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=T
 
 @final
 class GetNode(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
-    """Return what the other nodes of the cluster see; the director returns its part of it."""
+    """Return what the other nodes of the cluster see; the IPVS process returns its part of it."""
 
 
 @final
 class GetServed(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
-    """Director: return the state of each virtual server, and nothing more."""
+    """IPVS process: return the state of each virtual server, and nothing more."""
 
 
 @final
 class Withdraw(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
-    """Director: remove the announced addresses before a stop, and return their number."""
+    """IPVS process: remove the announced addresses before a stop, and return their number."""
 
 
 @final
@@ -61,12 +61,12 @@ class ReadEvents(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=Tr
 
 @final
 class ListOverrides(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
-    """Director: return the overrides in force, and the progress of drains."""
+    """IPVS process: return the overrides in force, and the progress of drains."""
 
 
 @final
 class Override(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
-    """Director: set or remove an override; the response comes when it is in the kernel's table."""
+    """IPVS process: set or remove an override; the response comes when the kernel has it."""
 
     action: Literal["drain", "undrain", "weight", "disable", "enable"]
     server: str = ""
@@ -85,7 +85,7 @@ class Override(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True
 
 @final
 class Deny(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
-    """Director: refuse clients at all virtual servers, or with *lift* serve them again."""
+    """IPVS process: refuse clients at all virtual servers, or with *lift* serve them again."""
 
     networks: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
     for_seconds: Annotated[float, msgspec.Meta(gt=0, le=3650 * 86_400)] | None = None
@@ -97,26 +97,26 @@ class Deny(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
 
 @final
 class MergeDenials(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
-    """Director: adopt the orders of another node, as far as they are later than the known ones."""
+    """IPVS process: adopt each order of another node that is later than the known one."""
 
     denials: tuple[Denial, ...]
 
 
 @final
 class MergeOverrides(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
-    """Director: the same for the overrides of other nodes."""
+    """IPVS process: the same for the overrides of other nodes."""
 
     orders: tuple[SharedOrder, ...]
 
 
 @final
 class GetHandover(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
-    """Director: return the progress of a handover."""
+    """IPVS process: return the progress of a handover."""
 
 
 @final
 class OrderHandover(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
-    """Director: announce no address, or with *cancel* announce them again."""
+    """IPVS process: announce no address, or with *cancel* announce them again."""
 
     cancel: bool = False
     reason: str = ""
@@ -220,7 +220,7 @@ class NodesChanged(msgspec.Struct, frozen=True, tag=True):
 
 @final
 class OrdersCompared(msgspec.Struct, frozen=True, tag=True):
-    """Control process to supervisor: the director has the orders that other nodes had *at*."""
+    """Control process to supervisor: the IPVS process has the orders that other nodes had *at*."""
 
     at: float | None
     """Monotonic seconds; ``None`` if no other node has answered."""

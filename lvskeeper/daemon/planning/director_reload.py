@@ -1,6 +1,6 @@
-"""Compares two configurations of a director and returns what a reload would change.
+"""Compares two configurations of an IPVS process and returns what a reload would change.
 
-It needs no kernel, but follows the director's rules: a virtual server is identified by its name and
+It needs no kernel, but follows the daemon's rules: a virtual server is identified by its name and
 keeps the health of its servers, and the IPVS table and the ruleset are edited in place. It assumes
 that every real server that is in both configurations is up.
 """
@@ -110,7 +110,7 @@ _SERVER_IN_TABLE: Final = frozenset(
 
 
 def compare_director(old: DirectorSpec, new: DirectorSpec) -> list[Change]:
-    """Return what a director that runs with *old* would change for *new*."""
+    """Return what an IPVS process that runs with *old* would change for *new*."""
     if old == new:
         return []
     return [

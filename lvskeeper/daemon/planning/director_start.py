@@ -51,7 +51,7 @@ Health: TypeAlias = Mapping[str, tuple[Serving[DestKey], bool]]
 
 
 def is_idle(spec: DirectorSpec, run_dir: Path) -> bool:
-    """Return whether a director has nothing to do in this kernel: VRRP alone needs no ip_vs."""
+    """Return whether an IPVS process has nothing to do here: VRRP alone needs no ip_vs."""
     owned = StateFile(run_dir).load()
     return not (
         spec.virtual_servers or spec.pools or owned.services or owned.addresses or owned.vips

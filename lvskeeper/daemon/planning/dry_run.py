@@ -1,4 +1,4 @@
-"""The director of a dry run: runs the checks, reads the kernel, and reports what it would do.
+"""The IPVS process of a dry run: runs the checks, reads the kernel, and reports what it would do.
 
 It cannot write anything. Its spec has no scripts, FIFOs, mails and addresses, its IPVS socket only
 sends read requests, and it only compares the sysctls.
@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from math import inf
 from pathlib import Path
-from typing import Final, assert_never, final
+from typing import TYPE_CHECKING, Final, assert_never, final
 
 import msgspec
 from msgspec.structs import replace
@@ -80,6 +80,9 @@ from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.views.director import OverridesView
 from lvskeeper.observe.views.snapshot import Problem
+
+if TYPE_CHECKING:
+    from lvskeeper.core.health.pool import Serving
 
 BEAT_INTERVAL: Final = 1.0
 """Seconds between two heartbeats to the supervisor."""
@@ -343,7 +346,7 @@ def _scripts(
 
 
 def dry_run_main(sock: socket.socket, beside: Path, emit: Emit) -> int:
-    """Run the director of a dry run on *sock* until its supervisor stops it or is gone."""
+    """Run the IPVS process of a dry run on *sock* until its supervisor stops it or is gone."""
     separate_ipvs()
 
     async def main() -> None:

@@ -112,7 +112,7 @@ class VrrpNotifier:
         self._mail_state("INSTANCE", name, change.new, notifies)
 
     def send_sync_state(self, name: str, state: State) -> None:
-        """Note the *state* of the instance *name*; the director's sync must know what it serves."""
+        """Note the *state* of the instance *name*; state sync must know what is served here."""
         followed = self._spec.sync_instance
         if state is State.MASTER:
             self._masters.add(name)
@@ -276,7 +276,7 @@ class VrrpNotifier:
             case news.ScriptUnstarted(name, reason):
                 self._report_problem(TrackKind.SCRIPT, name, f"could not be started: {reason}")
             case news.ScriptHostLost(reason):
-                self._emit(vrrp_events.TrackProblem("all scripts", f"started anew: {reason}"))
+                self._emit(vrrp_events.TrackProblem("all scripts", f"started again: {reason}"))
             case news.FileChanged(name, old, new):
                 self._report_track(TrackKind.FILE, name, str(new), f"was {old}")
             case news.FileUnwatched(name, path, reason):

@@ -69,7 +69,7 @@ UPKEEP_INTERVAL: Final = 1.0
 """Seconds between two attempts to repair what failed: sockets, VMACs."""
 
 RECHECK_DELAY: Final = 0.5
-"""Seconds that this event loop must run after the director's timeout before the director counts as
+"""Seconds that this event loop must run after the timeout, before the IPVS process counts as
 silent.
 """
 
@@ -112,9 +112,9 @@ class RouterRole:
         self._retiring = False
         """A reload is removing instances."""
         self._beaten = self._loop.time()
-        """When the director was last known to be alive."""
+        """When the IPVS process was last known to be alive."""
         self._suspected = inf
-        """When this process first noticed the director's timeout."""
+        """When this process first noticed the IPVS process's timeout."""
         self._silent = False
         self._first = inf
         """When the first configuration arrived."""
@@ -233,7 +233,7 @@ class RouterRole:
         self._takeover_hold.set_duration(spec.hold)
         before, self._spec = self._spec, spec
         if self._silent and not spec.director_timeout:
-            self._silent = False  # without services there may be no director
+            self._silent = False  # without services there may be no IPVS process
             self._driver.event_for_all(ev.Healed(_DIRECTOR))
         self._driver.unknown_vrids = spec.unknown_vrids
         self._driver.restraint.configure(spec)
@@ -385,7 +385,7 @@ class RouterRole:
             self._address_moves.on_other_vrid(packet, wire.family, time.time())
 
     def on_tick(self, now: float) -> None:
-        """Check whether the director is alive."""
+        """Check whether the IPVS process is alive."""
         spec = self._spec
         if spec is None or not spec.director_timeout or self._silent:
             return

@@ -31,7 +31,7 @@ class TakeoverHold:
     def begin(self, now: float) -> None:
         """Start a hold in a thread, so that it is active when the first packets arrive.
 
-        The kernel delays the transaction while the director has one: 60 ms with 5,000 services.
+        The kernel delays the transaction while the IPVS process has one: 60 ms with 5,000 services.
         """
         if not self._seconds or now - self._begun < MIN_HOLD_INTERVAL:
             return

@@ -1,4 +1,4 @@
-"""``fast_path.json``: the director writes it; all that show IPVS's counters add its figures."""
+"""``fast_path.json``: the IPVS process writes it; all that show IPVS's counters add its figures."""
 
 import time
 from collections.abc import Mapping
@@ -16,7 +16,7 @@ from lvskeeper.kernel.system.safe_paths import remove
 
 FILE: Final = "fast_path.json"
 RATES_TIMEOUT: Final = 30.0
-"""Seconds. While there is traffic, a living director writes the file more often."""
+"""Seconds. While there is traffic, a living IPVS process writes the file more often."""
 
 
 @final

@@ -74,7 +74,7 @@ def vrrp_traps(
 
 @final
 class ServerTraps:
-    """Follows which real servers are up, so that a trap costs the director nothing."""
+    """Follows which real servers are up, so that a trap costs the IPVS process nothing."""
 
     def __init__(
         self, snmp: SnmpSpec, virtuals: Iterable[Virtual], included: Sequence[Change]

@@ -1,4 +1,4 @@
-"""The configuration of the director role: plain data, without positions in the file.
+"""The configuration of the IPVS process: plain data, without positions in the file.
 
 :mod:`lvskeeper.daemon.compile.director` makes it from the configuration model. The supervisor sends
 it to the role as JSON.
@@ -26,7 +26,7 @@ from lvskeeper.units import Address
 
 @final
 class LocalAddressSpec(Struct, frozen=True, omit_defaults=True):
-    """A LIP. If *device* is set, the director adds the address to it and removes it again."""
+    """A LIP. If *device* is set, the IPVS process adds the address to it and removes it again."""
 
     address: Address
     device: str = ""
@@ -247,7 +247,7 @@ class StateSyncSpec(Struct, frozen=True, omit_defaults=True):
 
 @final
 class DirectorSpec(Struct, frozen=True, omit_defaults=True):
-    """The complete configuration of the director role."""
+    """The complete configuration of the IPVS process."""
 
     router_id: str = ""
     virtual_servers: tuple[VirtualServerSpec, ...] = ()
@@ -284,6 +284,6 @@ class DirectorSpec(Struct, frozen=True, omit_defaults=True):
     address_lists: dict[str, Networks] = {}
     """The lists that the access rules name."""
     unread_lists: tuple[str, ...] = ()
-    """The lists whose files the start could not use; the director finds a substitute."""
+    """The lists whose files the start could not use; the IPVS process finds a substitute."""
     peers: tuple[Address, ...] = ()
     """The addresses of the directors, as far as the file has them; they are never refused."""

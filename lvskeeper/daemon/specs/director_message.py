@@ -1,4 +1,4 @@
-"""A director's spec as the processes send it: real servers that are alike are described once.
+"""An IPVS process's spec as the processes send it: real servers that are alike are described once.
 
 Most real servers of a virtual server differ only in their address. So the message is small, and the
 loader need not make an object for each of them.

@@ -1,4 +1,4 @@
-"""Which eBPF programs a configuration needs, for the director and for all commands."""
+"""Which eBPF programs a configuration needs, for the IPVS process and for all commands."""
 
 from collections.abc import Callable, Mapping
 from operator import attrgetter

@@ -191,7 +191,7 @@ class RouterSpec(Struct, frozen=True):
     fence: float = 0.0
     """``vrrp_fence``: lifetime of VIPs in the kernel unless they are refreshed; 0 for unlimited."""
     director_timeout: float = 0.0
-    """Seconds without a sign of the director role until all instances go to FAULT; 0 for never."""
+    """Seconds without a sign of the IPVS process until all instances go to FAULT; 0 for never."""
     startup_delay: float = 0.0
     """``vrrp_startup_delay``."""
     boot_delay: float = 0.0

@@ -12,7 +12,7 @@ DEFAULT_SOCKET: Final = "/var/agentx/master"
 
 @final
 class Written(Struct, frozen=True, omit_defaults=True):
-    """Settings of a virtual or real server that the director has only as a part of its checks."""
+    """Settings of a virtual or real server that the IPVS process has only in its checks."""
 
     name: str = ""
     """``snmp_name``."""
@@ -26,7 +26,7 @@ class Written(Struct, frozen=True, omit_defaults=True):
 
 @final
 class VirtualSettings(Struct, frozen=True, omit_defaults=True):
-    """A virtual server, in the order of the director's spec."""
+    """A virtual server, in the order of the IPVS process's spec."""
 
     written: Written
     servers: tuple[Written, ...]

@@ -14,6 +14,7 @@ from lvskeeper.daemon.supervisor.role_manager import RoleManager, RoleSlot
 from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.views.role_title import role_title
 
 APPLY_TIMEOUT: Final = 120.0
 """Seconds that a role may need for one configuration."""
@@ -31,19 +32,19 @@ class ConfigApplier:
         self._emit = emit
         self._generation = 0
         self._idle_spec = NOTHING
-        """The director's specification, if that leaves it nothing to do."""
+        """The IPVS process's specification, if that leaves it nothing to do."""
         self._sync: SyncRole | None = None
 
     def forward_sync(self, news: SyncRole) -> None:
-        """Send the state of the sync instance to the director, and to each later director."""
+        """Send the state of the sync instance to the IPVS process, and to each later director."""
         self._sync = news
         self._role_manager.send(self._role_manager.director, news)
 
     async def apply(self, loaded: Loaded, *, reload: bool = False) -> Applied | Failed:
         """Send each role its part of *loaded* and return the sum of their results.
 
-        If one role fails, the roles before it get their old configuration back. A director that
-        has nothing to do ends, unless it is the only role: systemd expects a sign of life.
+        If one role fails, the roles before it get their old configuration back. An IPVS process
+        that has nothing to do ends, unless it is the only role: systemd expects a sign of life.
         """
         without_director = loaded.router != NOTHING and loaded.spec == self._idle_spec
         wanted = {
@@ -83,7 +84,7 @@ class ConfigApplier:
             if old != NOTHING:
                 await self._send_spec(slot, old)
             elif slot is not self._role_manager.director:
-                await self._stop_role(slot)  # a director leaves its entries to the next start
+                await self._stop_role(slot)  # an IPVS process leaves its entries to the next start
 
     async def _send_spec(
         self, slot: RoleSlot, spec: msgspec.Raw, *, reload: bool = False
@@ -98,7 +99,7 @@ class ConfigApplier:
         except OSError as error:
             return Failed(
                 self._generation,
-                f"the {slot.name} role could not be started: {error.strerror or error}",
+                f"the {role_title(slot.name)} could not be started: {error.strerror or error}",
                 "Check the free memory and the TasksMax of the service.",
                 ExitStatus.KERNEL,
                 intact=True,
@@ -108,7 +109,7 @@ class ConfigApplier:
         except (ConnectionError, TimeoutError) as error:
             answer = Failed(
                 self._generation,
-                f"the {slot.name} role did not apply the configuration: "
+                f"the {role_title(slot.name)} did not apply the configuration: "
                 f"{str(error) or 'no answer'}",
                 "Look for its traceback in the log.",
                 ExitStatus.INTERNAL,

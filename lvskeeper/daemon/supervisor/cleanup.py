@@ -20,6 +20,7 @@ from lvskeeper.daemon.runtime.fork import fork_child
 from lvskeeper.daemon.runtime.runtime_dir import take_run_dir
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.supervisor.role_process import News, RoleProcess
+from lvskeeper.observe.views.role_title import role_title
 
 CLEANUP_TIMEOUT: Final = 60.0
 """Seconds that a role may need: it imports its modules first."""
@@ -61,7 +62,7 @@ async def _clean_up_one(name: RoleName, main: Callable[[socket.socket], int]) ->
         assert isinstance(answer, Stopped)
     except (ConnectionError, TimeoutError) as error:
         role.kill()
-        return (f"the {name} role did not clean up: {str(error) or 'no answer'}",)
+        return (f"the {role_title(name)} did not clean up: {str(error) or 'no answer'}",)
     finally:
         await living
     return answer.left

@@ -21,6 +21,7 @@ from lvskeeper.observe.status.served import (
     served_instances,
     time_to_decide,
 )
+from lvskeeper.observe.views.role_title import role_title
 from lvskeeper.observe.views.router import RouterView
 from lvskeeper.observe.views.snapshot import MAX_LINES, ReloadView, ServedChange
 
@@ -133,7 +134,7 @@ def _changes(before: State, after: State, took: float) -> Iterator[ServedChange]
             yield from served_changes(state.served, after[role].served, took)
         else:
             why = "what it serves is unknown"
-            yield ServedChange(f"the {role} role", "running", "silent", why)
+            yield ServedChange(f"the {role_title(role)}", "running", "silent", why)
     for virtual, known in _with_known_servers(before, after):
         for key, why in dict(virtual.failing).items():
             if key not in known:

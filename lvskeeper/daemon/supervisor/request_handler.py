@@ -42,6 +42,7 @@ from lvskeeper.observe.events.event_ring import EventsView
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.views.director import DirectorView, HandoverProgressView, OverridesView
 from lvskeeper.observe.views.nodes import DirectorHealth
+from lvskeeper.observe.views.role_title import role_title
 from lvskeeper.observe.views.snapshot import (
     DEATH_TIMEOUT,
     DaemonView,
@@ -194,7 +195,7 @@ class RequestHandler:
         if slot.role is None:
             raise RequestError(
                 "unavailable",
-                f"the {slot.name} role is not running",
+                f"the {role_title(slot.name)} is not running",
                 "lvskeeper restarts it. Try again in a moment.",
             )
         longest = VIEW_TIMEOUT if isinstance(question, GetSnapshot) else 0.0
@@ -293,7 +294,7 @@ def _or_problem(found: Response | BaseException) -> Response | RequestError:
 
 
 def _view_of_idle(question: RoleQuestion) -> msgspec.Struct | None:
-    """Return the answer of a director that does not run because it has nothing to do."""
+    """Return the answer of an IPVS process that does not run because it has nothing to do."""
     now = time.monotonic()
     match question:
         case GetSnapshot():

@@ -20,6 +20,7 @@ from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.supervisor.role_process import News, RoleProcess
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.views.role_title import role_title
 from lvskeeper.units import format_duration
 
 SHARED: Final = (
@@ -135,7 +136,7 @@ class RoleManager:
             try:
                 return await self._stop_once(slot, spec, remove=remove)
             except OSError as error:  # also its end, and the time limit
-                reason = f"the {slot.name} role did not stop: {str(error) or 'no answer'}"
+                reason = f"the {role_title(slot.name)} did not stop: {str(error) or 'no answer'}"
         return Stopped(kept=False, left=(reason,))
 
     async def _stop_once(self, slot: RoleSlot, spec: msgspec.Raw, *, remove: bool) -> Stopped:

@@ -28,6 +28,7 @@ from lvskeeper.daemon.ipc.pending_requests import PendingRequests
 from lvskeeper.daemon.ipc.requests import RequestError, Response, RoleQuestion
 from lvskeeper.daemon.runtime.fork import ForkedChild, wait_for_exit
 from lvskeeper.daemon.specs.role_name import RoleName
+from lvskeeper.observe.views.role_title import role_title
 
 HEARTBEAT_TIMEOUT: Final = 15.0
 """Seconds. A role that sends no heartbeat for longer is stuck and gets killed."""
@@ -63,7 +64,7 @@ class RoleProcess:
         self._reaped = False
         self._pending: Apply | Stop | None = None
         self._answer: asyncio.Future[Answer] | None = None
-        self._requests = PendingRequests(channel, f"the {name} role")
+        self._requests = PendingRequests(channel, f"the {role_title(name)}")
         self._decoder: msgspec.json.Decoder[FromRole] = msgspec.json.Decoder(FromRole)
 
     @property
@@ -121,14 +122,14 @@ class RoleProcess:
             waited = limit if silent >= limit else max(limit, longest)
             raise RequestError(
                 "timed_out",
-                f"the {self.name} role did not answer within {waited:g} s; "
+                f"the {role_title(self.name)} did not answer within {waited:g} s; "
                 f"its last heartbeat was {silent:.1f} s ago",
                 "It is busy or stuck. lvskeeper restarts it if it stays silent.",
             ) from None
         except ConnectionError:
             raise RequestError(
                 "unavailable",
-                f"the {self.name} role ended",
+                f"the {role_title(self.name)} ended",
                 "lvskeeper restarts it. Try again in a moment.",
             ) from None
         finally:
@@ -179,7 +180,7 @@ class RoleProcess:
                     case _:
                         assert_never(message)
         finally:
-            gone = ConnectionResetError(f"the {self.name} role ended")
+            gone = ConnectionResetError(f"the {role_title(self.name)} ended")
             if self._answer is not None and not self._answer.done():
                 self._answer.set_exception(gone)
             self._requests.fail(gone)

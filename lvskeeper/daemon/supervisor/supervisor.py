@@ -96,9 +96,9 @@ class Settings(Struct, frozen=True):
     run_dir: Path
     load_options: LoadOptions = DEFAULT_OPTIONS
     dry_run: bool = False
-    """The director changes nothing in the kernel; it reports what it would do."""
+    """The IPVS process changes nothing in the kernel; it reports what it would do."""
     keep_services: bool = False
-    """Leave the director's entries in the kernel at a stop, as with keepalived's ``-I``."""
+    """Leave the IPVS process's entries in the kernel at a stop, as with keepalived's ``-I``."""
     keep_vips: bool = False
     """Leave the router's entries there, as with keepalived's ``-V``."""
     pid_file: Path | None = None
@@ -260,7 +260,7 @@ class Supervisor:
 
     async def _start(self, started: float) -> ExitStatus:
         """Load and apply the first configuration; return the exit status."""
-        # The director imports its modules while the file is being loaded.
+        # The IPVS process imports its modules while the file is being loaded.
         await self._role_manager.ensure_running(self._role_manager.director)
         # Devices may appear late during boot: services that need them wait, the others start.
         loaded = await self._loader.load()
@@ -326,7 +326,7 @@ class Supervisor:
             self._claim = claim_number(run_dir)
             keep_private(self._claim)
         if moved or daemon_number() != before_claim:
-            # The director was forked with the old namespace or number. It is still idle.
+            # The IPVS process was forked with the old namespace or number. It is still idle.
             self._role_manager.discard(self._role_manager.director)
 
     async def _run_last_script(self) -> None:
@@ -526,7 +526,7 @@ class Supervisor:
             self._emit(notify_events.MailFailed(detail))
 
     def _keeps_services(self) -> bool:
-        """Return whether this stop must leave the director's entries in the kernel."""
+        """Return whether this stop must leave the IPVS process's entries in the kernel."""
         return take_keep_mark(self._settings.run_dir) or self._settings.keep_services
 
     async def _withdraw(self) -> None:
@@ -537,7 +537,7 @@ class Supervisor:
         try:
             reply = await self._request_handler.query_role(self._role_manager.director, Withdraw())
         except RequestError:
-            return  # the stop reports a director that does not answer
+            return  # the stop reports an IPVS process that does not answer
         if addresses := msgspec.json.decode(reply.body, type=int):
             self._emit(events.StopDelayed(addresses, format_duration(delay)))
             with contextlib.suppress(TimeoutError):

@@ -105,7 +105,7 @@ class SystemdNotifier:
 class ProgressWatch(Struct):
     """Checks whether the roles make progress, by the rounds that their heartbeats count.
 
-    A heartbeat alone only shows that the event loop runs. A round of the director is a finished
+    A heartbeat alone only shows that the event loop runs. A round of the IPVS process is a finished
     comparison with the kernel's tables; one of the router is a new attempt at what has failed so
     far.
     """

@@ -1,7 +1,7 @@
 """The loaded programs and maps of one eBPF object.
 
 The programs hold their maps, and devices hold the programs. So those at a hook work on after the
-end of the process, and the next director replaces them in one step.
+end of the process, and the next IPVS process replaces them in one step.
 """
 
 import contextlib

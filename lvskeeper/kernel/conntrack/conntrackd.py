@@ -26,8 +26,8 @@ ANSWER_TIMEOUT: Final = 5.0
 WALK_TIMEOUT: Final = 10.0
 """Seconds. Time limit of a request that walks a whole table first.
 
-Registering a million entries as own takes almost as long, and a stop of the director has to wait
-for it.
+Registering a million entries as own takes almost as long, and a stop of the IPVS process has to
+wait for it.
 """
 ANSWER_LIMIT: Final = 1 << 20
 TIMEOUTS: Final = Path("/proc/sys/net/netfilter")

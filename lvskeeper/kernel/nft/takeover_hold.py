@@ -1,6 +1,6 @@
 """Turns on, for some seconds, the rules that hold packets after a take-over.
 
-The switch is one element with a timeout per family, in the set ``hold`` of the director's table
+The switch is one element with a timeout per family, in the set ``hold`` of the IPVS process's table
 (see :mod:`.fullnat.takeover_hold`). One netlink transaction of some 40 microseconds adds
 the elements, and the kernel removes them when they expire. The numbers are from
 ``linux/netfilter/nf_tables.h`` and ``nfnetlink.h``.
@@ -40,8 +40,8 @@ class HoldSwitch:
         """Hold packets for *seconds* from now on, also if they are already held.
 
         Returns false if the set does not exist: no virtual server of lvskeeper needs it, or no
-        director has run. It blocks while the kernel handles another program's transaction. Raises
-        :class:`OperatorError` if the kernel refuses.
+        IPVS process has run. It blocks while the kernel handles another program's transaction.
+        Raises :class:`OperatorError` if the kernel refuses.
         """
         try:
             self._socket.run(transaction(seconds))

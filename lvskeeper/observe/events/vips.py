@@ -1,4 +1,4 @@
-"""The events of virtual addresses, in the director and in the router."""
+"""The events of virtual addresses, in the IPVS process and in the router."""
 
 from typing import Annotated, ClassVar, final
 

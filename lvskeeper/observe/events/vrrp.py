@@ -423,7 +423,7 @@ class RouterResumed(Event, frozen=True):
 
 @final
 class DirectorSilent(Event, frozen=True):
-    """The director process does not respond.
+    """The IPVS process does not respond.
 
     All instances are impaired, so that a healthy peer takes over.
     """
@@ -436,7 +436,7 @@ class DirectorSilent(Event, frozen=True):
 
 @final
 class DirectorBack(Event, frozen=True):
-    """The director process responds again, and the instances have their normal priority."""
+    """The IPVS process responds again, and the instances have their normal priority."""
 
     NAME: ClassVar = "director_back"
     LEVEL: ClassVar = Level.NOTICE

@@ -170,14 +170,14 @@ def _lengths(facts: Facts) -> Iterable[Sample]:
 
 
 def _counters(field: str, facts: Facts) -> Iterable[Sample]:
-    """Yield the counters in one *field* of the director's view."""
+    """Yield the counters in one *field* of the IPVS process's view."""
     director = facts.snapshot.director
     for name, value in ((director and getattr(director, field)) or {}).items():
         yield (name,), float(value)
 
 
 def _number(field: str, facts: Facts) -> Iterable[Sample]:
-    """Yield the number in one *field* of the director's view."""
+    """Yield the number in one *field* of the IPVS process's view."""
     director = facts.snapshot.director
     return single(getattr(director, field) if director else None)
 

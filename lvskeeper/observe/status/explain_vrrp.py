@@ -37,7 +37,7 @@ CURES: Final = {
     FaultKind.SERVICE: "this director has the quorum again, or no peer can serve more",
     FaultKind.GROUP: "the other members of the sync group have no fault",
     FaultKind.GROUP_IMPAIRED: "the other members of the sync group have no impairment",
-    FaultKind.DIRECTOR: "the director process responds; the supervisor restarts a stuck process",
+    FaultKind.DIRECTOR: "the IPVS process responds; the supervisor restarts a stuck process",
     FaultKind.MAINTENANCE: "the maintenance ends",
     FaultKind.MUTE: "the firewall lets IP protocol 112 out; the event vrrp_send_failed has the "
     "cause, and lvskeeper retries every second",

@@ -25,6 +25,7 @@ from lvskeeper.observe.views.director import (
     TrafficView,
     VirtualView,
 )
+from lvskeeper.observe.views.role_title import role_label
 from lvskeeper.observe.views.router import InstanceView, RouterView
 from lvskeeper.observe.views.snapshot import DaemonView, Snapshot
 
@@ -81,12 +82,13 @@ def render_daemon(snapshot: Snapshot, now: float) -> str:
         ago = format_age(daemon.reload_age + delay)
         lines.append(f"last reload {ago} ago: {daemon.last_reload}")
     for role in daemon.roles:
+        label = role_label(role.name)
         if role.pid is None:
-            lines.append(f"{role.name}: not {'running' if role.needed else 'needed'}")
+            lines.append(f"{label}: not {'running' if role.needed else 'needed'}")
         else:
             beat = format_age(role.beat_age + delay) if role.beat_age is not None else "never"
             up = format_age((role.age or 0.0) + delay)
-            lines.append(f"{role.name}: pid {role.pid}, up {up}, last heartbeat {beat} ago")
+            lines.append(f"{label}: pid {role.pid}, up {up}, last heartbeat {beat} ago")
     if snapshot.director is not None and (order := snapshot.director.handover) is not None:
         ago = format_age(order.age + max(0.0, now - snapshot.director.taken))
         why = f" ({order.reason})" if order.reason else ""

@@ -407,7 +407,7 @@ class HandoverProgressView(Struct, frozen=True):
 
 @final
 class DirectorView(Struct, frozen=True):
-    """State of the director role."""
+    """State of the IPVS process."""
 
     taken: float
     """Monotonic time of the view, in seconds."""
@@ -439,7 +439,7 @@ class DirectorView(Struct, frozen=True):
     blocking: tuple[BlockingRule, ...] = ()
     """Rules of firewalls on this machine that stop all clients of a service."""
     refusals: tuple[ProblemView, ...] = ()
-    """What the director lacks besides :attr:`VirtualView.refused`."""
+    """What the IPVS process lacks besides :attr:`VirtualView.refused`."""
     access: AccessView | None = None
     """``None`` without access rules and orders of ``lvskeeper deny``."""
     programs: dict[str, tuple[str, ...]] | None = None

@@ -1,4 +1,4 @@
-"""The director's part of a flight recording.
+"""The IPVS process's part of a flight recording.
 
 This module is separate from ``recording``, so that the writer does not import the VRRP recording.
 """
@@ -28,7 +28,7 @@ class ProbeRecord(msgspec.Struct, frozen=True):
 
 @final
 class DirectorFlight(msgspec.Struct, frozen=True):
-    """Latest probe results of the director, and the latest failed ones from a longer period."""
+    """Latest probe results of the IPVS process, and the latest failed ones from a longer period."""
 
     latest: tuple[ProbeRecord, ...] = ()
     bad: tuple[ProbeRecord, ...] = ()

@@ -218,7 +218,7 @@ class Snapshot(msgspec.Struct, frozen=True):
 
     @property
     def refusals(self) -> tuple[ProblemView, ...]:
-        """What the kernel refuses to director and router, besides changes of the IPVS table."""
+        """What the kernel refuses to IPVS process and router, besides changes of the IPVS table."""
         director = self.director.refusals if self.director else ()
         return director + (self.router.refusals if self.router else ())
 

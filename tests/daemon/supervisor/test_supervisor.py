@@ -525,7 +525,7 @@ async def test_a_director_without_work_ends_until_a_reload_brings_some(tmp_path:
         status = render_daemon(
             Snapshot(daemon.supervisor._request_handler._daemon(), None, None), 0.0
         )
-        assert "\ndirector: not needed\n" in status
+        assert "\nIPVS process: not needed\n" in status
         for number, (text, roles) in enumerate(
             ((vrrp + GOOD, ["director", "router"]), (vrrp, ["router"])), 1
         ):

@@ -97,7 +97,7 @@ class AccessTable:
         self._generation = -1
         self._next_count = 0.0
         self._examined = False
-        """Whether a table of an earlier director was looked for."""
+        """Whether a table of an earlier IPVS process was looked for."""
         self.policy = Policy()
         """What the kernel has."""
 

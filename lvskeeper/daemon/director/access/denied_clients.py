@@ -88,7 +88,7 @@ class DeniedClients:
     def _count(
         self, tally: _Tally, packets: Counter[str] | None, now: float
     ) -> Began | Ended | None:
-        # The counters of an earlier director go on, but what they have counted is no news.
+        # The counters of an earlier IPVS process go on, but what they have counted is no news.
         news = packets - tally.packets if packets and self._started else Counter()
         tally.packets = packets or Counter()
         if news:

@@ -1,4 +1,4 @@
-"""The addresses of this host: what the kernel has, and what the director added to devices.
+"""The addresses of this host: what the kernel has, and what the IPVS process added to devices.
 
 The kernel reports each change of links and addresses. Only then the list is read again.
 """
@@ -112,7 +112,7 @@ def _read_outside() -> frozenset[Address]:
 
 @final
 class OwnedAddresses:
-    """Adds addresses to devices, and removes only addresses that a director of lvskeeper added."""
+    """Adds addresses to devices, and removes only addresses that lvskeeper added."""
 
     def __init__(
         self,
@@ -124,7 +124,7 @@ class OwnedAddresses:
         changed: Callable[[str, str, AddressChange], Event],
         refused: Callable[[AddressRefusal], Event],
     ) -> None:
-        """*owned* are the addresses that an earlier director added; *save* stores :attr:`owned`.
+        """*owned* are the addresses that an earlier process added; *save* stores :attr:`owned`.
 
         *changed* creates the event for an address, its device and the change.
         """
@@ -141,7 +141,7 @@ class OwnedAddresses:
 
     @property
     def owned(self) -> tuple[LocalAddressSpec, ...]:
-        """The addresses that a director of lvskeeper added, for storage across restarts."""
+        """The addresses that an IPVS process of lvskeeper added, for storage across restarts."""
         return tuple(LocalAddressSpec(address, device) for address, device in sorted(self._owned))
 
     @property

@@ -50,7 +50,7 @@ _AT_ONCE: Final = 0.0
 
 @final
 class LocalAddresses:
-    """Adds and removes LIPs; removes only those that a director of lvskeeper added."""
+    """Adds and removes LIPs; removes only those that an IPVS process of lvskeeper added."""
 
     def __init__(
         self,
@@ -59,7 +59,7 @@ class LocalAddresses:
         owned: Iterable[LocalAddressSpec],
         save: Callable[[], None] = lambda: None,
     ) -> None:
-        """*owned* are those that an earlier director added, *save* is to save :attr:`owned`."""
+        """*owned* are those that an earlier IPVS process added, *save* is to save :attr:`owned`."""
         self._emit = emit
         self._owned = OwnedAddresses(emit, host, owned, save, changed=_changed, refused=_refused)
         self._leaving: dict[PlacedAddress, float | None] = {}
@@ -71,7 +71,7 @@ class LocalAddresses:
 
     @property
     def owned(self) -> tuple[LocalAddressSpec, ...]:
-        """The LIPs that a director added, to be remembered over restarts."""
+        """The LIPs that an IPVS process added, to be remembered over restarts."""
         return self._owned.owned
 
     def problems(self, pools: Iterable[PoolSpec]) -> Iterator[ProblemView]:

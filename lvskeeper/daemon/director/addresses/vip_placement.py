@@ -43,7 +43,7 @@ class VipPlacement:
         on_pause: Callable[[frozenset[str]], None],
         save: Callable[[], None],
     ) -> None:
-        """*owned* are the addresses that an earlier director added; *save* stores :attr:`owned`.
+        """*owned* are the addresses that an earlier process added; *save* stores :attr:`owned`.
 
         *on_pause* gets the names of the virtual servers whose checks must pause.
         """
@@ -67,7 +67,7 @@ class VipPlacement:
 
     @property
     def owned(self) -> tuple[LocalAddressSpec, ...]:
-        """The virtual addresses that a director added, for storage across restarts."""
+        """The virtual addresses that an IPVS process added, for storage across restarts."""
         return self._owned.owned
 
     def problems(self) -> Iterator[ProblemView]:
@@ -149,7 +149,7 @@ class VipPlacement:
         return tuple(dict.fromkeys(format_address(vip.address) for vip in self._owned.owned))
 
     async def release(self) -> None:
-        """Remove all that a director added. Raises as :meth:`reconcile` does."""
+        """Remove all that an IPVS process added. Raises as :meth:`reconcile` does."""
         self._held.clear()
         await self.withdraw()
         self._refuse_late_traffic()

@@ -1,1 +1,1 @@
-"""What the director's subjects share: the shape of a feature, desired states, sysctls."""
+"""What the IPVS process's subjects share: the shape of a feature, desired states, sysctls."""

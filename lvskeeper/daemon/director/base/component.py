@@ -1,4 +1,4 @@
-"""The shape of a feature of the director: its steps in a reload, its regular work, its status."""
+"""A feature of the IPVS process: its steps in a reload, its regular work, and its status."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -108,7 +108,7 @@ class Component:
         """Log its state, because the operator asks for it."""
 
     async def remove(self) -> None:
-        """Remove it from the kernel, even if an earlier director put it there."""
+        """Remove it from the kernel, even if an earlier IPVS process put it there."""
         await self.close()
 
     async def close(self) -> None:

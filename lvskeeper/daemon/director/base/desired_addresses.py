@@ -1,4 +1,4 @@
-"""Which addresses a director adds and removes. The daemon and ``plan`` both decide by this."""
+"""Which addresses an IPVS process adds and removes. The daemon and ``plan`` both decide by this."""
 
 from collections.abc import Collection, Iterable
 from collections.abc import Set as AbstractSet

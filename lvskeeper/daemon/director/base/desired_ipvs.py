@@ -1,6 +1,6 @@
 """Computes the IPVS entries of a virtual server from its health, and the reverse.
 
-These are plain functions of values, for the director and for ``lvskeeper plan``.
+These are plain functions of values, for the IPVS process and for ``lvskeeper plan``.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -58,7 +58,7 @@ _PASSING_OVER: Final = {"dh": "lblc"}
 
 @final
 class Prior(Struct, frozen=True):
-    """The state of a virtual server in the kernel's table when a director starts."""
+    """The state of a virtual server in the kernel's table when an IPVS process starts."""
 
     live: Mapping[DestKey, bool]
     weights: Mapping[DestKey, int]
@@ -110,7 +110,7 @@ def prior_of(
     A real server counts as up if any service of the virtual server sends it new connections. So
     adopting the table does not interrupt any client.
 
-    *past* is the state that an earlier director stored; a server missing there has no prior state.
+    An earlier IPVS process has stored *past*. A server that is missing there has no prior state.
     Without *past*, a sorry server in the table or too little weight mean that the quorum is lost.
 
     A server with an order to drain counts as up while it is in the table. After that its state is

@@ -1,6 +1,6 @@
-"""Computes the director's nftables ruleset, and the steps from one ruleset to the next.
+"""Computes the IPVS process's nftables ruleset, and the steps from one ruleset to the next.
 
-These are plain functions of values, for the director and for ``lvskeeper plan``.
+These are plain functions of values, for the IPVS process and for ``lvskeeper plan``.
 """
 
 from collections.abc import Iterable, Mapping

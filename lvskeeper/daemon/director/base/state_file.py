@@ -1,4 +1,4 @@
-"""Stores in the runtime directory what a director left in the kernel, for restarts.
+"""Stores in the runtime directory what an IPVS process left in the kernel, for restarts.
 
 Only objects in this file or in the configuration are ever removed from the kernel.
 """
@@ -28,15 +28,15 @@ class LastKnownHealth(Struct, frozen=True):
 
 @final
 class OwnedState(Struct, frozen=True):
-    """What the director owns in the kernel, and its last knowledge of health."""
+    """What the IPVS process owns in the kernel, and its last knowledge of health."""
 
     services: tuple[ServiceKey, ...] = ()
     addresses: tuple[LocalAddressSpec, ...] = ()
-    """LIPs that the director itself added to a device."""
+    """LIPs that the IPVS process itself added to a device."""
     past: dict[str, LastKnownHealth] = field(default_factory=dict)
     """By name of the virtual server."""
     vips: tuple[LocalAddressSpec, ...] = ()
-    """Virtual addresses that the director added to a device (``vip_bind_dev``)."""
+    """Virtual addresses that the IPVS process added to a device (``vip_bind_dev``)."""
 
 
 @final

@@ -35,7 +35,7 @@ def load_agents(folder: Path) -> dict[str, AgentState]:
     """Return the states by ``CheckSpec.agent_name``. Raises ``ValueError`` for a damaged file."""
     try:
         saved = msgspec.json.decode((folder / NAME).read_bytes(), type=_Saved)
-    except OSError:  # the director reports each state file that it cannot open
+    except OSError:  # the IPVS process reports each state file that it cannot open
         return {}
     return {name: state for name, state in saved.agents.items() if is_valid(state)}
 

@@ -58,7 +58,7 @@ TURN_TIMEOUT: Final = 0.004
 SILENCE_SCAN_INTERVAL: Final = 0.5
 """Seconds between two searches for checks without results."""
 OTHER_FILES: Final = 256 + MAX_CLOSING
-"""Open files that the director needs apart from its running probes."""
+"""Open files that the IPVS process needs apart from its running probes."""
 MAX_CHECKS_PER_SCAN: Final = 1000
 """Checks per search, in turn."""
 CONNECTING: Final = frozenset({CheckKind.TCP, CheckKind.HTTP, CheckKind.SSL, CheckKind.SMTP})

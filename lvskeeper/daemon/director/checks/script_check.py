@@ -1,4 +1,4 @@
-"""MISC_CHECK: the exit status of a script. The script host runs it; the director never forks.
+"""MISC_CHECK: the exit status of a script. The script host runs it; the IPVS process never forks.
 
 A run ends with its script. So there is never more than one run per check, and a script that ignores
 SIGTERM is reported after it was killed.

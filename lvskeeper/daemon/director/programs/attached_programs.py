@@ -58,7 +58,7 @@ T = TypeVar("T")
 
 
 class AttachedPrograms(Component, Generic[P]):
-    """Loads the programs of a keyword, and attaches them; they replace an earlier director's."""
+    """Loads the programs of a keyword, and attaches them in the place of earlier ones."""
 
     PROGRAMS: type[P]
     UNAVAILABLE: Callable[[str, str], Event]

@@ -305,13 +305,13 @@ class NftRuleset:
         await asyncio.to_thread(_forget, gaps)
 
     async def guard(self) -> None:
-        """Retry a refused guard; an earlier director may have owned it until now."""
+        """Retry a refused guard; an earlier IPVS process may have owned it until now."""
         async with self._lock:
             if self._unguarded and self._nft is not None:
                 self._hold_guard()
 
     async def remove(self) -> None:
-        """Remove lvskeeper's tables, even if an earlier director made them."""
+        """Remove lvskeeper's tables, even if an earlier IPVS process made them."""
         async with self._lock:
             if self._nft is None:
                 self._nft = await self._open(EMPTY)
@@ -331,7 +331,7 @@ class NftRuleset:
             self._nft = None
 
     async def _open(self, wanted: Ruleset) -> Nft | None:
-        """Return nft if rules are needed, or if an earlier director has left some."""
+        """Return nft if rules are needed, or if an earlier IPVS process has left some."""
         try:
             nft = Nft()
         except OperatorError:
@@ -402,7 +402,7 @@ class NftRuleset:
         if text:
             generation = await self._apply(nft, text, wanted)
         before, self._known_generation, self._current = self._current, generation, wanted
-        if not before.services:  # IPVS may have served without the table while no director ran
+        if not before.services:  # IPVS may have served without the table while no IPVS process ran
             self._note_gap(wanted.services)
         self._emit(
             events.FullnatApplied(

@@ -87,7 +87,7 @@ class ClientResets(Component):
         )
         self._may_set_sysctls = spec.manage_sysctls
         self._unsettled |= self._names | self._by_name.keys()
-        if self._names:  # a killed director's rules may name servers that are about to return
+        if self._names:  # a killed IPVS process's rules may name servers that are about to return
             await self.check_tables()
 
     @override

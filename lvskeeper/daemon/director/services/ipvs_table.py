@@ -160,7 +160,7 @@ class IpvsTable:
 
     @property
     def owned(self) -> frozenset[ServiceKey]:
-        """The director's services: in the kernel, about to be added, or about to be removed."""
+        """The IPVS process's services: in the kernel, about to be added, or about to be removed."""
         return frozenset(self._desired.keys() | self._removing)
 
     def refused(self, keys: Iterable[ServiceKey]) -> tuple[str, ...]:

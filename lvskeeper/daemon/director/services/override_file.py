@@ -74,7 +74,7 @@ class OverrideFile:
         running = self._write(self._running, book)
         lasting = running if self._lasting is None else self._write(self._lasting, book)
         if running is not None and lasting is None:
-            # The next director would prefer the outdated copy
+            # The next IPVS process would prefer the outdated copy
             with contextlib.suppress(OSError):
                 remove(self._running)
                 raise _with_consequence(running, "`plan` does not see")
@@ -97,7 +97,7 @@ class OverrideFile:
         try:
             return msgspec.json.decode(path.read_bytes(), type=_Saved)
         except OSError:
-            return None  # the director reports each state file that it cannot open
+            return None  # the IPVS process reports each state file that it cannot open
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             if path == self._lasting:
                 message = f"the orders in {path} cannot be read: {error}"

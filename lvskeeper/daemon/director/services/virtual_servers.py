@@ -1,4 +1,4 @@
-"""The virtual servers of a director with their health, and the changes since the last flush."""
+"""The virtual servers with their health, and the changes since the last flush."""
 
 import asyncio
 import contextlib
@@ -174,7 +174,7 @@ class VirtualServers:
 
     @property
     def past(self) -> dict[str, LastKnownHealth]:
-        """What the next director must know about each virtual server."""
+        """What the next IPVS process must know about each virtual server."""
         return {
             name: LastKnownHealth(item.pool.has_quorum, tuple(item.pool.servers))
             for name, item in self._items.items()

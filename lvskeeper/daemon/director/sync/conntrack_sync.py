@@ -106,7 +106,7 @@ class ConntrackSync(Component):
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
-        # Without state sync, it must still stop what an earlier director left.
+        # Without state sync, it must still stop what an earlier IPVS process left.
         self._must_switch |= spec.state_sync is None or spec.state_sync != self._wanted
         self._wanted, self._applied, self._reloaded = spec.state_sync, spec, True
         self._process.retry_at_once()

@@ -1,7 +1,7 @@
 """Starts and stops conntrackd, or only reaches the administrator's.
 
-conntrackd ends with the director. If one is running anyway, the director finds it by its control
-socket in the runtime directory, and adopts it.
+conntrackd ends with the IPVS process. If one is running anyway, that process finds it by its
+control socket in the runtime directory, and adopts it.
 """
 
 import asyncio

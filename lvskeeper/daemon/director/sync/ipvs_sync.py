@@ -25,7 +25,7 @@ INTERVAL: Final = 1.0
 
 @final
 class IpvsSync(Component):
-    """Starts and stops sync daemons; stops only those that a director of lvskeeper started.
+    """Starts and stops sync daemons; stops only those that an IPVS process of lvskeeper started.
 
     Without an instance to follow, both directions run, as in keepalived. With an instance, the
     daemon sends while that is master, and receives otherwise.

@@ -1,6 +1,6 @@
 """``track_virtual_server``: exchange with the peers what each director can serve.
 
-The director role says what this one can serve, and :mod:`lvskeeper.core.health.comparison` decides.
+The IPVS process says what this one can serve, and :mod:`lvskeeper.core.health.comparison` decides.
 """
 
 import asyncio
@@ -83,9 +83,9 @@ class ServiceTracking:
         }
 
     def on_states(self, states: Mapping[str, Evidence]) -> None:
-        """Handle what the director role can serve; report at once what peers wait for."""
+        """Handle what the IPVS process can serve; report at once what peers wait for."""
         before = self._own
-        # A new director process, or new checks after a reload, have no results at first.
+        # A new IPVS process, or new checks after a reload, have no results at first.
         self._own = {
             name: old
             if new.checked is None and (old := before.get(name, new)).served is new.served
