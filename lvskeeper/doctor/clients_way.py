@@ -6,7 +6,7 @@ from ipaddress import ip_address, ip_interface
 from itertools import islice
 from typing import Final
 
-from lvskeeper.core.health.spec import CheckKind, CheckSpec, ClientsWay, Tunnel
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, ForwardingPath, Tunnel
 from lvskeeper.core.health.vip_findings import ANSWER_TIMEOUT, VipFinding, comparisons, find_cause
 from lvskeeper.core.ipvs.types import Forward, Protocol, TunnelType
 from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec
@@ -101,13 +101,13 @@ def _checks(virtual: VirtualServerSpec) -> Iterator[CheckSpec]:
             yield CheckSpec(kind, server.address, port, connect_timeout=ANSWER_TIMEOUT, way=way)
 
 
-def _way(server: RealServerSpec, vip: Address) -> ClientsWay | None:
+def _way(server: RealServerSpec, vip: Address) -> ForwardingPath | None:
     if not vip or server.tunnel.flags:
         return None
     if server.forward is Forward.DR:
-        return ClientsWay(vip)
+        return ForwardingPath(vip)
     if server.forward is Forward.TUN:
-        return ClientsWay(vip, _TUNNELS[server.tunnel.kind], server.tunnel.port)
+        return ForwardingPath(vip, _TUNNELS[server.tunnel.kind], server.tunnel.port)
     return None
 
 

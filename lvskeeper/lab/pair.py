@@ -25,7 +25,7 @@ WEB, ECHO = 8080, 5353
 PRIORITIES: Final = {1: 150, 2: 100}
 FENCE_TIMEOUT: Final = 6.0
 DIRECTOR_TIMEOUT: Final = 5.0
-"""The values in the configuration files."""
+"""Seconds. Both must equal the values in the files of conf/pair."""
 RATE: Final = 5.0
 """Requests per second, each on a new connection. More would slow down the daemons of an emulated
 machine."""

@@ -15,7 +15,7 @@ _NO_ANSWER: Final = Exchange(expect=b"\0no server sends this\0")
 _ANY_ANSWER: Final = Exchange(regex=Regex("."))
 _BROKEN: Final = SIGNATURE + b"\x70\0\0\0"
 """A header of version 7."""
-_TALKING: Final = frozenset({CheckKind.HTTP, CheckKind.SSL, CheckKind.SMTP})
+_EXCHANGING: Final = frozenset({CheckKind.HTTP, CheckKind.SSL, CheckKind.SMTP})
 
 
 @final
@@ -58,7 +58,7 @@ async def misses_header(check: CheckSpec, *, of_clients: bool) -> Mismatch | Non
 
     *of_clients* says that clients use that port, also without a header.
     """
-    if check.way is not None or not (check.kind in _TALKING or check.exchange):
+    if check.way is not None or not (check.kind in _EXCHANGING or check.exchange):
         return None
     (result,) = await run_checks([check], {})
     if result.ok or result.phase in {Phase.CONNECT, Phase.INTERNAL}:

@@ -1,14 +1,14 @@
-"""Make some probes once, for an answer now."""
+"""Runs each of some checks once, all at the same time, and returns the results."""
 
 import asyncio
 from collections.abc import Iterable, Mapping
 
-from lvskeeper.core.health.spec import CheckSpec, ClientsWay, ProbeResult
+from lvskeeper.core.health.spec import CheckSpec, ForwardingPath, ProbeResult
 from lvskeeper.probes.runner import ProbeRunner
 
 
 async def run_checks(
-    checks: Iterable[CheckSpec], marks: Mapping[ClientsWay, int], *, offers: bool = False
+    checks: Iterable[CheckSpec], marks: Mapping[ForwardingPath, int], *, offers: bool = False
 ) -> tuple[ProbeResult, ...]:
     """Return the results of *checks*, which run at the same time; *marks* as for ProbeRunner.
 

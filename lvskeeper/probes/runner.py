@@ -12,8 +12,8 @@ from msgspec.structs import replace
 from lvskeeper.core.health.spec import (
     CheckKind,
     CheckSpec,
-    ClientsWay,
     Exchange,
+    ForwardingPath,
     Phase,
     ProbeResult,
     Tunnel,
@@ -72,7 +72,7 @@ class ProbeRunner(Generic[Id]):
         self._ending: set[asyncio.Task[ProbeResult]] = set()
         # It has one entry per id at most, so the configuration limits its size.
         self._waiting: dict[Id, CheckSpec] = {}
-        self._marks: Mapping[ClientsWay, int] = {}
+        self._marks: Mapping[ForwardingPath, int] = {}
         self._marked: dict[CheckSpec, CheckSpec] = {}
         self._closed = False
 
@@ -110,7 +110,7 @@ class ProbeRunner(Generic[Id]):
         """Choose whether results contain the TCP options of servers; at first they do."""
         self._engine.reads_offers = wanted
 
-    def use_marks(self, marks: Mapping[ClientsWay, int]) -> None:
+    def use_marks(self, marks: Mapping[ForwardingPath, int]) -> None:
         """Use *marks* for packets that take the way of clients.
 
         Without a mark they go to the server's own address.
@@ -180,7 +180,7 @@ class ProbeRunner(Generic[Id]):
         self._running[probe_id] = flow
         self._engine.begin_soon(flow)
 
-    def _mark(self, spec: CheckSpec, way: ClientsWay) -> CheckSpec:
+    def _mark(self, spec: CheckSpec, way: ForwardingPath) -> CheckSpec:
         """Return *spec* with the mark for *way*, and remember it."""
         if mark := self._marks.get(way, 0):
             # Replies of tunnelled packets do not show which server has sent them, so a shared port

@@ -27,7 +27,7 @@ from lvskeeper.core.fullnat.pools import Pool
 from lvskeeper.core.fullnat.ruleset import Ruleset, Source, render
 from lvskeeper.core.fullnat.synproxy import Cookies, SynProxy
 from lvskeeper.core.fullnat.toa import USUAL, ToaTables
-from lvskeeper.core.health.spec import ClientsWay
+from lvskeeper.core.health.spec import ForwardingPath
 from lvskeeper.core.ipvs.diff import diff
 from lvskeeper.core.ipvs.types import (
     Destination,
@@ -223,7 +223,7 @@ def watch(director: Namespace, *, wanted: bool) -> None:
         detach(VIP_CHECK.hook, device)
         if wanted:
             programs = vip_check.VipCheckPrograms()
-            programs.fill(vip_check.give_marks([ClientsWay(parse_address(VIPS4[0]))]))
+            programs.fill(vip_check.give_marks([ForwardingPath(parse_address(VIPS4[0]))]))
             programs.attach_to(device)
             programs.close()
 

@@ -89,7 +89,7 @@ class Running:
         director: Callable[[socket.socket], int],
         *,
         allow_empty: bool,
-        start_patience: float = 0.0,
+        start_timeout: float = 0.0,
     ) -> None:
         self.events: list[Event] = []
         self.report = StringIO()
@@ -99,7 +99,7 @@ class Running:
                 self.file,
                 tmp_path,
                 LoadOptions(allow_empty=allow_empty),
-                start_patience=start_patience,
+                start_timeout=start_timeout,
             ),
             dict.fromkeys(RoleName, director),
             self.events.append,
@@ -129,13 +129,13 @@ async def running(
     director: Callable[[socket.socket], int] | None = None,
     *,
     allow_empty: bool = False,
-    start_patience: float = 0.0,
+    start_timeout: float = 0.0,
 ) -> AsyncIterator[Running]:
     daemon = Running(
         tmp_path,
         director or obedient(tmp_path),
         allow_empty=allow_empty,
-        start_patience=start_patience,
+        start_timeout=start_timeout,
     )
     daemon.file.write_text(text)
     daemon.start()

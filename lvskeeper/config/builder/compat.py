@@ -18,7 +18,7 @@ from lvskeeper.config.keywords.table import BLOCKS
 from lvskeeper.config.syntax.directive import Directive, Tree
 
 KEEPALIVED: Final = "keepalived"
-_ASKS: Final = re.compile(r"(?:Add|Set|Write an address into) (?:an? )?`?([a-z_]+)")
+_SUGGESTION: Final = re.compile(r"(?:Add|Set|Write an address into) (?:an? )?`?([a-z_]+)")
 """Beginning of a hint to add a keyword."""
 HINT: Final = "Use --compat keepalived to ignore such errors, as keepalived does."
 
@@ -176,7 +176,7 @@ def without_repeats(found: Sequence[Diagnostic], left: Collection[LeftOut]) -> l
         return [*found]
     made: list[Diagnostic] = []
     for diagnostic in found:
-        suggested = _ASKS.match(diagnostic.hint)
+        suggested = _SUGGESTION.match(diagnostic.hint)
         order, line, _ = diagnostic.span.sort_key
         if suggested:
             for name, place, last, first in left:

@@ -115,7 +115,7 @@ class _Walk:
     def _verdicts(self, kind: str, body: Any) -> tuple[list[Mapping[str, Any]], bool]:
         """Return the possible verdicts of a statement, and whether there is one in any case."""
         if kind == "vmap":
-            return self._looked_up(body)
+            return self._map_value(body)
         if kind == "xt":
             name = body.get("name", "") if isinstance(body, dict) else ""
             drops = name in _XT_DROPS
@@ -123,7 +123,7 @@ class _Walk:
         known = kind in {"accept", "return", "jump", "goto"} | _DROPS | _ELSEWHERE
         return ([{kind: body}] if known else []), known
 
-    def _looked_up(self, body: Mapping[str, Any]) -> tuple[list[Mapping[str, Any]], bool]:
+    def _map_value(self, body: Mapping[str, Any]) -> tuple[list[Mapping[str, Any]], bool]:
         """Return the verdicts that a verdict map may have for the packet."""
         match body["data"]:
             case {"set": entries}:

@@ -124,12 +124,12 @@ class Pool(Generic[K]):
                 raise ValueError(f"two servers of the pool are called {key}")
             places = places or spread(str(key))
             prior = priors.get(key)
-            up, checkers, asks_agent = True, [], False
+            up, checkers, has_agent = True, [], False
             for spec in unique_checks(server.checks):
                 place, phase = next(places)
                 own, weight = prior, None
                 if spec.agent is not None:
-                    said, asks_agent = agents.get(spec.agent_name, SILENCE), True
+                    said, has_agent = agents.get(spec.agent_name, SILENCE), True
                     own, weight = said.up, said.weight(server.weight)
                 serving = (not spec.alpha) if own is None else own
                 up = up and serving
@@ -139,7 +139,7 @@ class Pool(Generic[K]):
             made = self._servers[key] = PoolServer(
                 server.weight, tuple(checkers), up, weight, now, server.backup, bool(prior)
             )
-            if asks_agent:
+            if has_agent:
                 made.weight = self._weigh(key, made)
         self._alpha = alpha
         self._sorry = sorry

@@ -70,7 +70,7 @@ class Tunnel(Enum):
 
 
 @final
-class ClientsWay(msgspec.Struct, frozen=True, cache_hash=True):
+class ForwardingPath(msgspec.Struct, frozen=True, cache_hash=True):
     """How the packets of clients reach a real server with DR or TUN: at the virtual address."""
 
     address: Address
@@ -267,7 +267,7 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
     damping: tuple[int, float] | None = None
     """After so many downs within so many seconds, the check must succeed for as long again."""
     source: Source = ANYWHERE
-    way: ClientsWay | None = None
+    way: ForwardingPath | None = None
     """``check_vip``: how its packets reach the server; ``None``: at the server's own address."""
     check_timeout: float = 0.0
     """HTTP and SMTP only: time limit of the whole probe; 0 means the default."""

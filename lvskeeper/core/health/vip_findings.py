@@ -5,7 +5,14 @@ from typing import Final, final
 import msgspec
 from msgspec.structs import replace
 
-from lvskeeper.core.health.spec import CheckKind, CheckSpec, ClientsWay, Phase, ProbeResult, Tunnel
+from lvskeeper.core.health.spec import (
+    CheckKind,
+    CheckSpec,
+    ForwardingPath,
+    Phase,
+    ProbeResult,
+    Tunnel,
+)
 from lvskeeper.units import Address, format_address
 
 ANSWER_TIMEOUT: Final = 1.0
@@ -87,7 +94,7 @@ def find_cause(
     )
 
 
-def _add_address(way: ClientsWay) -> str:
+def _add_address(way: ForwardingPath) -> str:
     vip = format_address(way.address)
     if len(way.address) == 16:
         return f"ip address add {vip}/128 dev lo"
@@ -99,11 +106,11 @@ def _add_address(way: ClientsWay) -> str:
     return f"sysctl -w {silent} {filters} && ip address add {vip}/32 dev lo"
 
 
-def _device(way: ClientsWay) -> str:
+def _device(way: ForwardingPath) -> str:
     return "gre0" if way.tunnel is Tunnel.GRE else "tunl0"
 
 
-def _make_tunnel(way: ClientsWay, server: Address) -> str:
+def _make_tunnel(way: ForwardingPath, server: Address) -> str:
     port = ""
     if way.tunnel is Tunnel.GUE:
         six = "-6 " if len(server) == 16 else ""

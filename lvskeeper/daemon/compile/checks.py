@@ -143,7 +143,7 @@ def _sends_header(check: AnyCheck, *, at_own_port: bool) -> bool | None:
 
 def _way(
     server: VirtualServer, real: RealServer, members: tuple[GroupMember, ...], check: AnyCheck
-) -> health.ClientsWay | None:
+) -> health.ForwardingPath | None:
     """Return the way of clients to *real*, without the virtual address.
 
     ``None`` if they use the server's own address, or if *check* goes elsewhere.
@@ -152,9 +152,9 @@ def _way(
     if not takes_clients_way(check, {member.port for member in members}):
         return None
     if kind.method == "DR":
-        return health.ClientsWay(NO_ADDRESS)
+        return health.ForwardingPath(NO_ADDRESS)
     if kind.method == "TUN" and _has_plain_header(kind):
-        return health.ClientsWay(NO_ADDRESS, _TUNNELS[kind.type], kind.port)
+        return health.ForwardingPath(NO_ADDRESS, _TUNNELS[kind.type], kind.port)
     return None
 
 

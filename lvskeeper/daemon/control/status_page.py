@@ -27,7 +27,7 @@ from lvskeeper.observe.views.snapshot import Snapshot
 if TYPE_CHECKING:
     from lvskeeper.observe.page.history import History
 
-MAX_READERS: Final = 32
+MAX_CONNECTIONS: Final = 32
 """Connections to the status page at the same time."""
 FILES: Final = {
     "/status.js": ("status.js", "text/javascript"),
@@ -53,7 +53,7 @@ class Pages:
 
     def __init__(self, get_snapshot: SnapshotSource) -> None:
         self._get_snapshot = get_snapshot
-        self._looking: asyncio.Future[Snapshot] | None = None
+        self._pending_snapshot: asyncio.Future[Snapshot] | None = None
 
     def add_to(self, app: web.Application, history: "History | None" = None) -> None:
         """Add the routes to *app*; the status page only with the *history* of its graphs."""
@@ -68,13 +68,13 @@ class Pages:
 
     async def _snapshot(self) -> Snapshot:
         """Return a whole snapshot; raise :class:`RequestError`."""
-        if self._looking is None:
-            self._looking = asyncio.ensure_future(self._get_snapshot(GetSnapshot()))
-            self._looking.add_done_callback(self._forget)
-        return await asyncio.shield(self._looking)
+        if self._pending_snapshot is None:
+            self._pending_snapshot = asyncio.ensure_future(self._get_snapshot(GetSnapshot()))
+            self._pending_snapshot.add_done_callback(self._forget)
+        return await asyncio.shield(self._pending_snapshot)
 
     def _forget(self, _done: object) -> None:
-        self._looking = None
+        self._pending_snapshot = None
 
     async def _page(self, history: "History", request: web.Request) -> web.Response:
         from lvskeeper.observe.page.history import DAY, HOUR
@@ -146,11 +146,11 @@ async def serve_web(
     """Serve the pages on *listener* forever."""
     app = web.Application(client_max_size=0, middlewares=[_guard])
     Pages(get_snapshot).add_to(app, history)
-    await BoundedHttpServer(MAX_READERS).serve(listener, app)
+    await BoundedHttpServer(MAX_CONNECTIONS).serve(listener, app)
 
 
 def without_commands(whole: Snapshot) -> bytes:
-    """Return the JSON of a snapshot without commands and their output, for every local user."""
+    """Return a snapshot as JSON without commands and their output: any local user can read it."""
     snapshot = msgspec.to_builtins(whole)
     for virtual in (snapshot["director"] or {}).get("virtual_servers", ()):
         for server in virtual["servers"]:

@@ -5,7 +5,7 @@ from lvskeeper.daemon.specs.bfd import BfdSpec
 
 
 def compare_bfd(old: BfdSpec | None, new: BfdSpec | None) -> list[Change]:
-    """Return what a bfd role with *old* would change for *new*; ``None`` stands for no role."""
+    """Return the changes of a reload from *old* to *new*; ``None`` means no BFD process."""
     before = {session.name: session for session in (old.sessions if old else ())}
     after = {session.name: session for session in (new.sessions if new else ())}
     found = [

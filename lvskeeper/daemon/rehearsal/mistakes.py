@@ -15,7 +15,7 @@ from lvskeeper.daemon.rehearsal.failures import Kind, has_reporting_peer
 from lvskeeper.daemon.rehearsal.layout import AddressSet
 from lvskeeper.daemon.rehearsal.node import Member, status_of, takes_any_number
 from lvskeeper.daemon.rehearsal.places import Place
-from lvskeeper.daemon.rehearsal.play import Outcome, Played
+from lvskeeper.daemon.rehearsal.play import Outcome, SimulationResult
 from lvskeeper.units import NO_ADDRESS, format_address
 
 _SOURCE: Final = ("unicast_src_ip", "mcast_src_ip")
@@ -54,7 +54,7 @@ class _Cause(NamedTuple):
     edits: tuple[Edit, ...] = ()
 
 
-def mistakes_of(played: Played) -> Iterator[Mistake]:
+def mistakes_of(played: SimulationResult) -> Iterator[Mistake]:
     """Yield what is wrong while nothing fails; if nothing is, what the failures have shown."""
     always = [
         mistake
@@ -75,7 +75,7 @@ def names(members: tuple[Member, ...]) -> str:
     return " and ".join(member.node.name for member in members) or "no node"
 
 
-def _without_failure(played: Played, addresses: AddressSet) -> Iterator[Mistake]:
+def _without_failure(played: SimulationResult, addresses: AddressSet) -> Iterator[Mistake]:
     first = addresses.members[0]
     if len(addresses.members) == 1:
         lips = {local.address for pool in first.node.director.pools for local in pool.addresses}
@@ -133,7 +133,7 @@ def _same_source(addresses: AddressSet, first: Member, second: Member) -> Mistak
     )  # fmt: skip
 
 
-def _no_adverts(played: Played, sender: Member, receiver: Member) -> _Cause:
+def _no_adverts(played: SimulationResult, sender: Member, receiver: Member) -> _Cause:
     """Return why *receiver* gets no valid adverts from *sender*."""
     here, there = sender.config, receiver.config
     if (vrid := here.spec.key.vrid) != there.spec.key.vrid:
@@ -174,7 +174,7 @@ def _refused(sender: Member, receiver: Member, refusal: Reject) -> _Cause:
     return _Cause(receiver, _KEYWORDS.get(refusal.kind, "unicast_peer"), text)
 
 
-def _after_failure(played: Played, outcome: Outcome) -> Mistake | None:
+def _after_failure(played: SimulationResult, outcome: Outcome) -> Mistake | None:
     failure, members = outcome.failure, outcome.addresses.members
     failed_member = next((member for member in members if member.node in failure.nodes), members[0])
     if len(outcome.during) > 1:
@@ -188,7 +188,9 @@ def _after_failure(played: Played, outcome: Outcome) -> Mistake | None:
     return _missing_failover(played, outcome, failed_member)
 
 
-def _missing_failover(played: Played, outcome: Outcome, failed_member: Member) -> Mistake | None:
+def _missing_failover(
+    played: SimulationResult, outcome: Outcome, failed_member: Member
+) -> Mistake | None:
     failure = outcome.failure
     able = [member for member in outcome.addresses.members if not failure.disables(member)]
     track = failure.track_of(failed_member)
@@ -252,7 +254,7 @@ def _no_healthy_holder(outcome: Outcome, failed_member: Member) -> Mistake:
     return _shown_by(outcome, Code.NO_FAILOVER, Place(failed_member), text=text, advice=advice)
 
 
-def _stays(played: Played, outcome: Outcome, track: Track, able: list[Member]) -> Mistake:
+def _stays(played: SimulationResult, outcome: Outcome, track: Track, able: list[Member]) -> Mistake:
     """Return why the failure of *track* leaves the addresses where they are."""
     holder, other = outcome.during[0], max(able, key=lambda member: outcome.priorities[member])
     low, high = outcome.priorities[holder], outcome.priorities[other]

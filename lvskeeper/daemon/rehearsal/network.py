@@ -23,7 +23,7 @@ WALL: Final = 1.7e9
 
 @final
 class Network:
-    """The ways of the adverts in one part."""
+    """Which instances of one part receive the adverts of which others."""
 
     def __init__(self, part: Part) -> None:
         self.configs: Final[dict[Member, InstanceConfig]] = {}
@@ -54,7 +54,7 @@ class Network:
         return found
 
     def _give_source(self, member: Member, partners: list[Member]) -> None:
-        """Take the address that the file names, or that the peers send to, or any."""
+        """Choose the source: the configured one, else where the peers send to, else any."""
         config = member.config
         source = config.spec.source or next(self._listed(member, partners), NO_ADDRESS)
         if not source:

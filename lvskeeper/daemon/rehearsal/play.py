@@ -39,7 +39,7 @@ class Outcome(NamedTuple):
 
 
 @final
-class Played:
+class SimulationResult:
     """The outcomes of all failures of *part*, from each state that is normal for it."""
 
     def __init__(self, part: Part, progress: Callable[[], None] = lambda: None) -> None:

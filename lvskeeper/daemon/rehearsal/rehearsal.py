@@ -12,7 +12,7 @@ from lvskeeper.daemon.rehearsal.layout import AddressSet, parts_of
 from lvskeeper.daemon.rehearsal.mistakes import Mistake, mistakes_of
 from lvskeeper.daemon.rehearsal.node import Node
 from lvskeeper.daemon.rehearsal.places import span_of
-from lvskeeper.daemon.rehearsal.play import Outcome, Played
+from lvskeeper.daemon.rehearsal.play import Outcome, SimulationResult
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.units import format_count
 
@@ -27,7 +27,7 @@ class Finding(NamedTuple):
 
 @final
 class Rehearsal:
-    """The results for *nodes*, without warnings whose codes are in *off* or off in their file.
+    """Simulates the failures of *nodes*; omits warnings that *off* or a node's file disables.
 
     *progress* is called after each failure.
     """
@@ -39,7 +39,7 @@ class Rehearsal:
         progress: Callable[[], None] = lambda: None,
     ) -> None:
         self.nodes: Final = nodes
-        self._played: Final = [Played(part, progress) for part in parts_of(nodes)]
+        self._played: Final = [SimulationResult(part, progress) for part in parts_of(nodes)]
         self.outcomes: Final = [outcome for played in self._played for outcome in played.outcomes]
         causes = self._causes()
         wanted = [same for same in causes if not _is_off(same[0][1], off)]
@@ -77,9 +77,9 @@ class Rehearsal:
             )
         return notes
 
-    def _causes(self) -> list[list[tuple[Played, Mistake]]]:
+    def _causes(self) -> list[list[tuple[SimulationResult, Mistake]]]:
         """Return the mistakes; those with one code at one place together."""
-        found: dict[object, list[tuple[Played, Mistake]]] = {}
+        found: dict[object, list[tuple[SimulationResult, Mistake]]] = {}
         for played in self._played:
             for mistake in mistakes_of(played):
                 found.setdefault((mistake.code, str(span_of(mistake.place))), []).append(
@@ -105,8 +105,8 @@ def _longest(outcomes: Iterable[Outcome]) -> float:
     return max(ending, default=0.0)
 
 
-def _finding(same: list[tuple[Played, Mistake]]) -> Finding:
-    """Return one warning for mistakes at one place. The widest gap needs the strongest weight."""
+def _finding(same: list[tuple[SimulationResult, Mistake]]) -> Finding:
+    """Return one warning for mistakes at one place: the mistake that needs the largest weight."""
     played, mistake = max(same, key=lambda candidate: candidate[1].gap)
     others = len({mistake.addresses for _, mistake in same}) - 1
     more = f"; the same for {format_count(others, 'other set')} of addresses" if others else ""
@@ -116,12 +116,12 @@ def _finding(same: list[tuple[Played, Mistake]]) -> Finding:
     )
 
 
-def _hint(played: Played, mistake: Mistake) -> str:
+def _hint(played: SimulationResult, mistake: Mistake) -> str:
     """Return the first edit that corrects *mistake*, with its result."""
     known = {earlier.message for earlier in mistakes_of(played)}
     partial = ""
     for edit in mistake.edits:
-        again = [*map(Played, parts_of([*edited(played.part, edit)]))]
+        again = [*map(SimulationResult, parts_of([*edited(played.part, edit)]))]
         left = [
             remaining
             for replayed in again
@@ -146,13 +146,13 @@ def _concerns(other: Mistake, mistake: Mistake) -> bool:
     return str(other.outcome.failure) == str(mistake.outcome.failure)
 
 
-def _success(edit: Edit, again: list[Played], mistake: Mistake) -> str:
+def _success(edit: Edit, again: list[SimulationResult], mistake: Mistake) -> str:
     if mistake.outcome is None:
         return f"{edit.text}: then the nodes agree on one master."
     seconds = _longest(_same_failure(again, mistake.outcome))
     return f"{edit.text}: then service is back within {seconds:.1f} s. {edit.price}".rstrip()
 
 
-def _same_failure(again: list[Played], outcome: Outcome) -> Iterator[Outcome]:
+def _same_failure(again: list[SimulationResult], outcome: Outcome) -> Iterator[Outcome]:
     failure = str(outcome.failure)
     return (other for played in again for other in played.outcomes if str(other.failure) == failure)

@@ -23,6 +23,6 @@ class ClusterSpec(msgspec.Struct, frozen=True):
     token_file: str
     certificate: str
     key: str
-    """Empty: it is in the file of the certificate."""
+    """The file of the private key; empty if the file of the certificate contains it."""
     ca: str
     shares_orders: bool = False

@@ -11,7 +11,7 @@ from typing import Final, TypeAlias, final
 import msgspec
 from msgspec.structs import replace
 
-from lvskeeper.core.health.spec import CheckSpec, ClientsWay
+from lvskeeper.core.health.spec import CheckSpec, ForwardingPath
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.units import Address
 
@@ -106,13 +106,13 @@ def _with_headers(server: RealServerSpec, marked: set[tuple[Address, int]]) -> R
     return replace(server, checks=tuple(checks))
 
 
-def _ways(check: CheckSpec, virtual: Sequence[Address]) -> Iterable[ClientsWay | None]:
+def _ways(check: CheckSpec, virtual: Sequence[Address]) -> Iterable[ForwardingPath | None]:
     """Return how the packets of *check* reach real servers; each way becomes a check of its own."""
     if check.way is None or not virtual:
         return (None,)
     return [replace(check.way, address=address) for address in virtual]
 
 
-def _fitting(way: ClientsWay | None, server: Address) -> ClientsWay | None:
+def _fitting(way: ForwardingPath | None, server: Address) -> ForwardingPath | None:
     """Return *way*, but ``None`` if a tunnel leads to a *server* of the other address family."""
     return way if way is None or len(way.address) == len(server) else None

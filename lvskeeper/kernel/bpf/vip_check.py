@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 from typing import ClassVar, Final, final
 
-from lvskeeper.core.health.spec import ClientsWay, Tunnel
+from lvskeeper.core.health.spec import ForwardingPath, Tunnel
 from lvskeeper.kernel.bpf.objects import VIP_CHECK, Hook
 from lvskeeper.kernel.bpf.program_set import ProgramSet
 from lvskeeper.units import Address, mapped_address
@@ -27,10 +27,10 @@ _PROTOCOLS: Final = {Tunnel.IPIP: (4, 41), Tunnel.GRE: (47, 47), Tunnel.GUE: (17
 
 
 def give_marks(
-    ways: Iterable[ClientsWay],
-    before: Mapping[ClientsWay, int] = MappingProxyType({}),
+    ways: Iterable[ForwardingPath],
+    before: Mapping[ForwardingPath, int] = MappingProxyType({}),
     first: int = MARK + 1,
-) -> dict[ClientsWay, int]:
+) -> dict[ForwardingPath, int]:
     """Return a mark for each of *ways*, from *first* on; those that had one *before* keep it.
 
     Ways for which none is left get none.
@@ -53,7 +53,7 @@ class VipCheckPrograms(ProgramSet):
         "refusals": (20, 8),
     }
 
-    def fill(self, marks: Mapping[ClientsWay, int]) -> None:
+    def fill(self, marks: Mapping[ForwardingPath, int]) -> None:
         """Change the maps to *marks*; ways that stay are never missing."""
         ways = {mark.to_bytes(4, "little"): _encode(way) for way, mark in marks.items()}
         addresses = {mapped_address(way.address): bytes(4) for way in marks}
@@ -65,7 +65,7 @@ class VipCheckPrograms(ProgramSet):
             for key in set(table.keys()) - wanted.keys():
                 table.remove(key)
 
-    def refuses(self, server: Address, way: ClientsWay, since: float) -> bool:
+    def refuses(self, server: Address, way: ForwardingPath, since: float) -> bool:
         """Return whether *server* has refused packets of *way*'s tunnel since a monotonic time."""
         if way.tunnel is Tunnel.NONE:
             return False
@@ -76,7 +76,7 @@ class VipCheckPrograms(ProgramSet):
         return found is not None and int.from_bytes(found, "little") / 1e9 >= since
 
 
-def _encode(way: ClientsWay) -> bytes:
+def _encode(way: ForwardingPath) -> bytes:
     tunnel = way.tunnel.value.to_bytes(4, "little")
     return mapped_address(way.address) + tunnel + way.port.to_bytes(2, "big") + bytes(2)
 

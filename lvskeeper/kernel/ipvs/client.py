@@ -54,7 +54,7 @@ from lvskeeper.units import Address
 Dump: TypeAlias = tuple[bytes, ...]
 """The datagrams with the destinations of a service."""
 DUMP_SEQUENCE: Final = 1 << 31
-"""Of all these dumps, so that equal ones have equal bytes. No other request has it."""
+"""The sequence number of all these dumps and no other request, so equal dumps have equal bytes."""
 
 BATCH: Final = 1_000
 """Requests per send; the kernel handles them all before the send returns."""
@@ -68,7 +68,7 @@ T = TypeVar("T")
 
 
 @final
-class LostAnswerError(OperatorError):
+class LostReplyError(OperatorError):
     """The kernel did not answer: read the table to find out whether the request was executed."""
 
     def __init__(self, what: str, error: NetlinkLostError) -> None:
@@ -193,7 +193,7 @@ class IpvsClient:
             self.open()
             parts = self._dump("services", Encoder.dump_services)
         except NetlinkLostError as error:
-            raise LostAnswerError("services", error) from error
+            raise LostReplyError("services", error) from error
         read = self._services.read
         return (service for part in parts if (service := read(*part)) is not None)
 
@@ -210,10 +210,10 @@ class IpvsClient:
         except NetlinkError as error:
             raise _refused(f"destinations of {key}", error) from error
         except NetlinkLostError as error:
-            raise LostAnswerError(f"destinations of {key}", error) from error
+            raise LostReplyError(f"destinations of {key}", error) from error
 
     def fingerprint(self, dump: Dump) -> int | None:
-        """Return a number that changes with what :meth:`entry` makes of *dump*, if there is one."""
+        """Return a hash of what :meth:`entry` reads from *dump*; ``None`` if there is none."""
         if self.traits.native_fullnat:
             return None  # the local addresses are in another dump
         return self._destinations.fingerprint(dump)
@@ -277,7 +277,9 @@ class IpvsClient:
 
     def set_timeouts(self, timeouts: Timeouts) -> None:
         """Set the connection timeouts; 0 keeps one."""
-        self._command("set timeouts", lambda to, number: to.set_timeouts(timeouts, number))
+        self._command(
+            "set timeouts", lambda encoder, sequence: encoder.set_timeouts(timeouts, sequence)
+        )
 
     def zero(self, key: ServiceKey | None = None) -> None:
         """Zero the counters of one service or of all. Raises ``UNSUPPORTED`` on fork v3."""
@@ -286,7 +288,7 @@ class IpvsClient:
                 "this kernel cannot zero its counters", status=ExitStatus.UNSUPPORTED
             )
         what = f"zero the counters of {key}" if key else "zero all counters"
-        self._command(what, lambda to, number: to.zero(number, key))
+        self._command(what, lambda encoder, sequence: encoder.zero(sequence, key))
 
     def flush(self) -> None:
         """Delete every service, of any program. For laboratories; the daemon never does it."""
@@ -294,14 +296,16 @@ class IpvsClient:
 
     def stats(self, key: ServiceKey) -> ServiceStats:
         """Return the counters of a service and of its destinations."""
-        part = self._call(f"counters of {key}", lambda to, number: to.get_service(key, number))
+        part = self._call(
+            f"counters of {key}", lambda encoder, sequence: encoder.get_service(key, sequence)
+        )
         return ServiceStats(key, read_service_counters(*part), self.destination_stats(key))
 
     def destination_stats(self, key: ServiceKey) -> tuple[DestinationStats, ...]:
         """Return connections and counters of the destinations of a service; one dump."""
         return tuple(self._dump_stats(key))
 
-    def loads(self, key: ServiceKey) -> Iterator[tuple[DestKey, int]]:
+    def connection_counts(self, key: ServiceKey) -> Iterator[tuple[DestKey, int]]:
         """Return the connections of each destination; the iteration decodes a complete dump."""
         return ((stats.key, stats.active + stats.inactive) for stats in self._dump_stats(key))
 
@@ -314,7 +318,7 @@ class IpvsClient:
     def start_daemon(self, daemon: SyncDaemon) -> None:
         """Start a connection-synchronisation daemon."""
         what = f"start the {daemon.state.name.lower()} sync daemon on {daemon.interface}"
-        self._command(what, lambda to, number: to.start_daemon(daemon, number))
+        self._command(what, lambda encoder, sequence: encoder.start_daemon(daemon, sequence))
 
     def stop_daemon(self, state: SyncState) -> None:
         """Stop the sync daemon of one direction.
@@ -330,7 +334,7 @@ class IpvsClient:
         try:
             failed = self._channel.batch(stop + keep, last)
         except NetlinkLostError as error:
-            raise LostAnswerError(what, error) from error
+            raise LostReplyError(what, error) from error
         if number in failed:
             raise _refused(what, NetlinkError(failed[number]))
 
@@ -352,7 +356,7 @@ class IpvsClient:
                 return None
             raise _refused("look up IPVS", error) from error
         except NetlinkLostError as error:
-            raise LostAnswerError("look up IPVS", error) from error
+            raise LostReplyError("look up IPVS", error) from error
         return parse_family(*parts[0]) if parts else None
 
     def _probe(self, family: FamilyReply) -> Traits:
@@ -391,7 +395,7 @@ class IpvsClient:
         try:
             failed = self._channel.batch(b"".join(requests), last)
         except NetlinkLostError as error:
-            raise LostAnswerError(f"{len(sent)} changes of the table", error) from error
+            raise LostReplyError(f"{len(sent)} changes of the table", error) from error
         failures += [
             Failure(sent[sequence], number, explain(sent[sequence], number))
             for sequence, number in failed.items()
@@ -407,7 +411,7 @@ class IpvsClient:
         try:
             answers = _twice(lambda: list(self._channel.call_many(requests, last)))
         except NetlinkLostError as error:
-            raise LostAnswerError("look up services", error) from error
+            raise LostReplyError("look up services", error) from error
         found = {}
         for number, code, part in answers:
             if code == errno.ENOENT and again:
@@ -428,7 +432,7 @@ class IpvsClient:
         except NetlinkError as error:
             raise _refused(what, error) from error
         except NetlinkLostError as error:
-            raise LostAnswerError(what, error) from error
+            raise LostReplyError(what, error) from error
         if not parts:
             raise OperatorError(
                 f"{what}: the kernel sent an empty answer", status=ExitStatus.KERNEL
@@ -442,7 +446,7 @@ class IpvsClient:
         except NetlinkError as error:
             raise _refused(what, error) from error
         except NetlinkLostError as error:
-            raise LostAnswerError(what, error) from error
+            raise LostReplyError(what, error) from error
 
     def _dump(self, what: str, build: Callable[[Encoder, int], bytes]) -> list[Part]:
         sequence = self._channel.sequence()
@@ -456,7 +460,7 @@ class IpvsClient:
         except NetlinkError as error:
             raise _refused(f"{what} {key}" if key else what, error) from error
         except NetlinkLostError as error:
-            raise LostAnswerError(f"{what} {key}" if key else what, error) from error
+            raise LostReplyError(f"{what} {key}" if key else what, error) from error
 
 
 def _refused(what: str, error: NetlinkError) -> OperatorError:

@@ -92,8 +92,8 @@ class NeighbourTable:
         """Return whether a packet to *neighbour* needs no new entry."""
         if (found := self._read(neighbour)) is None:
             return False
-        asks_group = len(neighbour.address) == 16 and found[0] & _UNRESOLVED
-        return not asks_group or self._read(neighbour.solicited) is not None
+        needs_group = len(neighbour.address) == 16 and found[0] & _UNRESOLVED
+        return not needs_group or self._read(neighbour.solicited) is not None
 
     def reserve(self, neighbour: Neighbour) -> bool:
         """Give *neighbour* an entry outside the limit; return False if it has one, or gets none.

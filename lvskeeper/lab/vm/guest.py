@@ -40,7 +40,7 @@ class Kind(IntEnum):
 
     HELLO = 0
     """Guest to host: the VM is up; payload: kernel release."""
-    ORDER = 1
+    COMMAND = 1
     """Host to guest: the command, as JSON."""
     STDOUT = 2
     STDERR = 3
@@ -84,22 +84,22 @@ def open_port() -> int:
     raise TimeoutError(f"no virtio-serial port named {PORT}")
 
 
-def open_streams(order: Mapping[str, Any]) -> tuple[dict[int, Kind], int, int]:
+def open_streams(request: Mapping[str, Any]) -> tuple[dict[int, Kind], int, int]:
     """Return (this program's ends by kind, the command's stdout, the command's stderr).
 
     If the host's output is a terminal, the command gets a terminal too. If the host's stdout and
     stderr lead to the same place, one pipe carries both, so that their order is kept.
     """
-    if order["terminal"]:
+    if request["terminal"]:
         own_end, command_end = os.openpty()
         mode = termios.tcgetattr(command_end)
         mode[1] &= ~termios.OPOST
         termios.tcsetattr(command_end, termios.TCSANOW, mode)
-        rows, columns = order["terminal"]
+        rows, columns = request["terminal"]
         fcntl.ioctl(command_end, termios.TIOCSWINSZ, struct.pack("HHHH", rows, columns, 0, 0))
         return {own_end: Kind.STDOUT}, command_end, command_end
     own_end, command_end = os.pipe()
-    if order["one_stream"]:
+    if request["one_stream"]:
         return {own_end: Kind.STDOUT}, command_end, command_end
     own_stderr, command_stderr = os.pipe()
     return {own_end: Kind.STDOUT, own_stderr: Kind.STDERR}, command_end, command_stderr
@@ -132,21 +132,21 @@ def pump(port: int, streams: dict[int, Kind], child: subprocess.Popen[bytes]) ->
                     del streams[descriptor]
 
 
-def run(port: int, order: Mapping[str, Any]) -> int:
+def run(port: int, request: Mapping[str, Any]) -> int:
     """Run the command that the host has sent; return its exit status."""
-    streams, out, err = open_streams(order)
+    streams, out, err = open_streams(request)
     try:
         child = subprocess.Popen(
-            order["argv"],
-            env=order["env"],
+            request["argv"],
+            env=request["env"],
             stdin=subprocess.DEVNULL,
             stdout=out,
             stderr=err,
             start_new_session=True,
-            cwd=order["cwd"],
+            cwd=request["cwd"],
         )
     except (OSError, subprocess.SubprocessError) as error:
-        write_all(port, pack(Kind.STDERR, f"lab: {order['argv'][0]}: {error}\n".encode()))
+        write_all(port, pack(Kind.STDERR, f"lab: {request['argv'][0]}: {error}\n".encode()))
         return 127
     os.close(out)
     if err != out:
@@ -164,7 +164,7 @@ def main() -> None:
         subprocess.run(["modprobe", "ip_vs"], check=False)
         write_all(port, pack(Kind.HELLO, os.uname().release.encode()))
         kind, size = HEADER.unpack(read_exactly(port, HEADER.size))
-        assert kind == Kind.ORDER
+        assert kind == Kind.COMMAND
         status = run(port, json.loads(read_exactly(port, size)))
         write_all(port, pack(Kind.EXIT, bytes([status & 0xFF])))
         # The host kills the machine as soon as it has read the status; wait for that.

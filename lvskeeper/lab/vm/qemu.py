@@ -152,14 +152,14 @@ class Vm:
     def run(self, argv: Sequence[str]) -> int:
         """Run the command in the current folder, forward its output, and return its exit status."""
         assert self._sock is not None
-        order = {
+        request = {
             "argv": list(argv),
             "cwd": str(Path.cwd()),
             "env": _environment(self.accelerator),
             "terminal": _terminal(),
             "one_stream": _one_stream(),
         }
-        self._sock.sendall(guest.pack(guest.Kind.ORDER, json.dumps(order).encode()))
+        self._sock.sendall(guest.pack(guest.Kind.COMMAND, json.dumps(request).encode()))
         limit = self._machine.timeout
         deadline = time.monotonic() + limit if limit else None
         while True:

@@ -40,7 +40,7 @@ class LogFile:
         """Why it could not be opened at first; each write tries again."""
         self._path = path
         self._number = -1
-        self._looked = 0.0
+        self._checked_at = 0.0
         self._kept = b""
         try:
             self._open()
@@ -79,9 +79,9 @@ class LogFile:
 
     def _check_rotation(self) -> None:
         now = time.monotonic()
-        if self._number >= 0 and now - self._looked < ROTATION_CHECK_INTERVAL:
+        if self._number >= 0 and now - self._checked_at < ROTATION_CHECK_INTERVAL:
             return
-        self._looked = now
+        self._checked_at = now
         try:
             named, opened = self._path.stat(), os.fstat(self._number)
             same = (named.st_dev, named.st_ino) == (opened.st_dev, opened.st_ino)

@@ -35,7 +35,7 @@ class ProblemLine(NamedTuple):
     lasted: float | None = None
     cause: str = ""
     remedy: str = ""
-    """It names the machine."""
+    """How to repair it, and on which machine."""
 
 
 def is_served(virtual: VirtualView) -> bool:
@@ -131,14 +131,16 @@ def problem_lines(snapshot: Snapshot) -> Iterator[ProblemLine]:
     if snapshot.router:
         yield from _of_router(snapshot.router)
     if snapshot.director:
-        yield from _of_director(snapshot.director)
+        yield from _of_ipvs_process(snapshot.director)
     if snapshot.bfd:
         for session in snapshot.bfd.sessions:
             if session.purpose == "configured" and session.state != "UP":
                 name = f"BFD session {session.name}"
                 yield ProblemLine(name, "is down", session.for_seconds, session.reason)
-    for lack in snapshot.refusals:
-        yield ProblemLine(lack.heading, lack.text, remedy=lack.hint and f"{here}: {lack.hint}")
+    for refusal in snapshot.refusals:
+        yield ProblemLine(
+            refusal.heading, refusal.text, remedy=refusal.hint and f"{here}: {refusal.hint}"
+        )
     for text in cluster_problems(snapshot.cluster):
         yield ProblemLine("cluster:", text)
     daemon = snapshot.daemon
@@ -165,7 +167,7 @@ def _of_router(router: RouterView) -> Iterator[ProblemLine]:
             yield ProblemLine(instance.name, f"is {instance.state}", lasted, why_instance(instance))
 
 
-def _of_director(director: DirectorView) -> Iterator[ProblemLine]:
+def _of_ipvs_process(director: DirectorView) -> Iterator[ProblemLine]:
     virtuals = director.virtual_servers
     for virtual in virtuals:
         if virtual.state != "up":

@@ -3,13 +3,20 @@
 import pytest
 from msgspec.structs import replace
 
-from lvskeeper.core.health.spec import CheckKind, CheckSpec, ClientsWay, Phase, ProbeResult, Tunnel
+from lvskeeper.core.health.spec import (
+    CheckKind,
+    CheckSpec,
+    ForwardingPath,
+    Phase,
+    ProbeResult,
+    Tunnel,
+)
 from lvskeeper.core.health.vip_findings import comparisons, find_cause, is_about_vip
 from lvskeeper.units import parse_address
 
 VIP, SERVER = parse_address("192.0.2.10"), parse_address("192.0.2.21")
-DR = CheckSpec(CheckKind.TCP, SERVER, 80, way=ClientsWay(VIP))
-TUN = replace(DR, way=ClientsWay(VIP, Tunnel.GRE))
+DR = CheckSpec(CheckKind.TCP, SERVER, 80, way=ForwardingPath(VIP))
+TUN = replace(DR, way=ForwardingPath(VIP, Tunnel.GRE))
 GOOD = ProbeResult(Phase.DONE)
 LATE = ProbeResult(Phase.TIMEOUT, "timed out after 1 s while connecting")
 REFUSED = ProbeResult(Phase.CONNECT, "connection refused")

@@ -13,9 +13,9 @@ from lvskeeper.config.model.config import (
 from lvskeeper.core.health.spec import (
     CheckKind,
     CheckSpec,
-    ClientsWay,
     Dns,
     FileNumber,
+    ForwardingPath,
     Host,
     HttpVersion,
     QuorumSpec,
@@ -493,18 +493,18 @@ def test_a_sorry_server_has_its_own_method_and_may_stay() -> None:
     assert (sorry.forward, sorry.inhibit_on_failure) == (Forward.DR, True)
 
 
-def ways(body: str, head: str = "192.0.2.1 80", *, more: str = "") -> list[ClientsWay | None]:
+def ways(body: str, head: str = "192.0.2.1 80", *, more: str = "") -> list[ForwardingPath | None]:
     spec = compiled(more + server(f"check_vip\n{body}", head))
     return [one.way for real in spec.virtual_servers[0].real_servers for one in real.checks]
 
 
 def test_checks_take_the_way_of_clients() -> None:
     vip, check = addr("192.0.2.1"), "real_server 198.51.100.1 80 {\nTCP_CHECK {\n%s\n}\n}"
-    direct = ClientsWay(vip)
+    direct = ForwardingPath(vip)
     assert ways(f"lb_kind DR\n{check % ''}") == [direct]
     assert ways(f"lb_kind DR\n{check % 'connect_port 80'}") == [direct]
     assert ways(f"lb_kind TUN type gue port 6080\n{check % ''}") == [
-        ClientsWay(vip, Tunnel.GUE, 6080)
+        ForwardingPath(vip, Tunnel.GUE, 6080)
     ]
     assert ways(f"lb_kind TUN type gre csum\n{check % ''}") == [None]
     assert ways(f"lb_kind NAT\n{check % ''}") == [None]
@@ -516,7 +516,7 @@ def test_a_group_is_checked_at_each_of_its_first_addresses() -> None:
     check = "lb_kind DR\nreal_server 198.51.100.1 80 {\nTCP_CHECK {\n}\n}"
     group = "virtual_server_group web {\n192.0.2.1-99 80\n192.0.2.1 443\n}\n"
     found = ways(check, "group web", more=group)
-    assert found == [ClientsWay(addr(f"192.0.2.{number}")) for number in range(1, 17)]
+    assert found == [ForwardingPath(addr(f"192.0.2.{number}")) for number in range(1, 17)]
     marks = "virtual_server_group web {\nfwmark 7\n}\n"
     assert ways(check, "group web", more=marks) == [None]
 

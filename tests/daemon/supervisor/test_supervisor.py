@@ -247,7 +247,7 @@ async def test_the_start_waits_for_a_module_that_still_loads(tmp_path: Path) -> 
                     return 0
         return 0
 
-    async with running(tmp_path, GOOD, main, start_patience=60) as daemon:
+    async with running(tmp_path, GOOD, main, start_timeout=60) as daemon:
         assert "no ip_vs" in str(await daemon.until("start_delayed"))
         loaded.touch()
         await daemon.until("daemon_ready")

@@ -78,20 +78,22 @@ class LipUsageMonitor(Component):
         conflicts: dict[str, int] = {}
         time_slice = TimeSlice()
         for key, known in places.items():
-            for server, count in client.loads(key):
+            for server, count in client.connection_counts(key):
                 if server in known:
                     connections[known[server]] += count
                 await time_slice.yield_if_used()
             if native:
                 pool = next(iter(known.values()))[0].pool
                 _add_locals(client, key, counted.setdefault(pool, {}), conflicts, pool)
-        loads = [
+        connection_counts = [
             Load(place, lips, count, _leaning(counted.get(place.pool, {})))
             for (place, lips), count in connections.items()
         ]
         found = self._stats() if places and not native else None
         synced = found is not None and _receives_sync(client)
-        turns = self._exhaustion.on_poll(loads, found, conflicts if native else None, synced=synced)
+        turns = self._exhaustion.on_poll(
+            connection_counts, found, conflicts if native else None, synced=synced
+        )
         for turn in turns:
             self._emit(event_of(turn))
 

@@ -19,7 +19,7 @@ from lvskeeper.core.health.checker import SILENT_INTERVALS, Checker
 from lvskeeper.core.health.pool import Pool
 from lvskeeper.core.health.pool_effects import PoolEffect
 from lvskeeper.core.health.schedule import TICKS, Wheel, first_delay, start_span
-from lvskeeper.core.health.spec import CheckKind, CheckSpec, ClientsWay, ProbeResult, TcpOffer
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, ForwardingPath, ProbeResult, TcpOffer
 from lvskeeper.core.health.tally import ProbeTally
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.checks.agent_check import probe_agent
@@ -209,7 +209,7 @@ class HealthLoop:
         """Choose whether the TCP options of real servers are reported; at first they are."""
         self._runner.read_offers(wanted=wanted)
 
-    def use_marks(self, marks: Mapping[ClientsWay, int]) -> None:
+    def use_marks(self, marks: Mapping[ForwardingPath, int]) -> None:
         """Use *marks* for checks that reach real servers at the virtual address."""
         self._runner.use_marks(marks)
 

@@ -13,7 +13,7 @@ from typing import Final, final
 from lvskeeper.core.health.checker import Checker
 from lvskeeper.core.health.pool import Pool
 from lvskeeper.core.health.pool_effects import PoolEffect, ProbeFailed, ServerDown
-from lvskeeper.core.health.spec import CheckSpec, ClientsWay, Phase
+from lvskeeper.core.health.spec import CheckSpec, ForwardingPath, Phase
 from lvskeeper.core.health.vip_findings import comparisons, find_cause, is_about_vip
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.base.component import Director, Job
@@ -43,12 +43,12 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
     AT_LOOPBACK = False
 
     def __init__(
-        self, director: Director, use_marks: Callable[[Mapping[ClientsWay, int]], None]
+        self, director: Director, use_marks: Callable[[Mapping[ForwardingPath, int]], None]
     ) -> None:
         """*use_marks* gets the firewall marks for the packets of checks."""
         super().__init__(director)
         self._use_marks = use_marks
-        self._marks: dict[ClientsWay, int] = {}
+        self._marks: dict[ForwardingPath, int] = {}
         self._proven: tuple[Obstacle, ...] = ()
         """The obstacles in spite of which replies have reached the programs."""
         self._hidden: ProblemView | None = None

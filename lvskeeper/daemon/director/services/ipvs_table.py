@@ -35,7 +35,7 @@ from lvskeeper.core.ipvs.types import DestKey, Entry, Forward, Service, ServiceK
 from lvskeeper.daemon.director.services.rejected_changes import RejectedChanges
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import VirtualServerSpec
-from lvskeeper.kernel.ipvs.client import LOOKUPS, Failure, IpvsClient, LostAnswerError
+from lvskeeper.kernel.ipvs.client import LOOKUPS, Failure, IpvsClient, LostReplyError
 from lvskeeper.kernel.ipvs.local_marks import wrong_local_marks
 from lvskeeper.kernel.system.sysctls import read_number, switched_on
 from lvskeeper.observe.events import catalogue as events
@@ -522,7 +522,7 @@ class IpvsTable:
         """Apply one slice, and let the event loop run."""
         try:
             failures = self._client.apply(part)
-        except LostAnswerError as error:
+        except LostReplyError as error:
             failures = [Failure(item, LOST, error.message) for item in part]
         self.on_change()
         # Destinations change with health, which has its own events.

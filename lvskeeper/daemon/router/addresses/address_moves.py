@@ -49,7 +49,7 @@ class AddressMoves:
         self._reported: dict[InstanceKey, str] = {}
         """What was last reported about the moves of each instance."""
         self._moving = False
-        self._looking: asyncio.Handle | None = None
+        self._scheduled: asyncio.Handle | None = None
 
     def on_reload(
         self,
@@ -97,17 +97,17 @@ class AddressMoves:
 
     def continue_soon(self) -> None:
         """Continue the moves, if there are any, after this turn of the event loop."""
-        if self._moving and self._looking is None:
-            self._looking = self._loop.call_soon(self._continue)
+        if self._moving and self._scheduled is None:
+            self._scheduled = self._loop.call_soon(self._continue)
 
     def close(self) -> None:
         """Stop looking."""
         self._moving = False
-        if self._looking is not None:
-            self._looking.cancel()
+        if self._scheduled is not None:
+            self._scheduled.cancel()
 
     def _continue(self) -> None:
-        self._looking = None
+        self._scheduled = None
         with self._driver.turn() as now:
             for runtime in self._decide(now):
                 self._on_change(runtime)

@@ -477,7 +477,7 @@ async def test_probes_are_counted_once_and_kept_for_a_recording() -> None:
         await loop.replace({name: pool_of(replace(http(port), delay_loop=30)) for name in "ab"})
         await until(lambda: loop.tally.kinds)
         tally = loop.tally.kinds[CheckKind.HTTP]
-        flight = await loop.flight()
+        flight = await loop.history.flight()
     assert (tally.good, tally.bad, tally.broken) == (0, 1, 0)
     (probe,) = flight.latest
     assert flight.bad == (probe,)
