@@ -50,6 +50,7 @@ def needs_of(
     translated = [virtual for virtual in virtuals if needs_conntrack(virtual)]
     instances = router.instances if router else ()
     schedules = router.scheduling if router else None
+    sessions = bfd.sessions if bfd else ()
     return Needs(
         given=True,
         ipvs=bool(virtuals or director.pools or director.sync),
@@ -104,7 +105,7 @@ def needs_of(
         speaks_bfd=bfd is not None,
         bfd=tuple(
             (session.neighbour, MULTIHOP_PORT if session.multihop else SINGLE_HOP_PORT)
-            for session in (bfd.sessions if bfd else ())
+            for session in sessions
         ),
         servers=tuple(
             dict.fromkeys(server.address for virtual in virtuals for server in virtual.servers)
@@ -118,7 +119,8 @@ def needs_of(
 
 def _scripts(director: DirectorSpec, router: RouterSpec | None) -> Iterator[Script]:
     """Yield the tracked scripts and the scripts of MISC_CHECK."""
-    yield from (script.script for script in (router.scripts if router else ()))
+    tracked_scripts = router.scripts if router else ()
+    yield from (script.script for script in tracked_scripts)
     for virtual in director.virtual_servers:
         for server in virtual.real_servers:
             for check in server.checks:

@@ -169,7 +169,7 @@ class TlsProtocol:
 def make_context(tls: Tls) -> ssl.SSLContext:
     """Read the files of *tls*. Raises :class:`ProbeError` with ``INTERNAL`` if one is invalid."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    # TlsTalk decides whether the connection may end without close_notify.
+    # TlsProtocol decides whether the connection may end without close_notify.
     context.options &= ~ssl.OP_IGNORE_UNEXPECTED_EOF
     _set_demands(context, tls)
     what = ""

@@ -44,7 +44,8 @@ def run(args: argparse.Namespace) -> int:
         raise OperatorError(
             f"{args.file}: {getattr(error, 'strerror', None) or error}", status=ExitStatus.CONFIG
         ) from error
-    segments = [_Replayed(segment) for segment in (flight.router.segments if flight.router else ())]
+    recorded_segments = flight.router.segments if flight.router else ()
+    segments = [_Replayed(segment) for segment in recorded_segments]
     if args.output == "json":
         _print_json(flight, segments, args)
     else:

@@ -186,9 +186,8 @@ def _sources(built: Built, host: Host) -> Iterator[Diagnostic]:
     VIPs may be missing, because only the master has them.
     """
     vrrp = built.config.vrrp
-    known = {
-        entry.address for instance in (vrrp.instances if vrrp else ()) for entry in instance.held
-    }
+    vrrp_instances = vrrp.instances if vrrp else ()
+    known = {entry.address for instance in vrrp_instances for entry in instance.held}
     for server, real in zip(built.config.virtual_servers, built.origin.real_servers, strict=True):
         if not any(any(map(_bound, settings.checks)) for settings in server.settings):
             continue

@@ -61,10 +61,10 @@ def absent_vips(built: Built, host: Host) -> Iterator[Diagnostic]:
     if config.net_namespace_ipvs is not None:
         return
     vrrp = config.vrrp
-    known = {
-        entry.address for instance in (vrrp.instances if vrrp else ()) for entry in instance.held
-    }
-    known |= {entry.address for entry in (vrrp.static_ipaddress if vrrp else ())}
+    instances = vrrp.instances if vrrp else ()
+    known = {entry.address for instance in instances for entry in instance.held}
+    static_entries = vrrp.static_ipaddress if vrrp else ()
+    known |= {entry.address for entry in static_entries}
     away: dict[Address, Span] = {}
     for address, at in _addresses(built):
         if address not in known:

@@ -104,7 +104,8 @@ def parse_list(head: str, limit: int) -> Rounds:
     if len(items) < 2 or len(items) > limit:
         raise SequenceError("the form is invalid", _LIST_FORM)
     first, *rest = items
-    names = tuple(_name(word) for word in (first if isinstance(first, list) else [first]))
+    first_words = first if isinstance(first, list) else [first]
+    names = tuple(_name(word) for word in first_words)
     rounds: list[tuple[str, ...]] = []
     for item in rest:
         values = item if isinstance(item, list) else [item]

@@ -52,11 +52,12 @@ def table_text(proof: Proof, servers: Mapping[DestKey, bool]) -> str:
     """Return the table for the true *servers*; port 0 stands for all ports without an entry."""
     lines = [line for size in FAMILIES for line in _of_family(proof, servers, size)]
     # A server on this machine answers at `output`. Both come after conntrack, and before NAT.
+    hooks = ("prerouting", "output") if proof.refuses else ("prerouting",)
     lines += (
         f"chain {hook} {{ type filter hook {hook} priority -150; policy accept;"
         " tcp flags & (syn | ack) == syn | ack ct direction reply"
         " meta nfproto vmap { ipv4 : goto from4, ipv6 : goto from16 }; }"
-        for hook in (("prerouting", "output") if proof.refuses else ("prerouting",))
+        for hook in hooks
     )
     return "\n".join((f"table inet {numbered(proof.table)} {{", *lines, "}\n"))
 

@@ -30,7 +30,7 @@ class Step(Struct, frozen=True):
 def replay(segment: Segment) -> list[Step]:
     """Return the effects of each input of *segment*; raise ``ValueError`` for an invalid input.
 
-    It reads no sockets at ``LookAgain``: the packets that were read then are recorded too.
+    It reads no sockets at ``RecheckTimer``: the packets that were read then are recorded too.
     """
     router = Router.resume(segment.start)
     steps = []

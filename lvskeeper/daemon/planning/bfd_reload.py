@@ -6,8 +6,10 @@ from lvskeeper.daemon.specs.bfd import BfdSpec
 
 def compare_bfd(old: BfdSpec | None, new: BfdSpec | None) -> list[Change]:
     """Return the changes of a reload from *old* to *new*; ``None`` means no BFD process."""
-    before = {session.name: session for session in (old.sessions if old else ())}
-    after = {session.name: session for session in (new.sessions if new else ())}
+    old_sessions = old.sessions if old else ()
+    before = {session.name: session for session in old_sessions}
+    new_sessions = new.sessions if new else ()
+    after = {session.name: session for session in new_sessions}
     found = [
         *(Change(f"BFD session {name} starts", Effect.NOTHING, "vrrp")
           for name in after.keys() - before.keys()),

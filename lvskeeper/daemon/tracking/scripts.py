@@ -33,7 +33,7 @@ MAX_QUEUE_TIMEOUT: Final = 0.5
 """Seconds that a script waits for a free place, but never longer than its interval. Then it runs
 anyway, so that hanging scripts do not delay it. Each script runs at most once at a time."""
 FIRST_RUN_INTERVAL: Final = 0.005
-"""Seconds between first runs; less if the last one would otherwise start after FIRST_SPREAD."""
+"""Seconds between first runs; less if the last would start after :data:`MAX_FIRST_RUN_DELAY`."""
 MAX_FIRST_RUN_DELAY: Final = 1.0
 HOST_START_TIMEOUT: Final = 10.0
 """Seconds that scripts wait for the script host. It needs about 0.1 s, and some seconds on an

@@ -100,7 +100,8 @@ def _check(name: str, text: str, value: Callable[[CheckView], float | None]) -> 
 def _pool(name: str, text: str, value: Callable[[PoolView], float]) -> Metric:
     def read(facts: Facts) -> Iterable[Sample]:
         director = facts.snapshot.director
-        return (((pool.name,), float(value(pool))) for pool in (director.pools if director else ()))
+        pools = director.pools if director else ()
+        return (((pool.name,), float(value(pool))) for pool in pools)
 
     return Metric(f"lvskeeper_local_addresses_{name}", text, ("group",), read)
 

@@ -19,7 +19,8 @@ def bfd_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Sectio
     if bfd is None and snapshot.problem_of("bfd") is None:
         return Section("BFD", (*head, "WHY"), [], 0.0, "the configuration has no BFD session")
     age = None if bfd is None else max(0.0, now - bfd.taken)
-    rows = [_row(session, age or 0.0, wide=wide) for session in (bfd.sessions if bfd else ())]
+    sessions = bfd.sessions if bfd else ()
+    rows = [_row(session, age or 0.0, wide=wide) for session in sessions]
     return Section("BFD", (*head, "WHY"), rows, age)
 
 

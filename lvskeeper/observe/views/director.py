@@ -118,7 +118,7 @@ class CheckView(Struct, frozen=True, gc=False):
     ok: bool | None
     """Whether the last probe succeeded; None before the first."""
     detail: str
-    """Step and reason with which the last probe ended."""
+    """How the last probe ended; after a failure ``PHASE: REASON``, which is a released format."""
     age: float | None
     """Seconds since that probe ended."""
     took: float

@@ -161,7 +161,7 @@ def test_a_whole_dump_is_read_as_its_messages_are(traits: Traits, data: st.DataO
 
 
 def test_a_readers_memory_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(decode_dump, "MEMO_LIMIT", 2)
+    monkeypatch.setattr(decode_dump, "MAX_CACHED", 2)
     reader = DestinationReader(MAINLINE)
     dumped = [
         each.data

@@ -142,7 +142,7 @@ async def test_a_wait_has_a_deadline_and_leaves_nothing_in_use(
         return original(context, text)
 
     with monkeypatch.context() as patch:
-        patch.setattr(nft_module, "KILL_PATIENCE", 0.001)
+        patch.setattr(nft_module, "KILL_TIMEOUT", 0.001)
         patch.setattr(nft_module, "NFT_TIMEOUT", 0.001)
         patch.setattr(Context, "run", slow)
         with pytest.raises(OperatorError, match="the kernel did not answer"):

@@ -53,7 +53,7 @@ def goes_on(one: Connection, speaker: Source, patience: float) -> bool:
 def test_it_goes_on_until_its_packets_are_dropped_and_again_afterwards(
     space: Namespace, make: type[Connection], port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for pause in ("CHAT_PAUSE", "UPLOAD_PACE"):
+    for pause in ("CHAT_INTERVAL", "UPLOAD_INTERVAL"):
         monkeypatch.setattr(f"lvskeeper.lab.clients.survivors.{pause}", 0.1)
     with Source([space], SPEAKER) as speaker, Sink([space], UPLOAD):
         one = make(space, real_server(1)[0], port)

@@ -9,7 +9,7 @@ The shell uses it like this::
     apply(router.on_status(track, status, now))           # a tracker has a new status
 
 ``apply`` handles the effects in their order, passes ``Announce`` to the announcement planner, and
-then sets one timer to ``router.deadline()``. For ``LookAgain`` it reads all waiting packets
+then sets one timer to ``router.deadline()``. For ``RecheckTimer`` it reads all waiting packets
 (``on_advert`` for each) and calls ``on_timer`` again. The shell also runs a tick at half the
 shortest advert interval. If a tick is late by more than that, the shell calls
 ``on_all(LoopStalled(by), now)`` before anything else, because a backup may have missed adverts

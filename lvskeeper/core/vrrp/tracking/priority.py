@@ -216,7 +216,8 @@ def in_group(own: Iterable[Track], group: Iterable[Track], *, weights: bool) -> 
     All weights of its own count only with *weights* (``sync_group_tracking_weight``). If both track
     the same item, the weight of the group counts, unless a failure is worse for the member.
     """
-    found = {track.id: track for track in (own if weights else without_weights(own))}
+    own_tracks = own if weights else without_weights(own)
+    found = {track.id: track for track in own_tracks}
     for track in group:
         mine = found.get(track.id)
         if mine is None or mine.weight or (mine.impairs and not track.weight):

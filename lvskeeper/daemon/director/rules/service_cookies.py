@@ -115,11 +115,8 @@ class ServiceCookies(Component):
             if (options := cookies.proxied.get(key)) and key not in cookies.serverless
         }
         whole = {key.address for key in services if not key.port}
-        others = [
-            key
-            for key in ((*cookies.proxied, *cookies.direct) if whole else ())
-            if key.address in whole and key not in services
-        ]
+        cookie_keys = (*cookies.proxied, *cookies.direct) if whole else ()
+        others = [key for key in cookie_keys if key.address in whole and key not in services]
         self._xdp.answer(services, others, self._floods.devices, spec.syn_proxy_xdp)
 
     @override
