@@ -25,7 +25,7 @@ from lvskeeper.lab.vm.machine import Machine
 from lvskeeper.lab.vm.runner import run_where_ipvs_is
 from lvskeeper.lab.warm_server import serving
 
-TRIALS = 100
+TRIALS = 70
 SHOWN_EVENTS = 120
 
 

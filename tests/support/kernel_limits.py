@@ -40,8 +40,11 @@ def without_neighbours(_lab):
     # The kernel gives up any old entry for a new one, also of another namespace: leave none
     flush = ("neighbour flush nud reachable nud stale nud delay nud probe nud noarp nud failed",)
     with lowered(NEIGHBOUR_LIMITS[0], "0"), lowered(NEIGHBOUR_LIMITS[1], "0"):
-        for place in ((), *(("-n", path.name) for path in FOLDER.iterdir())):
-            run_ip(*place, batch=flush)
+        # During the first pass, a director can still take an entry from a real server. That server
+        # would then be unable to answer, although the director lacks nothing.
+        for _ in range(2):
+            for place in ((), *(("-n", path.name) for path in FOLDER.iterdir())):
+                run_ip(*place, batch=flush)
         yield
 
 
