@@ -108,7 +108,7 @@ def test_a_recording_of_a_version_that_took_over_in_one_step_replays() -> None:
 
 
 def test_a_checkpoint_has_all_of_an_instance_that_a_transition_depends_on() -> None:
-    left_out = {"verdict", "renewal", "told", "watch", "out", "own_advert", "repetition"}
+    left_out = {"verdict", "renewal", "reported_peers", "watch", "out", "own_advert", "repetition"}
     assert set(InstanceState.__struct_fields__) - set(Checkpoint._fields) == left_out
 
 

@@ -163,7 +163,7 @@ def test_json(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
 def test_as_a_process_with_a_terminal_of_ascii(tmp_path: Path) -> None:
     path = write(tmp_path, "caf\u00e9 {\n}\n")
     program = (
-        "import argparse, sys\nfrom lvskeeper.cli import check\n"
+        "import argparse, sys\nfrom lvskeeper.cli.commands import check\n"
         "parser = argparse.ArgumentParser()\ncheck.add_arguments(parser)\n"
         "sys.exit(check.run(parser.parse_args()))\n"
     )
