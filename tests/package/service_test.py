@@ -123,17 +123,29 @@ def test_the_service_sends_adverts_while_its_tables_are_full(director: Installed
         status = json.loads(director.vm.run("lvskeeper status -o json"))
         return status["router"]["instances"][0]["counters"]["sent"]
 
+    def wait_for_adverts() -> None:
+        before = sent()
+        director.wait(lambda: sent() > before + 3, "no advert leaves")
+
+    @contextlib.contextmanager
+    def limit_of(sysctl, value):
+        director.vm.run(f"echo {value} >/proc/sys/net/{sysctl}")
+        yield
+        director.vm.run(f"echo 65536 >/proc/sys/net/{sysctl}")
+
     director.vm.write({FILE: configuration()})
     director.vm.run(START)
     director.serves()
-    limits = "/proc/sys/net/netfilter/nf_conntrack_max /proc/sys/net/ipv4/neigh/default/gc_thresh3"
-    director.vm.run(f"echo 1 | tee {limits}; ip neighbour flush nud all")
-    director.wait(
-        lambda: "extern_learn" in director.vm.run("ip neighbour show nud all"), "no entry"
-    )
-    before = sent()
-    director.wait(lambda: sent() > before + 3, "no advert leaves")
-    director.vm.run(f"echo 65536 | tee {limits}")
+    # One after the other: behind a full conntrack table, no check needs a neighbour.
+    with limit_of("netfilter/nf_conntrack_max", 1):
+        director.wait(lambda: "kernel_table_full" in director.journal(), "nothing is full")
+        wait_for_adverts()
+    with limit_of("ipv4/neigh/default/gc_thresh3", 0):
+        director.vm.run("ip neighbour flush nud all")
+        director.wait(
+            lambda: "extern_learn" in director.vm.run("ip neighbour show nud all"), "no entry"
+        )
+        wait_for_adverts()
     director.wait(lambda: "kernel_tables_have_room" in director.journal(), "the process stays")
     assert "lvskeeper_own" not in director.vm.run("nft list tables")
     assert "may drop the packets of peers" not in director.journal()
