@@ -158,10 +158,10 @@ def _move_key_files(directives: Iterable[Directive], folder: str) -> None:
             continue
         match directive.words:
             case ["key", _, value] if value.startswith("file:"):
-                place = posixpath.dirname(directive.source.path)
+                source_folder = posixpath.dirname(directive.source.path)
                 name = value.removeprefix("file:")
-                if place != folder and not posixpath.isabs(name):
-                    whole = posixpath.join(place, name)
+                if source_folder != folder and not posixpath.isabs(name):
+                    whole = posixpath.join(source_folder, name)
                     short = whole.removeprefix(f"{folder}/") if folder else whole
                     directive.words = [*directive.words[:2], f"file:{short}"]
 

@@ -156,11 +156,11 @@ def _file(reader: BlockReader, line: Directive, path: str) -> tuple[Networks, li
         else:
             reader.diagnostics += islice(_invalid(source, fatal=not reader.idle), MAX_ERRORS)
     else:
-        return found, [*islice(_doubtful(source, text), MAX_ERRORS)]
+        return found, [*islice(_warnings(source, text), MAX_ERRORS)]
     return Networks(), []
 
 
-def _doubtful(source: Source, text: str) -> Iterator[Diagnostic]:
+def _warnings(source: Source, text: str) -> Iterator[Diagnostic]:
     for start, end, message, hint in doubtful_entries(text):
         column = start - text.rfind("\n", 0, start)
         at = Span(source, text.count("\n", 0, start) + 1, column, end - start)

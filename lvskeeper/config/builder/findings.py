@@ -15,7 +15,7 @@ from lvskeeper.config.keywords.keyword import Keyword
 from lvskeeper.config.keywords.table import BLOCKS, COMMANDS, NESTED, homes, suggest
 from lvskeeper.config.model.checks import CHECKS
 from lvskeeper.config.syntax.directive import Directive
-from lvskeeper.config.values import readers as v
+from lvskeeper.config.values import readers
 from lvskeeper.config.values.readers import Reader, inner_placeholder, is_placeholder
 from lvskeeper.config.values.value_error import BadValueError
 
@@ -166,7 +166,7 @@ class FindingCollector:
 
         As in keepalived, this applies only to commands.
         """
-        first = keyword.read is v.command
+        first = keyword.read is readers.command
         which = "the first" if first else "the last"
         message = f"this block has '{directive.words[0]}' twice; {which} one is used"
         self.warn(Code.TWICE, directive, 0, message)

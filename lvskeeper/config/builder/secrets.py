@@ -101,10 +101,10 @@ def _without_secrets(
     line = source.lines[index]
 
     def hide(text: str) -> tuple[str, set[str]]:
-        place = source.order, index, text
-        if place not in hidden:
-            hidden[place] = _hide(text, source, index)
-        return hidden[place][0], {*hidden[place][1]}
+        position = source.order, index, text
+        if position not in hidden:
+            hidden[position] = _hide(text, source, index)
+        return hidden[position][0], {*hidden[position][1]}
 
     shown, words = hide(line)
     if source.is_yaml:
@@ -196,7 +196,7 @@ def _find(line: str, source: Source, index: int) -> tuple[int, int, _Secret]:
     """
     if _goes_on(line, source, index):
         return 0, len(line), _Secret.VALUE
-    found = [place for place in _places(line, source) if place[0] < place[1]]
+    found = [position for position in _places(line, source) if position[0] < position[1]]
     if not found:
         return 0, 0, _Secret.VALUE
     starts, ends, kinds = zip(*found, strict=True)

@@ -142,8 +142,8 @@ def render_github(diagnostic: Diagnostic) -> str:
         parts.append(f"hint: {diagnostic.hint}")
     message = "%0A".join(printable(part).replace("%", "%25") for part in parts)
     path = printable(span.source.path).replace("%", "%25").replace(":", "%3A").replace(",", "%2C")
-    place = f"line={span.line},col={span.column},endColumn={span.column + span.length - 1}"
-    return f"::{diagnostic.severity.value} file={path},{place}::{message}"
+    position = f"line={span.line},col={span.column},endColumn={span.column + span.length - 1}"
+    return f"::{diagnostic.severity.value} file={path},{position}::{message}"
 
 
 def as_json(diagnostic: Diagnostic) -> dict[str, object]:

@@ -30,8 +30,12 @@ def control_socket(words: Sequence[str]) -> tuple[int, str]:
 
 
 CONTROL_SOCKET: Final = Keyword(
-    "control_socket", "MODE [GROUP]",
+    "control_socket",
+    "MODE [GROUP]",
     "Octal mode and group of the control socket `control.sock` in the runtime directory. Users who "
     "may write to it can drain servers, reload and read the daemon's state.",
-    "L", control_socket, min_words=2, max_words=3, default="0600: only the daemon's user",
-)  # fmt: skip
+    control_socket,
+    min_words=2,
+    max_words=3,
+    default="0600: only the daemon's user",
+)

@@ -1,13 +1,16 @@
 """A keyword of the configuration language, and functions to define keywords in a table."""
 
 from enum import Enum
-from typing import final
+from typing import Final, final
 
 from msgspec import Struct
 from msgspec.structs import force_setattr, replace
 
-from lvskeeper.config.values import readers as v
+from lvskeeper.config.values import readers
 from lvskeeper.config.values.value_type import ValueType, type_of
+
+OWN: Final = "L"
+"""The origin of lvskeeper's own keywords; :mod:`.origin` has the list of keepalived's."""
 
 
 @final
@@ -28,9 +31,7 @@ class Keyword(Struct, frozen=True):
     name: str
     args: str
     doc: str
-    origin: str
-    """Programs with this keyword: K keepalived, T Taobao fork, D DPVS, L lvskeeper."""
-    read: v.Reader | None = None
+    read: readers.Reader | None = None
     min_words: int = 1
     """Minimum number of words, including the keyword."""
     max_words: int = 2
@@ -42,6 +43,8 @@ class Keyword(Struct, frozen=True):
     status: Status = Status.SERVED
     reason: str = ""
     """Why it has no effect (NOTED), or what to do instead (REFUSED), as a part of a sentence."""
+    origin: str = OWN
+    """Programs with this keyword: K keepalived, T Taobao fork, D DPVS, L lvskeeper."""
     since: str = ""
     """First version of keepalived with this keyword, among the compared versions; see
     :mod:`lvskeeper.config.keywords.origin`."""
@@ -51,7 +54,7 @@ class Keyword(Struct, frozen=True):
     """Whether a plain YAML value is one word, including its spaces."""
     bare: bool = False
     """Whether keepalived accepts no value: any word after the keyword turns it on."""
-    entries: v.Reader | None = None
+    entries: readers.Reader | None = None
     """Reader of one entry, if the block has entries instead of keywords; it may return a list."""
     many: bool = False
     """Whether it can be repeated; the model has all values."""
@@ -87,29 +90,50 @@ def old(keyword: Keyword, name: str, *, origin: str = "") -> Keyword:
     )
 
 
-def flag(name: str, doc: str, origin: str = "K", *, default: str = "no") -> Keyword:
+def flag(name: str, doc: str, origin: str = OWN, *, default: str = "no") -> Keyword:
     """Return a keyword that is on or off."""
-    return Keyword(name, "[BOOL]", doc, origin, v.flag, default=default, key=name.replace("-", "_"))
+    return Keyword(
+        name,
+        "[BOOL]",
+        doc,
+        readers.flag,
+        default=default,
+        key=name.replace("-", "_"),
+        origin=origin,
+    )
 
 
-def bare(name: str, doc: str, origin: str = "K") -> Keyword:
+def bare(name: str, doc: str, origin: str = OWN) -> Keyword:
     """Return a keyword that is on if present; keepalived ignores a word after it."""
     return Keyword(
-        name, "[BOOL]", doc, origin, v.flag, default="no", key=name.replace("-", "_"), bare=True
+        name,
+        "[BOOL]",
+        doc,
+        readers.flag,
+        default="no",
+        key=name.replace("-", "_"),
+        bare=True,
+        origin=origin,
     )
 
 
 def value(
-    name: str, args: str, doc: str, read: v.Reader, *, default: str = "", origin: str = "K",
+    name: str,
+    args: str,
+    doc: str,
+    read: readers.Reader,
+    *,
+    default: str = "",
+    origin: str = OWN,
     key: str = "",
-) -> Keyword:  # fmt: skip
+) -> Keyword:
     """Return a keyword with one value."""
-    return Keyword(name, args, doc, origin, read, min_words=2, default=default, key=key)
+    return Keyword(name, args, doc, read, min_words=2, default=default, key=key, origin=origin)
 
 
-def text(name: str, args: str, doc: str, read: v.Reader, *, default: str = "") -> Keyword:
+def text(name: str, args: str, doc: str, read: readers.Reader, *, default: str = "") -> Keyword:
     """Return a keyword with a text; in YAML, the text may contain spaces."""
-    return Keyword(name, args, doc, "K", read, min_words=2, default=default, whole=True)
+    return Keyword(name, args, doc, read, min_words=2, default=default, whole=True)
 
 
 def command(name: str, doc: str) -> Keyword:
@@ -118,8 +142,7 @@ def command(name: str, doc: str) -> Keyword:
         name,
         '"CMD ARGS" [USER [GROUP]]',
         doc,
-        "K",
-        v.command,
+        readers.command,
         min_words=2,
         max_words=99,
         whole=True,
@@ -127,16 +150,30 @@ def command(name: str, doc: str) -> Keyword:
 
 
 def block(
-    name: str, args: str, doc: str, origin: str = "K", *, read: v.Reader | None = None,
-    min_words: int = 1, max_words: int = 1, key: str = "",
-) -> Keyword:  # fmt: skip
+    name: str,
+    args: str,
+    doc: str,
+    origin: str = OWN,
+    *,
+    read: readers.Reader | None = None,
+    min_words: int = 1,
+    max_words: int = 1,
+    key: str = "",
+) -> Keyword:
     """Return a keyword that opens a block."""
     return Keyword(
-        name, args, doc, origin, read, min_words=min_words, max_words=max_words, block=True,
+        name,
+        args,
+        doc,
+        read,
+        min_words=min_words,
+        max_words=max_words,
+        block=True,
         key=key,
-    )  # fmt: skip
+        origin=origin,
+    )
 
 
-def refused(name: str, doc: str, reason: str, origin: str = "K") -> Keyword:
+def refused(name: str, doc: str, reason: str, origin: str = OWN) -> Keyword:
     """Return an unsupported keyword; *reason* says what to do."""
-    return Keyword(name, "", doc, origin, max_words=99, status=Status.REFUSED, reason=reason)
+    return Keyword(name, "", doc, max_words=99, status=Status.REFUSED, reason=reason, origin=origin)

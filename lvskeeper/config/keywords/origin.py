@@ -2,8 +2,8 @@
 
 Four versions of keepalived were compared: 1.2.2, the base of Taobao's FULLNAT fork, 2.0.19, the
 base of DPVS's keepalived, 2.2.7, 2.4.3, and its repository after that (``git``). *since* is the
-first of these with the keyword, not the release that introduced it. Keywords that are in none of
-the lists below exist since 2.0.19. The forks have all keywords of their base.
+first of these with the keyword, not the release that introduced it. The forks have all keywords of
+their base. A keyword that is in none of the lists below is lvskeeper's, unless it names a fork.
 """
 
 from typing import Final
@@ -48,6 +48,103 @@ _OLD: Final = {
     "SMTP_CHECK": "connect_timeout retry delay_before_retry helo_name host",
     "host": "connect_ip connect_port bindto",
     "MISC_CHECK": "misc_path misc_timeout misc_dynamic",
+}
+_BASE: Final = {
+    "": (
+        "vrrp_track_process vrrp_track_file bfd_instance track_group garp_group static_rules "
+        "net_namespace instance use_pid_dir namespace_with_ipsets child_wait_time "
+        "linkbeat_interfaces"
+    ),
+    "global_defs": (
+        "script_user lvs_timeouts nftables enable_snmp_vrrp enable_snmp_keepalived "
+        "enable_snmp_checker enable_snmp_rfc enable_snmp_rfcv2 enable_snmp_rfcv3 snmp_socket "
+        "vrrp_version vrrp_lower_prio_no_advert vrrp_higher_prio_send_advert "
+        "vrrp_check_unicast_src vrrp_skip_check_adv_addr vrrp_strict vrrp_startup_delay "
+        "log_unknown_vrids dynamic_interfaces default_interface lvs_sync_daemon "
+        "vrrp_garp_master_delay vrrp_garp_master_repeat vrrp_garp_master_refresh "
+        "vrrp_garp_master_refresh_repeat vrrp_garp_lower_prio_delay vrrp_garp_lower_prio_repeat "
+        "vrrp_garp_interval vrrp_gna_interval vrrp_min_garp notify_fifo vrrp_notify_fifo "
+        "lvs_notify_fifo notify_fifo_script vrrp_notify_fifo_script lvs_notify_fifo_script "
+        "rs_init_notifies vrrp_notify_priority_changes smtp_helo_name smtp_alert smtp_alert_vrrp "
+        "smtp_alert_checker no_checker_emails checker_log_all_failures no_email_faults "
+        "vrrp_priority vrrp_no_swap vrrp_rt_priority vrrp_cpu_affinity vrrp_rlimit_rtime "
+        "enable_script_security bfd_priority bfd_no_swap bfd_rt_priority bfd_cpu_affinity "
+        "bfd_rlimit_rtime lvs_flush lvs_flush_onstop process_names process_name vrrp_process_name "
+        "bfd_process_name lvs_process_name checker_priority checker_no_swap checker_rt_priority "
+        "checker_cpu_affinity checker_rlimit_rtime vrrp_iptables vrrp_ipsets nftables_priority "
+        "nftables_ifindex nftables_counters enable_dbus dbus_service_name "
+        "vrrp_netlink_cmd_rcv_bufs vrrp_netlink_cmd_rcv_bufs_force vrrp_netlink_monitor_rcv_bufs "
+        "vrrp_netlink_monitor_rcv_bufs_force lvs_netlink_cmd_rcv_bufs "
+        "lvs_netlink_cmd_rcv_bufs_force lvs_netlink_monitor_rcv_bufs "
+        "lvs_netlink_monitor_rcv_bufs_force process_monitor_rcv_bufs "
+        "process_monitor_rcv_bufs_force vrrp_rx_bufs_policy vrrp_rx_bufs_multiplier random_seed "
+        "umask"
+    ),
+    "virtual_server": (
+        "ops sh-port sh-fallback mh-port mh-fallback flag-1 flag-2 ip_family persistence_engine "
+        "connect_timeout retry delay_before_retry warmup inhibit_on_failure weight "
+        "sorry_server_inhibit sorry_server_lvs_method smtp_alert hashed flag-3"
+    ),
+    "real_server": (
+        "lvs_method connect_timeout retry delay_before_retry warmup delay_loop virtualhost alpha "
+        "smtp_alert UDP_CHECK DNS_CHECK BFD_CHECK"
+    ),
+    "TCP_CHECK": (
+        "connect_ip bind_port bind_if fwmark retry delay_before_retry warmup delay_loop alpha "
+        "log_all_failures"
+    ),
+    "HTTP_GET": (
+        "connect_ip bind_port bind_if fwmark retry warmup delay_loop alpha log_all_failures "
+        "virtualhost http_protocol fast_recovery enable_sni"
+    ),
+    "SSL_GET": (
+        "connect_ip bind_port bind_if fwmark retry warmup delay_loop alpha log_all_failures "
+        "virtualhost http_protocol fast_recovery enable_sni"
+    ),
+    "url": ("virtualhost regex regex_options regex_no_match"),
+    "MISC_CHECK": ("user retry delay_before_retry warmup delay_loop alpha log_all_failures"),
+    "UDP_CHECK": (
+        "connect_ip connect_port bindto bind_port bind_if fwmark connect_timeout retry "
+        "delay_before_retry warmup delay_loop alpha log_all_failures payload require_reply "
+        "min_reply_length max_reply_length"
+    ),
+    "DNS_CHECK": (
+        "connect_ip connect_port bindto bind_port bind_if fwmark connect_timeout retry "
+        "delay_before_retry warmup delay_loop alpha log_all_failures type name"
+    ),
+    "SMTP_CHECK": (
+        "connect_ip connect_port bindto bind_port bind_if fwmark warmup delay_loop alpha "
+        "log_all_failures"
+    ),
+    "BFD_CHECK": ("name alpha"),
+    "host": (
+        "bind_port bind_if fwmark connect_timeout retry delay_before_retry warmup delay_loop "
+        "alpha log_all_failures"
+    ),
+    "vrrp_instance": (
+        "version lower_prio_no_advert higher_prio_send_advert strict_mode accept no_accept "
+        "promote_secondaries virtual_rules unicast_peer unicast_src_ip old_unicast_checksum "
+        "skip_check_adv_addr track_src_ip use_vmac vmac_xmit_base use_ipvlan track_file "
+        "track_process track_bfd garp_master_repeat garp_master_refresh "
+        "garp_master_refresh_repeat garp_lower_prio_delay garp_lower_prio_repeat "
+        "notify_priority_changes notify_master_rx_lower_pri linkbeat_use_polling "
+        "kernel_rx_buf_size"
+    ),
+    "vrrp_sync_group": (
+        "track_interface track_script track_file track_process track_bfd "
+        "sync_group_tracking_weight notify_stop global_tracking"
+    ),
+    "vrrp_script": ("timeout user init_fail"),
+    "vrrp_track_process": (
+        "process param_match weight quorum quorum_max delay terminate_delay fork_delay full_command"
+    ),
+    "vrrp_track_file": ("file weight init_file"),
+    "track_group": ("group"),
+    "garp_group": ("garp_interval gna_interval interface interfaces"),
+    "bfd_instance": (
+        "neighbor_ip neighbour_ip source_ip min_rx min_tx idle_tx multiplier passive ttl hoplimit "
+        "max_hops weight vrrp checker"
+    ),
 }
 _NEW: Final = {
     "": "net_namespace_ipvs track_file interface_up_down_delays",
@@ -98,12 +195,6 @@ _UNRELEASED: Final = {"virtual_server": "failover_pool", "url": "username passwo
 _GONE: Final = frozenset({"nat_mask", "plugin_dir"})
 """Keywords of 1.2.2 and the FULLNAT fork that 2.0.19 no longer has."""
 
-_OURS: Final = {
-    "FILE_CHECK": "retry delay_before_retry warmup delay_loop alpha log_all_failures",
-    "SSL_GET": "ca certificate key",
-}
-"""Keywords that keepalived has only in other blocks."""
-
 _ORIGINS: Final = {"1.2.2": "KTD", "2.0.19": "KD", "2.2.7": "K", "2.4.3": "K", "git": "K"}
 
 
@@ -112,6 +203,7 @@ def _versions() -> dict[tuple[str, str], str]:
         (block, name): version
         for version, blocks in (
             ("1.2.2", _OLD),
+            ("2.0.19", _BASE),
             ("2.2.7", _NEW),
             ("2.4.3", _LATEST),
             ("git", _UNRELEASED),
@@ -128,9 +220,6 @@ def dated(block: str, keyword: Keyword) -> Keyword:
     """Return *keyword* of *block* with its first version and the programs that have it."""
     if keyword.name in _GONE:
         return replace(keyword, since="1.2.2")
-    if "K" not in keyword.origin:
-        return keyword
-    if keyword.name in _OURS.get(block, "").split():
-        return replace(keyword, origin="L")
-    since = _VERSIONS.get((block, keyword.name), "2.0.19")
-    return replace(keyword, since=since, origin=_ORIGINS[since])
+    if since := _VERSIONS.get((block, keyword.name)):
+        return replace(keyword, since=since, origin=_ORIGINS[since])
+    return keyword

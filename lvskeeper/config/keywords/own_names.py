@@ -2,34 +2,45 @@
 
 from typing import Final
 
-from lvskeeper.config.keywords import keyword as k
+from lvskeeper.config.keywords import keyword as define
 from lvskeeper.config.keywords.keyword import Keyword
-from lvskeeper.config.values import readers as v
+from lvskeeper.config.values import readers
 from lvskeeper.config.values.unsupported import name
 
 ROOT: Final = (
-    k.value(
-        "instance", "NAME", "Name of this daemon among several. Under the name `keepalived`, its "
-        "pid file is /run/keepalived/keepalived_NAME.pid.", v.text,
+    define.value(
+        "instance",
+        "NAME",
+        "Name of this daemon among several. Under the name `keepalived`, its "
+        "pid file is /run/keepalived/keepalived_NAME.pid.",
+        readers.text,
     ),
-    k.bare("use_pid_dir", "Under the name `keepalived`, keep the pid files in /run/keepalived."),
-)  # fmt: skip
+    define.bare(
+        "use_pid_dir", "Under the name `keepalived`, keep the pid files in /run/keepalived."
+    ),
+)
 
 GLOBALS: Final = (
     Keyword(
-        "nftables", "[NAME]", "Name the nftables table for `no_accept` and `use_vmac` "
-        "`lvskeeper_vrrp_NAME`. The prefix keeps the tables of other programs safe.", "K", name,
+        "nftables",
+        "[NAME]",
+        "Name the nftables table for `no_accept` and `use_vmac` "
+        "`lvskeeper_vrrp_NAME`. The prefix keeps the tables of other programs safe.",
+        name,
     ),
-    k.flag(
+    define.flag(
         "data_use_instance",
         "Add `net_namespace` and `instance` to the names of dumps: keepalived.NAMESPACE_NAME.json.",
     ),
     *(
-        k.value(
-            f"{kind}_dump_file", "PATH", f"File for the signal {signal}, or its folder if PATH "
-            "ends with `/`. A relative path starts at `--dump-dir`.", v.text,
+        define.value(
+            f"{kind}_dump_file",
+            "PATH",
+            f"File for the signal {signal}, or its folder if PATH "
+            "ends with `/`. A relative path starts at `--dump-dir`.",
+            readers.text,
             default=f"keepalived.{signal.lower()}",
         )
         for kind, signal in (("state", "DATA"), ("stats", "STATS"), ("json", "JSON"))
     ),
-)  # fmt: skip
+)

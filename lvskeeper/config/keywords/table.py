@@ -19,13 +19,13 @@ from lvskeeper.config.keywords import (
     state_sync,
     vrrp,
 )
-from lvskeeper.config.keywords import keyword as k
+from lvskeeper.config.keywords import keyword as define
 from lvskeeper.config.keywords import unsupported as unserved
 from lvskeeper.config.keywords.control import CONTROL_SOCKET
 from lvskeeper.config.keywords.keyword import Keyword
 from lvskeeper.config.keywords.origin import dated
-from lvskeeper.config.values import checks as c
-from lvskeeper.config.values import readers as v
+from lvskeeper.config.values import checks as check_values
+from lvskeeper.config.values import readers
 from lvskeeper.config.values.access import group_entry
 from lvskeeper.config.values.include_check import include_check
 from lvskeeper.config.values.unsupported import name
@@ -37,304 +37,467 @@ ROOT: Final = ""
 
 
 _ROOT: Final = (
-    k.block("global_defs", "", "Settings for the whole director."),
-    k.block(
-        "local_address_group", "NAME",
+    define.block("global_defs", "", "Settings for the whole director."),
+    define.block(
+        "local_address_group",
+        "NAME",
         "A pool of local addresses (LIPs) for FNAT; one `ADDRESS[-LAST] [DEVICE]` per line. LAST "
         "is the last byte, decimal for IPv4 and hexadecimal for IPv6. If DEVICE is set, lvskeeper "
         "adds the addresses to it.",
-        "TD", read=v.name, min_words=2, max_words=2, key="local_address_groups",
+        "TD",
+        read=readers.name,
+        min_words=2,
+        max_words=2,
+        key="local_address_groups",
     ),
-    k.block(
-        "virtual_server_group", "NAME",
+    define.block(
+        "virtual_server_group",
+        "NAME",
         "Services that share their real servers; one `ADDRESS[-LAST] PORT`, "
         "`NETWORK PORT` or `fwmark N [inet|inet6]` per line. LAST is the last byte in decimal for "
         "IPv4, or the last 16 bits in hexadecimal for IPv6.",
-        read=v.name, min_words=2, max_words=2, key="virtual_server_groups",
+        read=readers.name,
+        min_words=2,
+        max_words=2,
+        key="virtual_server_groups",
     ),
-    k.block(
-        "virtual_server", "ADDRESS [PORT] | fwmark N | group NAME",
+    define.block(
+        "virtual_server",
+        "ADDRESS [PORT] | fwmark N | group NAME",
         "A virtual server. Without a port, or with port 0, it accepts all ports.",
-        read=v.virtual_server, min_words=2, max_words=3, key="virtual_servers",
+        read=readers.virtual_server,
+        min_words=2,
+        max_words=3,
+        key="virtual_servers",
     ),
     *access.ROOT_BLOCKS,
     checks.ROOT_BLOCK,
     state_sync.ROOT_BLOCK,
     cluster.ROOT_BLOCK,
     *vrrp.ROOT_BLOCKS,
-    k.value(
-        "net_namespace", "NAME", "Network namespace for the whole daemon, as `ip netns` names it. "
-        "A change needs a restart.", v.text, default="the one in which the daemon starts",
+    define.value(
+        "net_namespace",
+        "NAME",
+        "Network namespace for the whole daemon, as `ip netns` names it. A change needs a restart.",
+        readers.text,
+        default="the one in which the daemon starts",
     ),
     Keyword(
-        "net_namespace_ipvs", "[NAME]", "Network namespace for IPVS, nftables and the addresses "
+        "net_namespace_ipvs",
+        "[NAME]",
+        "Network namespace for IPVS, nftables and the addresses "
         "that the director adds. Health checks, scripts and VRRP stay outside. Without NAME: the "
-        "namespace of the machine's first process. A change needs a restart.", "K", name,
+        "namespace of the machine's first process. A change needs a restart.",
+        name,
         default="that of the daemon",
     ),
     *own_names.ROOT,
-)  # fmt: skip
+)
 
 _NO_FLUSH_ON_STOP: Final = (
     "remove the line, because a clean stop removes only lvskeeper's own services"
 )
 
 _GLOBAL: Final = (
-    k.text("router_id", "NAME", "Name of this director in logs.", v.name, default="host name"),
+    define.text(
+        "router_id", "NAME", "Name of this director in logs.", readers.name, default="host name"
+    ),
     Keyword(
-        "script_user", "USER [GROUP]", "User that runs scripts without a user of their own.", "K",
-        v.user,
-        min_words=2, max_words=3,
+        "script_user",
+        "USER [GROUP]",
+        "User that runs scripts without a user of their own.",
+        readers.user,
+        min_words=2,
+        max_words=3,
         default="the daemon's user; under the name `keepalived`, `keepalived_script` if it exists",
     ),
-    k.value(
-        "notify_timeout", "SECONDS", "Time limit of each notify and quorum script; 0: none. Then "
+    define.value(
+        "notify_timeout",
+        "SECONDS",
+        "Time limit of each notify and quorum script; 0: none. Then "
         "its process group gets SIGTERM, and 2 seconds later SIGKILL.",
-        v.seconds(zero=True), default="60; under the name `keepalived`, none", origin="L",
+        readers.seconds(zero=True),
+        default="60; under the name `keepalived`, none",
     ),
-    k.flag(
+    define.flag(
         "lvs_manage_sysctls",
-        "Set the sysctls that forwarding needs; `no` only reports wrong values.", "L",
+        "Set the sysctls that forwarding needs; `no` only reports wrong values.",
         default="yes",
     ),
-    k.flag(
-        "lvs_keep_on_stop", "Keep services and rules in the kernel when the daemon stops.", "L",
-    ),
-    k.value(
-        "announce_stop_delay", "SECONDS", "At a stop, time between the withdrawal of the addresses "
+    define.flag("lvs_keep_on_stop", "Keep services and rules in the kernel when the daemon stops."),
+    define.value(
+        "announce_stop_delay",
+        "SECONDS",
+        "At a stop, time between the withdrawal of the addresses "
         "with `announce` and the end of the services. The routers need it to change their routes.",
-        v.seconds(zero=True, high=30), default="5", origin="L",
+        readers.seconds(zero=True, high=30),
+        default="5",
     ),
-    k.command(
-        "startup_script", "Run once when the daemon starts, before it serves anything. The daemon "
+    define.command(
+        "startup_script",
+        "Run once when the daemon starts, before it serves anything. The daemon "
         "waits until the script ends, and starts even if it fails.",
     ),
-    k.value(
-        "startup_script_timeout", "SECONDS", "Time limit of `startup_script`.",
-        v.integer(1, 1000, "s"), default="10",
+    define.value(
+        "startup_script_timeout",
+        "SECONDS",
+        "Time limit of `startup_script`.",
+        readers.integer(1, 1000, "s"),
+        default="10",
     ),
-    k.command("shutdown_script", "Run once when the daemon stops, after everything else."),
-    k.value(
-        "shutdown_script_timeout", "SECONDS", "Time limit of `shutdown_script`.",
-        v.integer(1, 1000, "s"), default="10",
+    define.command("shutdown_script", "Run once when the daemon stops, after everything else."),
+    define.value(
+        "shutdown_script_timeout",
+        "SECONDS",
+        "Time limit of `shutdown_script`.",
+        readers.integer(1, 1000, "s"),
+        default="10",
     ),
     Keyword(
-        "lvs_timeouts", "[tcp N] [tcpfin N] [udp N]",
+        "lvs_timeouts",
+        "[tcp N] [tcpfin N] [udp N]",
         "Seconds after which IPVS forgets a connection without packets: of TCP, of TCP after a "
-        "FIN, and of UDP. A reload without the line leaves the kernel's values as they are.", "K",
-        v.timeouts, min_words=3, max_words=7, default="the kernel's: 900, 120 and 300",
+        "FIN, and of UDP. A reload without the line leaves the kernel's values as they are.",
+        readers.timeouts,
+        min_words=3,
+        max_words=7,
+        default="the kernel's: 900, 120 and 300",
     ),
     Keyword(
-        "include_check", "[[+|-]CHECK ...]",
+        "include_check",
+        "[[+|-]CHECK ...]",
         "Checks for each following `include`. `wildcard_match`: a pattern must match a file. "
         "`brace_match`: each choice in braces must match a file. `read` and `match` are always on. "
-        "Without a value, all are on; `+` and `-` add and remove one.", "K", include_check,
+        "Without a value, all are on; `+` and `-` add and remove one.",
+        include_check,
         max_words=9,
-        many=True, key="include_checks",
+        many=True,
+        key="include_checks",
     ),
-    k.value(
-        "compat", "keepalived",
+    define.value(
+        "compat",
+        "keepalived",
         "Report errors as warnings if keepalived only logs them and continues; the same as "
-        "`--compat keepalived`.", v.choice("keepalived"), default="errors reject the file",
-        origin="L",
+        "`--compat keepalived`.",
+        readers.choice("keepalived"),
+        default="errors reject the file",
     ),
     Keyword(
-        "warnings_off", "CODE ...", "Warnings to suppress, for example LK0324. Errors are always "
-        "shown.",
-        "L", codes_off, min_words=2, max_words=99, many=True,
+        "warnings_off",
+        "CODE ...",
+        "Warnings to suppress, for example LK0324. Errors are always shown.",
+        codes_off,
+        min_words=2,
+        max_words=99,
+        many=True,
     ),
     CONTROL_SOCKET,
     *own_names.GLOBALS,
     *snmp.GLOBALS,
     *fullnat.GLOBALS,
     *vrrp.GLOBALS,
-    k.refused(
-        "lvs_flush", "Empty the IPVS table at start.",
+    define.refused(
+        "lvs_flush",
+        "Empty the IPVS table at start.",
         "remove the line, because lvskeeper changes only its own services, so that connections "
         "survive a restart",
     ),
-    k.refused("lvs_flush_on_stop", "Empty the IPVS table at stop.", _NO_FLUSH_ON_STOP),
-    k.old(k.refused("lvs_flush_on_stop", "", _NO_FLUSH_ON_STOP), "lvs_flush_onstop"),
-)  # fmt: skip
+    define.refused("lvs_flush_on_stop", "Empty the IPVS table at stop.", _NO_FLUSH_ON_STOP),
+    define.old(define.refused("lvs_flush_on_stop", "", _NO_FLUSH_ON_STOP), "lvs_flush_onstop"),
+)
 
 _INHIBIT: Final = "Keep a failed real server in the table with weight 0."
 
 _VIRTUAL: Final = (
-    k.value(
-        "protocol", "TCP|UDP|SCTP",
+    define.value(
+        "protocol",
+        "TCP|UDP|SCTP",
         "Transport protocol; required, except for a fwmark.",
-        v.choice("TCP", "UDP", "SCTP", fold=True), key="given_protocol",
+        readers.choice("TCP", "UDP", "SCTP", fold=True),
+        key="given_protocol",
     ),
     Keyword(
-        "lb_algo", "SCHEDULER", f"Scheduler: {', '.join(SCHEDULERS)}.", "K", v.scheduler,
-        min_words=2, default="wlc",
+        "lb_algo",
+        "SCHEDULER",
+        f"Scheduler: {', '.join(SCHEDULERS)}.",
+        readers.scheduler,
+        min_words=2,
+        default="wlc",
     ),
     Keyword(
-        "lvs_sched", "SCHEDULER", "The same as `lb_algo`.", "K", v.scheduler, min_words=2,
+        "lvs_sched",
+        "SCHEDULER",
+        "The same as `lb_algo`.",
+        readers.scheduler,
+        min_words=2,
         key="lb_algo",
     ),
     Keyword(
-        "lb_kind", "NAT | DR | FNAT | TUN [type ipip|gue|gre] [port N] [nocsum|csum|remcsum]",
+        "lb_kind",
+        "NAT | DR | FNAT | TUN [type ipip|gue|gre] [port N] [nocsum|csum|remcsum]",
         "Forwarding method. FNAT (FULLNAT) also translates the client's address to a local "
         "address.",
-        "K", v.forwarding, min_words=2, max_words=7, default="NAT",
+        readers.forwarding,
+        min_words=2,
+        max_words=7,
+        default="NAT",
     ),
     Keyword(
-        "lvs_method", "METHOD", "The same as `lb_kind`.", "K", v.forwarding, min_words=2,
+        "lvs_method",
+        "METHOD",
+        "The same as `lb_kind`.",
+        readers.forwarding,
+        min_words=2,
         max_words=7,
         key="lb_kind",
     ),
     Keyword(
-        "laddr_group_name", "NAME", "Local-address group, for FNAT.", "TD", v.name, min_words=2,
+        "laddr_group_name",
+        "NAME",
+        "Local-address group, for FNAT.",
+        readers.name,
+        min_words=2,
+        origin="TD",
     ),
     *fullnat.VIRTUAL,
     *access.VIRTUAL,
-    k.bare("ops", "One-packet scheduling (UDP)."),
-    k.bare("sh-port", "Scheduler sh: also hash the source port."),
-    k.bare("sh-fallback", "Scheduler sh: use another server if the selected one is down."),
-    k.bare("mh-port", "Scheduler mh: also hash the source port."),
-    k.bare("mh-fallback", "Scheduler mh: use another server if the selected one is down."),
-    k.bare("flag-1", "The same as `sh-fallback` or `mh-fallback`."),
-    k.bare("flag-2", "The same as `sh-port` or `mh-port`."),
-    k.value(
-        "ip_family", "inet|inet6", "Address family of a fwmark service.",
-        v.choice("inet", "inet6"), default="the real servers' family",
+    define.bare("ops", "One-packet scheduling (UDP)."),
+    define.bare("sh-port", "Scheduler sh: also hash the source port."),
+    define.bare("sh-fallback", "Scheduler sh: use another server if the selected one is down."),
+    define.bare("mh-port", "Scheduler mh: also hash the source port."),
+    define.bare("mh-fallback", "Scheduler mh: use another server if the selected one is down."),
+    define.bare("flag-1", "The same as `sh-fallback` or `mh-fallback`."),
+    define.bare("flag-2", "The same as `sh-port` or `mh-port`."),
+    define.value(
+        "ip_family",
+        "inet|inet6",
+        "Address family of a fwmark service.",
+        readers.choice("inet", "inet6"),
+        default="the real servers' family",
     ),
     Keyword(
-        "persistence_timeout", "[SECONDS]", "How long a client keeps its server.", "K",
-        v.persistence_timeout, default="off; 360 without a number",
+        "persistence_timeout",
+        "[SECONDS]",
+        "How long a client keeps its server.",
+        readers.persistence_timeout,
+        default="off; 360 without a number",
     ),
-    k.value(
-        "persistence_granularity", "NETMASK|PREFIX",
+    define.value(
+        "persistence_granularity",
+        "NETMASK|PREFIX",
         "Clients in the same network of this size use the same server; turns persistence on.",
-        v.granularity,
+        readers.granularity,
         default="one client",
     ),
-    k.value(
-        "persistence_engine", "sip", "Persistence by SIP call (UDP); turns persistence on.",
-        v.choice("sip"),
+    define.value(
+        "persistence_engine",
+        "sip",
+        "Persistence by SIP call (UDP); turns persistence on.",
+        readers.choice("sip"),
     ),
     Keyword(
-        "est_timeout", "SECONDS",
+        "est_timeout",
+        "SECONDS",
         "Timeout of established connections (FULLNAT kernels v3); 0 uses the kernel's default.",
-        "T",
-        v.established, min_words=2, default="the kernel's",
+        readers.established,
+        min_words=2,
+        default="the kernel's",
+        origin="T",
     ),
     Keyword(
-        "establish_timeout", "SECONDS", "The same as `est_timeout`.", "D",
-        v.established, min_words=2, key="est_timeout",
+        "establish_timeout",
+        "SECONDS",
+        "The same as `est_timeout`.",
+        readers.established,
+        min_words=2,
+        key="est_timeout",
+        origin="D",
     ),
     *checks.TIMING,
-    k.bare("inhibit_on_failure", _INHIBIT),
+    define.bare("inhibit_on_failure", _INHIBIT),
     checks.VIRTUALHOST,
     snmp.NAME,
-    k.bare("alpha", checks.ALPHA),
-    k.bare("omega", "Run `notify_down` and `quorum_down` at a clean stop."),
-    k.value(
-        "quorum", "N", "Total weight of real servers that must be up.",
-        v.integer(1, 2**31 - 1), default="1",
+    define.bare("alpha", checks.ALPHA),
+    define.bare("omega", "Run `notify_down` and `quorum_down` at a clean stop."),
+    define.value(
+        "quorum",
+        "N",
+        "Total weight of real servers that must be up.",
+        readers.integer(1, 2**31 - 1),
+        default="1",
     ),
-    k.value(
-        "hysteresis", "N", "The quorum is reached at quorum plus this, and lost below quorum "
-        "minus this.",
-        v.integer(0, 2**31 - 1), default="0",
+    define.value(
+        "hysteresis",
+        "N",
+        "The quorum is reached at quorum plus this, and lost below quorum minus this.",
+        readers.integer(0, 2**31 - 1),
+        default="0",
     ),
-    k.command("quorum_up", "Run when the quorum is reached."),
-    k.command("quorum_down", "Run when the quorum is lost."),
-    k.value("weight", "N", "Weight of real servers without a weight of their own.",
-            v.integer(0, 2**31 - 1),
-           default="1"),
+    define.command("quorum_up", "Run when the quorum is reached."),
+    define.command("quorum_down", "Run when the quorum is lost."),
+    define.value(
+        "weight",
+        "N",
+        "Weight of real servers without a weight of their own.",
+        readers.integer(0, 2**31 - 1),
+        default="1",
+    ),
     Keyword(
-        "sorry_server", "ADDRESS [PORT]", "Server that clients get while the quorum is lost.", "K",
-        v.endpoint,
-        min_words=2, max_words=3,
+        "sorry_server",
+        "ADDRESS [PORT]",
+        "Server that clients get while the quorum is lost.",
+        readers.endpoint,
+        min_words=2,
+        max_words=3,
     ),
-    k.bare("sorry_server_inhibit", "Keep the sorry server in the table with weight 0 while it does "
-           "not serve."),
+    define.bare(
+        "sorry_server_inhibit",
+        "Keep the sorry server in the table with weight 0 while it does not serve.",
+    ),
     Keyword(
-        "sorry_server_lvs_method", "METHOD", "Forwarding method of the sorry server.", "K",
-        v.forwarding, min_words=2, max_words=7, default="lb_kind",
+        "sorry_server_lvs_method",
+        "METHOD",
+        "Forwarding method of the sorry server.",
+        readers.forwarding,
+        min_words=2,
+        max_words=7,
+        default="lb_kind",
     ),
-    k.flag(
-        "check_vip", "DR and TUN: checks reach each real server as clients do, at the virtual "
+    define.flag(
+        "check_vip",
+        "DR and TUN: checks reach each real server as clients do, at the virtual "
         "address, so that a server without this address is down. Checks with `connect_ip`, "
         "`connect_port` or `fwmark` go to the server's own address, as without `check_vip`. A "
-        "group is checked at its first 16 addresses.", "L",
+        "group is checked at its first 16 addresses.",
     ),
-    k.value(
-        "slow_start", "SECONDS", "Raise the weight of a real server that comes up in ten steps "
+    define.value(
+        "slow_start",
+        "SECONDS",
+        "Raise the weight of a real server that comes up in ten steps "
         "over this time, so that it is not flooded. For the schedulers wrr, wlc, sed and nq. "
         "Weights in the IPVS table may be 10 times the configured ones meanwhile, with wlc 1,000 "
         "times. wlc also counts closed connections, so the weight then stays lower until the "
-        "server has as many of them as the others: for two to ten minutes.", v.seconds(),
-        default="all at once", origin="L",
+        "server has as many of them as the others: for two to ten minutes.",
+        readers.seconds(),
+        default="all at once",
     ),
     Keyword(
-        "on_server_down", "keep|reset [SECONDS]", "What happens to the connections of a failed "
+        "on_server_down",
+        "keep|reset [SECONDS]",
+        "What happens to the connections of a failed "
         "real server. `reset` ends them after SECONDS (default: 0), so that its clients reach "
-        "another server; `keep` leaves them until their timeout. Needs Linux 5.12.", "L",
-        v.on_server_down, min_words=2, max_words=3, default="keep",
+        "another server; `keep` leaves them until their timeout. Needs Linux 5.12.",
+        readers.on_server_down,
+        min_words=2,
+        max_words=3,
+        default="keep",
     ),
-    k.bare("ha_suspend", "Check real servers only while an address of the virtual server is on "
-           "this host."),
-    k.flag("smtp_alert", "Send a mail when the quorum is reached or lost.",
-           default="smtp_alert_checker"),
+    define.bare(
+        "ha_suspend",
+        "Check real servers only while an address of the virtual server is on this host.",
+    ),
+    define.flag(
+        "smtp_alert",
+        "Send a mail when the quorum is reached or lost.",
+        default="smtp_alert_checker",
+    ),
     Keyword(
-        "vip_bind_dev", "DEVICE", "Add the addresses of the virtual server to this device when the "
+        "vip_bind_dev",
+        "DEVICE",
+        "Add the addresses of the virtual server to this device when the "
         "quorum is reached, and remove them when it is lost, so that a routing daemon announces "
-        "them only if they work.", "TD", c.device, min_words=2,
+        "them only if they work.",
+        check_values.device,
+        min_words=2,
+        origin="TD",
     ),
-    k.bare(
-        "announce", "Let a routing daemon announce the addresses. They are on `vip_bind_dev`, or "
+    define.bare(
+        "announce",
+        "Let a routing daemon announce the addresses. They are on `vip_bind_dev`, or "
         "on `lo`, from the time when successful checks have reached the quorum until it is lost. "
-        "Before a stop, lvskeeper removes them first (`announce_stop_delay`).", "L",
+        "Before a stop, lvskeeper removes them first (`announce_stop_delay`).",
     ),
-    k.block(
-        "real_server", "ADDRESS [PORT]", "A real server. Without a port, it uses the port of the "
-        "service.",
-        read=v.endpoint, min_words=2, max_words=3, key="real_servers",
+    define.block(
+        "real_server",
+        "ADDRESS [PORT]",
+        "A real server. Without a port, it uses the port of the service.",
+        read=readers.endpoint,
+        min_words=2,
+        max_words=3,
+        key="real_servers",
     ),
-    k.block(
-        "backup_real_server", "ADDRESS [PORT]", "A real server that serves only in place of the "
+    define.block(
+        "backup_real_server",
+        "ADDRESS [PORT]",
+        "A real server that serves only in place of the "
         "others: while their quorum is lost, or `failover_threshold` of them are down. It has the "
         "keywords of `real_server`, and does not count for the quorum. This keyword and "
         "`failover_*` follow a proposal for keepalived, and may change with it.",
-        "L", read=v.endpoint, min_words=2, max_words=3, key="real_servers",
+        read=readers.endpoint,
+        min_words=2,
+        max_words=3,
+        key="real_servers",
     ),
-    k.value("failover_threshold", "PERCENT", "Part of the real servers that must be down before "
-            "the backup servers serve.", v.integer(1, 100), default="100", origin="L"),
-    replace(k.command("failover_up", "Run when the backup servers begin to serve."), origin="L"),
-    replace(k.command("failover_down", "Run when they no longer serve."), origin="L"),
-)  # fmt: skip
+    define.value(
+        "failover_threshold",
+        "PERCENT",
+        "Part of the real servers that must be down before the backup servers serve.",
+        readers.integer(1, 100),
+        default="100",
+    ),
+    replace(define.command("failover_up", "Run when the backup servers begin to serve.")),
+    replace(define.command("failover_down", "Run when they no longer serve.")),
+)
 
 _REAL: Final = (
     snmp.NAME,
-    k.value("weight", "N", "Weight.", v.integer(0, 2**31 - 1), default="1"),
+    define.value("weight", "N", "Weight.", readers.integer(0, 2**31 - 1), default="1"),
     Keyword(
-        "lvs_method", "METHOD", "Forwarding method, if different from the virtual server's.",
-        "K", v.forwarding, min_words=2, max_words=7, default="lb_kind",
+        "lvs_method",
+        "METHOD",
+        "Forwarding method, if different from the virtual server's.",
+        readers.forwarding,
+        min_words=2,
+        max_words=7,
+        default="lb_kind",
     ),
-    k.value("uthreshold", "N", "Number of connections above which the server gets no new ones.",
-            v.integer(0, 2**31 - 1),
-           default="0: no limit"),
-    k.value("lthreshold", "N", "Number of connections below which it gets new ones again.",
-            v.integer(0, 2**31 - 1),
-           default="0: three quarters of uthreshold"),
-    k.command("notify_up", "Run when the server comes up."),
-    k.command("notify_down", "Run when the server goes down."),
+    define.value(
+        "uthreshold",
+        "N",
+        "Number of connections above which the server gets no new ones.",
+        readers.integer(0, 2**31 - 1),
+        default="0: no limit",
+    ),
+    define.value(
+        "lthreshold",
+        "N",
+        "Number of connections below which it gets new ones again.",
+        readers.integer(0, 2**31 - 1),
+        default="0: three quarters of uthreshold",
+    ),
+    define.command("notify_up", "Run when the server comes up."),
+    define.command("notify_down", "Run when the server goes down."),
     *checks.TIMING,
-    k.flag("inhibit_on_failure", _INHIBIT),
+    define.flag("inhibit_on_failure", _INHIBIT),
     Keyword(
-        "on_server_down", "keep|reset [SECONDS]", "What happens to its connections when it fails.",
-        "L", v.on_server_down, min_words=2, max_words=3, default="that of the virtual server",
+        "on_server_down",
+        "keep|reset [SECONDS]",
+        "What happens to its connections when it fails.",
+        readers.on_server_down,
+        min_words=2,
+        max_words=3,
+        default="that of the virtual server",
     ),
     checks.VIRTUALHOST,
-    k.flag("alpha", checks.ALPHA),
+    define.flag("alpha", checks.ALPHA),
     *fullnat.REAL,
-    k.flag("smtp_alert", "Send a mail when it comes up or goes down.",
-           default="smtp_alert_checker, else yes"),
+    define.flag(
+        "smtp_alert",
+        "Send a mail when it comes up or goes down.",
+        default="smtp_alert_checker, else yes",
+    ),
     *checks.BLOCKS,
-)  # fmt: skip
+)
 
 
 def _table(block: str, served: tuple[Keyword, ...]) -> dict[str, Keyword]:
@@ -379,8 +542,8 @@ COMMANDS: Final = {
 """The keywords that take a command."""
 
 ENTRY_BLOCKS: Final = {
-    "local_address_group": v.local_address,
-    "virtual_server_group": v.group_member,
+    "local_address_group": readers.local_address,
+    "virtual_server_group": readers.group_member,
     "deny_address_group": group_entry,
     "allow_address_group": group_entry,
 }

@@ -6,21 +6,21 @@ instead, because ignoring them would change the services.
 
 from typing import Final
 
-from lvskeeper.config.keywords import keyword as k
+from lvskeeper.config.keywords import keyword as define
 from lvskeeper.config.keywords.keyword import Keyword, noted, refuse
 from lvskeeper.config.keywords.unsupported_dpvs import PROXY
 from lvskeeper.config.keywords.unsupported_dpvs import ROOT as _DPVS_ROOT
 from lvskeeper.config.keywords.unsupported_dpvs import TABLES as _DPVS_TABLES
 from lvskeeper.config.keywords.unsupported_dpvs import VIRTUAL as _DPVS_VIRTUAL
-from lvskeeper.config.values import readers as v
-from lvskeeper.config.values import unsupported as u
-from lvskeeper.config.values import vrrp as w
+from lvskeeper.config.values import readers
+from lvskeeper.config.values import unsupported as unsupported_values
+from lvskeeper.config.values import vrrp as vrrp_values
 
-_ANY: Final = v.integer(0, 2**32 - 1)
-_BYTES: Final = v.integer(0, 2**32 - 1, "bytes")
-_NICE: Final = w.signed(-20, 19)
-_REAL_TIME: Final = v.integer(1, 99)
-_MICROSECONDS: Final = v.integer(1, 2**31 - 1, "us")
+_ANY: Final = readers.integer(0, 2**32 - 1)
+_BYTES: Final = readers.integer(0, 2**32 - 1, "bytes")
+_NICE: Final = vrrp_values.signed(-20, 19)
+_REAL_TIME: Final = readers.integer(1, 99)
+_MICROSECONDS: Final = readers.integer(1, 2**31 - 1, "us")
 
 _COUNTERS: Final = "lvskeeper reads the counters when a monitor asks"
 _NO_DBUS: Final = "lvskeeper does not support D-Bus; use the control socket"
@@ -37,28 +37,47 @@ _UNIT: Final = "set it in the systemd unit, for example with Nice=, CPUAffinity=
 
 
 def _link(name: str) -> Keyword:
-    return k.bare(name, "Poll links with MII or ethtool.")
+    return define.bare(name, "Poll links with MII or ethtool.")
 
 
-def _several(name: str, args: str, doc: str, read: v.Reader) -> Keyword:
-    return Keyword(name, args, doc, "K", read, min_words=2, max_words=99)
+def _several(name: str, args: str, doc: str, read: readers.Reader) -> Keyword:
+    return Keyword(name, args, doc, read, min_words=2, max_words=99)
 
 
 _ROOT: Final = (
-    noted(k.bare("namespace_with_ipsets", "Also use ipsets in a network namespace."), _TABLES),
-    noted(k.value("child_wait_time", "SECONDS", "Time limit for processes to end.",
-                  v.integer(0, 86_400, "s"), default="5"),
-          "lvskeeper has a fixed time limit for each process"),
+    noted(define.bare("namespace_with_ipsets", "Also use ipsets in a network namespace."), _TABLES),
+    noted(
+        define.value(
+            "child_wait_time",
+            "SECONDS",
+            "Time limit for processes to end.",
+            readers.integer(0, 86_400, "s"),
+            default="5",
+        ),
+        "lvskeeper has a fixed time limit for each process",
+    ),
     noted(_link("linkbeat_use_polling"), _LINKS),
-    noted(Keyword("linkbeat_interfaces", "", "Links to poll; `INTERFACE [MII|ETHTOOL|IOCTL]` per "
-                  "line.", "K", max_words=1, block=True, entries=u.polled_link), _LINKS),
+    noted(
+        Keyword(
+            "linkbeat_interfaces",
+            "",
+            "Links to poll; `INTERFACE [MII|ETHTOOL|IOCTL]` per line.",
+            max_words=1,
+            block=True,
+            entries=unsupported_values.polled_link,
+        ),
+        _LINKS,
+    ),
     *_DPVS_ROOT,
-)  # fmt: skip
+)
 
 _NAMED: Final = (
-    noted(k.bare("process_names", "Name each process after its job."), _PROCESSES),
+    noted(define.bare("process_names", "Name each process after its job."), _PROCESSES),
     *(
-        noted(k.value(f"{role}process_name", "NAME", f"Name of {whose}.", v.text), _PROCESSES)
+        noted(
+            define.value(f"{role}process_name", "NAME", f"Name of {whose}.", readers.text),
+            _PROCESSES,
+        )
         for role, whose in (
             ("", "the first process"),
             ("vrrp_", "the VRRP process"),
@@ -66,160 +85,377 @@ _NAMED: Final = (
             ("bfd_", "the BFD process"),
         )
     ),
-    noted(k.old(k.value("checker_process_name", "NAME", "", v.text), "lvs_process_name"),
-          _PROCESSES),
-)  # fmt: skip
+    noted(
+        define.old(
+            define.value("checker_process_name", "NAME", "", readers.text), "lvs_process_name"
+        ),
+        _PROCESSES,
+    ),
+)
 
 _PRIORITIES: Final = (
-    noted(Keyword("max_auto_priority", "[PRIORITY]", "Highest automatic real-time priority.",
-                  "K", u.optional(w.signed(-1, 99)), default="0: none"),
-          "lvskeeper does not raise its priority automatically; use vrrp_rt_priority"),
-    noted(k.value("min_auto_priority_delay", "MICROSECONDS", "Delay that raises the priority.",
-                  v.integer(1, 10_000_000, "us"), default="1000000"),
-          "lvskeeper does not raise its priority automatically; use vrrp_rt_priority"),
+    noted(
+        Keyword(
+            "max_auto_priority",
+            "[PRIORITY]",
+            "Highest automatic real-time priority.",
+            unsupported_values.optional(vrrp_values.signed(-1, 99)),
+            default="0: none",
+        ),
+        "lvskeeper does not raise its priority automatically; use vrrp_rt_priority",
+    ),
+    noted(
+        define.value(
+            "min_auto_priority_delay",
+            "MICROSECONDS",
+            "Delay that raises the priority.",
+            readers.integer(1, 10_000_000, "us"),
+            default="1000000",
+        ),
+        "lvskeeper does not raise its priority automatically; use vrrp_rt_priority",
+    ),
     *(
         noted(keyword, _UNIT)
         for keyword in (
-            k.value("checker_priority", "N", "Nice value of the process of checks.", _NICE,
-                    default="0"),
-            k.bare("checker_no_swap", "Lock the memory of the process of checks."),
-            k.value("checker_rt_priority", "N", "Real-time priority of the process of checks.",
-                    _REAL_TIME),
-            Keyword("checker_cpu_affinity", "CPU ...", "CPUs for the process of checks.", "K",
-                    w.cpus, min_words=2, max_words=99),
-            k.value("checker_rlimit_rttime", "MICROSECONDS",
-                    "Limit of uninterrupted real-time CPU time.",
-                    _MICROSECONDS, default="10000"),
-            k.old(k.value("checker_rlimit_rttime", "MICROSECONDS", "", _MICROSECONDS),
-                  "checker_rlimit_rtime"),
+            define.value(
+                "checker_priority", "N", "Nice value of the process of checks.", _NICE, default="0"
+            ),
+            define.bare("checker_no_swap", "Lock the memory of the process of checks."),
+            define.value(
+                "checker_rt_priority",
+                "N",
+                "Real-time priority of the process of checks.",
+                _REAL_TIME,
+            ),
+            Keyword(
+                "checker_cpu_affinity",
+                "CPU ...",
+                "CPUs for the process of checks.",
+                vrrp_values.cpus,
+                min_words=2,
+                max_words=99,
+            ),
+            define.value(
+                "checker_rlimit_rttime",
+                "MICROSECONDS",
+                "Limit of uninterrupted real-time CPU time.",
+                _MICROSECONDS,
+                default="10000",
+            ),
+            define.old(
+                define.value("checker_rlimit_rttime", "MICROSECONDS", "", _MICROSECONDS),
+                "checker_rlimit_rtime",
+            ),
         )
     ),
-)  # fmt: skip
+)
 
 _FIREWALL: Final = (
-    noted(Keyword("vrrp_iptables", "[IN [OUT]]", "Chains of iptables for `no_accept`.", "K",
-                  u.names, min_words=1, max_words=3), _TABLES),
-    noted(Keyword("vrrp_ipsets", "[NAME ...]", "Names of ipsets for `no_accept`.", "K", u.names,
-                  max_words=99), _TABLES),
-    noted(k.value("nftables_priority", "N", "Priority of the chains of VRRP.", w.signed(-400, 400),
-                  default="-1"), _TABLES),
-    noted(k.bare("nftables_ifindex", "Identify interfaces by number in rules."), _TABLES),
-    noted(k.bare("nftables_counters", "Add packet counters to rules."), _TABLES),
-    noted(Keyword("nftables_ipvs", "[NAME]", "Table of nftables for groups by mark.", "K",
-                  u.name), _TABLES),
-    noted(k.value("nftables_ipvs_priority", "N", "Priority of its chains.", w.signed(-400, 400),
-                  default="-1"), _TABLES),
-    noted(k.value("nftables_ipvs_start_fwmark", "N", "First fwmark for groups.",
-                  v.integer(1, 2**32 - 1), default="1000"), _TABLES),
-)  # fmt: skip
+    noted(
+        Keyword(
+            "vrrp_iptables",
+            "[IN [OUT]]",
+            "Chains of iptables for `no_accept`.",
+            unsupported_values.names,
+            min_words=1,
+            max_words=3,
+        ),
+        _TABLES,
+    ),
+    noted(
+        Keyword(
+            "vrrp_ipsets",
+            "[NAME ...]",
+            "Names of ipsets for `no_accept`.",
+            unsupported_values.names,
+            max_words=99,
+        ),
+        _TABLES,
+    ),
+    noted(
+        define.value(
+            "nftables_priority",
+            "N",
+            "Priority of the chains of VRRP.",
+            vrrp_values.signed(-400, 400),
+            default="-1",
+        ),
+        _TABLES,
+    ),
+    noted(define.bare("nftables_ifindex", "Identify interfaces by number in rules."), _TABLES),
+    noted(define.bare("nftables_counters", "Add packet counters to rules."), _TABLES),
+    noted(
+        Keyword(
+            "nftables_ipvs",
+            "[NAME]",
+            "Table of nftables for groups by mark.",
+            unsupported_values.name,
+        ),
+        _TABLES,
+    ),
+    noted(
+        define.value(
+            "nftables_ipvs_priority",
+            "N",
+            "Priority of its chains.",
+            vrrp_values.signed(-400, 400),
+            default="-1",
+        ),
+        _TABLES,
+    ),
+    noted(
+        define.value(
+            "nftables_ipvs_start_fwmark",
+            "N",
+            "First fwmark for groups.",
+            readers.integer(1, 2**32 - 1),
+            default="1000",
+        ),
+        _TABLES,
+    ),
+)
 
 _SNMP: Final = tuple(
     noted(keyword, _COUNTERS)
     for keyword in (
-        k.value("snmp_vs_stats_update_interval", "SECONDS", "Age of counters of virtual servers.",
-                w.seconds(0.001, 30), default="5"),
-        k.value("snmp_rs_stats_update_interval", "SECONDS", "Age of counters of real servers.",
-                w.seconds(0.001, 30), default="snmp_vs_stats_update_interval"),
+        define.value(
+            "snmp_vs_stats_update_interval",
+            "SECONDS",
+            "Age of counters of virtual servers.",
+            vrrp_values.seconds(0.001, 30),
+            default="5",
+        ),
+        define.value(
+            "snmp_rs_stats_update_interval",
+            "SECONDS",
+            "Age of counters of real servers.",
+            vrrp_values.seconds(0.001, 30),
+            default="snmp_vs_stats_update_interval",
+        ),
     )
-)  # fmt: skip
+)
 
 _BUFFER_SIZES: Final = tuple(
     noted(keyword, _BUFFERS)
-    for what in ("vrrp_netlink_cmd", "vrrp_netlink_monitor", "lvs_netlink_cmd",
-                 "lvs_netlink_monitor", "process_monitor")
-    for keyword in (
-        k.value(f"{what}_rcv_bufs", "BYTES", "Size of a receive buffer.", _BYTES, default="0"),
-        k.flag(f"{what}_rcv_bufs_force", "Allow more than the system's limit."),
+    for what in (
+        "vrrp_netlink_cmd",
+        "vrrp_netlink_monitor",
+        "lvs_netlink_cmd",
+        "lvs_netlink_monitor",
+        "process_monitor",
     )
-)  # fmt: skip
+    for keyword in (
+        define.value(f"{what}_rcv_bufs", "BYTES", "Size of a receive buffer.", _BYTES, default="0"),
+        define.flag(f"{what}_rcv_bufs_force", "Allow more than the system's limit."),
+    )
+)
 
 _RELOADS: Final = (
-    noted(Keyword("reload_check_config", "[LOG]", "Check a new file before loading it.", "K",
-                  u.name), _RELOAD),
-    noted(k.value("reload_time_file", "PATH", "File with the time of the next reload.",
-                  w.file_path), _TIMED),
-    noted(k.bare("reload_repeat", "Reload every day at that time."), _TIMED),
-    noted(Keyword("reload_file", "[PATH]", "File that exists while the configuration is read.", "K",
-                  u.name), "`lvskeeper status` shows the active configuration"),
-    noted(k.value("config_save_dir", "FOLDER", "Folder for copies of the configuration.",
-                  w.file_path),
-          _COPY),
-    noted(k.value("tmp_config_directory", "FOLDER", "Folder for the merged configuration.",
-                  w.file_path), _COPY),
-)  # fmt: skip
+    noted(
+        Keyword(
+            "reload_check_config",
+            "[LOG]",
+            "Check a new file before loading it.",
+            unsupported_values.name,
+        ),
+        _RELOAD,
+    ),
+    noted(
+        define.value(
+            "reload_time_file",
+            "PATH",
+            "File with the time of the next reload.",
+            vrrp_values.file_path,
+        ),
+        _TIMED,
+    ),
+    noted(define.bare("reload_repeat", "Reload every day at that time."), _TIMED),
+    noted(
+        Keyword(
+            "reload_file",
+            "[PATH]",
+            "File that exists while the configuration is read.",
+            unsupported_values.name,
+        ),
+        "`lvskeeper status` shows the active configuration",
+    ),
+    noted(
+        define.value(
+            "config_save_dir",
+            "FOLDER",
+            "Folder for copies of the configuration.",
+            vrrp_values.file_path,
+        ),
+        _COPY,
+    ),
+    noted(
+        define.value(
+            "tmp_config_directory",
+            "FOLDER",
+            "Folder for the merged configuration.",
+            vrrp_values.file_path,
+        ),
+        _COPY,
+    ),
+)
 
 _FILES: Final = (
-    noted(k.value("json_version", "1|2", "Format of the JSON dump.", v.choice("1", "2"),
-                  default="1"), "lvskeeper always writes version 1"),
-    noted(Keyword("umask", "MASK|BIT ...", "The umask of scripts and dumps.", "K", u.umask,
-                  min_words=2, max_words=99, default="0177", as_keepalived=True),
-          "it counts only under the name keepalived"),
-    noted(k.value("iproute_usr_dir", "FOLDER", "Folder with the names of iproute2.", w.file_path),
-          "lvskeeper accepts the kernel's names and numbers"),
-    noted(k.value("iproute_etc_dir", "FOLDER", "Second folder with the names of iproute2.",
-                  w.file_path),
-          "lvskeeper accepts the kernel's names and numbers"),
-)  # fmt: skip
+    noted(
+        define.value(
+            "json_version", "1|2", "Format of the JSON dump.", readers.choice("1", "2"), default="1"
+        ),
+        "lvskeeper always writes version 1",
+    ),
+    noted(
+        Keyword(
+            "umask",
+            "MASK|BIT ...",
+            "The umask of scripts and dumps.",
+            unsupported_values.umask,
+            min_words=2,
+            max_words=99,
+            default="0177",
+            as_keepalived=True,
+        ),
+        "it counts only under the name keepalived",
+    ),
+    noted(
+        define.value(
+            "iproute_usr_dir", "FOLDER", "Folder with the names of iproute2.", vrrp_values.file_path
+        ),
+        "lvskeeper accepts the kernel's names and numbers",
+    ),
+    noted(
+        define.value(
+            "iproute_etc_dir",
+            "FOLDER",
+            "Second folder with the names of iproute2.",
+            vrrp_values.file_path,
+        ),
+        "lvskeeper accepts the kernel's names and numbers",
+    ),
+)
 
 _GLOBAL: Final = (
     *_NAMED,
     *_PRIORITIES,
-    noted(k.bare("disable_local_igmp", "Do not report multicast groups on the local link."),
-          "set the sysctl net.ipv4.igmp_link_local_mcast_reports to 0 instead"),
+    noted(
+        define.bare("disable_local_igmp", "Do not report multicast groups on the local link."),
+        "set the sysctl net.ipv4.igmp_link_local_mcast_reports to 0 instead",
+    ),
     *_FIREWALL,
-    noted(k.bare("fifo_write_vrrp_states_on_reload", "Write all states to pipes after a reload."),
-          "a reload does not change states; later readers can use the control socket"),
+    noted(
+        define.bare(
+            "fifo_write_vrrp_states_on_reload", "Write all states to pipes after a reload."
+        ),
+        "a reload does not change states; later readers can use the control socket",
+    ),
     *_SNMP,
     *(
         noted(keyword, _NO_DBUS)
         for keyword in (
-            k.bare("enable_dbus", "Serve D-Bus."),
-            k.value("dbus_service_name", "NAME", "Name on the bus.", v.text,
-                    default="org.keepalived.Vrrp1"),
-            k.value("dbus_no_interface_name", "NAME", "Name to use if there is no interface.",
-                    v.text,
-                    default="none"),
+            define.bare("enable_dbus", "Serve D-Bus."),
+            define.value(
+                "dbus_service_name",
+                "NAME",
+                "Name on the bus.",
+                readers.text,
+                default="org.keepalived.Vrrp1",
+            ),
+            define.value(
+                "dbus_no_interface_name",
+                "NAME",
+                "Name to use if there is no interface.",
+                readers.text,
+                default="none",
+            ),
         )
     ),
     *_BUFFER_SIZES,
-    noted(_several("vrrp_rx_bufs_policy", "MTU|ADVERT|N", "Size of receive buffers of VRRP.",
-                   u.buffer_policy), _BUFFERS),
-    noted(k.value("vrrp_rx_bufs_multiplier", "N", "Multiplier of their size.", v.integer(1, 2**31),
-                  default="3"), _BUFFERS),
-    noted(k.value("random_seed", "N", "Seed of random numbers.", _ANY),
-          "lvskeeper does not need it"),
+    noted(
+        _several(
+            "vrrp_rx_bufs_policy",
+            "MTU|ADVERT|N",
+            "Size of receive buffers of VRRP.",
+            unsupported_values.buffer_policy,
+        ),
+        _BUFFERS,
+    ),
+    noted(
+        define.value(
+            "vrrp_rx_bufs_multiplier",
+            "N",
+            "Multiplier of their size.",
+            readers.integer(1, 2**31),
+            default="3",
+        ),
+        _BUFFERS,
+    ),
+    noted(
+        define.value("random_seed", "N", "Seed of random numbers.", _ANY),
+        "lvskeeper does not need it",
+    ),
     *_RELOADS,
     *_FILES,
     PROXY,
-    noted(k.value("plugin_dir", "FOLDER", "Folder of plug-ins.", w.file_path, origin="T"),
-          "lvskeeper has no plug-ins, and keepalived had them only in early versions"),
-)  # fmt: skip
+    noted(
+        define.value(
+            "plugin_dir", "FOLDER", "Folder of plug-ins.", vrrp_values.file_path, origin="T"
+        ),
+        "lvskeeper has no plug-ins, and keepalived had them only in early versions",
+    ),
+)
 
 _VIRTUAL: Final = (
-    noted(k.bare("hashed", "An internal flag of the kernel."),
-          "the kernel sets this flag itself"),
-    refuse(k.block("failover_pool", "N", "Real servers that serve while the others lack their "
-                   "quorum.", max_words=2),
-           "write its real servers as backup_real_server"),
-    noted(k.bare("flag-3", "Third flag of the scheduler."), "no scheduler uses this flag"),
-    noted(k.value("nat_mask", "NETMASK", "Netmask of NAT in IPVS of Linux 2.2.", v.granularity,
-                  origin="T"), "IPVS no longer has it since Linux 2.4"),
+    noted(
+        define.bare("hashed", "An internal flag of the kernel."), "the kernel sets this flag itself"
+    ),
+    refuse(
+        define.block(
+            "failover_pool",
+            "N",
+            "Real servers that serve while the others lack their quorum.",
+            max_words=2,
+        ),
+        "write its real servers as backup_real_server",
+    ),
+    noted(define.bare("flag-3", "Third flag of the scheduler."), "no scheduler uses this flag"),
+    noted(
+        define.value(
+            "nat_mask",
+            "NETMASK",
+            "Netmask of NAT in IPVS of Linux 2.2.",
+            readers.granularity,
+            origin="T",
+        ),
+        "IPVS no longer has it since Linux 2.4",
+    ),
     *_DPVS_VIRTUAL,
-)  # fmt: skip
+)
 
 _INSTANCE: Final = (
-    noted(k.value("debug", "N", "Level of debug messages.", v.integer(0, 4)),
-          "it has no effect, as in keepalived"),
+    noted(
+        define.value("debug", "N", "Level of debug messages.", readers.integer(0, 4)),
+        "it has no effect, as in keepalived",
+    ),
     noted(_link("linkbeat_use_polling"), _LINKS),
-    noted(k.value("kernel_rx_buf_size", "BYTES", "Size of the receive buffer.", _BYTES), _BUFFERS),
-    noted(k.value("dpdk_interface", "PORT", "DPDK port of the VIPs.", w.device, origin="D"),
-          "lvskeeper does not use DPDK, and adds VIPs to `interface`"),
-)  # fmt: skip
+    noted(
+        define.value("kernel_rx_buf_size", "BYTES", "Size of the receive buffer.", _BYTES), _BUFFERS
+    ),
+    noted(
+        define.value(
+            "dpdk_interface", "PORT", "DPDK port of the VIPs.", vrrp_values.device, origin="D"
+        ),
+        "lvskeeper does not use DPDK, and adds VIPs to `interface`",
+    ),
+)
 
 _GROUP: Final = (
-    noted(k.bare("global_tracking", "Old keyword: track items for the whole group."),
-          "tracked items of a group always apply to all its instances"),
-)  # fmt: skip
+    noted(
+        define.bare("global_tracking", "Old keyword: track items for the whole group."),
+        "tracked items of a group always apply to all its instances",
+    ),
+)
 
 _NO_PORT: Final = "an ICMP echo request has no port"
 _NO_TLS: Final = "HTTP_GET does not use TLS; use SSL_GET"
@@ -231,20 +467,29 @@ TABLES: Final[dict[str, tuple[Keyword, ...]]] = {
     "vrrp_instance": _INSTANCE,
     "vrrp_sync_group": _GROUP,
     "HTTP_GET": (
-        noted(k.flag("enable_sni", "Send the server name in the TLS handshake."), _NO_TLS),
-        noted(k.value("sni_name", "NAME", "Server name for the TLS handshake.", v.header), _NO_TLS),
+        noted(define.flag("enable_sni", "Send the server name in the TLS handshake."), _NO_TLS),
+        noted(
+            define.value("sni_name", "NAME", "Server name for the TLS handshake.", readers.header),
+            _NO_TLS,
+        ),
     ),
     "PING_CHECK": (
-        noted(k.value("connect_port", "PORT", "Port to connect to.", v.integer(1, 65_535)),
-              _NO_PORT),
-        noted(k.value("bind_port", "PORT", "Local port.", v.integer(1, 65_535)), _NO_PORT),
+        noted(
+            define.value("connect_port", "PORT", "Port to connect to.", readers.integer(1, 65_535)),
+            _NO_PORT,
+        ),
+        noted(
+            define.value("bind_port", "PORT", "Local port.", readers.integer(1, 65_535)), _NO_PORT
+        ),
     ),
     "url": (
-        noted(k.bare("regex_stack", "Use a separate stack for the regex."),
-              "lvskeeper limits the memory of a regex itself"),
+        noted(
+            define.bare("regex_stack", "Use a separate stack for the regex."),
+            "lvskeeper limits the memory of a regex itself",
+        ),
     ),
     **_DPVS_TABLES,
-}  # fmt: skip
+}
 """Unsupported keywords by block, including the content of unsupported blocks."""
 
 BLOCKS: Final = tuple(_DPVS_TABLES)

@@ -271,7 +271,7 @@ class _Lint:
     def local_addresses(self) -> Iterator[Diagnostic]:
         """Find local addresses that are also used for something else."""
         origin = self.built.origin
-        places: list[tuple[LocalAddress, Directive]] = [
+        spans: list[tuple[LocalAddress, Directive]] = [
             (entry, child)
             for pool, at in zip(
                 self.built.config.local_address_groups, origin.local_address_groups, strict=True
@@ -279,11 +279,11 @@ class _Lint:
             if at not in origin.invalid
             for entry, child in zip(pool.addresses, at.children or (), strict=True)
         ]
-        if not places:
+        if not spans:
             return
         taken = self.taken()
         devices: dict[Address, tuple[str, Span]] = {}
-        for entry, child in places:
+        for entry, child in spans:
             at = child.span(0)
             for address in expand(entry.address, entry.count):
                 clash = _clash(address, entry.device, at, taken, devices)
@@ -298,8 +298,8 @@ class _Lint:
             for real, at in zip(site.server.real_servers, site.real, strict=True):
                 found.setdefault(real.address, (Code.LIP_TAKEN, "real server", at.span(1)))
             if (sorry := site.server.sorry_server) is not None:
-                place = site.span("sorry_server")
-                found.setdefault(sorry.address, (Code.LIP_TAKEN, "sorry server", place))
+                span = site.span("sorry_server")
+                found.setdefault(sorry.address, (Code.LIP_TAKEN, "sorry server", span))
         for site in self.sites:
             entry = (Code.LIP_IS_VIP, "VIP", site.name)
             found.update(dict.fromkeys(_addresses(site), entry))

@@ -7,7 +7,7 @@ from msgspec import Struct
 from lvskeeper.config.model.vrrp import GarpGroup, Password, Tracked, VrrpInstance, Weight
 from lvskeeper.config.model.vrrp_config import VrrpConfig, VrrpGlobals
 from lvskeeper.config.model.vrrp_entries import AddressEntry
-from lvskeeper.core.vrrp.machine.timers import OWNER, PRIORITY
+from lvskeeper.core.vrrp.machine.timers import DEFAULT_PRIORITY, OWNER
 from lvskeeper.core.vrrp.wire.auth_hmac import TRAILER_SIZE
 from lvskeeper.core.vrrp.wire.packet import HEADER_SIZE, MAX_ADDRESSES
 from lvskeeper.units import Address
@@ -80,7 +80,7 @@ def version_of(instance: VrrpInstance, settings: VrrpGlobals) -> int:
 
 def priority_of(instance: VrrpInstance) -> int:
     """Return the priority. As in keepalived, ``state MASTER`` alone means priority 255."""
-    default = OWNER if instance.state == "MASTER" else PRIORITY
+    default = OWNER if instance.state == "MASTER" else DEFAULT_PRIORITY
     return first(instance.priority, default=default)
 
 

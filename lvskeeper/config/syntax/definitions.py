@@ -117,8 +117,8 @@ class Expander:
             return at.source
         names: dict[str, Span | None] = {}
         for definition, index in line.used:
-            places = definition.places
-            names[f"${definition.name}"] = places[index] if places else None
+            spans = definition.places
+            names[f"${definition.name}"] = spans[index] if spans else None
         return at.source.through(Expansion(line.text, tuple(names.items())))
 
     def span(self, at: At, line: Line, start: int, end: int) -> Span:
@@ -192,13 +192,13 @@ class Expander:
 
     def _define(self, at: At, line: Line, name: str, start: int) -> None:
         texts = [line.text[start:]]
-        places = [self.span(at, line, 0, start)]
+        spans = [self.span(at, line, 0, start)]
         if texts[0].endswith("\\"):
             texts[0] = texts[0].rstrip("\\").rstrip()
         for text, number in at.more:
             texts.append(text)
-            places.append(Span(at.source, number, 1))
-        self.known[name] = Definition(name, tuple(texts), tuple(places))
+            spans.append(Span(at.source, number, 1))
+        self.known[name] = Definition(name, tuple(texts), tuple(spans))
 
     def _lookup(self, at: At, line: Line, match: re.Match[str]) -> Definition | None:
         name = match["braced"] or match["bare"]

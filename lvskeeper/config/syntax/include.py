@@ -51,22 +51,22 @@ def open_source(
         text = files.read_text(path)
     except OSError as failure:
         reason = failure.strerror or str(failure)
-        place = included_from or Span(Source(path, ""), 1, 1)
+        span = included_from or Span(Source(path, ""), 1, 1)
         message = f"cannot read {path}: {reason}"
         if isinstance(failure, FileNotFoundError) and keyword in _MAY_MISS:
             found.append(
-                warning(Code.UNREADABLE, place, message, "Use includem to make this an error.")
+                warning(Code.UNREADABLE, span, message, "Use includem to make this an error.")
             )
         elif isinstance(failure, FileNotFoundError) and keyword:
             hint = "Correct the path, or use includer if the file may be missing."
-            found.append(error(Code.UNREADABLE, place, message, hint))
+            found.append(error(Code.UNREADABLE, span, message, hint))
         else:
             hint = (
                 "Run the command as root. The daemon's user must be able to read the file, too."
                 if isinstance(failure, PermissionError)
                 else ""
             )
-            found.append(error(Code.UNREADABLE, place, message, hint))
+            found.append(error(Code.UNREADABLE, span, message, hint))
         return None
     if "\r" in text and "\n" not in text:
         text = text.replace("\r", "\n")  # line breaks of old Macs

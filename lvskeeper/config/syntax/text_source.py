@@ -243,7 +243,7 @@ class _TextReader:
                     raise LimitError(Span(self.source, number, 1), message)
                 if not _goes_on(line, text):
                     break
-        return [place for place in more if place[0]], counted
+        return [position for position in more if position[0]], counted
 
     def _take(self, line: str, start: int, number: int) -> None:
         """Read the directives of *line* from the column *start*."""

@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from lvskeeper.config.values import readers as v
+from lvskeeper.config.values import readers
 from lvskeeper.config.values.numbers import range_ends, to_address, to_int
 from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.config.values.value_type import Kind, typed
@@ -107,7 +107,7 @@ def clients(words: Sequence[str]) -> str:
         if names_file(words):
             _check_path(words)
         for index in range(len(words) - 1):
-            v.read_from(words, index, v.text)
+            readers.read_from(words, index, readers.text)
     except BadValueError as bad:
         bad.fatal = True  # without the line, a virtual server might be open to all
         raise
@@ -118,7 +118,7 @@ def _check_path(words: Sequence[str]) -> None:
     if len(words) != 3:
         hint = f"Write for example `{words[0]} file /etc/lvskeeper/clients.txt`."
         raise BadValueError(len(words) - 1, "file needs exactly one path", hint)
-    v.read_from(words, 1, file_path)
+    readers.read_from(words, 1, file_path)
 
 
 def names_file(words: Sequence[str]) -> bool:
@@ -136,7 +136,7 @@ def list_name(words: Sequence[str]) -> str:
 @typed(Kind.TEXT)
 def group_name(words: Sequence[str]) -> str:
     """Read the name of one group, as DPVS does; return the name of the list."""
-    v.text(words)
+    readers.text(words)
     return list_name(words)
 
 

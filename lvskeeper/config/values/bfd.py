@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from lvskeeper.config.values import readers as v
+from lvskeeper.config.values import readers
 from lvskeeper.config.values.numbers import to_int
 from lvskeeper.config.values.pattern import pattern
 from lvskeeper.config.values.value_error import BadValueError
@@ -21,7 +21,7 @@ _DECIMAL: Final = pattern(r"\d+(?:\.\d{1,3})?", re.ASCII)
 @typed(Kind.TEXT)
 def name(words: Sequence[str]) -> str:
     """Read the name of a session."""
-    given = v.name(words)
+    given = readers.name(words)
     assert isinstance(given, str)
     if len(given) > MAX_NAME:
         message = f"the name has {len(given)} characters, and {MAX_NAME} are allowed"
@@ -38,7 +38,7 @@ def _milliseconds(word: str, index: int, low: int, high: int) -> float:
     return float(word) / 1000
 
 
-def milliseconds(low: int, high: int) -> v.Reader:
+def milliseconds(low: int, high: int) -> readers.Reader:
     """Return a reader of a time from *low* to *high* milliseconds; the result is in seconds."""
 
     @typed(Kind.SECONDS, low=low, high=high, unit="ms")
@@ -52,8 +52,8 @@ def milliseconds(low: int, high: int) -> v.Reader:
 def fast_failover(words: Sequence[str]) -> dict[str, object] | None:
     """Read ``[MILLISECONDS [MULTIPLIER]]``, or a flag."""
     values: dict[str, object] = {}
-    if len(words) == 2 and words[1] in v.TRUE | v.FALSE:
-        return values if words[1] in v.TRUE else None
+    if len(words) == 2 and words[1] in readers.TRUE | readers.FALSE:
+        return values if words[1] in readers.TRUE else None
     if len(words) > 1:
         values["interval"] = _milliseconds(words[1], 1, *INTERVALS)
     if len(words) > 2:

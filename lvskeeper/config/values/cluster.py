@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Final
 
-from lvskeeper.config.values import readers as v
+from lvskeeper.config.values import readers
 from lvskeeper.config.values.numbers import to_address, to_int
 from lvskeeper.config.values.value_type import Kind, typed
 
@@ -14,5 +14,5 @@ MAX_NUMBER: Final = 255
 @typed(Kind.WORDS)
 def node(words: Sequence[str]) -> dict[str, object]:
     """Read ``node NAME NUMBER [ADDRESS]``."""
-    values = {"name": v.name(words), "number": to_int(words[2], 2, 1, MAX_NUMBER)}
+    values = {"name": readers.name(words), "number": to_int(words[2], 2, 1, MAX_NUMBER)}
     return values | ({"address": to_address(words[3], 3)} if len(words) > 3 else {})

@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from lvskeeper.config.values import readers as v
+from lvskeeper.config.values import readers
 from lvskeeper.config.values.numbers import to_int
 from lvskeeper.config.values.pattern import pattern
 from lvskeeper.config.values.value_error import BadValueError
@@ -40,7 +40,7 @@ def umask(words: Sequence[str]) -> int:
 
 @typed(Kind.CHOICE, choices=("MII", "ETHTOOL", "IOCTL"))
 def _poll(words: Sequence[str]) -> str:
-    return str(v.choice("MII", "ETHTOOL", "IOCTL")(words)) if len(words) > 1 else ""
+    return str(readers.choice("MII", "ETHTOOL", "IOCTL")(words)) if len(words) > 1 else ""
 
 
 @typed(Kind.WORDS)
@@ -67,7 +67,7 @@ def match_range(words: Sequence[str]) -> str:
     return words[1]
 
 
-def optional(read: v.Reader) -> v.Reader:
+def optional(read: readers.Reader) -> readers.Reader:
     """Return a reader like *read* for an optional value."""
 
     def value(words: Sequence[str]) -> object:
@@ -80,10 +80,12 @@ def optional(read: v.Reader) -> v.Reader:
 @typed(Kind.TEXT)
 def name(words: Sequence[str]) -> str:
     """Read an optional name."""
-    return v.text(words) if len(words) > 1 else ""
+    return readers.text(words) if len(words) > 1 else ""
 
 
 @typed(Kind.WORDS)
 def names(words: Sequence[str]) -> tuple[str, ...]:
     """Read one or more names."""
-    return tuple(str(v.read_from(words, index, v.text)) for index in range(len(words) - 1))
+    return tuple(
+        str(readers.read_from(words, index, readers.text)) for index in range(len(words) - 1)
+    )

@@ -9,11 +9,11 @@ from collections.abc import Sequence
 from typing import Final
 
 from lvskeeper.config.model.config import service_name
-from lvskeeper.config.values import readers as v
+from lvskeeper.config.values import readers
 from lvskeeper.config.values.numbers import to_address, to_int, to_port, to_whole_seconds
 from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.config.values.value_type import Kind, typed, whole
-from lvskeeper.core.vrrp.machine.timers import PRIORITY
+from lvskeeper.core.vrrp.machine.timers import DEFAULT_PRIORITY
 
 MAX_WEIGHT: Final = 253
 MAX_FILE_WEIGHT: Final = 254
@@ -65,7 +65,7 @@ def to_signed(word: str, index: int, low: int, high: int) -> int:
     return number
 
 
-def signed(low: int, high: int) -> v.Reader:
+def signed(low: int, high: int) -> readers.Reader:
     """Return a reader of a number that may be negative."""
 
     @whole(low, high)
@@ -75,7 +75,7 @@ def signed(low: int, high: int) -> v.Reader:
     return read
 
 
-def weight(high: int) -> v.Reader:
+def weight(high: int) -> readers.Reader:
     """Return a reader of ``weight N|impaired [reverse]`` with N from -*high* to *high*."""
 
     @typed(Kind.WORDS)
@@ -100,7 +100,7 @@ def _weight(words: Sequence[str], index: int, high: int, tails: Sequence[str]) -
         word = words[index + 1]
         if word not in tails:
             message = f"'{word}' is not allowed here"
-            hint = f"Use {v.one_of(tails)}."
+            hint = f"Use {readers.one_of(tails)}."
             raise BadValueError(index + 1, message, hint).keep(values)
         values["reverse"] = word == "reverse"
     if len(words) > index + 2:
@@ -108,7 +108,7 @@ def _weight(words: Sequence[str], index: int, high: int, tails: Sequence[str]) -
     return values
 
 
-def track(high: int, *, link: bool = False) -> v.Reader:
+def track(high: int, *, link: bool = False) -> readers.Reader:
     """Return a reader of an entry ``NAME [weight N|impaired [reverse|noreverse]]``.
 
     With *link*, the name is an interface.
@@ -165,9 +165,9 @@ def tracked_service(words: Sequence[str]) -> dict[str, object]:
 
 def to_name(word: str, index: int) -> str:
     """Return *word* as the name of an item that is defined elsewhere."""
-    if not word or v.is_placeholder(word):
+    if not word or readers.is_placeholder(word):
         raise BadValueError(index, f"'{word}' is not a name")
-    return v.no_control(word, index)
+    return readers.no_control(word, index)
 
 
 @typed(Kind.WORDS)
@@ -178,11 +178,11 @@ def names(words: Sequence[str]) -> list[str]:
 
 def to_device(word: str, index: int) -> str:
     """Return *word* as the name of a network device."""
-    if not re.match(_DEVICE, word) or v.is_placeholder(word) or "<" in word:
+    if not re.match(_DEVICE, word) or readers.is_placeholder(word) or "<" in word:
         name, colon, _ = word.partition(":")
         hint = f"Write {name}: this is the label of an address, not a device." if colon else ""
         raise BadValueError(index, f"'{word}' is not the name of a network device", hint)
-    return v.no_control(word, index)
+    return readers.no_control(word, index)
 
 
 @typed(Kind.WORDS)
@@ -200,7 +200,7 @@ def device(words: Sequence[str]) -> str:
 @typed(Kind.TEXT)
 def name_prefix(words: Sequence[str]) -> str:
     """Read a prefix for device names."""
-    if not re.match(_PREFIX, words[1]) or v.is_placeholder(words[1]):
+    if not re.match(_PREFIX, words[1]) or readers.is_placeholder(words[1]):
         message = f"'{words[1]}' is not a valid prefix for device names"
         raise BadValueError(
             1, message, "Use at most 8 characters, because a dot and the VRID follow."
@@ -211,10 +211,10 @@ def name_prefix(words: Sequence[str]) -> str:
 @typed(Kind.FLAG)
 def off(words: Sequence[str]) -> bool:
     """Read a keyword that turns another one off."""
-    return not v.flag(words)
+    return not readers.flag(words)
 
 
-_state: Final = v.choice("MASTER", "BACKUP")
+_state: Final = readers.choice("MASTER", "BACKUP")
 
 
 @typed(Kind.CHOICE, choices=("MASTER", "BACKUP"))
@@ -233,7 +233,7 @@ def priority(words: Sequence[str]) -> int:
     try:
         return to_int(words[1], 1, 1, 255)
     except BadValueError as bad:
-        raise bad.keep(PRIORITY, str(PRIORITY)) from None
+        raise bad.keep(DEFAULT_PRIORITY, str(DEFAULT_PRIORITY)) from None
 
 
 @typed(Kind.CHOICE, choices=("2", "3"))
@@ -242,9 +242,9 @@ def version(words: Sequence[str]) -> int:
     return to_int(words[1], 1, 2, 3)
 
 
-def seconds(low: float, high: float) -> v.Reader:
+def seconds(low: float, high: float) -> readers.Reader:
     """Return a reader of a time from *low* to *high* seconds."""
-    plain = v.seconds(zero=True, high=high)
+    plain = readers.seconds(zero=True, high=high)
 
     @typed(Kind.SECONDS, low=low, high=high, unit="s")
     def read(words: Sequence[str]) -> float:
@@ -257,7 +257,7 @@ def seconds(low: float, high: float) -> v.Reader:
     return read
 
 
-def whole_seconds(high: int) -> v.Reader:
+def whole_seconds(high: int) -> readers.Reader:
     """Return a reader of a time in whole seconds."""
 
     @whole(0, high, "s")
@@ -368,7 +368,7 @@ def old_checksum(words: Sequence[str]) -> str:
 )
 def dynamic(words: Sequence[str]) -> bool:
     """Read ``[allow_if_changes]``, or a flag."""
-    return words[1:2] == ["allow_if_changes"] or v.flag(words)
+    return words[1:2] == ["allow_if_changes"] or readers.flag(words)
 
 
 @typed(Kind.WORDS)
@@ -382,23 +382,25 @@ def fifo(words: Sequence[str]) -> dict[str, object]:
     """Read ``keyword PATH [USER [GROUP]]``."""
     if not words[1].startswith("/"):
         raise BadValueError(1, f"'{words[1]}' is not a path", "Write a path that starts with /.")
-    v.no_control(words[1], 1)
-    return {"path": words[1], **v.who_runs(words, 1)} if len(words) > 2 else {"path": words[1]}
+    readers.no_control(words[1], 1)
+    return (
+        {"path": words[1], **readers.who_runs(words, 1)} if len(words) > 2 else {"path": words[1]}
+    )
 
 
 @typed(Kind.PATH)
 def file_path(words: Sequence[str]) -> str:
     """Read the path of a file."""
-    word = v.text(words)
+    word = readers.text(words)
     if not word.startswith("/"):
         raise BadValueError(1, f"'{word}' is not a path", "Write a path that starts with /.")
-    return v.no_control(word, 1)
+    return readers.no_control(word, 1)
 
 
 @typed(Kind.WORDS)
 def mail_server(words: Sequence[str]) -> dict[str, object]:
     """Read ``HOST [PORT]``."""
-    values: dict[str, object] = {"host": v.header(words)}
+    values: dict[str, object] = {"host": readers.header(words)}
     if len(words) > 2:
         values["port"] = to_port(words[2], 2)
     return values
@@ -429,7 +431,7 @@ def mail_address(words: Sequence[str]) -> str:
 
 
 def _mail(word: str, index: int) -> str:
-    if not word or v.is_placeholder(word) or not word.isprintable():
+    if not word or readers.is_placeholder(word) or not word.isprintable():
         raise BadValueError(index, f"'{word}' is not a mail address")
     return word
 
@@ -437,23 +439,23 @@ def _mail(word: str, index: int) -> str:
 @typed(Kind.COMMAND)
 def script(words: Sequence[str]) -> dict[str, object]:
     """Read ``script "CMD ARGS"``; the keyword ``user`` sets its user."""
-    v.reject_operator(words)
+    readers.reject_operator(words)
     if len(words) > 2:
         hint = 'Put a command and its arguments in double quotes: "/path/script arg".'
         raise BadValueError(2, f"'{words[2]}' is not part of the command", hint)
-    return v.command(words)
+    return readers.command(words)
 
 
 @typed(Kind.WORDS)
 def process(words: Sequence[str]) -> dict[str, object]:
     """Read ``process PATH [ARGUMENT ...]``."""
-    return {"path": v.name(words), "arguments": tuple(words[2:])}
+    return {"path": readers.name(words), "arguments": tuple(words[2:])}
 
 
 @typed(Kind.CHOICE, choices=("initial", "partial"))
 def argument_match(words: Sequence[str]) -> str:
     """Read ``param_match [initial|partial]``."""
-    return str(v.choice("initial", "partial")(words)) if len(words) > 1 else "exact"
+    return str(readers.choice("initial", "partial")(words)) if len(words) > 1 else "exact"
 
 
 @typed(Kind.WORDS)
@@ -474,7 +476,7 @@ def link_delay(words: Sequence[str]) -> dict[str, object]:
     if len(words) not in {2, 3}:
         message = f"'{words[0]}' needs one or two times in seconds"
         raise BadValueError(0, message, "Write `INTERFACE DOWN [UP]`.")
-    read = v.seconds(zero=True, high=255)
+    read = readers.seconds(zero=True, high=255)
     down = read(words)
     try:
         up = read(words[1:]) if len(words) > 2 else down
@@ -486,6 +488,6 @@ def link_delay(words: Sequence[str]) -> dict[str, object]:
 @typed(Kind.SECONDS, low=0, unit="s")
 def interval(words: Sequence[str]) -> float:
     """Read the minimum time between announcements; 0 turns it off."""
-    value = v.seconds(zero=True)(words)
+    value = readers.seconds(zero=True)(words)
     assert isinstance(value, float)
     return value

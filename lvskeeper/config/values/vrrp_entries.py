@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import wraps
 from typing import Final, TypeAlias
 
-from lvskeeper.config.values import entry_grammar as w
+from lvskeeper.config.values import entry_grammar
 from lvskeeper.config.values.numbers import to_address, to_whole_seconds
 from lvskeeper.config.values.readers import one_of
 from lvskeeper.config.values.value_error import BadValueError
@@ -40,7 +40,7 @@ _RULE_UNSERVED: Final = (
 )
 # fmt: on
 _NO_TRACK: Final = {"no_track": ("no_track", True)}
-_GROUP: Final = {"track_group": ("track_group", w.group_name)}
+_GROUP: Final = {"track_group": ("track_group", entry_grammar.group_name)}
 
 
 def _label(word: str, index: int) -> str:
@@ -56,7 +56,9 @@ def _label(word: str, index: int) -> str:
 def _lifetime(word: str, index: int) -> int | str:
     if word == "forever":
         return word
-    return to_whole_seconds(word, index, 0, w.MAX_U32 - 1, "a time in whole seconds, or forever")
+    return to_whole_seconds(
+        word, index, 0, entry_grammar.MAX_U32 - 1, "a time in whole seconds, or forever"
+    )
 
 
 def _rule_type(word: str, index: int) -> str:
@@ -68,15 +70,15 @@ def _rule_type(word: str, index: int) -> str:
     raise BadValueError(index, f"'{word}' is not a type of rule", f"Use {one_of(_RULE_TYPES)}.")
 
 
-_ADDRESS: Final = w.Grammar(
+_ADDRESS: Final = entry_grammar.Grammar(
     what="an address",
     options={
-        "dev": ("dev", w.device),
-        "scope": ("scope", w.scope),
-        "brd": ("brd", w.text),
-        "broadcast": ("brd", w.text),
+        "dev": ("dev", entry_grammar.device),
+        "scope": ("scope", entry_grammar.scope),
+        "brd": ("brd", entry_grammar.text),
+        "broadcast": ("brd", entry_grammar.text),
         "label": ("label", _label),
-        "peer": ("peer", w.text),
+        "peer": ("peer", entry_grammar.text),
         "preferred_lft": ("preferred_lft", _lifetime),
         **_GROUP,
     },
@@ -98,26 +100,26 @@ _ADDRESS: Final = w.Grammar(
 )
 
 
-_ROUTE: Final = w.Grammar(
+_ROUTE: Final = entry_grammar.Grammar(
     what="a route",
     options={
-        "to": ("destination", w.destination),
-        "via": ("via", w.address),
-        "gw": ("via", w.address),
-        "dev": ("dev", w.device),
-        "oif": ("dev", w.device),
-        "src": ("src", w.address),
-        "table": ("table", w.table),
-        "metric": ("metric", w.number(0, w.MAX_U32)),
-        "priority": ("metric", w.number(0, w.MAX_U32)),
-        "preference": ("metric", w.number(0, w.MAX_U32)),
-        "scope": ("scope", w.scope),
-        "proto": ("protocol", w.protocol),
-        "protocol": ("protocol", w.protocol),
-        "tos": ("tos", w.tos),
-        "dsfield": ("tos", w.tos),
-        "mtu": ("mtu", w.size),
-        "advmss": ("advmss", w.size),
+        "to": ("destination", entry_grammar.destination),
+        "via": ("via", entry_grammar.address),
+        "gw": ("via", entry_grammar.address),
+        "dev": ("dev", entry_grammar.device),
+        "oif": ("dev", entry_grammar.device),
+        "src": ("src", entry_grammar.address),
+        "table": ("table", entry_grammar.table),
+        "metric": ("metric", entry_grammar.number(0, entry_grammar.MAX_U32)),
+        "priority": ("metric", entry_grammar.number(0, entry_grammar.MAX_U32)),
+        "preference": ("metric", entry_grammar.number(0, entry_grammar.MAX_U32)),
+        "scope": ("scope", entry_grammar.scope),
+        "proto": ("protocol", entry_grammar.protocol),
+        "protocol": ("protocol", entry_grammar.protocol),
+        "tos": ("tos", entry_grammar.tos),
+        "dsfield": ("tos", entry_grammar.tos),
+        "mtu": ("mtu", entry_grammar.size),
+        "advmss": ("advmss", entry_grammar.size),
         **_GROUP,
     },
     flags={
@@ -135,21 +137,21 @@ _ROUTE: Final = w.Grammar(
     bare="to",
 )
 
-_RULE: Final = w.Grammar(
+_RULE: Final = entry_grammar.Grammar(
     what="a rule",
     options={
-        "from": ("source", w.destination),
-        "to": ("destination", w.destination),
-        "iif": ("iif", w.device),
-        "dev": ("iif", w.device),
-        "oif": ("oif", w.device),
-        "fwmark": ("fwmark", w.mark),
-        "tos": ("tos", w.tos),
-        "dsfield": ("tos", w.tos),
-        "table": ("table", w.table),
-        "lookup": ("table", w.table),
+        "from": ("source", entry_grammar.destination),
+        "to": ("destination", entry_grammar.destination),
+        "iif": ("iif", entry_grammar.device),
+        "dev": ("iif", entry_grammar.device),
+        "oif": ("oif", entry_grammar.device),
+        "fwmark": ("fwmark", entry_grammar.mark),
+        "tos": ("tos", entry_grammar.tos),
+        "dsfield": ("tos", entry_grammar.tos),
+        "table": ("table", entry_grammar.table),
+        "lookup": ("table", entry_grammar.table),
         **{
-            name: ("priority", w.number(0, w.MAX_U32))
+            name: ("priority", entry_grammar.number(0, entry_grammar.MAX_U32))
             for name in ("priority", "preference", "order", "pref")
         },
         "type": ("type", _rule_type),
@@ -157,7 +159,7 @@ _RULE: Final = w.Grammar(
     },
     flags={
         **{name: ("type", name) for name in _RULE_TYPES},
-        **{name: ("inet", family) for name, family in w.FAMILIES.items()},
+        **{name: ("inet", family) for name, family in entry_grammar.FAMILIES.items()},
         **_NO_TRACK,
     },
     unserved=_RULE_UNSERVED,
@@ -165,7 +167,7 @@ _RULE: Final = w.Grammar(
 )
 
 
-def _of(grammar: w.Grammar) -> Callable[[_Reader], _Reader]:
+def _of(grammar: entry_grammar.Grammar) -> Callable[[_Reader], _Reader]:
     """Return a decorator that adds the option of an invalid value to the errors of a reader."""
 
     def wrap(reader: _Reader) -> _Reader:
@@ -185,21 +187,21 @@ def _of(grammar: w.Grammar) -> Callable[[_Reader], _Reader]:
 @_of(_ADDRESS)
 def address_entry(words: Sequence[str]) -> dict[str, object]:
     """Read ``ADDRESS[/LENGTH]`` with its options, as fields of an ``AddressEntry``."""
-    address, length = w.prefix(words[0], 0)
+    address, length = entry_grammar.prefix(words[0], 0)
     if not any(address) or _is_multicast(address):
         raise BadValueError(
             0, f"{format_address(address)} cannot be a virtual address", "Use a unicast address."
         )
-    values, places = w.walk(_ADDRESS, words, 1)
+    values, places = entry_grammar.walk(_ADDRESS, words, 1)
     values["address"] = address
-    values["prefix"] = w.full(address, length)
+    values["prefix"] = entry_grammar.full(address, length)
     if "peer" in places:
-        peer, far = w.prefix(words[places["peer"]], places["peer"])
-        w.same_family(peer, w.family(address), places["peer"])
-        if length not in {None, w.full(peer, far)}:
+        peer, far = entry_grammar.prefix(words[places["peer"]], places["peer"])
+        entry_grammar.same_family(peer, entry_grammar.family(address), places["peer"])
+        if length not in {None, entry_grammar.full(peer, far)}:
             hint = f"Write {format_address(address)} peer {format_address(peer)}/{length}."
             raise BadValueError(0, "with a peer, the prefix length belongs to the peer", hint)
-        values["peer"], values["prefix"] = peer, w.full(peer, far)
+        values["peer"], values["prefix"] = peer, entry_grammar.full(peer, far)
     if values["prefix"] == 0:
         message = "with prefix length 0, all networks would be on the device"
         raise BadValueError(0, message, "Write the prefix length of the network.")
@@ -209,7 +211,9 @@ def address_entry(words: Sequence[str]) -> dict[str, object]:
         if "peer" in places:
             message = "an address with a peer has no broadcast address"
             raise BadValueError(places["brd"], message, "Remove brd.")
-        values["brd"] = _broadcast(words, places["brd"], address, w.full(address, length))
+        values["brd"] = _broadcast(
+            words, places["brd"], address, entry_grammar.full(address, length)
+        )
     return values
 
 
@@ -222,7 +226,7 @@ def _check_ipv6(words: Sequence[str], places: Mapping[str, int]) -> None:
         raise BadValueError(places["brd"], "IPv6 has no broadcast addresses", "Remove brd.")
     if "label" in places:
         raise _passed_over(places["label"], "an IPv6 address has no label", "Remove label.")
-    if "scope" in places and w.scope(words[places["scope"]], places["scope"]):
+    if "scope" in places and entry_grammar.scope(words[places["scope"]], places["scope"]):
         message = "the scope of an IPv6 address is part of the address"
         raise _passed_over(places["scope"], message, "Remove scope.")
 
@@ -237,12 +241,12 @@ def _passed_over(index: int, message: str, hint: str) -> BadValueError:
 def _broadcast(words: Sequence[str], index: int, address: Address, length: int) -> Address:
     if words[index] not in _COMPUTED:
         there = to_address(words[index], index)
-        w.same_family(there, 4, index)
+        entry_grammar.same_family(there, 4, index)
         return there
     if length > 30:
         hint = "Remove brd, or write the prefix length of the network."
         raise BadValueError(index, f"a /{length} has no broadcast address", hint)
-    first = int.from_bytes(w.network(address, length))
+    first = int.from_bytes(entry_grammar.network(address, length))
     hosts = (1 << (32 - length)) - 1 if words[index] == "+" else 0
     return Address((first | hosts).to_bytes(4))
 
@@ -250,21 +254,23 @@ def _broadcast(words: Sequence[str], index: int, address: Address, length: int) 
 @_of(_ROUTE)
 def route_entry(words: Sequence[str]) -> dict[str, object]:
     """Read ``[TYPE] [to] NETWORK`` with its options, as fields of a ``RouteEntry``."""
-    values, places = w.walk(_ROUTE, words)
+    values, places = entry_grammar.walk(_ROUTE, words)
     if "destination" not in places:
         raise BadValueError(0, "the route has no destination", "Add a network such as 10.1.0.0/16.")
     at = places["destination"]
     others = {
         key: to_address(words[places[key]], places[key]) for key in ("via", "src") if key in places
     }
-    family = w.family_of(words[at], at) or next(map(w.family, others.values()), 4)
-    address, length = w.network_of(words[at], at, family)
+    family = entry_grammar.family_of(words[at], at) or next(
+        map(entry_grammar.family, others.values()), 4
+    )
+    address, length = entry_grammar.network_of(words[at], at, family)
     for key, other in others.items():
-        w.same_family(other, family, places[key])
-    if "inet" in places and w.FAMILIES[words[places["inet"]]] != family:
+        entry_grammar.same_family(other, family, places[key])
+    if "inet" in places and entry_grammar.FAMILIES[words[places["inet"]]] != family:
         message = f"'{words[places['inet']]}' does not match a route of IPv{family}"
         raise BadValueError(places["inet"], message, "Remove the word.")
-    network = w.network(address, length)
+    network = entry_grammar.network(address, length)
     values["destination"], values["prefix"] = network, length
     _check_hop(words, places, others.get("via"))
     if "tos" in places and family == 6:
@@ -303,10 +309,10 @@ def rule_entry(words: Sequence[str]) -> dict[str, object]:
     A missing priority stays empty. :class:`lvskeeper.daemon.compile.vrrp_entries.Priorities`
     assigns it later, counting down from 16384 like keepalived.
     """
-    values, places = w.walk(_RULE, words)
+    values, places = entry_grammar.walk(_RULE, words)
     ends = [(key, places[key]) for key in ("source", "destination") if key in places]
-    known = [w.family_of(words[at], at) for _, at in ends]
-    said = w.FAMILIES[words[places["inet"]]] if "inet" in places else 0
+    known = [entry_grammar.family_of(words[at], at) for _, at in ends]
+    said = entry_grammar.FAMILIES[words[places["inet"]]] if "inet" in places else 0
     family = next(filter(None, known), said or 4)
     values.pop("inet", None)
     values["family"] = family
@@ -314,15 +320,17 @@ def rule_entry(words: Sequence[str]) -> dict[str, object]:
         message = f"'{words[places['inet']]}' does not match a rule of IPv{family}"
         raise BadValueError(places["inet"], message, "Remove the word.")
     for key, at in ends:
-        address, length = w.network_of(words[at], at, family)
+        address, length = entry_grammar.network_of(words[at], at, family)
         if length:
             values[key], values[f"{key}_prefix"] = address, length
         else:
             del values[key]
     if "fwmark" in places:
-        values["fwmark"], values["fwmask"] = w.mark(words[places["fwmark"]], places["fwmark"])
+        values["fwmark"], values["fwmask"] = entry_grammar.mark(
+            words[places["fwmark"]], places["fwmark"]
+        )
     if "tos" in places:
-        tos = w.tos(words[places["tos"]], places["tos"])
+        tos = entry_grammar.tos(words[places["tos"]], places["tos"])
         if family == 4 and tos & ~_RULE_TOS:
             message = f"a rule of IPv4 cannot match the upper bits of {words[places['tos']]}"
             raise BadValueError(places["tos"], message, "Use a multiple of 4 up to 28.")

@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from lvskeeper.config.values import readers as v
+from lvskeeper.config.values import readers
 from lvskeeper.config.values.numbers import to_address, to_int
 from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.config.values.value_type import Kind, typed
@@ -15,7 +15,7 @@ _NO_GROUP: Final = "Remove 'group' and its value."
 
 
 def _options(
-    words: Sequence[str], start: int, known: dict[str, v.Reader], form: str
+    words: Sequence[str], start: int, known: dict[str, readers.Reader], form: str
 ) -> dict[str, object]:
     values: dict[str, object] = {}
     for index in range(start, len(words), 2):
@@ -24,16 +24,16 @@ def _options(
             raise BadValueError(index, f"'{word}' is not allowed here", form)
         if index + 1 == len(words):
             raise BadValueError(index, f"'{word}' needs a value", form)
-        values[word] = v.read_from(words, index, known[word])
+        values[word] = readers.read_from(words, index, known[word])
     return values
 
 
-_SYNC: Final[dict[str, v.Reader]] = {
-    "inst": v.name,
-    "id": v.integer(0, 255),
-    "maxlen": v.integer(1, 65_507),
-    "port": v.integer(1, 65_535),
-    "ttl": v.integer(1, 255),
+_SYNC: Final[dict[str, readers.Reader]] = {
+    "inst": readers.name,
+    "id": readers.integer(0, 255),
+    "maxlen": readers.integer(1, 65_507),
+    "port": readers.integer(1, 65_535),
+    "ttl": readers.integer(1, 255),
     "group": multicast,
 }
 

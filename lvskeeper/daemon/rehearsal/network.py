@@ -5,11 +5,11 @@ from typing import TYPE_CHECKING, Final, final
 
 from msgspec.structs import replace
 
-from lvskeeper.core.vrrp.machine.timers import PRIORITY
+from lvskeeper.core.vrrp.machine.timers import DEFAULT_PRIORITY
 from lvskeeper.core.vrrp.types import Advert
 from lvskeeper.core.vrrp.wire.packet import read_message
 from lvskeeper.core.vrrp.wire.validate import Accepted, Received, Reject, received_ipv4
-from lvskeeper.daemon.rehearsal.layout import Part
+from lvskeeper.daemon.rehearsal.layout import Partition
 from lvskeeper.daemon.rehearsal.node import Member
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.units import NO_ADDRESS, Address
@@ -25,7 +25,7 @@ WALL: Final = 1.7e9
 class Network:
     """Which instances of one part receive the adverts of which others."""
 
-    def __init__(self, part: Part) -> None:
+    def __init__(self, part: Partition) -> None:
         self.configs: Final[dict[Member, InstanceConfig]] = {}
         """The settings of each instance, with a source address."""
         self.receivers: Final[dict[Member, list[Member]]] = {member: [] for member in part.members}
@@ -75,7 +75,7 @@ class Network:
 
     def _connect(self, sender: Member, receiver: Member) -> None:
         here, there = (InstanceRuntime(self.configs[member]) for member in (sender, receiver))
-        for destination, data in here.messages(PRIORITY, WALL):
+        for destination, data in here.messages(DEFAULT_PRIORITY, WALL):
             if destination not in {there.source, *there.groups}:
                 continue
             packet = (

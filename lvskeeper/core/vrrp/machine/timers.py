@@ -12,7 +12,7 @@ OWNER = 255
 """Priority of the router that owns the virtual addresses."""
 LOWEST = 1
 """Lowest priority of a master; 0 means that it resigns."""
-PRIORITY = 100
+DEFAULT_PRIORITY = 100
 """Priority of a router without a configured priority."""
 SPARE = 64
 """Entries that the heap may have in addition to two per key, before it is cleaned."""
