@@ -233,7 +233,7 @@ class TopApp(App[None]):
         if head != [column.label.plain for column in table.columns.values()]:
             table.clear(columns=True).add_columns(*head)
         table.clear()
-        rows = self._rows[part] = sorted(section.rows, key=_is_well)[:MAX_ROWS]
+        rows = self._rows[part] = sorted(section.rows, key=_is_healthy)[:MAX_ROWS]
         # The name of a check repeats the server, for which there is no room.
         lines = [[row[column].replace(f" {row[0]}:", ":") for column in order] for row in rows]
         if narrow:
@@ -253,7 +253,7 @@ def _first_table(snapshot: Snapshot) -> str:
     rows = {
         part: SECTIONS[part](snapshot, 0.0).rows for part in ("vrrp", "rs", "vs", "bfd", "lips")
     }
-    wrong = [part for part in rows if not all(map(_is_well, rows[part]))]
+    wrong = [part for part in rows if not all(map(_is_healthy, rows[part]))]
     return wrong[0] if wrong else "vs" if rows["vs"] and not rows["vrrp"] else "vrrp"
 
 
@@ -280,7 +280,7 @@ def _wrap_reasons(head: Sequence[str], lines: list[list[str]], width: int) -> No
         line[why] = textwrap.fill(line[why], room)
 
 
-def _is_well(row: Sequence[str]) -> bool:
+def _is_healthy(row: Sequence[str]) -> bool:
     return not any(
         cell == "SILENT" or "red" in _STYLES.get(cell.partition(",")[0], "") for cell in row
     )

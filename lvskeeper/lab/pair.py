@@ -64,7 +64,7 @@ def master_down(number: int) -> float:
 class TakeOver:
     """Measurements of one take-over."""
 
-    taker: int
+    successor: int
     """Number of the new master."""
     last: Advert
     """Last advert of the old master; its priority is 0 if it resigned."""
@@ -173,11 +173,11 @@ class Pair:
         """Wait until the director *number* serves the configuration that it got since *mark*."""
         self.daemons[number].wait_for("daemon_ready", since=mark, timeout=START_TIMEOUT)
 
-    def revive(self, number: int) -> None:
+    def restart_director(self, number: int) -> None:
         """Start a director again while the other one is master; wait until it is backup."""
         mark = time.monotonic()
         self.daemons[number].start()
-        self.follows(number, mark)
+        self.wait_until_backup(number, mark)
 
     def use_bfd(self, number: int, active: int) -> None:
         """Add ``fast_failover`` to the files, and start *number* as the backup of *active*."""
@@ -187,13 +187,13 @@ class Pair:
                 file.write(f"fast_failover {interval * 1000:g} {multiplier}\n")
         mark = self.daemons[active].reload()
         self.daemons[active].wait_for("reload_applied", since=mark, timeout=START_TIMEOUT)
-        self.revive(number)
+        self.restart_director(number)
         address = director_front(active)[0]
         self.daemons[number].wait_for(
             "bfd_session_up", since=mark, timeout=START_TIMEOUT, neighbour=address
         )
 
-    def follows(self, number: int, since: float) -> None:
+    def wait_until_backup(self, number: int, since: float) -> None:
         """Wait until the director *number* receives a master's adverts in both families."""
         for instance in ("web4", "web6"):
             self.daemons[number].wait_for(
@@ -222,20 +222,20 @@ class Pair:
                 found.append(number)
         return found
 
-    def take_over(self, taker: int, traffic: Traffic, act: Callable[[], object]) -> TakeOver:
-        """Run *act*, wait until *taker* is master and serves, and return the measurements."""
+    def take_over(self, successor: int, traffic: Traffic, act: Callable[[], object]) -> TakeOver:
+        """Run *act*, wait until *successor* is master and serves, and return the measurements."""
         mark = time.monotonic()
         act()
         first = self.wire.wait_for(
-            lambda seen: _from_a_master(seen) and self._sender(seen) == taker,
+            lambda packet: _from_a_master(packet) and self._sender(packet) == successor,
             TAKE_OVER_TIMEOUT,
             since=mark,
         )
         announced = self.wire.wait_for(
-            lambda seen: (
-                isinstance(seen, Announced)
-                and seen.address == VIP4
-                and self._macs.get(seen.mac) == taker
+            lambda packet: (
+                isinstance(packet, Announced)
+                and packet.address == VIP4
+                and self._macs.get(packet.mac) == successor
             ),
             TAKE_OVER_TIMEOUT,
             since=mark,
@@ -243,25 +243,32 @@ class Pair:
         assert isinstance(first, Advert)
         assert isinstance(announced, Announced)
         traffic.wait_for(
-            lambda seen: any(self.director_of(peer) == taker for peer in seen.peers), since=mark
+            lambda packet: any(self.director_of(peer) == successor for peer in packet.peers),
+            since=mark,
         )
-        answered = traffic.first(mark, lambda answer: self.director_of(answer.peer) == taker).ended
+        answered = traffic.first(
+            mark, lambda answer: self.director_of(answer.peer) == successor
+        ).ended
         # Wait until pending requests have timed out and new ones succeed.
-        traffic.wait_for(lambda seen: seen.sent >= 1, since=time.monotonic() + traffic.timeout)
+        traffic.wait_for(lambda packet: packet.sent >= 1, since=time.monotonic() + traffic.timeout)
         before, after = traffic.longest_gap(mark)
         last = [
             advert
             for advert in self.wire.adverts()
-            if advert.at < first.at and self._sender(advert) != taker
+            if advert.at < first.at and self._sender(advert) != successor
         ][-1]
         return TakeOver(
-            taker, last, first, announced, answered, after.ended - before.ended,
+            successor, last, first, announced, answered, after.ended - before.ended,
             traffic.since(mark),
         )  # fmt: skip
 
-    def _sender(self, seen: Seen) -> int:
-        return self._addresses[seen.source] if isinstance(seen, Advert) and seen.version == 4 else 0
+    def _sender(self, packet: Seen) -> int:
+        return (
+            self._addresses[packet.source]
+            if isinstance(packet, Advert) and packet.version == 4
+            else 0
+        )
 
 
-def _from_a_master(seen: Seen) -> bool:
-    return isinstance(seen, Advert) and seen.version == 4 and seen.priority > 0
+def _from_a_master(packet: Seen) -> bool:
+    return isinstance(packet, Advert) and packet.version == 4 and packet.priority > 0

@@ -327,7 +327,7 @@ class SyncedPair:
         self.leave(active)
         self.served_by(3 - active)
         self.leave(active, stay=True)
-        self.pair.follows(active, mark)
+        self.pair.wait_until_backup(active, mark)
         return 3 - active
 
     def cut(self, number: int) -> None:
@@ -359,11 +359,11 @@ class SyncedPair:
         wait_until(lambda: not self.conntrackd(number), "its conntrackd is dead")
         self.cut(number)
 
-    def revive(self, number: int) -> None:
+    def restart_director(self, number: int) -> None:
         """Start a destroyed director again, with an empty kernel and working links."""
         self.clear(number)
         self.mend(number)
-        self.pair.revive(number)
+        self.pair.restart_director(number)
 
     def clear(self, number: int) -> None:
         """Empty a director's kernel tables, except for what only a reboot could remove."""

@@ -20,7 +20,7 @@ async def run_checks(
     runner: ProbeRunner[int] = ProbeRunner(
         lambda number, result: answers[number].set_result(result)
     )
-    runner.read_offers(wanted=offers)
+    runner.read_tcp_options(wanted=offers)
     runner.use_marks(marks)
     try:
         for number, check in enumerate(checks):

@@ -106,7 +106,7 @@ class ProbeRunner(Generic[Id]):
         self._tools.contexts.forget_files()
         self._engine.closing.forget_servers()
 
-    def read_offers(self, *, wanted: bool) -> None:
+    def read_tcp_options(self, *, wanted: bool) -> None:
         """Choose whether results contain the TCP options of servers; at first they do."""
         self._engine.reads_offers = wanted
 

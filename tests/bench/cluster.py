@@ -26,7 +26,7 @@ from lvskeeper.lab.topology import BACK, FRONT
 
 RATE: Final = 100.0
 """Requests per second, each on a new connection."""
-PATIENCE: Final = 0.5
+WAIT_TIMEOUT: Final = 0.5
 """Seconds after which a request without an answer has failed."""
 WATCHED: Final = 2.0
 """Seconds of requests after the routes have changed."""
@@ -66,7 +66,7 @@ def outages(name: str, timers: Timers, extra: str = "") -> None:
             ("death", lambda: lab.cut(1, seen=False), lambda: lab.mend(1)),
         )
         for title, happen, repair in events:
-            with cluster.traffic(RATE, PATIENCE) as traffic:
+            with cluster.traffic(RATE, WAIT_TIMEOUT) as traffic:
                 traffic.wait_for(lambda seen: seen.sent >= RATE)
                 if timers.bfd:
                     cluster.wait_for_bfd()

@@ -32,7 +32,7 @@ def switch_on() -> None:
     with contextlib.closing(FastPathPrograms()) as programs:
         programs.fill([key], {(key, one): at for at, one in enumerate(entry.destinations)})
         programs.attach_to(devices_with_addresses())
-        programs.permit(throughput.PATIENCE)
+        programs.permit(throughput.WAIT_TIMEOUT)
 
 
 def lay_cable(lab: Laboratory) -> None:

@@ -13,7 +13,7 @@ from itertools import islice
 from typing import Final
 
 from bench.measure import Row, show
-from bench.throughput import MSS, PATIENCE, fullnat, service
+from bench.throughput import MSS, WAIT_TIMEOUT, fullnat, service
 from support.flood import Kind, forged_sources, packets
 from support.xdp import receiving_xdp
 
@@ -65,7 +65,7 @@ def in_xdp(lab: Laboratory, *, driver: bool) -> Iterator[XdpCookies]:
 def main() -> None:
     """Print the rows."""
     with Laboratory(Plan(servers=1)) as lab:
-        lab.director.run(["nft", "-f", "-"], input_text=fullnat(1, above=10), timeout=PATIENCE)
+        lab.director.run(["nft", "-f", "-"], input_text=fullnat(1, above=10), timeout=WAIT_TIMEOUT)
         lab.director.ip(f"neighbour add {forged_sources(4)[0]} lladdr {SENDER} dev {FRONT}")
         (link,) = json.loads(lab.director.run(["ip", "-j", "link", "show", FRONT]).stdout)
         rules = spent(lab, link["address"]) - spent(lab, OTHER_HOST)

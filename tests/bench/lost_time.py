@@ -51,7 +51,7 @@ DOWNLOADS: Final = 4
 IDLE: Final = 100
 SPEAKING: Final = 6.0
 """Seconds in which the idle ones begin to speak, one after the other, from the cut on."""
-PATIENCE: Final = 60.0
+WAIT_TIMEOUT: Final = 60.0
 FLOOR: Final = 1.1
 """A busy machine cuts links, and receives adverts, a tenth of a second sooner or later."""
 AIM: Final = 1.0
@@ -116,7 +116,7 @@ class Lvskeeper(Side):
         mark = time.monotonic()
         self.site.mend(number)
         self.site.pair.daemons[number].wait_for(
-            "vrrp_master_learned", since=mark, timeout=PATIENCE, instance="web4"
+            "vrrp_master_learned", since=mark, timeout=WAIT_TIMEOUT, instance="web4"
         )
 
 
@@ -134,7 +134,7 @@ class Theirs(Side):
             note.write_text(f'#!/bin/sh\necho "$3" > {state}\n')
             for program in (script, note):
                 program.chmod(0o755)
-            director.run(["conntrackd", "-C", str(conntrackd), "-d"], timeout=PATIENCE)
+            director.run(["conntrackd", "-C", str(conntrackd), "-d"], timeout=WAIT_TIMEOUT)
             self._file(number, "pids").mkdir()
             file = self._file(number, "keepalived.conf")
             file.write_text(keepalived_conf(number, script, note))
@@ -142,7 +142,7 @@ class Theirs(Side):
                 ["keepalived", "-n", "-G", "-f", str(file), *pid_files(self._file(number, "pids"))],
                 stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
             )  # fmt: skip
-        wait_until(lambda: len(self._masters()) == 1, "one is master", PATIENCE)
+        wait_until(lambda: len(self._masters()) == 1, "one is master", WAIT_TIMEOUT)
 
     def known(self, number: int) -> int:
         conf = str(self._file(number, "conntrackd.conf"))
@@ -151,7 +151,7 @@ class Theirs(Side):
     def back(self, number: int) -> None:
         self.site.mend(number)
         # What its notify script begins then is over long before the next connections are open.
-        wait_until(lambda: self._state(number) == "BACKUP", "it is backup", PATIENCE)
+        wait_until(lambda: self._state(number) == "BACKUP", "it is backup", WAIT_TIMEOUT)
 
     def _masters(self) -> list[int]:
         return self.site.pair.holders(VIP4)
@@ -172,8 +172,8 @@ class Watch:
 
     def __init__(self, site: SyncedPair) -> None:
         client = site.pair.lab.client
-        self._downloads = [connect_in(client, VIP4, 83, PATIENCE) for _ in range(DOWNLOADS)]
-        self._idle = [connect_in(client, VIP4, 80, PATIENCE) for _ in range(IDLE)]
+        self._downloads = [connect_in(client, VIP4, 83, WAIT_TIMEOUT) for _ in range(DOWNLOADS)]
+        self._idle = [connect_in(client, VIP4, 80, WAIT_TIMEOUT) for _ in range(IDLE)]
         self._datagrams = inside(client.name, lambda: socket.socket(type=socket.SOCK_DGRAM))
         self._datagrams.connect((VIP4, 89))
         self._last: dict[socket.socket, float] = {}
@@ -268,17 +268,19 @@ def cut_at(side: Side, phase: float, outcome: Outcome) -> None:
     """Cut the links of who serves, and watch what comes of it; then mend all."""
     site = side.site
     active = site.pair.holders(VIP4)[0]
-    taker = 3 - active
+    successor = 3 - active
     before = resets(site)
     with Watch(site) as watch:
-        wait_until(lambda: side.known(taker) >= DOWNLOADS + IDLE, "the backup knows them", PATIENCE)
+        wait_until(
+            lambda: side.known(successor) >= DOWNLOADS + IDLE, "the backup knows them", WAIT_TIMEOUT
+        )
         mark = time.monotonic()
         advert = site.pair.wire.wait_for(lambda seen: isinstance(seen, Advert), 10, since=mark)
         time.sleep(max(0.0, advert.at + phase - time.monotonic()))
         watch.begin()
         site.cut(active)
         time.sleep(WATCHED)
-        assert site.pair.holders(VIP4) == [taker]
+        assert site.pair.holders(VIP4) == [successor]
         watch.take(outcome)
     outcome.resets += resets(site) - before
     side.back(active)

@@ -31,7 +31,7 @@ from lvskeeper.lab.topology import VIPS4, Laboratory
 CLIENTS: Final = 80
 PAUSE: Final = 2.0
 AFTER_ERROR: Final = 0.5
-PATIENCE: Final = 20.0
+WAIT_TIMEOUT: Final = 20.0
 """Seconds after which a client gives up."""
 SLOW_START: Final = 20
 WINDOW: Final = 40
@@ -156,7 +156,7 @@ class Clients:
     def _visit(self, number: int) -> None:
         self.waiting.setdefault(number, time.monotonic())
         with socket.socket() as connection:
-            connection.settimeout(PATIENCE)
+            connection.settimeout(WAIT_TIMEOUT)
             connection.connect((VIPS4[self.service.alias], self.service.port))
             self.servers.append(self._ask(number, connection))
             self._rest(PAUSE)

@@ -58,7 +58,7 @@ SECONDS = 1
 """Of the guest, for one measurement: the least that wrk takes, and some thousand requests."""
 PRECISE_SECONDS = 3
 """For rows with an aim of a few per cent: single seconds differ by half a per cent."""
-PATIENCE = 36_000
+WAIT_TIMEOUT = 36_000
 """Seconds of the guest for a program: its clock leaps ahead whenever it waits for a disk."""
 CONNECTIONS = 8
 MSS = 1460
@@ -256,8 +256,8 @@ def program(lab: Laboratory, mode: Mode, place: Place) -> None:
         enable(list(map(ip_network, local_addresses()[0])), place.cgroup, place.pins)
     director = lab.director
     text = "flush ruleset\n" + mode.nft
-    director.run(["nft", "-f", "-"], input_text=text, timeout=PATIENCE)
-    director.run(["conntrack", "-F"], check=False, timeout=PATIENCE)
+    director.run(["nft", "-f", "-"], input_text=text, timeout=WAIT_TIMEOUT)
+    director.run(["conntrack", "-F"], check=False, timeout=WAIT_TIMEOUT)
 
     def follow() -> int:
         client = IpvsClient()
@@ -283,7 +283,7 @@ def load(lab: Laboratory, url: str, seconds: int, *, kept: bool) -> float:
     if not kept:
         words += ["-H", "Connection: close"]
     unused, began = idle(), time.monotonic()
-    said = lab.client.run(words, timeout=PATIENCE).stdout
+    said = lab.client.run(words, timeout=WAIT_TIMEOUT).stdout
     took, unused = time.monotonic() - began, idle() - unused
     # wrk rounds its duration to 10 ms, which is 1 % of a run. Its rate is exact.
     done = re.search(r"(\d+) requests in .*Requests/sec: *([\d.]+)", said, re.DOTALL)

@@ -30,7 +30,7 @@ BRIDGE: Final = "br0"
 RT_PRIORITY: Final = 20
 RT_LIMIT: Final = 1_000_000
 """Microseconds. With its default of 10,000 the kernel kills keepalived at the start of 255."""
-PATIENCE: Final = 60.0
+WAIT_TIMEOUT: Final = 60.0
 """Seconds that anything may take."""
 
 _ETH_P_ALL: Final = 3
@@ -206,7 +206,7 @@ class Router:
 
     def wait(self) -> None:
         """Wait for its end."""
-        self._running.wait(PATIENCE)
+        self._running.wait(WAIT_TIMEOUT)
 
     def took_over(self) -> int:
         """Return how often its log reports that an instance became master."""
@@ -276,7 +276,7 @@ def link(
 
 def wait_for(what: Callable[[], bool], complaint: str, *routers: Router) -> None:
     """Wait until *what* holds, or end the benchmark."""
-    until = time.monotonic() + PATIENCE
+    until = time.monotonic() + WAIT_TIMEOUT
     while not what():
         if time.monotonic() > until:
             logs = "\n".join(router.log.read_text()[-2000:] for router in routers)

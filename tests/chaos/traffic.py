@@ -17,8 +17,8 @@ DENIED = "192.0.2.11"
 LIPS = {"10.0.0.200", "10.0.0.201"}
 PAUSE = 1.0
 """Seconds between two new clients of a service, and between two requests of an open connection."""
-NEW_PATIENCE = 2.5
-OPEN_PATIENCE = 60.0
+NEW_TIMEOUT = 2.5
+OPEN_TIMEOUT = 60.0
 OPEN = 2
 """Lasting connections of each service."""
 GREETING, DATAGRAM, REQUEST = 64, 200, 3000
@@ -98,7 +98,7 @@ def _client_of(sock):
 
 def _echo(sock):
     with sock, contextlib.suppress(OSError):
-        sock.settimeout(2 * OPEN_PATIENCE)
+        sock.settimeout(2 * OPEN_TIMEOUT)
         sock.sendall(_greeting(*_client_of(sock)))
         while data := sock.recv(REQUEST):
             sock.sendall(data)
@@ -144,7 +144,7 @@ def _socket(service, port=0):
     sock.setsockopt(socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 1)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     sock.bind((service.source, port))
-    sock.settimeout(NEW_PATIENCE)
+    sock.settimeout(NEW_TIMEOUT)
     return sock
 
 
@@ -226,7 +226,7 @@ class Clients:
         while not self._over.wait(PAUSE):
             with _socket(service) as sock:
                 works = self._ask(sock, service, 0)
-                sock.settimeout(NEW_PATIENCE if keeps_port else OPEN_PATIENCE)
+                sock.settimeout(NEW_TIMEOUT if keeps_port else OPEN_TIMEOUT)
                 while (works or keeps_port) and not self._over.wait(PAUSE):
                     works = self._ask(sock, service, number)
 

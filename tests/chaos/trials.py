@@ -10,7 +10,7 @@ from math import inf
 
 from chaos.faults import FAULTS, MASTER, REPAIR
 from chaos.kernel_state import kernel_state
-from chaos.traffic import NEW_PATIENCE, PAUSE, visit_all
+from chaos.traffic import NEW_TIMEOUT, PAUSE, visit_all
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.core.fullnat.sync_readiness import FAILURE_TIMEOUT
@@ -154,7 +154,7 @@ class Trials:
         self._wait_until_none(lambda: self._site.clients.lacking(since))
         self._wait_until_none(self._complaints)
         # By then each earlier client has been served or has given up
-        self._wait_until_none(lambda: self._site.clients.lacking(since + NEW_PATIENCE))
+        self._wait_until_none(lambda: self._site.clients.lacking(since + NEW_TIMEOUT))
 
     def _wait_until_none(self, find):
         wait_until(

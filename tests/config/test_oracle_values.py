@@ -20,7 +20,7 @@ pytestmark = [
     pytest.mark.skipif(shutil.which("keepalived") is None, reason="needs keepalived"),
 ]
 
-PATIENCE = 20.0
+WAIT_TIMEOUT = 20.0
 TEXT = """\
 $NAME=x  y \\# z
 $INSTANCE=vrrp_instance V${i} { \\
@@ -46,7 +46,7 @@ def dumped(host: Namespace, path: Path) -> list[str]:
     pids = [f"-{letter}{folder / letter}" for letter in "pr"]
     command = ["keepalived", "-nldPi", CONFIG_ID, "-f", str(path), *pids]
     child = host.popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-    stop = threading.Timer(PATIENCE, child.kill)
+    stop = threading.Timer(WAIT_TIMEOUT, child.kill)
     stop.start()
     reported: list[str] = []
     assert child.stdout is not None
@@ -61,7 +61,7 @@ def dumped(host: Namespace, path: Path) -> list[str]:
             break
     stop.cancel()
     child.terminate()
-    child.wait(PATIENCE)
+    child.wait(WAIT_TIMEOUT)
     return reported
 
 
@@ -119,7 +119,7 @@ def test_both_give_bfd_sessions_the_same_intervals(tmp_path: Path) -> None:
             ["keepalived", "-nld", "-f", str(path), *(f"-{one}{tmp_path / one}" for one in "prbc")],
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
         )  # fmt: skip
-        stop = threading.Timer(PATIENCE, child.kill)
+        stop = threading.Timer(WAIT_TIMEOUT, child.kill)
         stop.start()
         reported: dict[str, dict[str, str]] = {}
         assert child.stdout is not None
@@ -133,7 +133,7 @@ def test_both_give_bfd_sessions_the_same_intervals(tmp_path: Path) -> None:
                 break
         stop.cancel()
         child.terminate()
-        child.wait(PATIENCE)
+        child.wait(WAIT_TIMEOUT)
     wanted = ("Neighbor IP", "Required min RX interval", "Desired min TX interval",
               "Desired idle TX interval", "Detection multiplier", "passive")  # fmt: skip
     assert [(name, *map(one.get, wanted)) for name, one in reported.items()] == own

@@ -27,7 +27,7 @@ from lvskeeper.lab.netns import Namespace
 
 SETTLING: Final = 2 * (TIMEOUT + 1) + 2 * DELAY_LOOP + 3 * farm.PAUSE
 """Seconds after which every check must have noticed a change: with a retry, and a slow answer."""
-PATIENCE: Final = 15.0
+WAIT_TIMEOUT: Final = 15.0
 """Seconds more that a busy machine may take."""
 
 PATH: Final = {"PYTHONPATH": str(Path(farm.__file__).parents[1])}
@@ -137,7 +137,7 @@ class Twins:
         It waits only for those that the documentation does not explain.
         """
         time.sleep(SETTLING)
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + WAIT_TIMEOUT
         while True:
             found = self._differences()
             if all(one.explained for one in found) or time.monotonic() > deadline:

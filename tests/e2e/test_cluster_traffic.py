@@ -16,7 +16,7 @@ pytestmark = [
     pytest.mark.skipif(not has_frr(), reason="FRR is not installed"),
 ]
 
-PATIENCE = 60.0
+WAIT_TIMEOUT = 60.0
 """Seconds for some requests; an emulated machine may be busy with a start."""
 
 
@@ -33,14 +33,14 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 def serves(cluster: Cluster, traffic: Traffic, mark: float | None = None) -> None:
     """Check the next requests, and all since a *mark*; a request open at a change may fail."""
     now = traffic.mark()
-    traffic.wait_for(lambda seen: seen.sent >= 10, PATIENCE, since=now)
+    traffic.wait_for(lambda seen: seen.sent >= 10, WAIT_TIMEOUT, since=now)
     failed = [one for one in traffic.failures if one.started >= (mark or now)]
     assert [one for one in failed if not cluster.changes.explain(one)] == []
 
 
 def test_clients_leave_a_dead_director_and_do_not_notice_a_stop(cluster: Cluster) -> None:
     with cluster.traffic(rate=5.0, timeout=10.0) as traffic:
-        traffic.wait_for(lambda seen: len(cluster.shares(seen)) == 2, PATIENCE)
+        traffic.wait_for(lambda seen: len(cluster.shares(seen)) == 2, WAIT_TIMEOUT)
         cluster.wait_for_bfd()
         cluster.lab.cut(1, seen=False)
         cluster.wait_for(2)

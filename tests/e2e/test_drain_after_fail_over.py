@@ -29,9 +29,9 @@ def test_a_drain_waits_for_the_connections_that_came_from_the_peer(tmp_path):
         site.start()
         with site.open_connections(["idle"], 3 * EACH) as clients:
             site.knows(3 - site.active, clients)
-            taker = site.move()
-            assert not site.in_ipvs(taker)
-            daemon = site.pair.daemons[taker]
+            successor = site.move()
+            assert not site.in_ipvs(successor)
+            daemon = site.pair.daemons[successor]
             control = Client(daemon.run_dir)
             server = {"server": real_server(1)[0], "virtual_servers": [f"{VIP4}:80"]}
             control.post("/overrides", {"action": "drain", **server}, OverridesView)

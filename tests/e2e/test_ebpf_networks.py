@@ -11,7 +11,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from chaos.traffic import GREETING, NEW_PATIENCE, Service, visit
+from chaos.traffic import GREETING, NEW_TIMEOUT, Service, visit
 from support.commands import command, output
 from support.many_networks import (
     LACKED,
@@ -313,7 +313,7 @@ def test_a_mirror_that_passes_packets_on_does_no_harm(site):
 def test_a_client_with_an_extension_header_does_not_reach_the_server(site):
     def connect():
         with socket.socket(socket.AF_INET6) as sock:
-            sock.settimeout(NEW_PATIENCE)
+            sock.settimeout(NEW_TIMEOUT)
             sock.setsockopt(
                 socket.IPPROTO_IPV6, socket.IPV6_DSTOPTS, bytes([0, 0, 1, 4, 0, 0, 0, 0])
             )

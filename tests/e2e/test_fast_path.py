@@ -15,8 +15,8 @@ import pytest
 from support.commands import command
 from support.exchanges import PORT, Servers
 from support.fast_site import (
-    PATIENCE,
     PLAIN,
+    WAIT_TIMEOUT,
     Twins,
     fast_packets,
     offload_checksums,
@@ -60,7 +60,7 @@ class Site:
         if self.daemon.pids:
             mark = self.daemon.reload()
             wait = self.daemon.wait_for
-            await asyncio.to_thread(wait, "reload_applied", since=mark, timeout=PATIENCE)
+            await asyncio.to_thread(wait, "reload_applied", since=mark, timeout=WAIT_TIMEOUT)
         else:
             await asyncio.to_thread(self.daemon.start)
 
@@ -493,14 +493,14 @@ async def test_conntrack_keeps_idle_connections_and_notices_their_end(site):
         for one in twins.both:
             assert int((await site.tracked(one))[2]) > 880
             one.client.socket.shutdown(socket.SHUT_WR)
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(WAIT_TIMEOUT):
             for one in twins.both:
                 while (await site.tracked(one))[3] != "TIME_WAIT":  # noqa: ASYNC110 - no event
                     await asyncio.sleep(0.1)
     others = await site.served()
     async with site.twins() as twins:
         await twins.fall_silent()
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(WAIT_TIMEOUT):
         while await site.served() - others:  # noqa: ASYNC110 - the server's kernel changes it
             await asyncio.sleep(0.1)
 

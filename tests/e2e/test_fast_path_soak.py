@@ -201,7 +201,7 @@ class Soak:
         mark = time.monotonic()
         self.site.destroy(2)
         self.site.served_by(1)
-        self.site.revive(2)
+        self.site.restart_director(2)
         self.site.pair.daemons[2].wait_for("state_sync_peer_found", since=mark, timeout=TIMEOUT)
 
     def switch_off(self):

@@ -44,7 +44,7 @@ from lvskeeper.observe.views.snapshot import ReloadView
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(900)]
 
-PATIENCE = 60.0
+WAIT_TIMEOUT = 60.0
 """Seconds; an emulated machine needs several times as long as a real one."""
 NOTICED = 10.0
 """Seconds in which the daemon must have noticed new rules."""
@@ -100,7 +100,7 @@ class Site:
     def until_blocked(self, expected: set[str]) -> dict[str, str]:
         began = time.monotonic()
         while (found := self.blocked()).keys() != expected:
-            assert time.monotonic() - began < PATIENCE, found
+            assert time.monotonic() - began < WAIT_TIMEOUT, found
             time.sleep(0.5)
         return found
 
@@ -194,7 +194,9 @@ def test_services_without_a_reply_are_noticed(site: Site) -> None:
     """The counters of IPVS show it, whatever drops the replies."""
     # The rules of an earlier test may have silenced the same services.
     site.load("")
-    wait_until(lambda: site.served() and not site.silent(), site.silent, limit=PATIENCE, pause=0.5)
+    wait_until(
+        lambda: site.served() and not site.silent(), site.silent, limit=WAIT_TIMEOUT, pause=0.5
+    )
     over, since = Event(), time.monotonic()
 
     def ask_in_vain(name: str) -> None:
@@ -217,9 +219,11 @@ def test_services_without_a_reply_are_noticed(site: Site) -> None:
         for name in SERVICES:
             threads.submit(ask_in_vain, name)
         try:
-            wait_until(lambda: site.silent() == expected, site.silent, limit=PATIENCE, pause=0.5)
+            wait_until(
+                lambda: site.silent() == expected, site.silent, limit=WAIT_TIMEOUT, pause=0.5
+            )
             site.load("")
-            wait_until(lambda: not site.silent(), site.silent, limit=PATIENCE, pause=0.5)
+            wait_until(lambda: not site.silent(), site.silent, limit=WAIT_TIMEOUT, pause=0.5)
         finally:
             over.set()
     events = site.daemon.events("virtual_server_silent", "real_server_silent", since=since)
@@ -240,7 +244,7 @@ def test_plain_nat_behind_a_firewall_that_drops_invalid_packets(site: Site) -> N
             site.load(FIREWALLS["firewalld"])
             began = time.monotonic()
             while inside(site.lab.director.name, conntrack.read_text).strip() == "0":
-                assert time.monotonic() - began < PATIENCE
+                assert time.monotonic() - began < WAIT_TIMEOUT
                 time.sleep(0.2)
             assert site.served() == {"dr", "nat"}
             site.load("")

@@ -47,7 +47,7 @@ SERVER = {number: real_server(number)[0] for number in (1, 2, 3)}
 KEPT, MOVING = 1, 2
 """The real servers that run: one has the client's connection, the other stops and comes back."""
 
-PATIENCE = 180.0
+WAIT_TIMEOUT = 180.0
 """Seconds for one command, and for all that is waited for; emulation makes imports slow."""
 SHOWN_WITHIN = 120.0
 """Seconds until what is looked at is as the page shows it."""
@@ -93,8 +93,8 @@ def real_machine(folder: Path) -> Iterator[Machine]:
     with keepalived_site(folder, configuration(), KEPT) as site:
         others = [SERVER[number] for number in SERVER if number != KEPT]
         site.wait_for(lambda now: SERVER[KEPT] in now and not any(one in now for one in others))
-        with LongLived(site.lab.client, VIP, 80, timeout=PATIENCE) as client:
-            wait_until(lambda: client.answers, lambda: client.error, limit=PATIENCE)
+        with LongLived(site.lab.client, VIP, 80, timeout=WAIT_TIMEOUT) as client:
+            wait_until(lambda: client.answers, lambda: client.error, limit=WAIT_TIMEOUT)
             start_server(site.lab, MOVING, folder)
             site.wait_for(lambda now: SERVER[MOVING] in now)
             yield Machine(
@@ -213,7 +213,7 @@ def say(shell: Shell, step: Step) -> list[str]:
     deadline = time.monotonic() + SHOWN_WITHIN
     while True:
         try:
-            said = shell.run(step.command, PATIENCE)
+            said = shell.run(step.command, WAIT_TIMEOUT)
         except ShellError as error:
             return [str(error)]
         looks = LOOKS.match(f"{step.command} ") is not None
@@ -225,8 +225,8 @@ def say(shell: Shell, step: Step) -> list[str]:
 def start_daemon(shell: Shell) -> None:
     """Do what the unit does: start it, and go on when it is ready."""
     start = "lvskeeper run -f /etc/lvskeeper/lvskeeper.conf 2>/run/daemon.log & daemon=$!"
-    shell.run(start, PATIENCE)
+    shell.run(start, WAIT_TIMEOUT)
     ready = (
         "until grep -q daemon_ready /run/daemon.log; do kill -0 $daemon || break; sleep 0.1; done"
     )
-    shell.run(ready, PATIENCE)
+    shell.run(ready, WAIT_TIMEOUT)

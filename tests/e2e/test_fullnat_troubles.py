@@ -37,7 +37,7 @@ WARNED_AT: Final = 8
 """Connections on one LIP at which the share of its ports that makes a warning is reached."""
 MANY: Final = 10
 """Idle connections of each family."""
-PATIENCE: Final = 4.0
+WAIT_TIMEOUT: Final = 4.0
 """Seconds for a connection that is likely to fail: its SYN is sent three times."""
 CONNTRACK_MAX: Final = Path("/proc/sys/net/netfilter/nf_conntrack_max")
 COUNT: Final = "/proc/sys/net/netfilter/nf_conntrack_count"
@@ -212,7 +212,7 @@ def test_connections_find_their_lip_again_after_conntrack_was_flushed(
     site: Site, idle: Idle
 ) -> None:
     for _ in range(MIN_LOST):  # IPVS remembers them for a while, and so does conntrack
-        ask(site.lab.client, VIPS4[0], 80, timeout=PATIENCE)
+        ask(site.lab.client, VIPS4[0], 80, timeout=WAIT_TIMEOUT)
     mark = time.monotonic()
     site.lab.director.run(["conntrack", "-F"])
     event = site.daemon.wait_for("conntrack_lost", since=mark)
@@ -241,7 +241,7 @@ def test_a_full_conntrack_table_is_reported_and_costs_new_connections_only(
     CONNTRACK_MAX.write_text(there)
     try:
         with pytest.raises(TimeoutError):
-            ask(site.lab.client, VIPS4[0], 80, timeout=PATIENCE)
+            ask(site.lab.client, VIPS4[0], 80, timeout=WAIT_TIMEOUT)
         assert idle.query() == idle.seen
         event = site.daemon.wait_for("conntrack_full", since=mark)
     finally:
@@ -301,7 +301,7 @@ def test_a_pool_warns_before_its_first_failure_and_reports_its_exhaustion(site: 
 def open_on(site: Site, vip: str, idle: Idle) -> None:
     """Open connections until one fails; by chance they may fit in to the last port before."""
     while len(idle.seen) <= 2 * len(PORTS):
-        idle.open(site, vip, PATIENCE)
+        idle.open(site, vip, WAIT_TIMEOUT)
 
 
 def fullest(idle: Idle) -> int:

@@ -8,7 +8,7 @@ from support.forwarding_net import answers, ask
 from support.joined_pair import FIRST_CONFIGURATION, SERVERS, STATE_SYNC, TEXT, VIP, joined_pair
 from support.waiting import LIMIT, wait_until
 
-from lvskeeper.core.fullnat.sync_readiness import Doubt
+from lvskeeper.core.fullnat.sync_readiness import Risk
 from lvskeeper.lab.clients.survivors import Idle
 from lvskeeper.lab.netns import set_sysctls
 from lvskeeper.lab.servers import Server, start_servers
@@ -59,8 +59,8 @@ def served_by(client):
 @pytest.mark.parametrize(
     ("pair", "doubt"),
     [
-        (TEXT, Doubt.UNREACHED),
-        pytest.param(FIRST_CONFIGURATION, Doubt.SILENT, marks=pytest.mark.long),
+        (TEXT, Risk.UNREACHED),
+        pytest.param(FIRST_CONFIGURATION, Risk.SILENT, marks=pytest.mark.long),
     ],
     ids=["DR", "FULLNAT"],
     indirect=["pair"],

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from support.keepalived_site import PATIENCE, PORT, KeepalivedSite, keepalived_site
+from support.keepalived_site import PORT, WAIT_TIMEOUT, KeepalivedSite, keepalived_site
 from support.own_user import as_nobody
 from support.waiting import wait_until
 
@@ -123,12 +123,12 @@ def site() -> Iterator[Site]:
         answer_directly(lab.direct)
         start_servers([Server(lab.direct, "direct", http=[80, PORT])])
         theirs.wait_for(lambda table: table.count("-> ") == 1 + len(SERVICES) and DEAD not in table)
-        wait_until(lambda: NAT in addresses(lab.director), limit=PATIENCE)
+        wait_until(lambda: NAT in addresses(lab.director), limit=WAIT_TIMEOUT)
         clients = {
             vip: stack.enter_context(LongLived(lab.client, vip, 80, timeout=GAP, pause=0.5))
             for vip in VIPS4
         }
-        wait_until(lambda: all(one.answers for one in clients.values()), limit=PATIENCE)
+        wait_until(lambda: all(one.answers for one in clients.values()), limit=WAIT_TIMEOUT)
         service = folder / "service.py"
         command = [*as_nobody(folder), sys.executable]
         service.write_text(f"import os, sys\nos.execvp('setpriv', {command} + sys.argv[1:])\n")
@@ -150,7 +150,7 @@ def test_connections_of_all_kinds_of_services_continue(site: Site) -> None:
     assert ready.fields["operations"] == 0
     (adopted,) = site.daemon.events("table_adopted")
     assert (adopted.fields["services"], adopted.fields["down"]) == (len(SERVICES), len(SERVICES))
-    site.daemon.wait_for("vrrp_state_changed", new="MASTER", timeout=PATIENCE)
+    site.daemon.wait_for("vrrp_state_changed", new="MASTER", timeout=WAIT_TIMEOUT)
     script = site.daemon.events("track_changed")[0]
     assert script.fields["status"] == "well", script.fields
     before = {vip: client.answers for vip, client in site.clients.items()}

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.long, pytest.mark.timeout(300)]
 
-PATIENCE = 180.0
+WAIT_TIMEOUT = 180.0
 FULLNAT4, PROXIED4 = VIPS4[:2]
 FULLNAT6 = VIPS6[0]
 
@@ -75,13 +75,15 @@ def site() -> Iterator[Site]:
         with (folder / "log").open("w") as log:
             process = lab.director.popen(command, stderr=log)
         made = Site(lab, folder, process)
-        wait_until(lambda: made.logged("daemon_ready"), lambda: made.log, limit=PATIENCE, pause=0.2)
+        wait_until(
+            lambda: made.logged("daemon_ready"), lambda: made.log, limit=WAIT_TIMEOUT, pause=0.2
+        )
         yield made
 
 
 @pytest.mark.parametrize("vip", [FULLNAT4, FULLNAT6, PROXIED4])
 def test_clients_are_served(site: Site, vip: str) -> None:
-    wait_until(lambda: vip in ipvs(site), lambda: site.log, limit=PATIENCE, pause=0.2)
+    wait_until(lambda: vip in ipvs(site), lambda: site.log, limit=WAIT_TIMEOUT, pause=0.2)
     page = ask(site.lab.client, vip, 80)
     assert page.server == "rs1"
     assert page.peer.split("%")[0].startswith(("10.0.0.1", "fd00::1")), "not from a LIP"
@@ -108,7 +110,7 @@ def test_with_i_the_table_stays_and_cleanup_takes_it_out(site: Site) -> None:
     page = ask(site.lab.client, FULLNAT4, 80)
     assert page.server == "rs1"
     cleanup = [sys.executable, "-m", "lvskeeper", "cleanup", "--run-dir", f"{site.folder}/run"]
-    site.lab.director.run(cleanup, timeout=PATIENCE)
+    site.lab.director.run(cleanup, timeout=WAIT_TIMEOUT)
     assert FULLNAT4 not in ipvs(site)
     assert "lvskeeper" not in site.lab.director.run(["nft", "list", "ruleset"]).stdout
     assert "10.0.0.10" not in site.lab.director.run(["ip", "-br", "address"]).stdout

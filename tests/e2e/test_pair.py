@@ -33,7 +33,7 @@ SLACK: Final = 1.5
 """Seconds that an emulated machine may add."""
 RATE: Final = 4.0
 """Requests a second to each VIP."""
-PATIENCE: Final = 5.0
+WAIT_TIMEOUT: Final = 5.0
 """Seconds that a client waits: an answer that an emulated machine delays is not lost."""
 BEAT: Final = 1.0
 SECOND_LOOK: Final = 0.5
@@ -82,13 +82,15 @@ class Site:
         assert seen.lost < lost_at_most
         other = self.traffic[VIP6]
         other.wait_for(
-            lambda counts: any(self.pair.director_of(peer) == seen.taker for peer in counts.peers),
+            lambda counts: any(
+                self.pair.director_of(peer) == seen.successor for peer in counts.peers
+            ),
             since=mark,
         )
         before, after = other.longest_gap(mark)
         assert after.ended - before.ended < lost_at_most
         assert self.through(mark) <= {1, 2}, "a real server saw something else than a LIP"
-        assert self.through(self.more()) == {seen.taker}
+        assert self.through(self.more()) == {seen.successor}
 
 
 @pytest.fixture(scope="module")
@@ -100,8 +102,8 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         pair.start()
         settled = time.time()
         with (
-            pair.traffic(VIP4, rate=RATE, timeout=PATIENCE) as four,
-            pair.traffic(VIP6, rate=RATE, timeout=PATIENCE) as six,
+            pair.traffic(VIP4, rate=RATE, timeout=WAIT_TIMEOUT) as four,
+            pair.traffic(VIP6, rate=RATE, timeout=WAIT_TIMEOUT) as six,
         ):
             for traffic in (four, six):
                 traffic.wait_for(lambda seen: seen.sent - seen.failed >= 10, 60)
@@ -146,10 +148,10 @@ def test_a_flushed_table_of_the_active_one_is_repaired_and_nothing_moves(site: S
 
 def test_a_director_role_that_stands_still_gives_the_vips_away(site: Site) -> None:
     active, mark, day = site.active, time.monotonic(), time.time()
-    daemon, taker = site.pair.daemons[active], 3 - active
+    daemon, successor = site.pair.daemons[active], 3 - active
     stuck = daemon.role("director")
-    limit = DIRECTOR_TIMEOUT + BEAT + SECOND_LOOK + skew(taker) + SLACK
-    seen = site.pair.take_over(taker, site.traffic[VIP4], lambda: daemon.freeze(stuck))
+    limit = DIRECTOR_TIMEOUT + BEAT + SECOND_LOOK + skew(successor) + SLACK
+    seen = site.pair.take_over(successor, site.traffic[VIP4], lambda: daemon.freeze(stuck))
     assert seen.first.at - mark < limit
     daemon.wait_for("director_silent", since=mark)
     assert daemon.events("vrrp_impaired", since=mark)
@@ -159,43 +161,45 @@ def test_a_director_role_that_stands_still_gives_the_vips_away(site: Site) -> No
     for instance in ("web4", "web6"):
         daemon.wait_for("vrrp_state_changed", since=mark, instance=instance, new="BACKUP")
     # Its kernel served all the while: only the move itself costs.
-    site.judge(seen, mark, takes=skew(taker), lost_at_most=skew(taker) + SLACK)
-    assert site.active == taker, "who comes back does not take back"
+    site.judge(seen, mark, takes=skew(successor), lost_at_most=skew(successor) + SLACK)
+    assert site.active == successor, "who comes back does not take back"
     # It keeps the VIPs until the first advert of the new master, which has them already.
     assert site.times.both(VIP4, day) < ADVERT_INTERVAL
 
 
 def test_a_killed_director_serves_until_its_peer_has_taken_over(site: Site) -> None:
     active, mark, day = site.active, time.monotonic(), time.time()
-    taker = 3 - active
-    seen = site.pair.take_over(taker, site.traffic[VIP4], site.pair.daemons[active].kill)
-    assert {event.fields["cause"] for event in seen.log(site.pair.daemons[taker])} == {
+    successor = 3 - active
+    seen = site.pair.take_over(successor, site.traffic[VIP4], site.pair.daemons[active].kill)
+    assert {event.fields["cause"] for event in seen.log(site.pair.daemons[successor])} == {
         "no advert within the master-down time"
     }
-    site.judge(seen, mark, takes=master_down(taker), lost_at_most=SLACK)
-    assert site.active == taker, "the fence takes the VIPs from a dead director"
+    site.judge(seen, mark, takes=master_down(successor), lost_at_most=SLACK)
+    assert site.active == successor, "the fence takes the VIPs from a dead director"
     # From its last refresh on; the kernel looks every now and then.
     assert (
         0
         < site.times.both(VIP4, day)
-        < FENCE_TIMEOUT - (master_down(taker) - ADVERT_INTERVAL) + SLACK
+        < FENCE_TIMEOUT - (master_down(successor) - ADVERT_INTERVAL) + SLACK
     )
-    site.pair.revive(active)
-    assert site.active == taker
-    assert site.through(site.more()) == {taker}
+    site.pair.restart_director(active)
+    assert site.active == successor
+    assert site.through(site.more()) == {successor}
 
 
 def test_a_director_without_links_is_replaced_and_heals_as_backup(site: Site) -> None:
     active, mark, day = site.active, time.monotonic(), time.time()
-    taker = 3 - active
-    seen = site.pair.take_over(taker, site.traffic[VIP4], lambda: site.pair.lab.cut(active))
+    successor = 3 - active
+    seen = site.pair.take_over(successor, site.traffic[VIP4], lambda: site.pair.lab.cut(active))
     site.pair.daemons[active].wait_for("vrrp_faults_changed", since=mark)
-    assert site.pair.holders() == [taker]
+    assert site.pair.holders() == [successor]
     mended = time.monotonic()
     site.pair.lab.mend(active)
-    site.judge(seen, mark, takes=master_down(taker), lost_at_most=master_down(taker) + SLACK)
-    site.pair.follows(active, mended)
-    assert site.active == taker
+    site.judge(
+        seen, mark, takes=master_down(successor), lost_at_most=master_down(successor) + SLACK
+    )
+    site.pair.wait_until_backup(active, mended)
+    assert site.active == successor
     assert site.times.both(VIP4, day) == 0
 
 
@@ -228,12 +232,12 @@ def test_two_masters_that_could_not_reach_each_other_become_one(site: Site) -> N
 
 def test_a_clean_stop_costs_the_skew(site: Site) -> None:
     active, mark, day = site.active, time.monotonic(), time.time()
-    taker = 3 - active
-    seen = site.pair.take_over(taker, site.traffic[VIP4], site.pair.daemons[active].stop)
+    successor = 3 - active
+    seen = site.pair.take_over(successor, site.traffic[VIP4], site.pair.daemons[active].stop)
     assert seen.last.priority == 0
-    assert {event.fields["cause"] for event in seen.log(site.pair.daemons[taker])} == {
+    assert {event.fields["cause"] for event in seen.log(site.pair.daemons[successor])} == {
         "the master resigned"
     }
-    site.judge(seen, mark, takes=skew(taker), lost_at_most=skew(taker) + SLACK)
-    assert site.pair.holders() == [taker]
+    site.judge(seen, mark, takes=skew(successor), lost_at_most=skew(successor) + SLACK)
+    assert site.pair.holders() == [successor]
     assert site.times.both(VIP4, day) == 0

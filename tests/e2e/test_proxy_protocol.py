@@ -22,7 +22,7 @@ import pytest
 from support import proxy_servers as rs
 from support.bad_clients import BadClient
 from support.commands import output
-from support.proxy_servers import PATIENCE, proxy_servers, put, read_greeting
+from support.proxy_servers import WAIT_TIMEOUT, proxy_servers, put, read_greeting
 from support.toa import NEEDS_PROGRAMS, without_ipvs
 from support.waiting import wait_until
 
@@ -100,7 +100,7 @@ class Site:
 
     def visit(self, vip: str, port: int, most: int = 100) -> None:
         """Connect once; call it in the client's namespace."""
-        with socket.create_connection((vip, port), PATIENCE) as client:
+        with socket.create_connection((vip, port), WAIT_TIMEOUT) as client:
             if port == rs.GREETER:
                 read_greeting(client)
             else:
@@ -148,7 +148,7 @@ class Site:
 
     def configure(self, text: str = EVERY) -> None:
         self.daemon.file.write_text(text)
-        self.daemon.wait_for("reload_applied", since=self.daemon.reload(), timeout=PATIENCE)
+        self.daemon.wait_for("reload_applied", since=self.daemon.reload(), timeout=WAIT_TIMEOUT)
 
     def upgrade(self) -> None:
         """Restart as the package does: the kernel goes on serving."""
@@ -205,7 +205,7 @@ def test_servers_see_the_client_and_pass_their_checks(site: Site) -> None:
     assert counters.pop("repeated") <= site.retransmissions()
     assert counters == {"sent": 8, "missing": 0}
     assert "PROXY headers" in output(site.daemon, "status")
-    with connect_in(site.lab.client, VIPS[0], rs.PLAIN, PATIENCE) as client:
+    with connect_in(site.lab.client, VIPS[0], rs.PLAIN, WAIT_TIMEOUT) as client:
         client.sendall(b"GET / HTTP/1.0\r\n\r\n")
         assert client.recv(100).startswith(b"HTTP/1.1 200")
     troubles = ("real_server_down", "proxy_protocol_mismatch", "proxy_protocol_unavailable")
@@ -268,7 +268,9 @@ def test_nothing_is_wrong_with_losses_a_reload_and_a_restart(
 def test_a_header_that_was_lost_before_a_restart_is_sent_after_it(site: Site) -> None:
     with contextlib.ExitStack() as stack:
         with site.on_the_way(f"tcp dport {rs.GREETER} tcp flags & syn == 0 drop"):
-            client = stack.enter_context(connect_in(site.lab.client, VIPS[0], rs.GREETER, PATIENCE))
+            client = stack.enter_context(
+                connect_in(site.lab.client, VIPS[0], rs.GREETER, WAIT_TIMEOUT)
+            )
             site.daemon.kill()
             site.daemon.start()
         read_greeting(client)
@@ -278,7 +280,7 @@ def test_a_server_with_syn_cookies_gets_a_lost_header(site: Site) -> None:
     set_sysctls(site.lab.servers[0].name, {"ipv4/tcp_syncookies": "2"})
     try:
         with site.on_the_way(f"tcp dport {rs.NGINX} tcp flags & syn == 0 drop"):
-            client = connect_in(site.lab.client, VIPS[0], rs.NGINX, PATIENCE)
+            client = connect_in(site.lab.client, VIPS[0], rs.NGINX, WAIT_TIMEOUT)
         with client:
             put(client, site.folder)
     finally:
@@ -348,16 +350,17 @@ def test_a_fail_over_to_a_vlan_on_a_bond_keeps_open_connections(tmp_path: Path) 
         if pair.active != 1:
             pair.move()
         clients = [
-            stack.enter_context(connect_in(lab.client, VIP4, rs.NGINX, PATIENCE)) for _ in range(20)
+            stack.enter_context(connect_in(lab.client, VIP4, rs.NGINX, WAIT_TIMEOUT))
+            for _ in range(20)
         ]
         for client in clients:
             put(client, folder)
-        wait_until(lambda: pair.tracked(2) >= len(clients), "no sync", limit=PATIENCE, pause=1)
+        wait_until(lambda: pair.tracked(2) >= len(clients), "no sync", limit=WAIT_TIMEOUT, pause=1)
         pair.destroy(1)
         pair.taken_by(2)
         for client in clients:
             put(client, folder, 100_000)
-            with connect_in(lab.client, VIP4, rs.NGINX, PATIENCE) as new:
+            with connect_in(lab.client, VIP4, rs.NGINX, WAIT_TIMEOUT) as new:
                 put(new, folder, 100_000)
 
 

@@ -26,7 +26,7 @@ pytestmark = [
     pytest.mark.timeout(1200),
 ]
 
-PATIENCE = 120.0
+WAIT_TIMEOUT = 120.0
 """Seconds for the outcome of a step; emulated machines take their time."""
 RELOAD = 300.0
 """Seconds for a reload on such a machine, beside others that are as slow."""
@@ -130,7 +130,7 @@ class Player(ABC):
 
     def _outcomes(self, index: int) -> list[str]:
         """Wait until all is as expected, or for long enough, and stays so; return what is."""
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + WAIT_TIMEOUT
         calm = time.monotonic() + CALM
         last: list[str] = []
         while time.monotonic() < max(deadline, calm):

@@ -129,16 +129,16 @@ def test_every_metric_has_bounds_of_what_is_sane_and_nothing_else_has() -> None:
 def test_all_metrics_are_there_and_sane_before_and_after_a_fail_over(site: Site) -> None:
     pair = site.pair
     active = pair.active
-    taker = 3 - active
+    successor = 3 - active
     send_wrong_ttl(pair.pair.lab.client)
     for number in PRIORITIES:
         site.lose_a_server(number)
     with pair.open_connections(KINDS, EACH) as clients:
-        pair.knows(taker, clients)
+        pair.knows(successor, clients)
         site.comes_to_its_senses(site.director(active, master=True))
-        site.comes_to_its_senses(site.director(taker, master=False))
+        site.comes_to_its_senses(site.director(successor, master=False))
         pair.destroy(active)
-        pair.served_by(taker)
+        pair.served_by(successor)
         assert clients.survivors() == ALL
         with pair.open_connections(KINDS, EACH):
-            site.comes_to_its_senses(site.director(taker, master=True, alone=True))
+            site.comes_to_its_senses(site.director(successor, master=True, alone=True))

@@ -14,7 +14,7 @@ from lvskeeper.lab.daemon import Daemon
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(300)]
 
-PATIENCE = 100.0
+WAIT_TIMEOUT = 100.0
 """Seconds: a VM without KVM is slow."""
 PASSWORD, KEY = "Pq7vWz9k", "Kr4yTn8cHb2mLs6xPw3dGf9jVq5zRt7a"
 ARGUMENTS = ("Ns5hJk2wMaster", "Bd8gLx4eBackup", "Tc3rYm9uTrack", "Fw6pQz1iFifo", "Mx2vDk7oMisc")
@@ -107,11 +107,11 @@ def test_no_output_has_a_secret(tmp_path: Path, more: str) -> None:
         for web, daemon in daemons.items():
             daemon.options.extend(["--web", f"unix:{web}", "--log-compat", "keepalived"])
             daemon.start()
-        pair.daemon.wait_for("script_done", timeout=PATIENCE, subject="instance one")
+        pair.daemon.wait_for("script_done", timeout=WAIT_TIMEOUT, subject="instance one")
         if more:
-            pair.daemon.wait_for("real_server_down", timeout=PATIENCE)
+            pair.daemon.wait_for("real_server_down", timeout=WAIT_TIMEOUT)
         else:
-            pair.peer.wait_for("script_failed", timeout=PATIENCE, subject="instance one")
+            pair.peer.wait_for("script_failed", timeout=WAIT_TIMEOUT, subject="instance one")
         # Each line with a secret has an error, or is shown for one.
         for daemon in daemons.values():
             text = daemon.file.read_text()
@@ -122,7 +122,7 @@ def test_no_output_has_a_secret(tmp_path: Path, more: str) -> None:
                 flags=re.MULTILINE,
             )
             daemon.file.write_text(broken)
-            daemon.wait_for("reload_refused", since=daemon.reload(), timeout=PATIENCE)
+            daemon.wait_for("reload_refused", since=daemon.reload(), timeout=WAIT_TIMEOUT)
         seen = {
             (web.name, name): text
             for web, daemon in daemons.items()

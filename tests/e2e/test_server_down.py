@@ -27,7 +27,7 @@ from lvskeeper.lab.vm.kernels import inside_vm
 pytestmark = [pytest.mark.root, pytest.mark.ipvs]
 
 HEALTH = 9000
-PATIENCE = 15.0
+WAIT_TIMEOUT = 15.0
 FNAT = "lb_kind FNAT\nladdr_group_name lips"
 SYSCTL = Path("/proc/sys/net/ipv4/vs/expire_nodest_conn")
 
@@ -75,7 +75,7 @@ SPARED = (
 def connect(client: Namespace, service: Service, port: int = 0) -> socket.socket:
     kind = socket.SOCK_STREAM if service.protocol == "TCP" else socket.SOCK_DGRAM
     made = inside(client.name, lambda: socket.socket(family_of(service.vip), kind))
-    made.settimeout(PATIENCE)
+    made.settimeout(WAIT_TIMEOUT)
     made.bind(("", port))
     if kind == socket.SOCK_STREAM:
         made.connect((service.vip, service.port))

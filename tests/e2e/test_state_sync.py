@@ -43,8 +43,8 @@ def test_talking_connections_outlive_planned_moves_and_all_timeouts_of_ipvs(
     with site.ipvs_timeouts(SHORT), site.open_connections(TALKING, EACH) as clients:
         site.knows(3 - active, clients)
         assert site.in_ipvs(active) >= len(clients)
-        taker = site.move()
-        assert taker == 3 - active
+        successor = site.move()
+        assert successor == 3 - active
         assert clients.survivors() == expected
         wait_until(lambda: not site.in_ipvs(active), "IPVS of who gave up forgets them")
         time.sleep(3 * SHORT)
@@ -61,15 +61,15 @@ def test_all_connections_outlive_the_death_of_their_director_and_the_way_back(
     site: SyncedPair,
 ) -> None:
     active = site.active
-    taker = 3 - active
+    successor = 3 - active
     with site.open_connections(KINDS, EACH) as clients:
         server = site.server_of_client()
-        site.knows(taker, clients)
+        site.knows(successor, clients)
         mark = time.monotonic()
         site.destroy(active)
-        site.served_by(taker)
+        site.served_by(successor)
         assert clients.survivors() == ALL
-        log = site.pair.daemons[taker]
+        log = site.pair.daemons[successor]
         took_over = log.wait_for("state_sync_took_over", since=mark, timeout=TIMEOUT)
         assert took_over.fields["known"] >= len(clients)
         assert took_over.fields["ipvs"] == "backup"
@@ -79,12 +79,12 @@ def test_all_connections_outlive_the_death_of_their_director_and_the_way_back(
         assert {site.server_of_client() for _ in range(3)} == {server}
 
         with warm.using(None):  # forks share a hash seed, and two directors do not
-            site.revive(active)
+            site.restart_director(active)
         site.knows(active, clients)
-        assert site.active == taker
+        assert site.active == successor
         assert clients.survivors() == ALL
-        assert site.pair.daemons[taker].stop() == 0
-        assert not site.conntrackd(taker)
+        assert site.pair.daemons[successor].stop() == 0
+        assert not site.conntrackd(successor)
         site.served_by(active)
         assert clients.survivors() == ALL
 
@@ -92,19 +92,19 @@ def test_all_connections_outlive_the_death_of_their_director_and_the_way_back(
 @pytest.mark.long
 def test_without_state_sync_the_same_death_cuts_what_ipvs_cannot_keep(site: SyncedPair) -> None:
     active = site.active
-    taker = 3 - active
+    successor = 3 - active
     site.write(synced=False)
     mark = site.pair.daemons[active].reload()
     site.pair.daemons[active].wait_for("reload_applied", since=mark, timeout=TIMEOUT)
-    if site.pair.daemons[taker].pids:
-        site.pair.daemons[taker].stop()
-    site.pair.revive(taker)
+    if site.pair.daemons[successor].pids:
+        site.pair.daemons[successor].stop()
+    site.pair.restart_director(successor)
     wait_until(lambda: not site.conntrackd(active), "its conntrackd ends")
-    assert not site.conntrackd(taker)
+    assert not site.conntrackd(successor)
     with site.open_connections(KINDS, EACH) as clients:
         assert site.active == active
         site.destroy(active)
-        site.served_by(taker)
+        site.served_by(successor)
         survivors = clients.survivors()
     lost = ("chatty" + COOKIES, "download" + COOKIES, "download", "server speaks")
     assert {survivors[kind] for kind in lost} == {0}

@@ -52,7 +52,7 @@ def stop(site: SyncedPair, number: int) -> None:
 
 
 def start(site: SyncedPair, number: int) -> None:
-    site.pair.revive(number)
+    site.pair.restart_director(number)
 
 
 def cut(site: SyncedPair, number: int) -> None:
@@ -62,7 +62,7 @@ def cut(site: SyncedPair, number: int) -> None:
 def mend(site: SyncedPair, number: int) -> None:
     mark = time.monotonic()
     site.mend(number)
-    site.pair.follows(number, mark)
+    site.pair.wait_until_backup(number, mark)
 
 
 Act = Callable[[SyncedPair, int], None]
@@ -80,15 +80,15 @@ def test_no_connection_and_no_persistence_is_lost_to(
 ) -> None:
     lose, come_back = CAUSES[cause]
     active = site.active
-    taker = 3 - active
+    successor = 3 - active
     assert clients.survivors() == ALL
     servers = [site.server_of_client(vip) for vip in (VIP4, VIP6)]
-    site.knows(taker, clients)
+    site.knows(successor, clients)
     mark = time.monotonic()
     lose(site, active)
-    site.taken_by(taker)
+    site.taken_by(successor)
     assert clients.survivors() == ALL
-    event = site.pair.daemons[taker].wait_for("state_sync_took_over", since=mark)
+    event = site.pair.daemons[successor].wait_for("state_sync_took_over", since=mark)
     assert event.fields["known"] >= clients.streams
     # IPVS would take one server after the other, but for what its sync daemon has brought.
     for _ in range(2):

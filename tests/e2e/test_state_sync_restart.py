@@ -32,7 +32,7 @@ def test_both_directors_are_restarted_in_turn_and_no_connection_is_lost(tmp_path
                 site.stop(number)
                 site.served_by(3 - number)
                 assert clients.survivors() == ALL
-                site.pair.revive(number)
+                site.pair.restart_director(number)
                 assert site.active == 3 - number
             # What it has learned since is enough to serve again.
             site.knows(active, clients)

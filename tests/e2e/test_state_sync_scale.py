@@ -63,25 +63,25 @@ def flush(site: SyncedPair, number: int) -> None:
 
 def restart(site: SyncedPair, number: int) -> None:
     site.stop(number)
-    site.pair.revive(number)
+    site.pair.restart_director(number)
 
 
 def reboot(site: SyncedPair, number: int) -> None:
     site.destroy(number)
-    site.revive(number)
+    site.restart_director(number)
 
 
 def test_news_that_come_after_the_addresses_have_moved_are_early_enough(site: SyncedPair) -> None:
     active = site.active
-    taker = 3 - active
-    conntrackd = site.conntrackd(taker)
+    successor = 3 - active
+    conntrackd = site.conntrackd(successor)
     os.kill(conntrackd, signal.SIGSTOP)
     try:
         with site.open_connections(SILENT, 10) as clients:
             # The link between the directors stays.
             site.pair.lab.cut(active)
-            site.taken_by(taker)
-            assert site.tracked(taker) < clients.streams
+            site.taken_by(successor)
+            assert site.tracked(successor) < clients.streams
             # Servers send meanwhile, and get no answer: their packets are only held.
             assert sum(clients.survivors(LATE).values()) < len(clients)
             os.kill(conntrackd, signal.SIGCONT)
@@ -91,26 +91,26 @@ def test_news_that_come_after_the_addresses_have_moved_are_early_enough(site: Sy
             os.kill(conntrackd, signal.SIGCONT)
     mark = time.monotonic()
     site.pair.lab.mend(active)
-    site.pair.follows(active, mark)
+    site.pair.wait_until_backup(active, mark)
 
 
 def test_all_survive_faults_of_the_backup_a_lossy_link_and_a_fail_over(site: SyncedPair) -> None:
     active = site.active
-    taker = 3 - active
+    successor = 3 - active
     for director in site.pair.lab.directors:
         director.run(["nft", "-f", "-"], input_text=LOSS)
     with site.open_connections(SILENT, MANY // len(SILENT)) as clients:
-        site.knows(taker, clients)
+        site.knows(successor, clients)
         assert lost_packets(site) > 0
         for fault in (flush, restart, reboot):
             mark = time.monotonic()
-            fault(site, taker)
-            site.pair.daemons[taker].wait_for("state_sync_keeps", since=mark, timeout=TIMEOUT)
-            site.knows(taker, clients)
+            fault(site, successor)
+            site.pair.daemons[successor].wait_for("state_sync_keeps", since=mark, timeout=TIMEOUT)
+            site.knows(successor, clients)
             assert site.tracked(active) == MANY, fault.__name__
         mark = time.monotonic()
         site.destroy(active)
-        site.served_by(taker)
+        site.served_by(successor)
         assert clients.survivors() == dict.fromkeys(SILENT, MANY // len(SILENT))
-        event = site.pair.daemons[taker].wait_for("state_sync_took_over", since=mark)
+        event = site.pair.daemons[successor].wait_for("state_sync_took_over", since=mark)
         assert event.fields["known"] >= MANY

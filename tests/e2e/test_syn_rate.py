@@ -33,7 +33,7 @@ SHIFTS = {"NAT": 0, "FNAT": 8000}
 CONNECTIONS = 2000
 AT_ONCE = 100
 """With more, the queues of an emulated machine lose packets and prolong each retransmission."""
-PATIENCE = 15.0
+WAIT_TIMEOUT = 15.0
 """Seconds after its handshake after which a connection hangs."""
 CALM, LOW = 100_000, 5
 TCP_REPAIR = 19
@@ -156,14 +156,14 @@ def count_hanging(failed: Callable[[socket.socket, str], None]) -> Counter[Servi
                 )
                 client.connect_ex((service.vip, service.port))
                 poll.register(client, select.EPOLLOUT)
-                open_now[client.fileno()] = client, service, time.monotonic() + 4 * PATIENCE
+                open_now[client.fileno()] = client, service, time.monotonic() + 4 * WAIT_TIMEOUT
             if not open_now:
                 return hanging
             for number, events in poll.poll(0.5):
                 client, service, _ = open_now[number]
                 if events == select.EPOLLOUT:
                     poll.modify(client, select.EPOLLIN)
-                    open_now[number] = client, service, time.monotonic() + PATIENCE
+                    open_now[number] = client, service, time.monotonic() + WAIT_TIMEOUT
                     if service.port == CLIENT_FIRST:
                         client.send(b"GET / HTTP/1.0\r\n\r\n")
                     continue
@@ -221,7 +221,7 @@ def test_connections_outlive_the_begin_and_the_end_of_a_flood(site: Site) -> Non
             lasting += open_connections()
             for one in webs:
                 # The real server keeps a connection of which the director knows nothing.
-                with connect_in(site.lab.client, one.vip, one.port, PATIENCE) as old:
+                with connect_in(site.lab.client, one.vip, one.port, WAIT_TIMEOUT) as old:
                     old.sendall(b"GET / HTTP/1.1\r\nHost: laboratory\r\n\r\n")
                     assert old.recv(1000)
                     port = old.getsockname()[1]

@@ -48,7 +48,7 @@ QUICK: Final = 1.0
 """Seconds that an answer of the director itself may take in an emulated machine."""
 ANSWERED: Final = 2.0
 """Seconds after which a server's answer will not come."""
-PATIENCE: Final = 90.0
+WAIT_TIMEOUT: Final = 90.0
 COOKIES: Final = "syn_proxy\n"
 MODULES: Final = (
     "ip_vs_rr",
@@ -122,7 +122,7 @@ class Site:
     def reload(self, text: str) -> None:
         self.daemon.file.write_text(text)
         mark = self.daemon.reload()
-        self.daemon.wait_for("reload_applied", since=mark, timeout=PATIENCE)
+        self.daemon.wait_for("reload_applied", since=mark, timeout=WAIT_TIMEOUT)
 
     def syns_at_servers(self) -> int:
         """SYNs that all real servers together have seen, but for those to the mortal one."""
@@ -181,7 +181,7 @@ def source_of(line: str) -> str:
 def wait_until(
     condition: Callable[[], bool],
     complaint: Callable[[], str] = lambda: "what is waited for does not happen",
-    limit: float = PATIENCE,
+    limit: float = WAIT_TIMEOUT,
 ) -> None:
     deadline = time.monotonic() + limit
     while not condition():
@@ -212,7 +212,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         )
         daemon.wait_for("daemon_ready", timeout=180)
         veterans = [
-            stack.enter_context(LongLived(lab.client, vip, 80, timeout=PATIENCE))
+            stack.enter_context(LongLived(lab.client, vip, 80, timeout=WAIT_TIMEOUT))
             for vip in (PROXIED4, PROXIED6, NAT4, PLAIN4)
         ]
         counter = SynCounter(lab.servers, (8080, 2525))
@@ -347,7 +347,7 @@ def serves(site: Site, vip: str, port: int) -> bool:
 
 
 def test_one_message_reports_the_start_of_a_flood_and_one_its_end(site: Site) -> None:
-    ended = site.daemon.wait_for("syn_flood_ended", timeout=PATIENCE)
+    ended = site.daemon.wait_for("syn_flood_ended", timeout=WAIT_TIMEOUT)
     (started,) = site.daemon.events("syn_flood_started")
     assert site.daemon.events("syn_flood_ended") == [ended]
     assert started.seen < ended.seen
@@ -366,7 +366,7 @@ def test_connections_outlive_reloads_that_turn_cookies_off_and_on(
         pass
     wait_until(lambda: site.syns_at_servers() - before >= 51)
     site.all_live()
-    with LongLived(site.lab.client, PROXIED4, 80, timeout=PATIENCE) as plain:
+    with LongLived(site.lab.client, PROXIED4, 80, timeout=WAIT_TIMEOUT) as plain:
         site.reload(configuration())
         site.all_live()
         before, answers = site.syns_at_servers(), plain.answers

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from support.keepalived_site import PATIENCE, KeepalivedSite, keepalived_site
+from support.keepalived_site import WAIT_TIMEOUT, KeepalivedSite, keepalived_site
 from support.waiting import wait_until
 
 from lvskeeper.lab.clients.longlived import LongLived
@@ -57,7 +57,7 @@ class Site:
 
     def lvskeeper(self, *arguments: str) -> "subprocess.CompletedProcess[str]":
         command = [sys.executable, "-m", "lvskeeper", *arguments]
-        return self.theirs.lab.director.run(command, check=False, timeout=PATIENCE)
+        return self.theirs.lab.director.run(command, check=False, timeout=WAIT_TIMEOUT)
 
 
 @pytest.fixture(scope="module")
@@ -65,8 +65,8 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     folder = tmp_path_factory.mktemp("take-over")
     with keepalived_site(folder, CONFIG, 3) as theirs:
         theirs.wait_for(lambda table: VIP in table and DEAD not in table)
-        with LongLived(theirs.lab.client, VIP, 80, timeout=PATIENCE) as client:
-            wait_until(lambda: client.answers, lambda: client.error, limit=PATIENCE)
+        with LongLived(theirs.lab.client, VIP, 80, timeout=WAIT_TIMEOUT) as client:
+            wait_until(lambda: client.answers, lambda: client.error, limit=WAIT_TIMEOUT)
             yield Site(theirs, folder / "run", client)
 
 

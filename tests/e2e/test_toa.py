@@ -31,7 +31,7 @@ PLAIN, COOKIES, WITHOUT = 80, 81, 82
 """Ports of the virtual servers: with ``toa``, with ``syn_proxy`` as well, with neither."""
 OPENING: Final = "tcp flags & (fin | syn | rst | ack) == syn"
 LIPS: Final = {address for family in local_addresses() for address in family}
-PATIENCE: Final = 120.0
+WAIT_TIMEOUT: Final = 120.0
 
 
 def configuration() -> str:
@@ -90,7 +90,7 @@ class Site:
 
     def reload(self) -> None:
         mark = self.daemon.reload()
-        self.daemon.wait_for("reload_applied", since=mark, timeout=PATIENCE)
+        self.daemon.wait_for("reload_applied", since=mark, timeout=WAIT_TIMEOUT)
 
     def kill(self) -> None:
         self.daemon.kill()

@@ -29,7 +29,7 @@ from lvskeeper.lab.netns import Namespace, inside, set_sysctls
 pytestmark = [pytest.mark.root, pytest.mark.timeout(600)]
 
 LINK, VRF, GROUP, PORT = "lan0", "blue", 7, 8080
-PATIENCE = 90.0
+WAIT_TIMEOUT = 90.0
 VIPS = {"four": "198.51.100.100", "six": "2001:db8:1::100"}
 KINDS = {
     "ethernet": [f"link set {DEVICE} name {LINK}"],
@@ -223,7 +223,7 @@ def test_clients_are_served_through_four_changes_of_roles(
             if fast:
                 wait_until(
                     lambda one=backup: watching(one) == 2,
-                    "no BFD session for each family", limit=PATIENCE, pause=0.1,
+                    "no BFD session for each family", limit=WAIT_TIMEOUT, pause=0.1,
                 )  # fmt: skip
                 assert [one.fast for one in instances(backup)] == [True, True]
             since = time.monotonic()

@@ -124,9 +124,9 @@ def check(kind: CheckKind, port: int, pem: Path) -> CheckSpec:
             return http(port, Url())
 
 
-WELL = Phase.DONE, ""
+HEALTHY = Phase.DONE, ""
 OUTCOMES: dict[Fault, dict[CheckKind, tuple[Phase, str]]] = {
-    Fault.NONE: {CheckKind.HTTP: WELL, CheckKind.SSL: WELL, CheckKind.SMTP: WELL},
+    Fault.NONE: {CheckKind.HTTP: HEALTHY, CheckKind.SSL: HEALTHY, CheckKind.SMTP: HEALTHY},
     Fault.SILENT: {
         CheckKind.HTTP: (Phase.TIMEOUT, "while waiting for the answer"),
         CheckKind.SSL: (Phase.TIMEOUT, "while making the TLS connection"),
@@ -161,7 +161,7 @@ OUTCOMES: dict[Fault, dict[CheckKind, tuple[Phase, str]]] = {
 async def test_every_fault_has_its_phase(  # noqa: PLR0917 - fixtures
     kind: CheckKind, fault: Fault, web: tuple[int, int], mail: int, pem: Path, prober: Prober
 ) -> None:
-    phase, detail = OUTCOMES[fault].get(kind, WELL)
+    phase, detail = OUTCOMES[fault].get(kind, HEALTHY)
     limit = SHORT if phase is Phase.TIMEOUT else LONG
     async with relay(
         {CheckKind.SSL: web[1], CheckKind.SMTP: mail}.get(kind, web[0]), fault

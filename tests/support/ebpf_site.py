@@ -10,7 +10,7 @@ from typing import Final
 from support.conf_sites import Site, ip_commands
 from support.debian_disk import Disk
 from support.flood import Flood
-from support.installed_director import PATIENCE, InstalledDirector, installed_director, who
+from support.installed_director import WAIT_TIMEOUT, InstalledDirector, installed_director, who
 from support.site_servers import SiteServers
 
 KEYWORDS: Final = {
@@ -132,7 +132,7 @@ def all_are_off(director: InstalledDirector) -> None:
 @contextlib.contextmanager
 def flood(director: InstalledDirector) -> Iterator[None]:
     """Send three times the SYNs that the service takes without cookies."""
-    count = int(PATIENCE * FLOOD_RATE)
+    count = int(WAIT_TIMEOUT * FLOOD_RATE)
     with Flood(director.client, VIP, 83, count=count, rate=FLOOD_RATE) as running:
         try:
             yield

@@ -13,7 +13,7 @@ from lvskeeper.lab.topology import local_addresses, real_server
 
 PLAIN = 1000
 """Added to a port: the same service without the keyword."""
-PATIENCE = 60
+WAIT_TIMEOUT = 60
 CLIENT_NETWORKS = ("192.0.2.0/24", "2001:db8:c::/64")
 
 
@@ -61,7 +61,7 @@ def fast_packets(daemon, name):
     return found[0].totals[:2] if found else (0, 0)
 
 
-async def until(condition, patience=PATIENCE):
+async def until(condition, patience=WAIT_TIMEOUT):
     async with asyncio.timeout(patience):
         while not condition():  # noqa: ASYNC110 - other processes change it
             await asyncio.sleep(0.1)
@@ -95,7 +95,7 @@ class Talker:
         assert not self.error
 
     async def exchange(self, *sizes):
-        async with asyncio.timeout(PATIENCE), self.lock:
+        async with asyncio.timeout(WAIT_TIMEOUT), self.lock:
             await self.client.exchange(*sizes)
 
 
@@ -110,7 +110,7 @@ class Twins:
         self._tasks = []
 
     async def __aenter__(self):
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(WAIT_TIMEOUT):
             for one in self.both:
                 await one.client.open()
         self._tasks = [asyncio.create_task(one.talk()) for one in self.both]
@@ -121,7 +121,7 @@ class Twins:
         for one in self.both:
             one.client.close(reset=True)
 
-    async def fall_silent(self, patience=PATIENCE):
+    async def fall_silent(self, patience=WAIT_TIMEOUT):
         for one, task in zip(self.both, self._tasks, strict=True):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(patience), one.lock:

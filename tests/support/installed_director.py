@@ -17,7 +17,7 @@ from support.waiting import wait_until
 
 from lvskeeper.lab.netns import inside, set_sysctls
 
-PATIENCE: Final = 180.0
+WAIT_TIMEOUT: Final = 180.0
 """Seconds for what takes some ten in emulation."""
 REQUEST_SECONDS: Final = 20.0
 CERTIFICATE: Final = (
@@ -90,7 +90,7 @@ class InstalledDirector:
 
     def wait(self, condition: Callable[[], object], complaint: str) -> None:
         """Wait for *condition*, seldom enough to leave the machine its processor."""
-        wait_until(condition, complaint, limit=PATIENCE, pause=0.5)
+        wait_until(condition, complaint, limit=WAIT_TIMEOUT, pause=0.5)
 
     def serves(self) -> None:
         """Wait until each service answers; then it must answer several clients in a row."""
@@ -145,7 +145,7 @@ class InstalledDirector:
         self.vm.run(f"kill -9 {int(old)}")
         self.wait(lambda: self.director_pid() not in {"", old}, "no new director process")
         revived = "journalctl -b -f -n all -u lvskeeper -o cat"
-        self.vm.run(f"grep -q -m1 role_revived <(timeout {PATIENCE:.0f} {revived} 2>&1)")
+        self.vm.run(f"grep -q -m1 role_revived <(timeout {WAIT_TIMEOUT:.0f} {revived} 2>&1)")
 
     def reboot(self) -> None:
         """Reboot, and wait until systemd has started the unit on its own."""

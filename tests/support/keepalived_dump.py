@@ -27,7 +27,7 @@ from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import format_address
 
-PATIENCE: Final = 60.0
+WAIT_TIMEOUT: Final = 60.0
 MISREAD: Final = "keepalived misreads the blocks around a wrong one"
 _DEVICE: Final = re.compile(
     r"\b(?:interface|dev|lvs_sync_daemon_interface|default_interface|lvs_sync_daemon)"
@@ -102,7 +102,7 @@ def _dump(host: Namespace, path: Path, half: str, no_ipvs: Path) -> list[str]:
         ["env", f"LD_PRELOAD={no_ipvs}", "keepalived", "-nldD", half, "-f", str(path), *pids],
         stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
     )  # fmt: skip
-    limit = threading.Timer(PATIENCE, _kill_all, [host])
+    limit = threading.Timer(WAIT_TIMEOUT, _kill_all, [host])
     limit.start()
     lines: list[str] = []
     assert child.stdout is not None

@@ -12,7 +12,7 @@ from support.waiting import wait_until
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import Laboratory, Plan
 
-PATIENCE = 120.0
+WAIT_TIMEOUT = 120.0
 PORT = 8080
 
 
@@ -32,7 +32,7 @@ class KeepalivedSite:
         wait_until(
             lambda: settled(self.table()),
             lambda: self.table() + (self.folder / "their.log").read_text(),
-            limit=PATIENCE,
+            limit=WAIT_TIMEOUT,
             pause=0.2,
         )
 

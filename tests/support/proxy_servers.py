@@ -18,7 +18,7 @@ from lvskeeper.lab.netns import Namespace, inside
 
 NGINX, HAPROXY, COOKIES, GREETER, TLS, PLAIN = 8180, 8181, 8182, 8183, 8184, 8190
 """Ports of the real server. All but the last expect the header; only `GREETER` speaks first."""
-PATIENCE: Final = 120.0
+WAIT_TIMEOUT: Final = 120.0
 POOL: Final = random.Random(1).randbytes(1 << 18)
 _PUTS: Final = itertools.count()
 """Numbers the uploads: each has its own name, and the same size in every run."""
@@ -83,7 +83,7 @@ def proxy_servers(host: Namespace, folder: Path) -> Iterator[None]:
         threading.Thread(target=_greet, args=(listener,), daemon=True).start()
         wait_until(
             lambda: all(f":{port} " in host.run(["ss", "-tln"]).stdout for port in (TLS, GREETER)),
-            "the servers do not listen", limit=PATIENCE, pause=0.2,
+            "the servers do not listen", limit=WAIT_TIMEOUT, pause=0.2,
         )  # fmt: skip
         yield
         listener.shutdown(socket.SHUT_RDWR)

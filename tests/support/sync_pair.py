@@ -48,7 +48,7 @@ PORTS: Final = tuple(
 )
 BLOCK: Final = 1000
 PACE: Final = 0.05
-PATIENCE: Final = 10.0
+WAIT_TIMEOUT: Final = 10.0
 """Seconds for a packet to come through after a take-over: TCP doubles its waits meanwhile."""
 
 _ONLY_SYN: Final = "tcp flags & (fin | syn | rst | ack) == syn"
@@ -349,7 +349,7 @@ class Flow:
             self._pump.cancel()
         self._writer.transport.abort()
 
-    async def alive(self, patience: float = PATIENCE) -> bool:
+    async def alive(self, patience: float = WAIT_TIMEOUT) -> bool:
         """Return whether both sides still reach each other, within *patience* seconds."""
         with contextlib.suppress(OSError, TimeoutError):
             async with asyncio.timeout(patience):

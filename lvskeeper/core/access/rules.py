@@ -22,7 +22,7 @@ from lvskeeper.units import Address, format_address
 
 TABLE: Final = "lvskeeper_access"
 
-PRIORITY: Final = 15
+HOOK_PRIORITY: Final = 15
 """After firewalls (0 to 10), and before SYN cookies (20) and IPVS (98)."""
 
 MAX_REFUSED: Final = 1024
@@ -292,7 +292,9 @@ class Table:
 
     def _add_hook(self, hook: str, rules: list[str]) -> None:
         self._chains[hook] = rules
-        self._hooks[hook] = f"{{ type filter hook {hook} priority {PRIORITY}; policy accept; }}"
+        self._hooks[hook] = (
+            f"{{ type filter hook {hook} priority {HOOK_PRIORITY}; policy accept; }}"
+        )
 
 
 def full_clients(gate: Gate, clients: Iterable[Address]) -> str:
@@ -302,9 +304,9 @@ def full_clients(gate: Gate, clients: Iterable[Address]) -> str:
         sets[len(client)].append(f"{format_address(client)} timeout {AT_LIMIT_TIMEOUT}s")
     text = ""
     for size, elements in sets.items():
-        place = f"inet {numbered(TABLE)} {gate.full(FAMILIES[size])}"
-        text += f"flush set {place}\n"
-        text += f"add element {place} {{ {', '.join(elements)} }}\n" if elements else ""
+        chain_path = f"inet {numbered(TABLE)} {gate.full(FAMILIES[size])}"
+        text += f"flush set {chain_path}\n"
+        text += f"add element {chain_path} {{ {', '.join(elements)} }}\n" if elements else ""
     return text
 
 

@@ -167,14 +167,16 @@ def _describe(obstacle: _Obstacle, path: ServicePath) -> BlockingRule:
     stop, effect = obstacle.stop, obstacle.effect
     table, base, rule = stop.table, stop.base, stop.rule
     program = owner_of(table.name, stop.chain.name, table.chains)
-    place = table.family, table.name, base.name
+    chain_path = table.family, table.name, base.name
     if effect == _OFFLOADS:
         handle = rule.handle if rule else 0
-        command = command_without_flowtable(program, (*place[:2], stop.chain.name), handle)
+        command = command_without_flowtable(program, (*chain_path[:2], stop.chain.name), handle)
     elif effect == _AFTER_SYN:
         command = _BY_ADDRESS
     else:
-        command = command_for(path.traffic(obstacle.direction), program, place, zone=_zone(stop))
+        command = command_for(
+            path.traffic(obstacle.direction), program, chain_path, zone=_zone(stop)
+        )
     text = "policy drop" if rule is None else rule.text or rule_text(rule.statements)
     chain = f"{table.family} {table.name} {stop.chain.name}"
     return BlockingRule(program.value, chain, text, effect, (), command)

@@ -78,19 +78,19 @@ def _tables(items: Iterable[Mapping[str, Any]]) -> Iterable[FirewallTable]:
         rule = FirewallRule(statements, body.get("handle", 0))
         rules[body["family"], body["table"], body["chain"]].append(rule)
     for table in bodies["table"]:
-        family, name = place = table["family"], table["name"]
+        family, name = table_key = table["family"], table["name"]
         if family not in FAMILIES or name.startswith(PREFIX):
             continue
 
-        def inside(*kinds: str, place: tuple[str, str] = place) -> Iterable[dict[str, Any]]:
+        def inside(*kinds: str, table_key: tuple[str, str] = table_key) -> Iterable[dict[str, Any]]:
             found = (body for kind in kinds for body in bodies[kind])
-            return (body for body in found if (body["family"], body["table"]) == place)
+            return (body for body in found if (body["family"], body["table"]) == table_key)
 
         yield FirewallTable(
             family,
             name,
             {
-                chain["name"]: _chain(chain, rules[(*place, chain["name"])])
+                chain["name"]: _chain(chain, rules[(*table_key, chain["name"])])
                 for chain in inside("chain")
             },
             {nft_set["name"]: tuple(nft_set.get("elem", ())) for nft_set in inside("set", "map")},

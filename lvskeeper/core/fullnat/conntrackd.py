@@ -49,7 +49,7 @@ _LOOPBACK: Final = {4: "127.0.0.1", 16: "::1"}
 
 
 @final
-class Part(Enum):
+class ExchangeRole(Enum):
     """What a director does in the exchange."""
 
     BACKUP = "backup"
@@ -98,9 +98,9 @@ def takes_path(path: str) -> bool:
     return re.search(r'[\s"]', path) is None
 
 
-def _filters(link: Link, part: Part, own: Iterable[Address]) -> tuple[str, ...]:
+def _filters(link: Link, role: ExchangeRole, own: Iterable[Address]) -> tuple[str, ...]:
     """Return the filters for protocols and addresses."""
-    if part is Part.BACKUP:
+    if role is ExchangeRole.BACKUP:
         # No connection has these addresses (RFC 7600, RFC 6666). A filter for an unused protocol
         # would not do: without /etc/protocols, conntrackd skips it.
         return ("Address Accept {\nIPv4_address 192.0.0.8\nIPv6_address 100::1\n}",)
@@ -114,7 +114,9 @@ def _filters(link: Link, part: Part, own: Iterable[Address]) -> tuple[str, ...]:
     )
 
 
-def render(link: Link, paths: Paths, limit: int, part: Part, own: Iterable[Address] = ()) -> str:
+def render(
+    link: Link, paths: Paths, limit: int, role: ExchangeRole, own: Iterable[Address] = ()
+) -> str:
     """Return conntrackd.conf for a machine whose ``nf_conntrack_max`` is *limit*.
 
     conntrackd reports TCP connections only when they are established and when they end: the steps
@@ -144,11 +146,11 @@ def render(link: Link, paths: Paths, limit: int, part: Part, own: Iterable[Addre
             f"UNIX {{\nPath {paths.socket}\n}}",
             f"NetlinkBufferSize {NETLINK_BUFFER}",
             f"NetlinkBufferSizeMaxGrowth {NETLINK_BUFFER_LIMIT}",
-            f"NetlinkOverrunResync {'On' if part is Part.MASTER else 'Off'}",
+            f"NetlinkOverrunResync {'On' if role is ExchangeRole.MASTER else 'Off'}",
             # conntrackd's default, 99, would have priority over VRRP.
             "Scheduler {\nType RR\nPriority 1\n}",
             "Filter From Kernelspace {",
-            *_filters(link, part, own),
+            *_filters(link, role, own),
             "State Accept {\nESTABLISHED CLOSED TIME_WAIT CLOSE_WAIT for TCP\n}",
             "}",
             "}",

@@ -36,7 +36,7 @@ services, and fragments.
 STRAY, UNSERVED = "stray", "unserved"
 """Chains that drop packets without a connection, and all packets to ports without a service."""
 
-PRIORITY: Final = INPUT_PRIORITY + 1
+HOOK_PRIORITY: Final = INPUT_PRIORITY + 1
 """After the SYN cookies.
 
 A client's ACK to a proxied service has no connection yet, so the check of its cookie must see it
@@ -185,7 +185,7 @@ _INPUT: Final = Chain(
         *_seen_rules("ipv4", "ip", "4"),
         *_seen_rules("ipv6", "ip6", "6"),
     ),
-    f"filter input {PRIORITY}",
+    f"filter input {HOOK_PRIORITY}",
 )
 _FRAGMENTS: Final = Chain(
     "fragments",

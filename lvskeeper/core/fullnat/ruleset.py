@@ -51,7 +51,7 @@ Without it nft chooses a random seed whenever rules load. A connection whose con
 (a flush, a fail-over to the second director) would then get another LIP and be reset.
 """
 
-PRIORITY: Final = 90
+HOOK_PRIORITY: Final = 90
 """Ten before ``srcnat``, because the first source translation wins.
 
 The LIP must win over a masquerade rule of the machine's own firewall at the usual priority.
@@ -312,7 +312,7 @@ def _base_rules(family: str, daddr: str, digit: str) -> tuple[Rule, Rule, Rule]:
 _POSTROUTING: Final = Chain(
     _BASE_CHAIN,
     (*_base_rules("ipv4", "ip", "4"), *_base_rules("ipv6", "ip6", "6")),
-    f"nat postrouting {PRIORITY}",
+    f"nat postrouting {HOOK_PRIORITY}",
 )
 # With DR the packet still has the VIP as destination, and the server replies directly to the
 # client. Replies to a LIP would arrive here with one of this host's addresses as source, and the

@@ -28,7 +28,7 @@ REFILL_END_DELAY: Final = 0.9
 
 
 @final
-class Doubt(StrEnum):
+class Risk(StrEnum):
     """Reasons why a fail-over would cut some or all connections."""
 
     ABSENT = "conntrackd is not running"
@@ -46,10 +46,8 @@ class Doubt(StrEnum):
     UNREACHED = "IPVS's messages do not pass between the directors, so DR and TUN lose connections"
 
 
-_EMPTY: Final = frozenset(
-    {Doubt.ABSENT, Doubt.SILENT, Doubt.FLUSHED, Doubt.UNSYNCED, Doubt.UNREACHED}
-)
-"""The doubts with which a backup may have none of the connections."""
+_EMPTY: Final = frozenset({Risk.ABSENT, Risk.SILENT, Risk.FLUSHED, Risk.UNSYNCED, Risk.UNREACHED})
+"""The risks with which a backup may have none of the connections."""
 
 
 @final
@@ -83,21 +81,21 @@ class Outlook:
 
     def __init__(self) -> None:
         self._before: Figures | None = None
-        self._seen: dict[Doubt, float] = {}
+        self._seen: dict[Risk, float] = {}
         """Time of the last increase of each failure."""
         self._refresh = 0, 0.0
         self._refill: _Mark | None = None
         self._flushed = self._is_settled = False
         self._span: tuple[float, Figures] | None = None
         self._stalls = 0
-        self._known: tuple[Doubt, ...] | None = None
-        self.doubts: tuple[Doubt, ...] | None = None
+        self._known: tuple[Risk, ...] | None = None
+        self.risks: tuple[Risk, ...] | None = None
         """Empty if connections would survive, ``None`` while unknown."""
 
     @property
     def is_filled(self) -> bool:
         """Whether the peer's connections have arrived; a lost update does not count."""
-        return self._is_settled and _EMPTY.isdisjoint(self.doubts or ())
+        return self._is_settled and _EMPTY.isdisjoint(self.risks or ())
 
     def on_refresh(self, entries: int, now: float) -> None:
         """Note that *entries* are sent again; the peer has them, so they are no backlog."""
@@ -109,50 +107,50 @@ class Outlook:
         self._is_settled = False
 
     def on_poll(self, facts: Facts, now: float) -> bool:
-        """Process *facts* as of *now* (seconds, monotonic); return whether the doubts changed."""
-        found = set(self._doubts_of_conntrackd(facts, now)) if facts.tracks else set()
+        """Process *facts* as of *now* (seconds, monotonic); return whether the risks changed."""
+        found = set(self._risks_of_conntrackd(facts, now)) if facts.tracks else set()
         if facts.unsynced:
-            found.add(Doubt.UNSYNCED)
+            found.add(Risk.UNSYNCED)
         elif facts.direct is False:
-            found.add(Doubt.UNREACHED)
+            found.add(Risk.UNREACHED)
         unknown = facts.direct is None or (
             facts.tracks and (facts.peer is None or self._refill is not None)
         )
-        doubts = tuple(doubt for doubt in Doubt if doubt in found)
+        risks = tuple(risk for risk in Risk if risk in found)
         self._is_settled = not unknown
-        self.doubts = None if unknown and not doubts else doubts
-        changed = self.doubts is not None and self.doubts != self._known
-        self._known = self._known if self.doubts is None else self.doubts
+        self.risks = None if unknown and not risks else risks
+        changed = self.risks is not None and self.risks != self._known
+        self._known = self._known if self.risks is None else self.risks
         return changed
 
-    def _doubts_of_conntrackd(self, facts: Facts, now: float) -> Iterator[Doubt]:
+    def _risks_of_conntrackd(self, facts: Facts, now: float) -> Iterator[Risk]:
         if not facts.running:
             self._before = None
-            yield Doubt.ABSENT
+            yield Risk.ABSENT
             return
         figures = facts.figures
         before, self._before = self._before or figures, figures
-        for doubt, grown in (
-            (Doubt.OVERRUN, figures.overruns - before.overruns),
-            (Doubt.FAILED, figures.errors - before.errors),
-            (Doubt.REFUSED, figures.failed - before.failed),
+        for risk, grown in (
+            (Risk.OVERRUN, figures.overruns - before.overruns),
+            (Risk.FAILED, figures.errors - before.errors),
+            (Risk.REFUSED, figures.failed - before.failed),
         ):
             # After a restart conntrackd's counters begin at 0.
             if grown > 0:
-                self._seen[doubt] = now
-        yield from (doubt for doubt, seen in self._seen.items() if now - seen < FAILURE_TIMEOUT)
+                self._seen[risk] = now
+        yield from (risk for risk, seen in self._seen.items() if now - seen < FAILURE_TIMEOUT)
 
         self._follow_refill(facts, now)
         if self._flushed:
-            yield Doubt.FLUSHED
+            yield Risk.FLUSHED
         stalled = self._is_stalled(before, figures, now)
         if facts.peer is False:
-            yield Doubt.SILENT
+            yield Risk.SILENT
         elif stalled:
-            yield Doubt.UNCONFIRMED
+            yield Risk.UNCONFIRMED
         refreshed, until = self._refresh
         if figures.unconfirmed > BACKLOG + (refreshed if now < until else 0):
-            yield Doubt.BEHIND
+            yield Risk.BEHIND
 
     def _follow_refill(self, facts: Facts, now: float) -> None:
         if self._refill is None:

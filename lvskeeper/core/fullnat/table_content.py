@@ -145,12 +145,12 @@ def parse_listing(text: str | bytes) -> Content:
 def _items(text: str) -> Iterator[Any]:
     """Yield the listed items one by one: parsing all at once would block other threads."""
     decode = json.JSONDecoder().raw_decode
-    place = _HEAD.match(text)
-    while place is not None and not _TAIL.fullmatch(text, place.end()):
-        item, end = decode(text, place.end())
+    matched = _HEAD.match(text)
+    while matched is not None and not _TAIL.fullmatch(text, matched.end()):
+        item, end = decode(text, matched.end())
         yield item
-        place = _GAP.match(text, end)
-    if place is None:
+        matched = _GAP.match(text, end)
+    if matched is None:
         raise ValueError("unexpected listing from nft: not a JSON list of items")
 
 

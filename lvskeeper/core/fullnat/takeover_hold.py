@@ -33,7 +33,7 @@ SERVERS_COUNTER, CLIENTS_COUNTER = "held_servers", "held_clients"
 """Named counters: packets of real servers to LIPs, TCP segments of clients to VIPs."""
 
 HELD: Final = "held"
-PRIORITY: Final = INPUT_PRIORITY + 2
+HOOK_PRIORITY: Final = INPUT_PRIORITY + 2
 """After the SYN cookies and the defences.
 
 The SYN cookies separate the ACK of a new client from stray ones, and drop the stray ones. IPVS
@@ -98,5 +98,5 @@ _DROPPING: Final = Chain(
 _INPUT: Final = Chain(
     SWITCH,
     (Rule(f"ct state new,invalid meta nfproto @{SWITCH} goto {HELD}", (f"@{SWITCH}",)),),
-    f"filter input {PRIORITY}",
+    f"filter input {HOOK_PRIORITY}",
 )

@@ -138,8 +138,8 @@ class Checker(msgspec.Struct, eq=False, gc=False):
 
     It spreads checks that start together.
     """
-    place: float = 0.0
-    """Its place among checks that start together, from 0 to 1."""
+    offset: float = 0.0
+    """Its offset among checks that start together, from 0 to 1."""
     state: State = State.UNKNOWN
     """The state that the probes have shown."""
     failed: int = 0

@@ -93,5 +93,5 @@ def _began(checker: "Checker", *, passed: bool) -> float:
     if last is None or last.phase is Phase.INTERNAL:
         return -inf
     # Some servers never answer, and are up as long as no error comes.
-    well = checker.up if last.phase is Phase.SILENT else last.ok
-    return checker.last_at - last.elapsed if well is passed else -inf
+    healthy = checker.up if last.phase is Phase.SILENT else last.ok
+    return checker.last_at - last.elapsed if healthy is passed else -inf

@@ -29,7 +29,7 @@ TICKS: Final = 50
 START_RATE: Final = 1000.0
 """First probes per second if many checks start at once; more only if their cycles need more."""
 
-PLACE_STEP: Final = 0.7548776662466927
+OFFSET_STEP: Final = 0.7548776662466927
 PHASE_STEP: Final = 0.5698402909980532
 """Multiples of both, without their whole parts, fill a square evenly (Roberts' R2 sequence)."""
 
@@ -41,27 +41,27 @@ def fraction(text: str) -> float:
     return crc32(text.encode()) / 2**32
 
 
-def first_delay(spec: CheckSpec, place: float, *, serving: bool) -> float:
-    """Return the seconds from now to the first probe of *spec* at *place*, from 0 to 1.
+def first_delay(spec: CheckSpec, offset: float, *, serving: bool) -> float:
+    """Return the seconds from now to the first probe of *spec* at *offset*, from 0 to 1.
 
     *serving* says whether its server serves until then. If not, the server waits for this probe, so
     ``warmup`` does not apply.
     """
     span = spec.warmup if serving and spec.warmup > 0 else MAX_FIRST_DELAY
-    return place * min(span, spec.delay_loop)
+    return offset * min(span, spec.delay_loop)
 
 
 def spread(name: str) -> Iterator[tuple[float, float]]:
-    """Yield a place and a phase for each check of a virtual server; *name* is its first server's.
+    """Yield an offset and a phase for each check of a virtual server; *name* is its first server's.
 
-    A place is in [0, 1), for :func:`first_delay`. A phase is the part of ``delay_loop`` between the
-    first and the second cycle. Few or many, they are spread evenly, and independently of each
-    other.
+    An offset is in [0, 1), for :func:`first_delay`. A phase is the part of ``delay_loop`` between
+    the first and the second cycle. Both are spread evenly for any number of checks, and
+    independently of each other.
     """
-    place, phase = fraction(name), fraction(f"{name} again {name}")
+    offset, phase = fraction(name), fraction(f"{name} again {name}")
     while True:
-        yield place, max(phase, MIN_PHASE)
-        place = (place + PLACE_STEP) % 1.0
+        yield offset, max(phase, MIN_PHASE)
+        offset = (offset + OFFSET_STEP) % 1.0
         phase = (phase + PHASE_STEP) % 1.0
 
 

@@ -138,7 +138,7 @@ class SilenceDetector(Generic[K]):
         found.updates += 1
         return False
 
-    def doubts(self, now: float) -> Iterator[K]:
+    def candidates(self, now: float) -> Iterator[K]:
         """Yield the real servers for which :meth:`on_clients` must decide."""
         for key, suspicion in self._suspects.items():
             if suspicion.needs_clients and not suspicion.several and suspicion.symptom(now):

@@ -63,42 +63,42 @@ class Tree:
 
     def get(self, oid: Oid) -> Value:
         """Return the value of *oid*, or why it has none."""
-        place = bisect_right(self._names, oid) - 1
-        if place < 0 or oid[: len(name := self._names[place])] != name:
+        position = bisect_right(self._names, oid) - 1
+        if position < 0 or oid[: len(name := self._names[position])] != name:
             return NO_OBJECT
         index = oid[len(name) :]
-        known = index in self._columns[place][1]
-        return (self._value(place, index) if known else None) or NO_INSTANCE
+        known = index in self._columns[position][1]
+        return (self._value(position, index) if known else None) or NO_INSTANCE
 
     def after(self, start: Oid, include: bool, end: Oid) -> Binding:
         """Return the first cell after *start*, or with *include* at it, and before any *end*."""
-        last, place, row = self._last
-        place, first = (
-            (place, row + 1) if start == last and not include else self._find(start, include)
+        last, position, row = self._last
+        position, first = (
+            (position, row + 1) if start == last and not include else self._find(start, include)
         )
-        while place < len(self._names):
-            indexes = self._columns[place][2]
+        while position < len(self._names):
+            indexes = self._columns[position][2]
             for row in range(first, len(indexes)):
-                if value := self._value(place, indexes[row]):
-                    oid = self._names[place] + indexes[row]
-                    self._last = oid, place, row
+                if value := self._value(position, indexes[row]):
+                    oid = self._names[position] + indexes[row]
+                    self._last = oid, position, row
                     return (start, END_OF_VIEW) if end and oid >= end else (oid, value)
-            place, first = place + 1, 0
+            position, first = position + 1, 0
         return start, END_OF_VIEW
 
-    def _value(self, place: int, index: Oid) -> Value | None:
-        cell, rows, _ = self._columns[place]
+    def _value(self, position: int, index: Oid) -> Value | None:
+        cell, rows, _ = self._columns[position]
         try:
             return cell(rows[index])
         except Exception as error:  # noqa: BLE001 - one bad value must not hide the others
             if self._on_error is not None:
-                self._on_error(self._names[place], error)
+                self._on_error(self._names[position], error)
             return None
 
     def _find(self, start: Oid, include: bool) -> tuple[int, int]:
         """Return the column and the row at which the search begins."""
-        place = bisect_right(self._names, start) - 1
-        if place < 0 or start[: len(name := self._names[place])] != name:
-            return place + 1, 0
-        indexes = self._columns[place][2]
-        return place, (bisect_left if include else bisect_right)(indexes, start[len(name) :])
+        position = bisect_right(self._names, start) - 1
+        if position < 0 or start[: len(name := self._names[position])] != name:
+            return position + 1, 0
+        indexes = self._columns[position][2]
+        return position, (bisect_left if include else bisect_right)(indexes, start[len(name) :])

@@ -90,8 +90,8 @@ def firewall(
         path.source_translated or machine.nat_tracked,
     )
     base = verdict.passed[0] if verdict.passed else verdict.chain
-    place = verdict.family, verdict.table, base
-    return command_for(traffic, program, place, zone=_zone(verdict))
+    chain_path = verdict.family, verdict.table, base
+    return command_for(traffic, program, chain_path, zone=_zone(verdict))
 
 
 def _zone(verdict: Verdict) -> str:

@@ -167,10 +167,10 @@ def too_big(path: Path, what: str, packet: Step, where: str = "") -> Finding:
     home = path.comes_back(packet.source, packet.target)
     out = path.answers if home else path.forwarded
     device = out[0].device if out else ""
-    place = where or (f" of {device}" if device else "")
+    location = where or (f" of {device}" if device else "")
     return Finding(
         Cause.MTU,
-        f"{what} has {packet.length} bytes, more than the MTU{place}",
+        f"{what} has {packet.length} bytes, more than the MTU{location}",
         advice.mtu(device, packet.length) if device and not where else "",
     )
 

@@ -77,11 +77,11 @@ def _wrong_source(path: Path, machine: Machine) -> Finding | None:
     if machine.flow_rules:
         rule = machine.flow_rules[0]
         program = owner_of(rule.table, rule.chain, rule.chains)
-        place = rule.family, rule.table, rule.chain
+        chain_path = rule.family, rule.table, rule.chain
         return Finding(
             Cause.FLOWTABLE,
             f"{text}: a flowtable in {rule.family} {rule.table} ({program.value}) bypasses IPVS",
-            command_without_flowtable(program, place, rule.handle),
+            command_without_flowtable(program, chain_path, rule.handle),
         )
     return Finding(Cause.NOT_TRANSLATED, f"{text}: IPVS did not translate it")
 

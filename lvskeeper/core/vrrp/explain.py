@@ -42,7 +42,7 @@ def _master(instance: Instance, now: float) -> str:
     priority = f"priority {instance.priority_sum}"
     contention = instance.contention
     if contention is None:
-        return f"{priority}; no other master is heard"
+        return f"{priority}; no other master advertises"
     lasts = format_duration(now - contention.since)
     return f"{priority}; contention for {lasts} between {contention}"
 
@@ -50,11 +50,11 @@ def _master(instance: Instance, now: float) -> str:
 def _backup(instance: Instance, now: float) -> str:
     priority = f"our priority is {instance.priority_sum}"
     if instance.waits_for_group:
-        return f"{priority}, no master is heard; waits for the other members of its sync group"
+        return f"{priority}, no master advertises; waits for the other members of its sync group"
     soon = format_duration(max(0.0, instance.deadline() - now))
     master = instance.master
     if master is None:
-        return f"{priority}, no master is heard; takes over in {soon}"
+        return f"{priority}, no master advertises; takes over in {soon}"
     ago = format_duration(now - master.received)
     who = f"{format_address(master.address)} is master with priority {master.priority}"
     then = f"takes over in {soon} unless it advertises"

@@ -135,7 +135,9 @@ class Segment(Struct, frozen=True):
     @property
     def inputs(self) -> Iterator[tuple[float, Input]]:
         """All inputs with their times."""
-        return ((at, self.told[place]) for at, place in zip(self.times, self.which, strict=True))
+        return (
+            (at, self.told[position]) for at, position in zip(self.times, self.which, strict=True)
+        )
 
 
 Raw: TypeAlias = tuple[
@@ -156,15 +158,15 @@ class _Open:
         self.changes: deque[Change] = deque(maxlen=limit)
 
     def close(self) -> Segment:
-        places: dict[int, int] = {}
+        positions: dict[int, int] = {}
         distinct: list[Raw] = []
         which = []
         for raw in self.raws:
-            place = places.get(id(raw))
-            if place is None:
-                place = places[id(raw)] = len(distinct)
+            position = positions.get(id(raw))
+            if position is None:
+                position = positions[id(raw)] = len(distinct)
                 distinct.append(raw)
-            which.append(place)
+            which.append(position)
         return Segment(
             self.start,
             tuple(map(_input, distinct)),

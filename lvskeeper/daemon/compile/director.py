@@ -122,8 +122,8 @@ def compile_message(config: Config, last: LastCompilation | None = None) -> Dire
     known = last.specs if last.context == context else {}
     last.specs, last.context = {}, context
     made: dict[VirtualServer, VirtualServerSpec] = {}
-    for server, place in zip(config.served, _places(config.served), strict=True):
-        key = id(server), place
+    for server, position in zip(config.served, _places(config.served), strict=True):
+        key = id(server), position
         if key in known:
             last.specs[key] = known[key]
             continue
@@ -131,7 +131,7 @@ def compile_message(config: Config, last: LastCompilation | None = None) -> Dire
         alike, addresses = _split(join_servers(server))
         if alike not in made:
             made[alike] = _virtual_server(alike, members, defs, common)
-        last.specs[key] = server, _named(made[alike], server, members, place), addresses
+        last.specs[key] = server, _named(made[alike], server, members, position), addresses
     virtual_servers = tuple(spec for _, spec, _ in last.specs.values())
     if config.cluster is not None:
         virtual_servers = tuple(
@@ -188,9 +188,9 @@ def _places(servers: Iterable[VirtualServer]) -> Iterator[int]:
     """Yield for each virtual server how many earlier ones serve the same group."""
     seen: dict[str, int] = {}
     for server in servers:
-        place = seen.get(server.group, 0)
-        seen[server.group] = place + 1
-        yield place
+        position = seen.get(server.group, 0)
+        seen[server.group] = position + 1
+        yield position
 
 
 def _state_sync(config: Config) -> StateSyncSpec | None:
@@ -296,7 +296,7 @@ def _split(server: VirtualServer) -> tuple[VirtualServer, Addresses]:
 
 
 def _named(
-    spec: VirtualServerSpec, server: VirtualServer, members: tuple[GroupMember, ...], place: int
+    spec: VirtualServerSpec, server: VirtualServer, members: tuple[GroupMember, ...], position: int
 ) -> VirtualServerSpec:
     """Return *spec* with what depends on the addresses of *server*."""
     keys = tuple(dict.fromkeys(_keys(server, members)))
@@ -306,7 +306,7 @@ def _named(
         name=label_of(server, members) if server.group else str(keys[0]),
         keys=keys,
         prefix=first(server.persistence_granularity, default=host),
-        label=f"[{server.group}]:{place}" if server.group else service_label(keys[0]),
+        label=f"[{server.group}]:{position}" if server.group else service_label(keys[0]),
     )
 
 

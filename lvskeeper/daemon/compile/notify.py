@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from lvskeeper.config.model import vrrp_config as m
+from lvskeeper.config.model import vrrp_config
 from lvskeeper.config.model.base import Command, ScriptDefaults
 from lvskeeper.config.model.config import Config
 from lvskeeper.daemon.specs.common import NOTIFY_TIMEOUT, Fifo, LifetimeScripts, MailSpec, Script
@@ -36,26 +36,30 @@ def lifetime_scripts(config: Config) -> LifetimeScripts:
     )
 
 
-def fifos(settings: m.VrrpGlobals, defaults: ScriptDefaults, *, director: bool) -> Iterator[Fifo]:
+def fifos(
+    settings: vrrp_config.VrrpGlobals, defaults: ScriptDefaults, *, director: bool
+) -> Iterator[Fifo]:
     """Yield the FIFOs of the router, the general one first; a *director* runs its reader."""
     reader = None if director else settings.notify_fifo_script
     yield from _fifo(settings.notify_fifo, reader, defaults)
     yield from _fifo(settings.vrrp_notify_fifo, settings.vrrp_notify_fifo_script, defaults)
 
 
-def director_fifos(settings: m.VrrpGlobals, defaults: ScriptDefaults) -> Iterator[Fifo]:
+def director_fifos(settings: vrrp_config.VrrpGlobals, defaults: ScriptDefaults) -> Iterator[Fifo]:
     """Yield the FIFOs of the director."""
     yield from _fifo(settings.notify_fifo, settings.notify_fifo_script, defaults)
     yield from _fifo(settings.lvs_notify_fifo, settings.lvs_notify_fifo_script, defaults)
 
 
-def _fifo(fifo: m.Fifo | None, reader: Command | None, defaults: ScriptDefaults) -> Iterator[Fifo]:
+def _fifo(
+    fifo: vrrp_config.Fifo | None, reader: Command | None, defaults: ScriptDefaults
+) -> Iterator[Fifo]:
     if fifo is not None:
         who = (fifo.user, fifo.group) if fifo.user else (defaults.user, defaults.group)
         yield Fifo(fifo.path, *who, reader=script(reader, defaults))
 
 
-def mail(settings: m.VrrpGlobals) -> MailSpec:
+def mail(settings: vrrp_config.VrrpGlobals) -> MailSpec:
     """Return the settings for mails; without a server no mail is sent."""
     server = settings.smtp_server
     if server is None:

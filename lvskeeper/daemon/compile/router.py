@@ -9,7 +9,7 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from lvskeeper.config.model import vrrp as m
+from lvskeeper.config.model import vrrp as vrrp_model
 from lvskeeper.config.model.base import ScriptDefaults
 from lvskeeper.config.model.config import Config
 from lvskeeper.config.model.vrrp_config import VrrpConfig
@@ -46,10 +46,10 @@ from lvskeeper.core.vrrp.wire.auth_hmac import (
 )
 from lvskeeper.core.vrrp.wire.packet import LOCAL_TTL, ChecksumKind
 from lvskeeper.core.vrrp.wire.validate import Peer, Rules
-from lvskeeper.daemon.compile import tracking as t
+from lvskeeper.daemon.compile import tracking
 from lvskeeper.daemon.compile.notify import fifos, mail, notify_timeout, script
 from lvskeeper.daemon.compile.vrrp_entries import Priorities, held_address, route, rule
-from lvskeeper.daemon.specs import router as r
+from lvskeeper.daemon.specs import router as router_specs
 from lvskeeper.daemon.specs.common import ProcessClass
 
 DIRECTOR_TIMEOUT: Final = 20.0
@@ -58,7 +58,7 @@ _MAC: Final = {4: bytes.fromhex("00005e000100"), 6: bytes.fromhex("00005e000200"
 """RFC 5798 7.3; the VRID replaces the last byte."""
 
 
-def compile_router(config: Config, *, director_runs: bool = True) -> r.RouterSpec | None:
+def compile_router(config: Config, *, director_runs: bool = True) -> router_specs.RouterSpec | None:
     """Return the router's spec for *config*; ``None`` if the router has nothing to do."""
     vrrp = config.vrrp
     if vrrp is None or vrrp.idle:
@@ -70,7 +70,7 @@ def compile_router(config: Config, *, director_runs: bool = True) -> r.RouterSpe
     device = settings.default_interface
     serves = director_runs and bool(config.served)
     cluster = config.cluster
-    return r.RouterSpec(
+    return router_specs.RouterSpec(
         router_id=config.global_defs.router_id,
         table_name=config.global_defs.nftables,
         static_addresses=tuple(
@@ -80,9 +80,9 @@ def compile_router(config: Config, *, director_runs: bool = True) -> r.RouterSpe
         static_policies=tuple(rule(entry, priorities) for entry in vrrp.static_rules),
         instances=tuple(compiler.instance(instance) for instance in vrrp.instances),
         groups=tuple(compiler.group(group) for group in vrrp.groups),
-        scripts=tuple(t.scripts(vrrp, defaults)),
-        files=tuple(t.files(vrrp)),
-        processes=tuple(t.processes(vrrp)),
+        scripts=tuple(tracking.scripts(vrrp, defaults)),
+        files=tuple(tracking.files(vrrp)),
+        processes=tuple(tracking.processes(vrrp)),
         bfd_sessions=tuple(session.name for session in vrrp.bfd_instances),
         link_delays=tuple((delay.interface, delay.up) for delay in vrrp.link_delays if delay.up),
         fence=settings.vrrp_fence,
@@ -170,7 +170,7 @@ class _Compiler:
         self.devices.add(name)
         return name
 
-    def instance(self, instance: m.VrrpInstance) -> r.InstanceConfig:
+    def instance(self, instance: vrrp_model.VrrpInstance) -> router_specs.InstanceConfig:
         """Return the spec of the instance *instance*."""
         settings = self.settings
         resolved = resolve(instance, settings)
@@ -181,13 +181,13 @@ class _Compiler:
         wire = instance.interface or instance.vrf
         key = self.keys[instance.name] = InstanceKey(wire, resolved.family, vrid)
         vmac = self.vmac(instance, resolved, vrid)
-        below: dict[str, r.VmacSpec] = {}
+        below: dict[str, router_specs.VmacSpec] = {}
         addresses = tuple(
             self.address(instance, entry, vmac, below, key)
             for entry in (*resolved.addresses, *resolved.excluded)
         )
         group = settings.vrrp_mcast_group4 if resolved.family == 4 else settings.vrrp_mcast_group6
-        return r.InstanceConfig(
+        return router_specs.InstanceConfig(
             spec=self.spec(instance, resolved, key),
             rules=self.rules(instance, resolved, vrid),
             group=instance.mcast_dst_ip or group,
@@ -208,19 +208,21 @@ class _Compiler:
             notifies=self.notifies(instance),
         )
 
-    def vmac(self, instance: m.VrrpInstance, resolved: Resolved, vrid: int) -> r.VmacSpec | None:
+    def vmac(
+        self, instance: vrrp_model.VrrpInstance, resolved: Resolved, vrid: int
+    ) -> router_specs.VmacSpec | None:
         """Return the virtual device of an instance, or ``None``."""
         prefix = self.settings.vmac_prefix
         base = bool(instance.unicast_peer) or (instance.vmac_xmit_base and not resolved.strict)
         if instance.use_vmac is not None:
             name = self.device_name(prefix, instance.use_vmac.name, resolved.family, vrid)
             mac = instance.use_vmac.mac or _mac(resolved.family, vrid)
-            return r.VmacSpec(name, mac=mac, xmit_base=base)
+            return router_specs.VmacSpec(name, mac=mac, xmit_base=base)
         if instance.use_ipvlan is not None:
             given = instance.use_ipvlan
-            return r.VmacSpec(
+            return router_specs.VmacSpec(
                 self.device_name(prefix, given.name, resolved.family, vrid),
-                kind=r.VmacKind.IPVLAN,
+                kind=router_specs.VmacKind.IPVLAN,
                 mode=given.mode,
                 address=given.address,
                 prefix=given.prefix,
@@ -230,10 +232,10 @@ class _Compiler:
 
     def address(
         self,
-        instance: m.VrrpInstance,
+        instance: vrrp_model.VrrpInstance,
         entry: AddressEntry,
-        vmac: r.VmacSpec | None,
-        below: dict[str, r.VmacSpec],
+        vmac: router_specs.VmacSpec | None,
+        below: dict[str, router_specs.VmacSpec],
         key: InstanceKey,
     ) -> HeldAddress:
         """Return a VIP with its device: that of *entry*, a virtual one, or the instance's own."""
@@ -245,11 +247,13 @@ class _Compiler:
             if entry.dev not in below:
                 prefix = self.settings.vmac_addr_prefix or self.settings.vmac_prefix
                 name = self.device_name(prefix, "", key.family, key.vrid)
-                below[entry.dev] = r.VmacSpec(name, mac=_mac(key.family, key.vrid))
+                below[entry.dev] = router_specs.VmacSpec(name, mac=_mac(key.family, key.vrid))
             device = below[entry.dev].name
         return held_address(entry.model_copy(update={"dev": ""}), device=device)
 
-    def spec(self, instance: m.VrrpInstance, resolved: Resolved, key: InstanceKey) -> InstanceSpec:
+    def spec(
+        self, instance: vrrp_model.VrrpInstance, resolved: Resolved, key: InstanceKey
+    ) -> InstanceSpec:
         """Return the settings of the instance's state machine."""
         settings, strict = self.settings, resolved.strict
         adverts = first(instance.down_timer_adverts, default=settings.vrrp_down_timer_adverts)
@@ -285,7 +289,7 @@ class _Compiler:
             tracks=self.own_tracks(instance, owner=resolved.priority == OWNER),
         )
 
-    def announce(self, instance: m.VrrpInstance) -> AnnounceSpec:
+    def announce(self, instance: vrrp_model.VrrpInstance) -> AnnounceSpec:
         """Return the settings for the gratuitous ARPs of an instance."""
         found = announcing_of(instance, self.settings)
         garp, gna, shared = spacing_of(instance, self.vrrp.garp_groups, self.settings)
@@ -301,7 +305,7 @@ class _Compiler:
             spacing=shared,
         )
 
-    def rules(self, instance: m.VrrpInstance, resolved: Resolved, vrid: int) -> Rules:
+    def rules(self, instance: vrrp_model.VrrpInstance, resolved: Resolved, vrid: int) -> Rules:
         """Return the rules that received packets of an instance must meet."""
         settings, old = self.settings, instance.old_unicast_checksum
         peers = tuple(
@@ -326,21 +330,21 @@ class _Compiler:
             hmac=_hmac(instance),
         )
 
-    def own_tracks(self, instance: m.VrrpInstance, *, owner: bool) -> tuple[Track, ...]:
+    def own_tracks(self, instance: vrrp_model.VrrpInstance, *, owner: bool) -> tuple[Track, ...]:
         """Return what an instance tracks by itself. Weights do not change an owner's priority."""
         tracks = (*self.tracks(instance, own=instance.interface), *self.service_tracks(instance))
         if not owner:
             return tracks
         return tuple(track for track in without_weights(tracks) if not track.weight)
 
-    def service_tracks(self, instance: m.VrrpInstance) -> Iterator[Track]:
+    def service_tracks(self, instance: vrrp_model.VrrpInstance) -> Iterator[Track]:
         """Yield the tracked virtual servers; all members of a group track the same ones.
 
         Otherwise one member could be better here and another one at the peer.
         """
         if not self.services:
             return
-        trackers: list[m.VrrpInstance | m.SyncGroup] = [instance]
+        trackers: list[vrrp_model.VrrpInstance | vrrp_model.SyncGroup] = [instance]
         for group in self.vrrp.groups:
             if instance.name in group.group:
                 trackers = [
@@ -356,7 +360,7 @@ class _Compiler:
             track = TrackId(TrackKind.SERVICE, name, instance.name)
             yield Track(track, entry.weight or 0, impairs=entry.impairs)
 
-    def group_tracks(self, group: m.SyncGroup) -> tuple[Track, ...]:
+    def group_tracks(self, group: vrrp_model.SyncGroup) -> tuple[Track, ...]:
         """Return what all members of a group track.
 
         As in keepalived, an address owner among them makes each failure a fault, because its
@@ -370,7 +374,9 @@ class _Compiler:
         tracks = self.tracks(group)
         return tuple(replace(track, weight=0) if owned else track for track in tracks)
 
-    def tracks(self, tracker: m.VrrpInstance | m.SyncGroup, *, own: str = "") -> Iterator[Track]:
+    def tracks(
+        self, tracker: vrrp_model.VrrpInstance | vrrp_model.SyncGroup, *, own: str = ""
+    ) -> Iterator[Track]:
         """Yield what the file lets an instance or a group track.
 
         As in keepalived an entry for the interface of an instance, *own*, does not count.
@@ -392,13 +398,15 @@ class _Compiler:
                     TrackId(kind, tracked.name), weight.weight, weight.reverse, weight.impairs
                 )
 
-    def notifies(self, tracker: m.VrrpInstance | m.SyncGroup) -> r.Notifies:
+    def notifies(
+        self, tracker: vrrp_model.VrrpInstance | vrrp_model.SyncGroup
+    ) -> router_specs.Notifies:
         """Return the scripts and the other notifications for transitions."""
         settings, defaults = self.settings, self.defaults
         mail = first(settings.smtp_alert_vrrp, settings.smtp_alert, default=False)
         changes = settings.vrrp_notify_priority_changes
-        instance = tracker if isinstance(tracker, m.VrrpInstance) else None
-        return r.Notifies(
+        instance = tracker if isinstance(tracker, vrrp_model.VrrpInstance) else None
+        return router_specs.Notifies(
             master=script(tracker.notify_master, defaults),
             backup=script(tracker.notify_backup, defaults),
             fault=script(tracker.notify_fault, defaults),
@@ -410,12 +418,12 @@ class _Compiler:
             mail=first(tracker.smtp_alert, default=mail),
         )
 
-    def group(self, group: m.SyncGroup) -> r.GroupConfig:
+    def group(self, group: vrrp_model.SyncGroup) -> router_specs.GroupConfig:
         """Return the spec of a sync group; its instances must have been compiled before."""
         members = tuple(self.keys[name] for name in dict.fromkeys(group.group))
         tracks = self.group_tracks(group)
         spec = GroupSpec(group.name, members, tracks, group.sync_group_tracking_weight)
-        return r.GroupConfig(spec, self.notifies(group))
+        return router_specs.GroupConfig(spec, self.notifies(group))
 
 
 def _mac(family: int, vrid: int) -> bytes:
@@ -429,7 +437,7 @@ def _authentication(resolved: Resolved) -> Authentication:
     return Authentication(AuthKind[password.auth_type], password.auth_pass.encode()[:PASSWORD_SIZE])
 
 
-def _hmac(instance: m.VrrpInstance) -> HmacAuth | None:
+def _hmac(instance: vrrp_model.VrrpInstance) -> HmacAuth | None:
     given = instance.auth_hmac
     if given is None or not given.keys:
         return None

@@ -96,9 +96,9 @@ class Service(Struct, frozen=True):
 
     def hidden_file(self, path: str) -> str:
         """Return why the service does not see *path*, or the file that it leads to."""
-        for place in (path, os.path.realpath(path)):
-            if folder := self._hiding(place):
-                return f"the service does not see {place}: {folder} is empty for it"
+        for location in (path, os.path.realpath(path)):
+            if folder := self._hiding(location):
+                return f"the service does not see {location}: {folder} is empty for it"
         return ""
 
     def command_problem(self, argv: Sequence[str]) -> str:
@@ -125,19 +125,21 @@ class Service(Struct, frozen=True):
 
     def read_problem(self, path: str) -> str:
         """Return why the service cannot read the file or folder *path*; empty if it can."""
-        places = (Path(os.path.normpath(Path(path).absolute())), Path(os.path.realpath(path)))
-        for place in places:
-            if folder := self._hiding(str(place)):
+        locations = (Path(os.path.normpath(Path(path).absolute())), Path(os.path.realpath(path)))
+        for location in locations:
+            if folder := self._hiding(str(location)):
                 return f"{folder} is empty for the service"
         if not self.capabilities.isdisjoint({"cap_dac_override", "cap_dac_read_search"}):
             return ""
-        steps = [(step, os.X_OK) for place in places for step in reversed(place.parents)]
-        steps = [(step, needed) for step, needed in (*steps, (places[1], os.R_OK)) if step.exists()]
+        steps = [(step, os.X_OK) for location in locations for step in reversed(location.parents)]
+        steps = [
+            (step, needed) for step, needed in (*steps, (locations[1], os.R_OK)) if step.exists()
+        ]
         with acting_as(self.account()) as switched:
             if switched:
-                for place, needed in steps:
-                    if not os.access(place, needed, effective_ids=True):
-                        name = shlex.quote(str(place))
+                for location, needed in steps:
+                    if not os.access(location, needed, effective_ids=True):
+                        name = shlex.quote(str(location))
                         return (
                             f"the service runs as {self.user}, who may not read it "
                             f"(chgrp {self.user} {name} && chmod g+rX {name})"

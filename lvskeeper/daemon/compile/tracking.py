@@ -7,10 +7,10 @@ from lvskeeper.config.model.vrrp_config import VrrpConfig
 from lvskeeper.config.model.vrrp_resolve import first, used_names
 from lvskeeper.core.vrrp.tracking.trackers import ProcessSpec, ScriptSpec
 from lvskeeper.daemon.compile.notify import script
-from lvskeeper.daemon.specs import router as r
+from lvskeeper.daemon.specs import router as router_specs
 
 
-def scripts(vrrp: VrrpConfig, defaults: ScriptDefaults) -> Iterator[r.TrackedScript]:
+def scripts(vrrp: VrrpConfig, defaults: ScriptDefaults) -> Iterator[router_specs.TrackedScript]:
     """Yield the scripts that an instance or a group tracks."""
     used = used_names(vrrp, "track_script")
     for vrrp_script in vrrp.scripts:
@@ -24,16 +24,16 @@ def scripts(vrrp: VrrpConfig, defaults: ScriptDefaults) -> Iterator[r.TrackedScr
                 vrrp_script.init_fail,
             )
             secure = vrrp.globals.enable_script_security
-            yield r.TrackedScript(vrrp_script.name, command, spec, secure)
+            yield router_specs.TrackedScript(vrrp_script.name, command, spec, secure)
 
 
-def files(vrrp: VrrpConfig) -> Iterator[r.TrackedFile]:
+def files(vrrp: VrrpConfig) -> Iterator[router_specs.TrackedFile]:
     """Yield the files that an instance or a group tracks."""
     used = used_names(vrrp, "track_file")
     for file in vrrp.files:
         if file.name in used:
             init = file.init_file
-            yield r.TrackedFile(
+            yield router_specs.TrackedFile(
                 file.name,
                 file.file,
                 initial=init.value if init else None,
@@ -41,17 +41,17 @@ def files(vrrp: VrrpConfig) -> Iterator[r.TrackedFile]:
             )
 
 
-def processes(vrrp: VrrpConfig) -> Iterator[r.TrackedProcess]:
+def processes(vrrp: VrrpConfig) -> Iterator[router_specs.TrackedProcess]:
     """Yield the processes that an instance or a group tracks."""
     used = used_names(vrrp, "track_process")
     for process in vrrp.processes:
         if process.name in used:
             compared = process.process.arguments or process.param_match is not None
-            yield r.TrackedProcess(
+            yield router_specs.TrackedProcess(
                 process.name,
                 process.process.path,
                 arguments=process.process.arguments if compared else None,
-                match=r.ArgumentMatch(process.param_match or "exact"),
+                match=router_specs.ArgumentMatch(process.param_match or "exact"),
                 full_command=process.full_command,
                 spec=ProcessSpec(
                     quorum=process.quorum,

@@ -15,7 +15,7 @@ from typing import Final, final
 
 from lvskeeper.core.health.pool_effects import PoolEffect
 from lvskeeper.core.ipvs.kernel_info import Timeouts
-from lvskeeper.core.ipvs.types import DestKey, Forward, ServiceKey
+from lvskeeper.core.ipvs.types import DestKey, ServiceKey
 from lvskeeper.daemon.director.access.client_access import ClientAccess
 from lvskeeper.daemon.director.addresses.handover import Handover
 from lvskeeper.daemon.director.addresses.host_addresses import HostAddresses
@@ -23,8 +23,9 @@ from lvskeeper.daemon.director.addresses.lip_usage import LipUsageMonitor, wante
 from lvskeeper.daemon.director.addresses.local_addresses import LocalAddresses
 from lvskeeper.daemon.director.addresses.vip_placement import VipPlacement
 from lvskeeper.daemon.director.base.component import Component
+from lvskeeper.daemon.director.base.desired_addresses import direct_servers
 from lvskeeper.daemon.director.base.shared_machine import own_entries
-from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile
+from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile, needs_ipvs
 from lvskeeper.daemon.director.base.steps import Steps
 from lvskeeper.daemon.director.base.sysctls import ManagedSysctls
 from lvskeeper.daemon.director.checks.agent_file import AgentFile
@@ -235,12 +236,7 @@ class Reconciler:
         return outcome
 
     async def _prepare_ruleset(self, spec: DirectorSpec) -> None:
-        direct = {
-            server.address
-            for virtual in spec.virtual_servers
-            for server in virtual.servers
-            if server.forward is Forward.DR
-        }
+        direct = direct_servers(spec)
         if direct:
             await self.host.refresh()
         self.nft_ruleset.own = frozenset(filter(self.host.has, direct))
@@ -273,7 +269,7 @@ class Reconciler:
             self.overrides.follow(spec, asyncio.get_running_loop().time())
             await self.retrying.guarded("overrides", self.overrides.save)
             self.server_tcp_options.follow(spec)
-            self.health.read_offers(wanted=self.server_tcp_options.wanted)
+            self.health.read_tcp_options(wanted=self.server_tcp_options.wanted)
             await time_slice.yield_if_used()
             # If the reload ends a pause of checks, it must end for the new pools, not the old ones.
             follow = partial(self.vips.follow, spec, self.virtual_servers)
@@ -361,9 +357,7 @@ class Reconciler:
 
     def _has_entries(self, spec: DirectorSpec) -> bool:
         """Return whether *spec* has entries for the kernel, or earlier ones are still there."""
-        left = self.ownership.state
-        owned = left.services or left.addresses or left.vips or self._ipvs_sync.has_daemons
-        return bool(spec.virtual_servers or spec.pools or spec.sync or owned)
+        return needs_ipvs(spec, self.ownership.state) or self._ipvs_sync.has_daemons
 
     def is_idle(self, spec: DirectorSpec) -> bool:
         """Return whether *spec* leaves this director nothing to do, as on a pure VRRP router."""

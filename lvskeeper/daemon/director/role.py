@@ -73,7 +73,7 @@ from lvskeeper.kernel.system.heap import share_one_heap
 from lvskeeper.kernel.system.namespace import separate_ipvs
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.views.access import DenyResult
-from lvskeeper.observe.views.director import DirectorView, HandoverProgressView, OverridesView
+from lvskeeper.observe.views.director import HandoverProgressView, IpvsProcessView, OverridesView
 from lvskeeper.observe.views.nodes import DirectorHealth
 
 SWITCH_INTERVAL: Final = 0.001
@@ -179,7 +179,7 @@ class DirectorRole:
         except (OperatorError, OSError) as failure:
             failed = for_operator(failure)
             problem = RequestError("internal", failed.message, failed.hint).problem
-        if isinstance(view, DirectorView):
+        if isinstance(view, IpvsProcessView):
             body = await encode_view(view)
         else:
             body = msgspec.Raw(msgspec.json.encode(view))
@@ -232,7 +232,7 @@ class DirectorRole:
             shares=reconciler.spec.shares_orders,
         )
 
-    async def _describe(self, now: float) -> DirectorView:
+    async def _describe(self, now: float) -> IpvsProcessView:
         reconciler = self._reconciler
         view = await view_director(
             reconciler.virtual_servers,

@@ -22,7 +22,7 @@ from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.observe.status.served import Served, ServedView
 from lvskeeper.observe.views.director import (
     CheckView,
-    DirectorView,
+    IpvsProcessView,
     ProbesView,
     ProblemView,
     ServerView,
@@ -43,7 +43,7 @@ async def view_director(
     table: IpvsTable | None = None,
     tally: ProbeTally | None = None,
     overrides: Overrides | None = None,
-) -> DirectorView:
+) -> IpvsProcessView:
     """Return the state of *virtual_servers* at the time *now*, without blocking the event loop."""
     time_slice = TimeSlice()
     views = []
@@ -51,7 +51,7 @@ async def view_director(
     for virtual in list(virtual_servers):
         views.append(view_virtual(virtual, now, table, overrides, keeps_flows=keeps_flows))
         await time_slice.yield_if_used()
-    return DirectorView(
+    return IpvsProcessView(
         taken=now,
         dialect=table.traits.dialect.value if table else "",
         virtual_servers=tuple(views),
@@ -190,7 +190,7 @@ async def view_health(
     return DirectorHealth(found, announced)
 
 
-async def encode_view(view: DirectorView) -> msgspec.Raw:
+async def encode_view(view: IpvsProcessView) -> msgspec.Raw:
     """Return *view* as JSON; encodes one virtual server at a time to keep the loop responsive."""
     time_slice = TimeSlice()
     pieces = []
@@ -328,11 +328,11 @@ def _view_checks(checkers: Iterable[Checker], now: float) -> tuple[CheckView, ..
 def _view_check(checker: Checker, name: str, now: float) -> CheckView:
     last, spec = checker.last, checker.spec
     words = last.agent.words if last and last.agent else ()
-    if last is None:
-        detail = ""
-    elif last.detail:
-        detail = f"{last.phase.value}: {last.detail}"
-    else:
+    detail = phase = reason = ""
+    if last is not None and last.detail:
+        phase, reason = last.phase.value, last.detail
+        detail = f"{phase}: {reason}"
+    elif last is not None:
         detail = f"ok, but {last.remark}" if last.remark else "ok"
     return CheckView(
         name=name,
@@ -351,4 +351,6 @@ def _view_check(checker: Checker, name: str, now: float) -> CheckView:
         cause=checker.cause,
         remedy=checker.remedy,
         said={word.word: max(0.0, time.time() - word.since) for word in words} if words else {},
+        phase=phase,
+        reason=reason,
     )

@@ -7,8 +7,6 @@ from collections.abc import Set as AbstractSet
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
-from msgspec.structs import replace
-
 from lvskeeper.core.access.policy import OTHERS, Gate, Policy
 from lvskeeper.core.access.rules import Table
 from lvskeeper.core.fullnat.ruleset import adopting
@@ -17,9 +15,14 @@ from lvskeeper.core.health.pool import Serving
 from lvskeeper.core.ipvs.desired import render_entry
 from lvskeeper.core.ipvs.diff import diff
 from lvskeeper.core.ipvs.overrides import Orders
-from lvskeeper.core.ipvs.types import DestKey, Forward, ServiceKey
+from lvskeeper.core.ipvs.types import DestKey, ServiceKey
 from lvskeeper.daemon.director.access.access_table import policy_of, read_names
-from lvskeeper.daemon.director.base.desired_addresses import bound_vips, placed_lips, unwanted_lips
+from lvskeeper.daemon.director.base.desired_addresses import (
+    bound_vips,
+    direct_servers,
+    placed_lips,
+    unwanted_lips,
+)
 from lvskeeper.daemon.director.base.desired_ipvs import (
     Prior,
     entries,
@@ -29,9 +32,14 @@ from lvskeeper.daemon.director.base.desired_ipvs import (
     prior_of,
     server_key,
 )
-from lvskeeper.daemon.director.base.desired_ruleset import differences_from, ruleset_of, summary
+from lvskeeper.daemon.director.base.desired_ruleset import (
+    differences_from,
+    ruleset_of,
+    serving_only,
+    summary,
+)
 from lvskeeper.daemon.director.base.shared_machine import own_entries
-from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile
+from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile, needs_ipvs
 from lvskeeper.daemon.director.checks.agent_file import load_agents
 from lvskeeper.daemon.director.services.override_file import OverrideFile
 from lvskeeper.daemon.planning.change import Change, Effect, effect_of
@@ -52,10 +60,7 @@ Health: TypeAlias = Mapping[str, tuple[Serving[DestKey], bool]]
 
 def is_idle(spec: DirectorSpec, run_dir: Path) -> bool:
     """Return whether an IPVS process has nothing to do here: VRRP alone needs no ip_vs."""
-    owned = StateFile(run_dir).load()
-    return not (
-        spec.virtual_servers or spec.pools or owned.services or owned.addresses or owned.vips
-    )
+    return not needs_ipvs(spec, StateFile(run_dir).load())
 
 
 def plan(
@@ -94,7 +99,8 @@ def plan(
             pool.start()
             known[virtual.name] = pool.serving(), pool.is_served
             awaited += _awaited(virtual, prior)
-            awaited += _unannounced(virtual) if not pool.is_served else ()
+            if not pool.is_served:
+                awaited += _unannounced(virtual)
     present = _present(spec, owned)
     own = {address for address, _ in present}
     changes = list(_addresses(spec, owned, present))
@@ -123,12 +129,7 @@ def _present(spec: DirectorSpec, owned: OwnedState) -> frozenset[PlacedAddress]:
     """Return the addresses of this machine; empty if the daemon does not need any of them."""
     placed = placed_lips(spec.pools)
     bound = any(virtual.vip_device for virtual in spec.virtual_servers)
-    direct = any(
-        server.forward is Forward.DR
-        for virtual in spec.virtual_servers
-        for server in virtual.servers
-    )
-    if not (placed or bound or direct or owned.addresses or owned.vips):
+    if not (placed or bound or direct_servers(spec) or owned.addresses or owned.vips):
         return frozenset()
     return frozenset(asyncio.run(read_network()).placed())
 
@@ -144,9 +145,9 @@ def _served(spec: DirectorSpec, health: Health) -> set[ServiceKey]:
 
 def _bound(spec: DirectorSpec, health: Health) -> set[PlacedAddress]:
     return {
-        place
+        vip
         for virtual in spec.virtual_servers
-        for place in bound_vips(virtual, served=health[virtual.name][1])
+        for vip in bound_vips(virtual, served=health[virtual.name][1])
     }
 
 
@@ -179,10 +180,7 @@ def _ruleset(
         return []
     if found is not None and found.containers & {"one_way_port4", "one_way_port6"}:
         wanted = ruleset_of(spec, tracked=True, own=own)
-    serverless = frozenset(wanted.cookies.proxied.keys() - served)
-    cookies = replace(wanted.cookies, serverless=serverless)
-    # As in the daemon, existing hooks for SYN cookies stay.
-    wanted = adopting(replace(wanted, cookies=cookies), found)
+    wanted = adopting(serving_only(wanted, served), found)
     impact = Effect.IN_PLACE
     if found is None and wanted.used:
         return [Change(f"add nftables ruleset: {summary(wanted)}", impact, "rules")]

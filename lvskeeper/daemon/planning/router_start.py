@@ -37,21 +37,18 @@ def plan_router(
         rules = frozenset(map(comparable, client.rules()))
     running = is_taken(run_dir)
     wanted = spec or RouterSpec()
-    return [
+    changes = [
         *_devices(wanted),
         *_static(wanted, present, routes, rules),
         *_leftovers(wanted, noted or Holdings(), present, running=running),
         *_other_leftovers(wanted, noted or Holdings(), routes, rules, running=running),
-        *(
-            change
-            for config in wanted.instances
-            for change in (
-                _instance(config, noted, present, running)
-                if instances is None
-                else _running_instance(config, instances, present)
-            )
-        ),
     ]
+    for config in wanted.instances:
+        if instances is None:
+            changes += _instance(config, noted, present, running)
+        else:
+            changes += _running_instance(config, instances, present)
+    return changes
 
 
 def _place(held: HeldAddress) -> PlacedAddress:

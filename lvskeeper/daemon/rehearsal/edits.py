@@ -9,7 +9,7 @@ from lvskeeper.config.model.vrrp import Peer, SyncGroup, VrrpInstance
 from lvskeeper.config.model.vrrp_config import VrrpConfig
 from lvskeeper.config.values.vrrp import IMPAIRED
 from lvskeeper.core.vrrp.tracking.priority import Track
-from lvskeeper.daemon.rehearsal.layout import Part
+from lvskeeper.daemon.rehearsal.layout import Partition
 from lvskeeper.daemon.rehearsal.node import Member, Node
 from lvskeeper.units import format_address
 
@@ -24,11 +24,11 @@ class Edit(NamedTuple):
 
     text: str
     change: Change
-    price: str = ""
+    drawback: str = ""
     """A sentence about its disadvantage."""
 
 
-def edited(part: Part, edit: Edit) -> Iterator[Node]:
+def edited(part: Partition, edit: Edit) -> Iterator[Node]:
     """Yield the nodes of *part* with only its instances, after *edit*."""
     for node in part.nodes:
         names = {member.name for member in part.members if member.node is node}

@@ -7,7 +7,7 @@ from math import inf
 from typing import Final, NamedTuple, assert_never, final
 
 from lvskeeper.core.vrrp.tracking.priority import Track, TrackKind
-from lvskeeper.daemon.rehearsal.layout import Part
+from lvskeeper.daemon.rehearsal.layout import Partition
 from lvskeeper.daemon.rehearsal.node import Member, Node, status_of
 from lvskeeper.daemon.rehearsal.simulation import Simulation
 
@@ -64,7 +64,7 @@ class Failure(NamedTuple):
         return bool(self.track_of(member)) or (self.kind is Kind.LINK and self.name in member.links)
 
 
-def failures_of(part: Part) -> Iterator[Failure]:
+def failures_of(part: Partition) -> Iterator[Failure]:
     """Yield each single failure that concerns *part*, then the checks that fail on all nodes."""
     single = [failure for node in part.nodes for failure in _failures_of_node(part, node)]
     yield from single
@@ -76,7 +76,7 @@ def failures_of(part: Part) -> Iterator[Failure]:
             yield Failure(Kind.TRACK, part.nodes, name, kind)
 
 
-def _failures_of_node(part: Part, node: Node) -> Iterator[Failure]:
+def _failures_of_node(part: Partition, node: Node) -> Iterator[Failure]:
     members = [member for member in part.members if member.node is node]
     tracked = {
         (track.id.name, track.id.kind): None for member in members for track in member.tracks
@@ -98,7 +98,7 @@ def _failures_of_node(part: Part, node: Node) -> Iterator[Failure]:
         yield Failure(whole, (node,))
 
 
-def fail(failure: Failure, part: Part, simulation: Simulation) -> None:
+def fail(failure: Failure, part: Partition, simulation: Simulation) -> None:
     """Let *failure* happen, and wait until the routers have been informed."""
     node = failure.nodes[0]
     match failure.kind:
@@ -129,7 +129,7 @@ def fail(failure: Failure, part: Part, simulation: Simulation) -> None:
             assert_never(failure.kind)
 
 
-def repair(failure: Failure, part: Part, simulation: Simulation) -> None:
+def repair(failure: Failure, part: Partition, simulation: Simulation) -> None:
     """End *failure*."""
     node = failure.nodes[0]
     match failure.kind:
@@ -146,14 +146,14 @@ def repair(failure: Failure, part: Part, simulation: Simulation) -> None:
             assert_never(failure.kind)
 
 
-def has_reporting_peer(failure: Failure, part: Part) -> bool:
+def has_reporting_peer(failure: Failure, part: Partition) -> bool:
     """Return whether another node reports the virtual server that fails; only then it counts."""
     return any(
         member.node not in failure.nodes and failure.track_of(member) for member in part.members
     )
 
 
-def _notices(failure: Failure, part: Part) -> list[tuple[float, Node, Track]]:
+def _notices(failure: Failure, part: Partition) -> list[tuple[float, Node, Track]]:
     """Return after how many seconds which node notices the failure of a tracked object."""
     if failure.kind is Kind.SERVICE and not has_reporting_peer(failure, part):
         return []

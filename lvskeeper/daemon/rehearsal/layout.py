@@ -55,7 +55,7 @@ class WayBack(NamedTuple):
 
 
 @final
-class Part(NamedTuple):
+class Partition(NamedTuple):
     """Instances that have no effect on any others."""
 
     members: tuple[Member, ...]
@@ -85,7 +85,7 @@ class _Classes(Generic[Item]):
                 self.of.update(dict.fromkeys(small, large))
 
 
-def parts_of(nodes: Sequence[Node]) -> list[Part]:
+def parts_of(nodes: Sequence[Node]) -> list[Partition]:
     """Return the instances of *nodes* in independent parts."""
     members = [member for node in nodes for member in members_of(node)]
     holders: defaultdict[Address, dict[Member, None]] = defaultdict(dict)
@@ -119,7 +119,7 @@ def _split(
     sets: list[AddressSet],
     routers: dict[Member, list[Member]],
     ways: list[WayBack],
-) -> Iterator[Part]:
+) -> Iterator[Partition]:
     sets_of, ways_of = defaultdict(list), defaultdict(list)
     for addresses in sets:
         sets_of[classes.of[addresses.members[0]][0]].append(addresses)
@@ -128,7 +128,7 @@ def _split(
     for part in _by(members, lambda member: classes.of[member][0]):
         first = classes.of[part[0]][0]
         own = {member: routers[member] for member in part}
-        yield Part(tuple(part), tuple(sets_of[first]), own, tuple(ways_of[first]))
+        yield Partition(tuple(part), tuple(sets_of[first]), own, tuple(ways_of[first]))
 
 
 def _by(members: Iterable[Member], key: Callable[[Member], Hashable]) -> list[list[Member]]:

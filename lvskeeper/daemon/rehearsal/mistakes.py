@@ -177,7 +177,7 @@ def _refused(sender: Member, receiver: Member, refusal: Reject) -> _Cause:
 def _after_failure(played: SimulationResult, outcome: Outcome) -> Mistake | None:
     failure, members = outcome.failure, outcome.addresses.members
     failed_member = next((member for member in members if member.node in failure.nodes), members[0])
-    if len(outcome.during) > 1:
+    if len(outcome.holders) > 1:
         return _two_holders(outcome, failed_member)
     if outcome.missing_services:
         return _missing_services(outcome)
@@ -194,7 +194,7 @@ def _missing_failover(
     failure = outcome.failure
     able = [member for member in outcome.addresses.members if not failure.disables(member)]
     track = failure.track_of(failed_member)
-    if outcome.outage == inf and able and outcome.during and track:
+    if outcome.outage == inf and able and outcome.holders and track:
         return _stays(played, outcome, track, able)
     if (outcome.outage == inf and able) or not outcome.after:
         return _no_healthy_holder(outcome, failed_member)
@@ -217,7 +217,7 @@ def _two_holders(outcome: Outcome, failed_member: Member) -> Mistake:
         outcome,
         Code.NO_FAILOVER,
         Place(failed_member, ("dont_track_primary",)),
-        text=f"{names(outcome.during)} both have {outcome.addresses}",
+        text=f"{names(outcome.holders)} both have {outcome.addresses}",
         advice="Let a node without adverts give up.",
         edit=edits.setting(failed_member, remove, dont_track_primary=False),
     )
@@ -226,7 +226,7 @@ def _two_holders(outcome: Outcome, failed_member: Member) -> Mistake:
 def _missing_services(outcome: Outcome) -> Mistake:
     first, *others = outcome.missing_services
     more = f" and {len(others)} more" if others else ""
-    text = f"{first}{more} gets no answer: {names(outcome.during)} has no such virtual server"
+    text = f"{first}{more} gets no answer: {names(outcome.holders)} has no such virtual server"
     place, advice = (
         Place(outcome.before[0], service=first),
         "Give all nodes the same virtual servers.",
@@ -240,7 +240,7 @@ def _stranded_gateway(outcome: Outcome, gateway: AddressSet) -> Mistake:
         outcome,
         Code.NO_SERVICE,
         Place(members[0]),
-        text=f"{outcome.addresses} is on {names(outcome.during)}, but the real servers send their "
+        text=f"{outcome.addresses} is on {names(outcome.holders)}, but the real servers send their "
         f"replies to {gateway}, which is not",
         advice="Let the same node have both.",
         edit=edits.grouped((*members, *gateway.members)),
@@ -256,12 +256,12 @@ def _no_healthy_holder(outcome: Outcome, failed_member: Member) -> Mistake:
 
 def _stays(played: SimulationResult, outcome: Outcome, track: Track, able: list[Member]) -> Mistake:
     """Return why the failure of *track* leaves the addresses where they are."""
-    holder, other = outcome.during[0], max(able, key=lambda member: outcome.priorities[member])
+    holder, other = outcome.holders[0], max(able, key=lambda member: outcome.priorities[member])
     low, high = outcome.priorities[holder], outcome.priorities[other]
     # A tracked virtual server never fails on all nodes, so its FAULT costs nothing.
     without = edits.weight(track, 0, impairs=track.id.kind is not TrackKind.SERVICE)
     if track.id.kind is not TrackKind.SERVICE:
-        without = without._replace(price="keepalived does not know this value.")
+        without = without._replace(drawback="keepalived does not know this value.")
     gap = min(_without(holder, track) - _without(other, track) + 1, MAX_TERM)
     possible = [edits.weight(track, gap if track.reverse else -gap)] * (gap > 0) + [without]
     advice = "Let the same failure lower the priority below that of the other node."

@@ -63,7 +63,8 @@ def _weight(member: Member, track: TrackId, origin: VrrpOrigin) -> Span | None:
         (model_of(member), origin.of("instances")[member.position])
     ]
     vrrp = member.node.config.vrrp
-    for group, at in zip(vrrp.groups if vrrp else (), origin.of("groups"), strict=True):
+    groups = vrrp.groups if vrrp else ()
+    for group, at in zip(groups, origin.of("groups"), strict=True):
         if member.name in group.group:
             blocks.append((group, at))
     keyword = f"track_{track.kind.value}"

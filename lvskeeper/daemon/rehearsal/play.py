@@ -7,7 +7,7 @@ from typing import Final, NamedTuple, final
 from lvskeeper.core.ipvs.types import ServiceKey
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.daemon.rehearsal.failures import Failure, Kind, fail, failures_of, repair
-from lvskeeper.daemon.rehearsal.layout import AddressSet, Part
+from lvskeeper.daemon.rehearsal.layout import AddressSet, Partition
 from lvskeeper.daemon.rehearsal.network import Network
 from lvskeeper.daemon.rehearsal.node import Member, Node
 from lvskeeper.daemon.rehearsal.simulation import Entry, Saved, Simulation
@@ -20,7 +20,7 @@ class Outcome(NamedTuple):
     failure: Failure
     addresses: AddressSet
     before: tuple[Member, ...]
-    during: tuple[Member, ...]
+    holders: tuple[Member, ...]
     """Who had them in the end, where clients can reach them."""
     after: tuple[Member, ...]
     """The same after the repair."""
@@ -42,7 +42,7 @@ class Outcome(NamedTuple):
 class SimulationResult:
     """The outcomes of all failures of *part*, from each state that is normal for it."""
 
-    def __init__(self, part: Part, progress: Callable[[], None] = lambda: None) -> None:
+    def __init__(self, part: Partition, progress: Callable[[], None] = lambda: None) -> None:
         self.part: Final = part
         self.network: Final = Network(part)
         self._simulation = Simulation(part, self.network)
@@ -72,7 +72,7 @@ class SimulationResult:
         simulation.run_until_stable()
         middle, held = simulation.elapsed, frozenset(simulation.holds)
         log, simulation.log = simulation.log, {}
-        during = {address_set: self._reachable(address_set) for address_set in sets}
+        holders = {address_set: self._reachable(address_set) for address_set in sets}
         priorities = {
             member: simulation.routers[member.node].instances[member.config.spec.key].priority
             for member in self.part.members
@@ -86,13 +86,13 @@ class SimulationResult:
             members, story = addresses.members, _story(addresses, log)
             before = tuple(member for member in members if member in state.holds)
             able = [member for member in members if not failure.disables(member)]
-            missing = _missing_services(addresses, before, during[addresses])
-            stranded = self._stranded_gateway(addresses, state.holds, during)
+            missing = _missing_services(addresses, before, holders[addresses])
+            stranded = self._stranded_gateway(addresses, state.holds, holders)
             yield Outcome(
                 failure=failure,
                 addresses=addresses,
                 before=before,
-                during=during[addresses],
+                holders=holders[addresses],
                 after=self._reachable(addresses),
                 outage=inf if missing or stranded else _outage(story, able, state.holds, 0.0),
                 outage_after=_outage(_story(addresses, simulation.log), members, held, middle),
@@ -117,13 +117,13 @@ class SimulationResult:
         self,
         addresses: AddressSet,
         normal: Collection[Member],
-        during: dict[AddressSet, tuple[Member, ...]],
+        holders: dict[AddressSet, tuple[Member, ...]],
     ) -> AddressSet | None:
         """Return the addresses for replies that were on the same node, and no longer are."""
         for front, back in self.part.ways_back:
-            if front is addresses and during[front]:
+            if front is addresses and holders[front]:
                 was = {member.node for member in front.members if member in normal}
-                now = {member.node for member in during[front]}
+                now = {member.node for member in holders[front]}
                 beside = any(
                     member.node in was
                     for address_set in back
@@ -131,13 +131,13 @@ class SimulationResult:
                     if member in normal
                 )
                 if beside and not any(
-                    member.node in now for address_set in back for member in during[address_set]
+                    member.node in now for address_set in back for member in holders[address_set]
                 ):
                     return back[0]
         return None
 
 
-def _start_orders(part: Part) -> Iterator[tuple[Node, ...]]:
+def _start_orders(part: Partition) -> Iterator[tuple[Node, ...]]:
     """Yield the nodes with each one as the first, because a master may stay master.
 
     The node with the highest priority begins.
@@ -170,9 +170,9 @@ def _outage(
 
 
 def _missing_services(
-    addresses: AddressSet, before: tuple[Member, ...], during: tuple[Member, ...]
+    addresses: AddressSet, before: tuple[Member, ...], holders: tuple[Member, ...]
 ) -> tuple[ServiceKey, ...]:
-    if not before or not during or before == during:
+    if not before or not holders or before == holders:
         return ()
-    there = addresses.services(during[0].node)
+    there = addresses.services(holders[0].node)
     return tuple(key for key in addresses.services(before[0].node) if key not in there)

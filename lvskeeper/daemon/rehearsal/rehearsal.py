@@ -62,7 +62,7 @@ class Rehearsal:
         lost: dict[Failure, dict[AddressSet, None]] = {}
         unreached: dict[AddressSet, None] = {}
         for outcome in self.outcomes:
-            if not outcome.failure.single and not outcome.during:
+            if not outcome.failure.single and not outcome.holders:
                 lost.setdefault(outcome.failure, {})[outcome.addresses] = None
             elif outcome.failure.kind is Kind.SERVERS and len(outcome.addresses.members) > 1:
                 unreached[outcome.addresses] = None
@@ -150,7 +150,7 @@ def _success(edit: Edit, again: list[SimulationResult], mistake: Mistake) -> str
     if mistake.outcome is None:
         return f"{edit.text}: then the nodes agree on one master."
     seconds = _longest(_same_failure(again, mistake.outcome))
-    return f"{edit.text}: then service is back within {seconds:.1f} s. {edit.price}".rstrip()
+    return f"{edit.text}: then service is back within {seconds:.1f} s. {edit.drawback}".rstrip()
 
 
 def _same_failure(again: list[SimulationResult], outcome: Outcome) -> Iterator[Outcome]:

@@ -23,7 +23,7 @@ HARMLESS: Final = "any other single failure"
 @final
 class _Row(NamedTuple):
     failure: str
-    during: str
+    holders: str
     outage: str
     after: str
 
@@ -60,9 +60,9 @@ def table(rehearsal: Rehearsal) -> Iterator[str]:
         if outcome.outage_after:
             after += f", {seconds(outcome.outage_after)} without service"
         outage = seconds(outcome.outage) if outcome.outage else "no"
-        row = _Row(str(outcome.failure), names(outcome.during), outage, after)
+        row = _Row(str(outcome.failure), names(outcome.holders), outage, after)
         if (
-            outcome.before == outcome.during == outcome.after
+            outcome.before == outcome.holders == outcome.after
             and not outcome.outage + outcome.outage_after
         ):
             row = row._replace(failure=HARMLESS)
@@ -97,7 +97,7 @@ def document(rehearsal: Rehearsal) -> dict[str, object]:
                 "addresses": [format_address(address) for address in outcome.addresses.addresses],
                 "instance": outcome.addresses.members[0].name,
                 "before": [member.node.name for member in outcome.before],
-                "during": [member.node.name for member in outcome.during],
+                "during": [member.node.name for member in outcome.holders],
                 "after": [member.node.name for member in outcome.after],
                 "outage": _number(outcome.outage),
                 "outage_after": _number(outcome.outage_after),

@@ -15,8 +15,8 @@ from lvskeeper.core.vrrp.machine.router import Router
 from lvskeeper.core.vrrp.machine.timers import LOWEST, master_down_time
 from lvskeeper.core.vrrp.recording import Start
 from lvskeeper.core.vrrp.states import Fault, FaultKind, State
-from lvskeeper.core.vrrp.tracking.priority import FAILED, WELL, Status, TrackId, TrackKind
-from lvskeeper.daemon.rehearsal.layout import Part
+from lvskeeper.core.vrrp.tracking.priority import FAILED, HEALTHY, Status, TrackId, TrackKind
+from lvskeeper.daemon.rehearsal.layout import Partition
 from lvskeeper.daemon.rehearsal.network import Network
 from lvskeeper.daemon.rehearsal.node import Member, Node, status_of
 
@@ -51,7 +51,7 @@ class Saved(NamedTuple):
 class Simulation:
     """All nodes of *part*, at first without power."""
 
-    def __init__(self, part: Part, network: Network) -> None:
+    def __init__(self, part: Partition, network: Network) -> None:
         self._network: Final = network
         self._members: Final[dict[Node, dict[InstanceKey, Member]]] = {}
         for member in part.members:
@@ -140,7 +140,7 @@ class Simulation:
             if own or name in member.config.other_links.values():
                 event = ev.Healed(fault) if up else ev.Faulted(fault)
                 self._input(node, router.on(key, event, self._now))
-        self.set_status(node, TrackId(TrackKind.INTERFACE, name), WELL if up else FAILED)
+        self.set_status(node, TrackId(TrackKind.INTERFACE, name), HEALTHY if up else FAILED)
 
     def set_status(self, node: Node, track: TrackId, status: Status) -> None:
         """Give a tracked object of *node* a new status."""

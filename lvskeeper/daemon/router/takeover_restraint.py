@@ -47,7 +47,7 @@ class TakeoverRestraint:
         before = runtime.restraint.reason(now)
         wait = runtime.restraint.decide(master, obstacles, now)
         if wait is None:
-            if master is Master.WELL and obstacles.lacking:
+            if master is Master.HEALTHY and obstacles.lacking:
                 waited = format_duration(CATCH_UP_TIMEOUT)
                 self._emit(events.VrrpWaitExpired(runtime.name, obstacles.lacking, waited))
             return None
@@ -72,7 +72,7 @@ class TakeoverRestraint:
             interval = min(advert.interval, instance.master_interval)
             if now - runtime.last_advert_at < instance.spec.down_timer_adverts * interval:
                 is_well = LOWEST < advert.priority >= runtime.history.highest_priority
-                return Master.WELL if is_well else Master.LEAVING
+                return Master.HEALTHY if is_well else Master.LEAVING
         if now - up_since < FIRST_ADVERT * instance.spec.interval:
             return Master.UNKNOWN
         return Master.ANSWERING if answered else Master.SILENT

@@ -14,9 +14,9 @@ PARENT: Final = Path("/dev/shm")  # noqa: S108 - dir_in_use() checks the owner
 
 def is_read_only(folder: Path) -> bool:
     """Return whether *folder* is on a read-only file system, or would be."""
-    for place in (folder, *folder.parents):
+    for ancestor in (folder, *folder.parents):
         with contextlib.suppress(OSError):
-            return bool(os.statvfs(place).f_flag & os.ST_RDONLY)
+            return bool(os.statvfs(ancestor).f_flag & os.ST_RDONLY)
     return False
 
 

@@ -23,7 +23,7 @@ from lvskeeper.core.snmp.values import (
 from lvskeeper.daemon.snmp.common import KEEPALIVED, NO, address_type, command
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.daemon.specs.snmp import Member, SnmpSpec, VirtualSettings, Written
-from lvskeeper.observe.views.director import DirectorView, ServerView, VirtualView
+from lvskeeper.observe.views.director import IpvsProcessView, ServerView, VirtualView
 
 CHECK: Final = (*KEEPALIVED, 3)
 FWMARK, ADDRESS, GROUP = 1, 2, 3
@@ -253,7 +253,7 @@ REALS: Final = Table[Real]("realServer", (*CHECK, 4, 1), _traffic(Real, 14, 18, 
 
 
 def virtuals_of(
-    snmp: SnmpSpec, spec: DirectorSpec, view: DirectorView, traffic: Traffic
+    snmp: SnmpSpec, spec: DirectorSpec, view: IpvsProcessView, traffic: Traffic
 ) -> list[Virtual]:
     """Return the virtual servers in the order of the file."""
     views = {virtual.name: virtual for virtual in view.virtual_servers}

@@ -23,7 +23,7 @@ from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.daemon.specs.snmp import SnmpSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.observe.views.director import DirectorView
+from lvskeeper.observe.views.director import IpvsProcessView
 from lvskeeper.observe.views.router import RouterView
 
 ROUTER, DIRECTOR = RoleName.ROUTER, RoleName.DIRECTOR
@@ -141,7 +141,7 @@ class Mibs:
         self.trees[rfc.RFC_6527] = self._tree(rfc.tables_3(rows))
 
     def _on_director(self, body: msgspec.Raw) -> None:
-        if (view := msgspec.json.decode(body, type=DirectorView | None)) is None:
+        if (view := msgspec.json.decode(body, type=IpvsProcessView | None)) is None:
             return
         keys = {key for virtual in self._director.virtual_servers for key in virtual.keys}
         traffic = self._read_traffic(keys)

@@ -40,7 +40,7 @@ from lvskeeper.daemon.supervisor.role_manager import RoleManager, RoleSlot
 from lvskeeper.observe.events import operator as events
 from lvskeeper.observe.events.event_ring import EventsView
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.views.director import DirectorView, HandoverProgressView, OverridesView
+from lvskeeper.observe.views.director import HandoverProgressView, IpvsProcessView, OverridesView
 from lvskeeper.observe.views.nodes import DirectorHealth
 from lvskeeper.observe.views.role_title import role_title
 from lvskeeper.observe.views.snapshot import (
@@ -298,7 +298,7 @@ def _view_of_idle(question: RoleQuestion) -> msgspec.Struct | None:
     now = time.monotonic()
     match question:
         case GetSnapshot():
-            return DirectorView(now)
+            return IpvsProcessView(now)
         case GetNode():
             return DirectorHealth({}, (), orders=())
         case ListOverrides():

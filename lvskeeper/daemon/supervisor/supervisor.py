@@ -183,12 +183,12 @@ class Supervisor:
                 status = await self._unless_stopped(self._start(started))
                 if status is None or status is ExitStatus.OK:
                     await self._serve()
-                    keeps = self._keeps_services()
-                    if not keeps:
+                    keeps_services = self._keeps_services()
+                    if not keeps_services:
                         await self._withdraw()
                     self._request_handler.flight_recorder.close()
                     await self._control_process.close()
-                    status = await self._stop(remove=True, keep_services=keeps)
+                    status = await self._stop(remove=True, keep_services=keeps_services)
                     await self._watch_overload(None)
                     await self._apply_snmp(None)
                     await self._run_last_script()

@@ -48,12 +48,12 @@ class FastPathPrograms(ProgramSet):
         self._until, self._ftp_ports = 0.0, b""
         self.invalidate()
 
-    def fill(self, services: Iterable[ServiceKey], places: Mapping[Server, int]) -> None:
+    def fill(self, services: Iterable[ServiceKey], slots: Mapping[Server, int]) -> None:
         """Set all *services*, and the *places* where the servers with a fast path are counted."""
         self._maps["services"].replace(dict.fromkeys(map(_service, services), 1))
         self._maps["servers"].replace({
-            _service(key) + mapped_address(address) + port.to_bytes(2) + bytes(2): place
-            for (key, (address, port)), place in places.items()
+            _service(key) + mapped_address(address) + port.to_bytes(2) + bytes(2): slot
+            for (key, (address, port)), slot in slots.items()
         })  # fmt: skip
 
     def permit(self, seconds: float) -> None:
@@ -73,13 +73,13 @@ class FastPathPrograms(ProgramSet):
         times = (int(1e9 * self._since), int(1e9 * self._until))
         self._maps["permits"].set(bytes(4), _PERMIT.pack(*times, self._ftp_ports))
 
-    def begin_counting(self, place: int) -> None:
+    def begin_counting(self, slot: int) -> None:
         """Count from 0 at *place*."""
-        self._maps["traffic"].reset(place)
+        self._maps["traffic"].reset(slot)
 
-    def counts(self, place: int) -> Counts:
+    def counts(self, slot: int) -> Counts:
         """Return what was forwarded for the servers at *place* since :meth:`begin_counting`."""
-        return Counts(*self._maps["traffic"].totals(place))
+        return Counts(*self._maps["traffic"].totals(slot))
 
 
 def devices_with_addresses() -> dict[int, str]:

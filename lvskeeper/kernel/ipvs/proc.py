@@ -71,10 +71,10 @@ def has_several_clients(server: DestKey) -> bool:
 
     It reads for :data:`LISTING_TIMEOUT` at most.
     """
-    place = f" {_written(server)} ".encode()
+    server_field = f" {_written(server)} ".encode()
     clients = set()
     for line in connection_lines(LISTING_TIMEOUT):
-        if place in line:
+        if server_field in line:
             clients.add(line.split(None, 2)[1])
             if len(clients) > 1:
                 return True
@@ -88,14 +88,14 @@ def clients_of(
 
     It reads for :data:`LISTING_TIMEOUT` at most.
     """
-    places = {
+    x1 = {
         (service.protocol, DestKey(service.address, service.port), server): (service, server)
         for service, server in wanted
     }
     found: dict[tuple[ServiceKey, DestKey], list[DestKey]] = {}
-    if places:
+    if x1:
         for protocol, client, virtual, server in open_connections(LISTING_TIMEOUT):
-            if (key := places.get((protocol, virtual, server))) is not None:
+            if (key := x1.get((protocol, virtual, server))) is not None:
                 found.setdefault(key, []).append(client)
     return found
 

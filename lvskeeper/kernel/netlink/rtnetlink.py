@@ -293,7 +293,9 @@ class RouteClient:
     def remove_addresses(self, addresses: Sequence[HeldAddress]) -> tuple[HeldAddress, ...]:
         """Remove *addresses*; return those that existed and are removed."""
         failed = self.attempt([DeleteAddress(address) for address in addresses])
-        return tuple(address for place, address in enumerate(addresses) if place not in failed)
+        return tuple(
+            address for position, address in enumerate(addresses) if position not in failed
+        )
 
     def attempt(self, changes: Sequence[Change]) -> dict[int, int]:
         """Make *changes* as :meth:`apply` does, but only once.
@@ -308,14 +310,16 @@ class RouteClient:
 
     def _apply(self, changes: Sequence[Change]) -> tuple[Refusal, ...]:
         failed = self._try(changes)
-        for place, number in failed.items():
-            change = changes[place]
+        for position, number in failed.items():
+            change = changes[position]
             if isinstance(change, AddRoute) and number == errno.EEXIST:
-                failed[place] = self._add_beside_others(change.route)
+                failed[position] = self._add_beside_others(change.route)
         return tuple(
-            Refusal(changes[place], os.strerror(number), hint_for(changes[place], number), number)
-            for place, number in sorted(failed.items())
-            if number and not is_settled(changes[place], number)
+            Refusal(
+                changes[position], os.strerror(number), hint_for(changes[position], number), number
+            )
+            for position, number in sorted(failed.items())
+            if number and not is_settled(changes[position], number)
         )
 
     def _add_beside_others(self, route: Route) -> int:
@@ -354,9 +358,9 @@ class RouteClient:
             self._unknown = frozenset(filter(self._is_unknown, Extra))
             if self._unknown:
                 # All of them again: a route may have failed because its source address did.
-                places = sorted(refused)
-                again = self._send([changes[place] for place in places])
-                return {places[place]: number for place, number in again.items()}
+                positions = sorted(refused)
+                again = self._send([changes[position] for position in positions])
+                return {positions[position]: number for position, number in again.items()}
         return refused
 
     def _is_unknown(self, extra: Extra) -> bool:
@@ -371,25 +375,25 @@ class RouteClient:
         indices: dict[str, int] = {"": 0}
         refused: dict[int, int] = {}
         sent: dict[int, int] = {}
-        for place, change in enumerate(changes):
+        for position, change in enumerate(changes):
             device = device_of(change)
             if device not in indices:
                 indices[device] = self.index_of(device)
             if device and not indices[device]:
-                refused[place] = errno.ENODEV
+                refused[position] = errno.ENODEV
             else:
-                sent[self._channel.sequence()] = place
+                sent[self._channel.sequence()] = position
         if sent:
             last = next(reversed(sent))
             requests = b"".join(
                 encode(
-                    changes[place],
-                    indices[device_of(changes[place])],
+                    changes[position],
+                    indices[device_of(changes[position])],
                     sequence,
                     acknowledge=sequence == last,
                     without=self._unknown or (),
                 )
-                for sequence, place in sent.items()
+                for sequence, position in sent.items()
             )
             for sequence, number in self._channel.batch(requests, last).items():
                 if sequence in sent:

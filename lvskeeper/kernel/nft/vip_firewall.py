@@ -25,7 +25,7 @@ from lvskeeper.units import format_address
 
 FAMILY: Final = "inet"
 TABLE: Final = "lvskeeper_vrrp"
-PRIORITY: Final = -1
+HOOK_PRIORITY: Final = -1
 """Priority of the output chain: just before ``filter``, as in keepalived."""
 AFTER_IPVS: Final = 110
 """Priority of the input chain: IPVS has its hooks at 98 and 99 (``NF_IP_PRI_NAT_SRC`` - 2, - 1)."""
@@ -174,7 +174,7 @@ def table_text(blocked: Collection[HeldAddress], vmacs: Collection[str], table: 
             "    ip6 daddr @vips6 drop",
             "    ip6 daddr . iifname @link_local drop",
             "  }",
-            f"  chain out {{ type filter hook output priority {PRIORITY}; policy accept;",
+            f"  chain out {{ type filter hook output priority {HOOK_PRIORITY}; policy accept;",
             "    oifname @vmacs ip protocol igmp drop",
             f"    oifname @vmacs {_REPORTS} drop",
             f"    {_DISCOVERY}",

@@ -112,14 +112,14 @@ def make_folder(path: Path, mode: int = 0o755) -> None:
 @contextlib.contextmanager
 def _walk(path: Path, *, follow: bool) -> Iterator[tuple[Path, os.stat_result]]:
     """Yield the last name of *path* below its open folder, and the status of that folder."""
-    left, place, links = [*reversed(path.absolute().parts)], Path("/"), 0
+    left, component, links = [*reversed(path.absolute().parts)], Path("/"), 0
     folder = os.open("/", _HOLD)
     try:
         while True:
             name = left.pop() if left else "."
             status = os.fstat(folder)
             by_kernel = _is_of_kernel(status)
-            if (left or follow) and (target := _target(folder, place, name)) and not by_kernel:
+            if (left or follow) and (target := _target(folder, component, name)) and not by_kernel:
                 if (links := links + 1) > MAX_LINKS:
                     raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), str(path))
                 left += reversed(Path(target).parts)
@@ -127,15 +127,15 @@ def _walk(path: Path, *, follow: bool) -> Iterator[tuple[Path, os.stat_result]]:
                 flags = _HOLD | os.O_DIRECTORY | (0 if by_kernel else os.O_NOFOLLOW)
                 outer, folder = folder, os.open(name, flags, dir_fd=folder)
                 os.close(outer)
-                place /= name
+                component /= name
             else:
-                yield _path_of(folder, place) / name, status
+                yield _path_of(folder, component) / name, status
                 return
     finally:
         os.close(folder)
 
 
-def _target(folder: int, place: Path, name: str) -> str:
+def _target(folder: int, component: Path, name: str) -> str:
     """Return where *name* leads in *folder*, which is at *place*; empty if it is no link."""
     try:
         found = os.lstat(name, dir_fd=folder)
@@ -148,7 +148,9 @@ def _target(folder: int, place: Path, name: str) -> str:
     is_same = (found.st_ino, found.st_ctime_ns) == (again.st_ino, again.st_ctime_ns)
     # In a user namespace, the machine's root has another number.
     if not is_same or found.st_uid not in {0, os.lstat("/").st_uid}:
-        raise _refusal(f"{place / name} is a link of {user_name(found.st_uid)}", place / name)
+        raise _refusal(
+            f"{component / name} is a link of {user_name(found.st_uid)}", component / name
+        )
     return target
 
 

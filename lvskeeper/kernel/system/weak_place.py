@@ -30,17 +30,17 @@ def weak_place(path: str, *, trusted: int = 0) -> str:
         if part == "..":
             here = os.path.dirname(here)  # noqa: PTH120 - "here" holds no links
             continue
-        place = os.path.join(here, part)  # noqa: PTH118 - as above
-        found = os.lstat(place)
-        if why := _weakness(place, found, trusted):
+        component = os.path.join(here, part)  # noqa: PTH118 - as above
+        found = os.lstat(component)
+        if why := _weakness(component, found, trusted):
             return why
         if not stat.S_ISLNK(found.st_mode):
-            here = place
+            here = component
             continue
         links += 1
         if links > MAX_LINKS:
             return f"{path}: too many symbolic links"
-        target = PurePosixPath(os.readlink(place))  # noqa: PTH115 - a path is a text here
+        target = PurePosixPath(os.readlink(component))  # noqa: PTH115 - a path is a text here
         parts = target.parts
         if target.is_absolute():
             here, parts = "/", parts[1:]
@@ -48,24 +48,24 @@ def weak_place(path: str, *, trusted: int = 0) -> str:
     return ""
 
 
-def _weakness(place: str, found: os.stat_result, trusted: int) -> str:
+def _weakness(component: str, found: os.stat_result, trusted: int) -> str:
     if found.st_uid not in {0, trusted}:
-        return f"{place} belongs to {user_name(found.st_uid)}"
+        return f"{component} belongs to {user_name(found.st_uid)}"
     if stat.S_ISLNK(found.st_mode):
         return ""  # its mode means nothing
     if stat.S_ISDIR(found.st_mode) and found.st_mode & stat.S_ISVTX:
         return ""
     if found.st_mode & stat.S_IWOTH:
-        return f"{place} is writable by everybody"
-    if found.st_mode & stat.S_IWGRP and (found.st_gid != 0 or _has_acl(place)):
-        return f"{place} is writable by a group"
+        return f"{component} is writable by everybody"
+    if found.st_mode & stat.S_IWGRP and (found.st_gid != 0 or _has_acl(component)):
+        return f"{component} is writable by a group"
     return ""
 
 
-def _has_acl(place: str) -> bool:
+def _has_acl(component: str) -> bool:
     """Return whether *place* has an access list; the group bits then cover all its entries."""
     try:
-        return bool(os.getxattr(place, _ACL))
+        return bool(os.getxattr(component, _ACL))
     except OSError:
         return False
 

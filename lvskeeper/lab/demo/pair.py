@@ -63,7 +63,7 @@ class PairDemonstration:
             self.traffic.wait_for(lambda seen: seen.sent >= 3, START_TIMEOUT)
             self._fullnat(active)
             self._kill(active, other)
-            self._revive(active, other)
+            self._restart(active, other)
             self._cut(other, active)
             self._stop(active, other)
             self._fast(other, active)
@@ -108,14 +108,14 @@ class PairDemonstration:
             cause="no advert within the master-down time",
         )
 
-    def _revive(self, number: int, active: int) -> None:
+    def _restart(self, number: int, active: int) -> None:
         self.stage.open(
             f"director{number} comes back",
             "with nopreempt it stays backup: a move costs connections",
         )
         # On an emulated machine, the requests would leave little CPU time for the start.
         with self.traffic.slowed():
-            self.pair.revive(number)
+            self.pair.restart_director(number)
         holders = self.pair.holders()
         self.stage.say(f"   {VIP4} is on {_names(holders)}, director{number} follows it")
         self.stage.close(held=holders == [active])
@@ -137,7 +137,7 @@ class PairDemonstration:
         self.stage.open("its links are up again", "it leaves FAULT by itself and stays backup")
         mark = self.traffic.mark()
         self.pair.lab.mend(active)
-        self.pair.follows(active, mark)
+        self.pair.wait_until_backup(active, mark)
         self.traffic.wait_for(lambda seen: seen.sent >= 10, since=mark)
         counts, holders = count(self.traffic.begun(mark, self.traffic.mark())), self.pair.holders()
         self.stage.say(f"   {VIP4} is on {_names(holders)}; {counts}")
@@ -182,7 +182,7 @@ class PairDemonstration:
     def _take_over(
         self,
         title: str,
-        taker: int,
+        successor: int,
         act: Callable[[], object],
         *,
         expected: str,
@@ -200,12 +200,12 @@ class PairDemonstration:
             act()
             acted = self.traffic.mark()
 
-        seen = self.pair.take_over(taker, self.traffic, timed)
+        seen = self.pair.take_over(successor, self.traffic, timed)
         # BFD packets go on until the cut, which may come a second after the last advert.
         silent_for = seen.first.at - acted if bfd else seen.took
-        logged = seen.log(self.pair.daemons[taker])
+        logged = seen.log(self.pair.daemons[successor])
         causes = {str(event.fields["cause"]) for event in logged}
-        old, new, last = f"director{3 - taker}", f"director{taker}", seen.last.priority
+        old, new, last = f"director{3 - successor}", f"director{successor}", seen.last.priority
         later = f"{silent_for:.2f} s {'after the cut' if bfd else 'later'}; expected {expected}"
         lines = [
             (0.0, title),

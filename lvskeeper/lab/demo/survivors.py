@@ -57,7 +57,7 @@ class Survivors:
         mark_other = self.site.pair.daemons[other].reload()
         self.site.pair.daemons[other].wait_for("reload_applied", since=mark_other, timeout=TIMEOUT)
         self.site.pair.ready(active, mark)
-        self.site.pair.follows(active, mark)
+        self.site.pair.wait_until_backup(active, mark)
         return survivors
 
     def _reconfigure(self) -> int:
@@ -70,7 +70,7 @@ class Survivors:
         self.site.served_by(active)
         mark = time.monotonic()
         self.site.mend(3 - active)
-        pair.follows(3 - active, mark)
+        pair.wait_until_backup(3 - active, mark)
         return active
 
     def _write(self, *, synced: bool) -> None:

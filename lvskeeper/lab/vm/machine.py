@@ -166,12 +166,13 @@ def _escaped(path: Path) -> str:
 def _initramfs(machine: Machine, image: Path) -> bytes:
     shared, modules = machine.root_image is None, modules_folder(image)
     agent = shlex.join([os.path.realpath(sys.executable), "-I", "-S", guest.__file__])
-    place = shlex.quote(f"/new/lib/modules/{modules.name}")
+    quoted_path = shlex.quote(f"/new/lib/modules/{modules.name}")
     source = shlex.quote(f"/layers/lower{modules}")
     init = INIT.format(
         mount_root=MOUNT_SHARED if shared else MOUNT_IMAGE,
         # A kernel that is not installed has its modules elsewhere
-        mount_modules=f"mkdir -p {place}; mount --bind {source} {place}" * modules.is_dir(),
+        mount_modules=f"mkdir -p {quoted_path}; mount --bind {source} {quoted_path}"
+        * modules.is_dir(),
         agent=shlex.quote(f"{agent}; exit"),
     )
     drivers = (*DRIVERS, *(SHARED_DRIVERS if shared else IMAGE_DRIVERS))

@@ -8,10 +8,10 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple, final
 
-from lvskeeper.observe.events import catalogue as e
+from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events import health as health_events
 from lvskeeper.observe.events import vips as vip_events
-from lvskeeper.observe.events import vrrp as v
+from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.events.event import Event, Level
 
 _PARENT: Final = "Keepalived"
@@ -57,38 +57,38 @@ def lines_of(event: Event) -> Iterator[Line]:
 
 def _of_vrrp(event: Event) -> Iterator[str]:  # noqa: C901, PLR0912 - one case an event
     match event:
-        case v.VrrpStateChanged():
+        case vrrp_events.VrrpStateChanged():
             yield from _state_changed(event)
-        case v.VrrpFaultsChanged(faults=faults) if faults != "none":
+        case vrrp_events.VrrpFaultsChanged(faults=faults) if faults != "none":
             for fault in faults.split(", "):
                 yield f"({event.instance}): entering FAULT state{_fault(fault)}"
-        case v.VrrpPriorityChanged():
+        case vrrp_events.VrrpPriorityChanged():
             yield f"({event.instance}) Changing effective priority from {event.old} to {event.new}"
-        case v.VrrpGroupChanged():
+        case vrrp_events.VrrpGroupChanged():
             yield f"VRRP_Group({event.group}) Syncing instances to {event.new} state"
-        case v.VrrpMasterLearned(before=""):
+        case vrrp_events.VrrpMasterLearned(before=""):
             yield f"({event.instance}) master set to {event.master}"
-        case v.VrrpMasterLearned():
+        case vrrp_events.VrrpMasterLearned():
             yield f"({event.instance}) master changed from {event.before} to {event.master}"
-        case v.VrrpPreemptDelay():
+        case vrrp_events.VrrpPreemptDelay():
             word = "start" if event.change == "began" else "stop"
             yield f"({event.instance}) {word} preempt delay"
-        case v.VrrpLowerReceived(state="MASTER"):
+        case vrrp_events.VrrpLowerReceived(state="MASTER"):
             yield (
                 f"({event.instance}) Received advert from {event.peer} with lower priority "
                 f"{event.peer_priority}, forcing new election"
             )
-        case v.VrrpLowerReceived():
+        case vrrp_events.VrrpLowerReceived():
             yield (
                 f"({event.instance}) received lower priority ({event.peer_priority}) advert from "
                 f"{event.peer} - discarding"
             )
-        case v.VrrpOwnAddressReceived():
+        case vrrp_events.VrrpOwnAddressReceived():
             yield (
                 f"({event.instance}) WARNING - equal priority advert received from remote host "
                 "with our IP address."
             )
-        case v.VrrpOwnerConflict():
+        case vrrp_events.VrrpOwnerConflict():
             yield (
                 f"({event.instance}) {event.rival} is still advertising as address owner, please "
                 "resolve - reducing our priority"
@@ -97,23 +97,23 @@ def _of_vrrp(event: Event) -> Iterator[str]:  # noqa: C901, PLR0912 - one case a
             yield f"({event.instance}) setting VIPs."
         case vip_events.VipsReleased():
             yield f"({event.instance}) removing VIPs."
-        case v.LinkChanged(change="up" | "down"):
+        case vrrp_events.LinkChanged(change="up" | "down"):
             yield f"Netlink reports {event.interface} {event.change}"
-        case v.LinkChanged(change="missing"):
+        case vrrp_events.LinkChanged(change="missing"):
             yield f"Interface {event.interface} deleted"
-        case v.TrackChanged():
+        case vrrp_events.TrackChanged():
             yield from _track_changed(event)
-        case v.VrrpUnknownVrid():
+        case vrrp_events.VrrpUnknownVrid():
             yield (
                 f"Unknown VRID({event.vrid}) received on interface({event.interface}). ignoring..."
             )
-        case v.VrrpLate():
+        case vrrp_events.VrrpLate():
             yield f"A thread timer expired {event.late} ago"
         case _:
             pass
 
 
-def _state_changed(event: v.VrrpStateChanged) -> Iterator[str]:
+def _state_changed(event: vrrp_events.VrrpStateChanged) -> Iterator[str]:
     name, init = event.instance, ""
     if event.new == "MASTER" and event.cause in _BECOMES_MASTER:
         yield _BECOMES_MASTER[event.cause].format(name)
@@ -153,7 +153,7 @@ def _fault(text: str) -> str:
             return f" ({text})"
 
 
-def _track_changed(event: v.TrackChanged) -> Iterator[str]:
+def _track_changed(event: vrrp_events.TrackChanged) -> Iterator[str]:
     kind, _, name = event.track.partition(" ")
     match kind, event.status:
         case "script", "well":
@@ -203,7 +203,7 @@ def _of_checker(event: Event) -> Iterator[str]:
         case health_events.QuorumMissing():
             virtual = _virtual(event.virtual_server)
             yield f"Starting with quorum down {event.needed} > {event.weight} for VS {virtual}"
-        case e.ServiceRemoved():
+        case events.ServiceRemoved():
             yield f"Removing Virtual Server {_virtual(event.service)}"
         case _:
             pass
@@ -229,23 +229,23 @@ def _quorum_lost(event: health_events.QuorumLost) -> Iterator[str]:
 
 def _of_parent(event: Event) -> Iterator[Line]:
     match event:
-        case e.DaemonStarted():
+        case events.DaemonStarted():
             yield Line(_PARENT, f"Starting Keepalived (lvskeeper) v{event.version}")
-        case e.DaemonReady():
+        case events.DaemonReady():
             yield Line(_PARENT, "Startup complete")
-        case e.ReloadApplied():
+        case events.ReloadApplied():
             yield Line(_PARENT, "Reloading ...")
             yield Line(_PARENT, "Reload complete")
-        case e.ReloadRefused():
+        case events.ReloadRefused():
             yield Line(_PARENT, "Reloading ...")
             yield Line(_PARENT, f"({event.file}) {event.first}", Level.ERROR)
             yield Line(_PARENT, "New config failed validation, see the log for details")
-        case e.RoleDied():
+        case events.RoleDied():
             child = "Healthcheck" if event.process == "director" else "VRRP"
             yield Line(_PARENT, f"{child} child process died: Respawning", Level.ERROR)
-        case e.DaemonStopping():
+        case events.DaemonStopping():
             yield Line(_PARENT, "Stopping")
-        case e.DaemonStopped():
+        case events.DaemonStopped():
             yield Line(_PARENT, "Stopped Keepalived (lvskeeper)")
         case _:
             pass

@@ -12,7 +12,7 @@ from lvskeeper.observe.status.state_age import virtual_age
 from lvskeeper.observe.status.text import why_down, why_instance
 from lvskeeper.observe.status.text_nodes import cluster_problems, difference_lines, node_text
 from lvskeeper.observe.status.text_table import count, format_age, in_words
-from lvskeeper.observe.views.director import DirectorView, ServerView, VirtualView
+from lvskeeper.observe.views.director import IpvsProcessView, ServerView, VirtualView
 from lvskeeper.observe.views.nodes import ClusterSummary
 from lvskeeper.observe.views.router import InstanceView, RouterView
 from lvskeeper.observe.views.snapshot import Snapshot
@@ -167,7 +167,7 @@ def _of_router(router: RouterView) -> Iterator[ProblemLine]:
             yield ProblemLine(instance.name, f"is {instance.state}", lasted, why_instance(instance))
 
 
-def _of_ipvs_process(director: DirectorView) -> Iterator[ProblemLine]:
+def _of_ipvs_process(director: IpvsProcessView) -> Iterator[ProblemLine]:
     virtuals = director.virtual_servers
     for virtual in virtuals:
         if virtual.state != "up":

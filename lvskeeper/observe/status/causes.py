@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from lvskeeper.core.health.spec import Phase
 from lvskeeper.observe.events.health import ChecksLate
 from lvskeeper.observe.status.text_table import count, format_age, in_words
-from lvskeeper.observe.views.director import DirectorView, ServerView, VirtualView
+from lvskeeper.observe.views.director import IpvsProcessView, ServerView, VirtualView
 
 
 def causes(virtual: VirtualView) -> Iterator[str]:
@@ -34,7 +34,7 @@ def causes(virtual: VirtualView) -> Iterator[str]:
         )
 
 
-def late_checks(director: DirectorView | None) -> Iterator[str]:
+def late_checks(director: IpvsProcessView | None) -> Iterator[str]:
     """Yield a sentence if the director cannot make all checks in time."""
     if director is not None and director.checks_late:
         late = format_age(director.checks_late)

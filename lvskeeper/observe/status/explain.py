@@ -17,7 +17,7 @@ from lvskeeper.observe.status.text_table import count, format_age
 from lvskeeper.observe.status.text_table import in_words as in_names
 from lvskeeper.observe.views.director import (
     CheckView,
-    DirectorView,
+    IpvsProcessView,
     ProblemView,
     ServerView,
     TrafficView,
@@ -59,7 +59,7 @@ class Explanation(Struct, frozen=True):
 
 
 def explain_virtual(
-    virtual: VirtualView, director: DirectorView, router: RouterView | None, delay: float = 0.0
+    virtual: VirtualView, director: IpvsProcessView, router: RouterView | None, delay: float = 0.0
 ) -> Explanation:
     """Explain a virtual server; the views were taken *delay* seconds ago."""
     how = {
@@ -97,7 +97,7 @@ def _cookies(virtual: VirtualView, delay: float) -> Iterable[Reason]:
     yield Reason(f"{state}{how}; {count(cookies.answered, 'SYN')} got one so far")
 
 
-def _firewalls(virtual: VirtualView, director: DirectorView) -> list[Reason]:
+def _firewalls(virtual: VirtualView, director: IpvsProcessView) -> list[Reason]:
     return [
         Reason(f"its clients get no answer: {rule}", (Reason(rule.advice),))
         for rule in director.blocking
@@ -105,7 +105,7 @@ def _firewalls(virtual: VirtualView, director: DirectorView) -> list[Reason]:
     ]
 
 
-def _lacking(virtual: VirtualView, director: DirectorView) -> Iterable[ProblemView]:
+def _lacking(virtual: VirtualView, director: IpvsProcessView) -> Iterable[ProblemView]:
     parts = {"", virtual.pool, *virtual.addresses}
     return (problem for problem in director.refusals if problem.part in parts)
 
@@ -193,7 +193,7 @@ def _why_idle(server: ServerView, virtual: VirtualView) -> str:
     return "its weight is 0"
 
 
-def _addresses(virtual: VirtualView, director: DirectorView) -> Iterable[Reason]:
+def _addresses(virtual: VirtualView, director: IpvsProcessView) -> Iterable[Reason]:
     yield from map(Reason, placement(virtual))
     if missing := missing_addresses(virtual):
         names = in_names(missing)
@@ -219,7 +219,7 @@ def _holders(virtual: VirtualView, router: RouterView | None) -> Iterable[Reason
             )
 
 
-def _pool(virtual: VirtualView, director: DirectorView) -> Iterable[Reason]:
+def _pool(virtual: VirtualView, director: IpvsProcessView) -> Iterable[Reason]:
     for pool in director.pools:
         if pool.name == virtual.pool and pool.state != "roomy":
             yield Reason(

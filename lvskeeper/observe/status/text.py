@@ -19,7 +19,7 @@ from lvskeeper.observe.status.text_table import Rows, Section, format_age, forma
 from lvskeeper.observe.status.virtual_names import names_of
 from lvskeeper.observe.views.director import (
     CheckView,
-    DirectorView,
+    IpvsProcessView,
     OverrideView,
     ServerView,
     TrafficView,
@@ -112,7 +112,7 @@ def _applied(daemon: DaemonView, delay: float) -> str:
     return text
 
 
-def _age(view: DirectorView | RouterView | None, now: float) -> float | None:
+def _age(view: IpvsProcessView | RouterView | None, now: float) -> float | None:
     return None if view is None else max(0.0, now - view.taken)
 
 

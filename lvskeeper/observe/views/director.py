@@ -118,7 +118,7 @@ class CheckView(Struct, frozen=True, gc=False):
     ok: bool | None
     """Whether the last probe succeeded; None before the first."""
     detail: str
-    """How the last probe ended; after a failure ``PHASE: REASON``, which is a released format."""
+    """How the last probe ended; after a failure ``PHASE: REASON``."""
     age: float | None
     """Seconds since that probe ended."""
     took: float
@@ -139,16 +139,10 @@ class CheckView(Struct, frozen=True, gc=False):
     """What corrects the cause, and on which machine."""
     said: dict[str, float] = {}
     """The words of an agent that hold, each with the seconds since it first said it."""
-
-    @property
-    def phase(self) -> str:
-        """The step at which the last probe failed: a value of :class:`Phase`."""
-        return self.detail.partition(": ")[0]
-
-    @property
-    def reason(self) -> str:
-        """Why it failed."""
-        return self.detail.partition(": ")[2]
+    phase: str = ""
+    """The step at which the last probe failed; a value of :class:`Phase`."""
+    reason: str = ""
+    """Why the last probe failed."""
 
 
 @final
@@ -406,7 +400,7 @@ class HandoverProgressView(Struct, frozen=True):
 
 
 @final
-class DirectorView(Struct, frozen=True):
+class IpvsProcessView(Struct, frozen=True):
     """State of the IPVS process."""
 
     taken: float

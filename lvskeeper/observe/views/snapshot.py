@@ -8,7 +8,7 @@ from typing import Final, final
 
 import msgspec
 
-from lvskeeper.observe.views.director import DirectorView, ProblemView
+from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
 from lvskeeper.observe.views.nodes import ClusterSummary
 from lvskeeper.observe.views.router import BfdView, RouterView
 
@@ -206,7 +206,7 @@ class Snapshot(msgspec.Struct, frozen=True):
     """
 
     daemon: DaemonView
-    director: DirectorView | None
+    director: IpvsProcessView | None
     router: RouterView | None
     """``None`` if the role has nothing to do, or did not respond."""
     problems: tuple[Problem, ...] = ()

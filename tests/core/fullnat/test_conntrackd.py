@@ -10,9 +10,9 @@ from lvskeeper.core.fullnat.conntrackd import (
     MIN_REFRESH_INTERVAL,
     PEER_TIMEOUT,
     REFRESH_SHARE,
+    ExchangeRole,
     Figures,
     Link,
-    Part,
     Paths,
     PeerWatch,
     parse_figures,
@@ -83,32 +83,43 @@ def test_missing_figures_are_zero() -> None:
 
 
 def test_unicast_names_both_ends() -> None:
-    text = render(UNICAST, PATHS, 0, Part.MASTER)
+    text = render(UNICAST, PATHS, 0, ExchangeRole.MASTER)
     assert "UDP {\nIPv4_address 10.255.0.1\nIPv4_Destination_Address 10.255.0.2\nPort 3780" in text
     assert "Interface sync0" in text
 
 
 def test_multicast_names_the_group() -> None:
     text = render(
-        Link("sync0", OWN, group=parse_address("225.0.0.50"), port=3781), PATHS, 0, Part.MASTER
+        Link("sync0", OWN, group=parse_address("225.0.0.50"), port=3781),
+        PATHS,
+        0,
+        ExchangeRole.MASTER,
     )
     assert "Multicast {\nIPv4_address 225.0.0.50\nIPv4_interface 10.255.0.1\nGroup 3781" in text
 
 
 def test_with_several_peers_no_message_is_confirmed() -> None:
     link = Link("sync0", OWN, group=parse_address("225.0.0.50"), several=True)
-    assert "Mode NOTRACK {\nDisableExternalCache On\n}" in render(link, PATHS, 0, Part.MASTER)
-    assert "Mode FTFW {\nResendQueueSize" in render(UNICAST, PATHS, 0, Part.MASTER)
+    assert "Mode NOTRACK {\nDisableExternalCache On\n}" in render(
+        link, PATHS, 0, ExchangeRole.MASTER
+    )
+    assert "Mode FTFW {\nResendQueueSize" in render(UNICAST, PATHS, 0, ExchangeRole.MASTER)
 
 
-@pytest.mark.parametrize("part", Part)
-def test_only_a_master_takes_the_kernels_table_for_its_own_after_an_overrun(part: Part) -> None:
-    assert ("NetlinkOverrunResync On" in render(UNICAST, PATHS, 0, part)) is (part is Part.MASTER)
+@pytest.mark.parametrize("part", ExchangeRole)
+def test_only_a_master_takes_the_kernels_table_for_its_own_after_an_overrun(
+    part: ExchangeRole,
+) -> None:
+    assert ("NetlinkOverrunResync On" in render(UNICAST, PATHS, 0, part)) is (
+        part is ExchangeRole.MASTER
+    )
 
 
 def test_only_loopback_and_the_link_are_left_out() -> None:
     ignored = (
-        render(UNICAST, PATHS, 0, Part.MASTER).partition("Address Ignore {\n")[2].partition("}")[0]
+        render(UNICAST, PATHS, 0, ExchangeRole.MASTER)
+        .partition("Address Ignore {\n")[2]
+        .partition("}")[0]
     )
     assert ignored.split() == [
         "IPv4_address", "127.0.0.1", "IPv6_address", "::1",
@@ -121,7 +132,7 @@ def test_only_loopback_and_the_link_are_left_out() -> None:
     [(0, 131_072, 65_536), (1_000_000, 2_000_000, 524_288), (64_000_000, 128_000_000, 2_097_152)],
 )
 def test_sizes_follow_what_the_kernel_may_hold(limit: int, size: int, buckets: int) -> None:
-    lines = render(UNICAST, PATHS, limit, Part.MASTER).splitlines()
+    lines = render(UNICAST, PATHS, limit, ExchangeRole.MASTER).splitlines()
     assert f"HashLimit {size}" in lines
     assert f"HashSize {buckets}" in lines
 

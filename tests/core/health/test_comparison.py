@@ -15,7 +15,7 @@ from lvskeeper.core.health.pool_server import Server
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, QuorumSpec
 from lvskeeper.units import parse_address
 
-WELL = Evidence(served=True, since=0.0, checked=100.0)
+HEALTHY = Evidence(served=True, since=0.0, checked=100.0)
 LOST = Evidence(served=False, since=50.0, checked=49.0)
 
 
@@ -27,31 +27,31 @@ def decide(own: dict, *peers: dict, master: bool = True) -> list[Decision]:
 
 
 def test_a_loss_counts_only_while_a_peer_serves() -> None:
-    assert decide({"a": WELL}, {"a": LOST}) == [Decision.SERVED]
-    assert decide({"a": WELL}) == [Decision.SERVED_ALONE]
+    assert decide({"a": HEALTHY}, {"a": LOST}) == [Decision.SERVED]
+    assert decide({"a": HEALTHY}) == [Decision.SERVED_ALONE]
     assert decide({"a": LOST}) == [Decision.NO_PEER]
     assert decide({"a": LOST}, {"a": LOST}) == decide({"a": LOST}, {}) == [Decision.NO_DIRECTOR]
-    assert decide({"a": LOST}, {"a": LOST}, {"a": WELL}) == [Decision.PEER_BETTER]
+    assert decide({"a": LOST}, {"a": LOST}, {"a": HEALTHY}) == [Decision.PEER_BETTER]
 
 
 def test_a_peer_that_has_not_noticed_a_shared_failure_does_not_count_and_checks_at_once() -> None:
-    stale = WELL._replace(checked=45.0)
+    stale = HEALTHY._replace(checked=45.0)
     assert decide({"a": LOST}, {"a": stale}) == [Decision.WAITING]
     peer = Comparison()
     peer.on_report(0, {"a": LOST}, 50.0)
     assert peer.to_check({"a": stale}) == {"a"}
-    assert peer.to_check({"a": WELL}) == set()
+    assert peer.to_check({"a": HEALTHY}) == set()
 
 
 def test_a_peer_that_notices_a_shared_recovery_first_does_not_count() -> None:
-    assert decide({"a": LOST}, {"a": WELL._replace(since=99.0)}) == [Decision.WAITING]
+    assert decide({"a": LOST}, {"a": HEALTHY._replace(since=99.0)}) == [Decision.WAITING]
 
 
 def test_it_counts_until_the_peer_is_silent() -> None:
     comparison = Comparison()
-    comparison.on_report(0, {"a": WELL}, 100.0)
+    comparison.on_report(0, {"a": HEALTHY}, 100.0)
     comparison.decide({"a": LOST}, 100.0, master=True)
-    restarted = {"a": WELL._replace(since=100.5, checked=100.6)}
+    restarted = {"a": HEALTHY._replace(since=100.5, checked=100.6)}
     comparison.on_report(0, restarted, 101.0)
     assert comparison.decide({"a": LOST}, 101.0, master=False) == {"a": Decision.PEER_BETTER}
     later = 101.1 + PEER_TIMEOUT
@@ -60,14 +60,14 @@ def test_it_counts_until_the_peer_is_silent() -> None:
 
 def test_a_director_that_starts_waits_for_its_first_checks_but_a_master_does_not() -> None:
     untested = {"a": Evidence(served=True, since=99.9 - FIRST_CHECKS_TIMEOUT, checked=None)}
-    assert decide(untested, {"a": WELL}, master=False) == [Decision.PEER_BETTER]
-    assert decide(untested, {"a": WELL}, master=True) == [Decision.SERVED]
+    assert decide(untested, {"a": HEALTHY}, master=False) == [Decision.PEER_BETTER]
+    assert decide(untested, {"a": HEALTHY}, master=True) == [Decision.SERVED]
     assert decide(untested, {"a": LOST}, master=False) == [Decision.SERVED]
 
 
 @given(st.lists(st.lists(st.booleans(), min_size=3, max_size=3), min_size=2, max_size=4))
 def test_one_director_always_remains(table: list[list[bool]]) -> None:
-    every = [{str(n): WELL if up else LOST for n, up in enumerate(row)} for row in table]
+    every = [{str(n): HEALTHY if up else LOST for n, up in enumerate(row)} for row in table]
     for own, row in zip(every, table, strict=True):
         found = decide(own, *(other for other in every if other is not own))
         if sum(row) == max(map(sum, table)):

@@ -36,7 +36,7 @@ def judged(
         total = after
         now += 2.0
     now += wait
-    for doubt in list(judge.doubts(now)):
+    for doubt in list(judge.candidates(now)):
         judge.on_clients(doubt, several=several)
     found = judge.poll(now).get("rs")
     return found.symptom if found else None

@@ -26,7 +26,7 @@ from lvskeeper.daemon.control.api import ROUTES
 from lvskeeper.daemon.ipc.channel import Applied, Apply, Heartbeat, Stop, Stopped, encode
 from lvskeeper.daemon.ipc.requests import Request, Response
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.observe.views.director import DirectorView
+from lvskeeper.observe.views.director import IpvsProcessView
 from lvskeeper.observe.views.snapshot import CODES, Snapshot
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
@@ -46,7 +46,7 @@ def answering(delay: float = 0.0, *, dies: bool = False) -> Callable[[socket.soc
                     if dies:
                         return 1
                     time.sleep(delay)
-                    view = msgspec.json.encode(DirectorView(time.monotonic(), "mainline"))
+                    view = msgspec.json.encode(IpvsProcessView(time.monotonic(), "mainline"))
                     sock.sendall(encode(Response(number, msgspec.Raw(view))))
                 case Stop():
                     sock.sendall(encode(Stopped(kept=False)))

@@ -21,7 +21,7 @@ from lvskeeper.daemon.ipc.channel import Applied, Apply, Heartbeat, Stop, Stoppe
 from lvskeeper.daemon.ipc.requests import GetNode, Request, Response
 from lvskeeper.daemon.supervisor.supervisor import Settings
 from lvskeeper.observe.events.cluster import NodeConfigurationDiffers, NodeHealthDiffers
-from lvskeeper.observe.views.director import DirectorView
+from lvskeeper.observe.views.director import IpvsProcessView
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
@@ -38,7 +38,7 @@ def director(sock: socket.socket) -> int:
                 sock.sendall(encode(Applied(generation, 3, 0, 1, 1)))
             case Request(number=number, question=question):
                 own = health(rs1=True, rs2=False)
-                view = own if isinstance(question, GetNode) else DirectorView(time.monotonic())
+                view = own if isinstance(question, GetNode) else IpvsProcessView(time.monotonic())
                 sock.sendall(encode(Response(number, msgspec.Raw(msgspec.json.encode(view)))))
             case Stop():
                 sock.sendall(encode(Stopped(kept=False)))

@@ -28,7 +28,7 @@ from lvskeeper.kernel.conntrack.conntrackd import Conntrackd
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.kernel.system.programs import find_program
-from lvskeeper.observe.views.director import DirectorView
+from lvskeeper.observe.views.director import IpvsProcessView
 
 pytestmark = [
     pytest.mark.root,
@@ -70,7 +70,7 @@ async def until_it_has(here: Site, wanted: set[str]) -> None:
 
 
 async def problems(here: Site, words: str) -> list[str]:
-    view = msgspec.json.decode((await here.question(GetSnapshot())).body, type=DirectorView)
+    view = msgspec.json.decode((await here.question(GetSnapshot())).body, type=IpvsProcessView)
     return [problem.text for problem in view.refusals if words in problem.text]
 
 

@@ -44,7 +44,7 @@ from lvskeeper.kernel.network.addresses import AddressOutcome, add_addresses
 from lvskeeper.kernel.nft.guard_table import RulesetGuard
 from lvskeeper.observe.events.fullnat import OptionsPassedOver
 from lvskeeper.observe.events.syn_cookies import SynCounters
-from lvskeeper.observe.views.director import DirectorView
+from lvskeeper.observe.views.director import IpvsProcessView
 
 pytestmark = [pytest.mark.root, pytest.mark.steady_clock, pytest.mark.first_namespaces]
 
@@ -687,7 +687,7 @@ async def test_arguments_of_scripts_are_for_the_control_socket_alone(
     async with site(kernel, tmp_path) as here:
         await here.applied(text)
         await here.until(lambda: here.named("real_server_down"))
-        seen = msgspec.json.decode((await here.question(GetSnapshot())).body, type=DirectorView)
+        seen = msgspec.json.decode((await here.question(GetSnapshot())).body, type=IpvsProcessView)
         assert [(one.name, one.command) for one in seen.virtual_servers[0].servers[0].checks] == [
             ("MISC_CHECK /bin/false", "/bin/false -p s3cret"),
             ("MISC_CHECK /bin/false (2)", "/bin/false -p other"),

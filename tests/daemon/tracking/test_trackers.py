@@ -16,7 +16,14 @@ from support.processes import alive, state
 from support.steady_clock import loop_delays
 from support.waiting import LIMIT, until
 
-from lvskeeper.core.vrrp.tracking.priority import FAILED, UNKNOWN, WELL, Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import (
+    FAILED,
+    HEALTHY,
+    UNKNOWN,
+    Status,
+    TrackId,
+    TrackKind,
+)
 from lvskeeper.core.vrrp.tracking.trackers import ProcessSpec, ScriptSpec
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.daemon.specs.router import ArgumentMatch, TrackedFile, TrackedProcess, TrackedScript
@@ -108,9 +115,9 @@ async def test_the_first_result_decides(world: World) -> None:
     )
     assert world.script("a") == world.script("b") == UNKNOWN
     await world.until(lambda: len(world.changes) == 2, 3)
-    assert (world.script("a"), world.script("b")) == (WELL, FAILED)
+    assert (world.script("a"), world.script("b")) == (HEALTHY, FAILED)
     assert sorted(world.changes, key=str) == [
-        (TrackId(TrackKind.SCRIPT, "a"), WELL),
+        (TrackId(TrackKind.SCRIPT, "a"), HEALTHY),
         (TrackId(TrackKind.SCRIPT, "b"), FAILED),
     ]
     good, bad = sorted(world.of(ScriptTurned), key=lambda news: news.name)
@@ -126,12 +133,12 @@ async def test_rise_and_fall_count_results_in_a_row(world: World, tmp_path: Path
     await world.trackers.replace(
         [sh(f"a=$(cat {answer}); echo $a >> {log}; exit $a", spec)], [], []
     )
-    await world.until(lambda: world.script() == WELL)
+    await world.until(lambda: world.script() == HEALTHY)
     answer.write_text("1")
     await world.until(lambda: world.script() == FAILED)
     assert lines(log).count("1") == 3
     answer.write_text("0")
-    await world.until(lambda: world.script() == WELL)
+    await world.until(lambda: world.script() == HEALTHY)
     assert lines(log)[lines(log).index("1") :] == ["1", "1", "1", "0", "0"]
     assert [news.well for news in world.of(ScriptTurned)] == [True, False, True]
     changed = world.of(ScriptEndChanged)
@@ -146,8 +153,8 @@ async def test_init_fail_is_failed_until_it_has_risen(world: World) -> None:
         [sh("exit 0", ScriptSpec(interval=0.1, timeout=5, init_fail=True))], [], []
     )
     assert world.script() == FAILED
-    await world.until(lambda: world.script() == WELL)
-    assert world.changes == [(TrackId(TrackKind.SCRIPT, "s"), WELL)]
+    await world.until(lambda: world.script() == HEALTHY)
+    assert world.changes == [(TrackId(TrackKind.SCRIPT, "s"), HEALTHY)]
 
 
 async def test_a_signal_that_ends_it_is_reported(world: World) -> None:
@@ -185,7 +192,7 @@ async def test_a_machine_that_stood_still_fails_no_script(world: World, tmp_path
     time.sleep(0.8)  # noqa: ASYNC251 - the loop stands still as well
     os.kill(int(lines(own)[0]), signal.SIGCONT)
     await world.until(lambda: world.changes)
-    assert world.script() == WELL
+    assert world.script() == HEALTHY
 
 
 async def test_a_script_that_obeys_sigterm_runs_again_at_its_interval(
@@ -272,7 +279,7 @@ async def test_scripts_of_a_real_time_role_are_in_the_usual_class(
         "    w = t.World()\n"
         f"    s = t.sh('cut -d\" \" -f19,41 /proc/$$/stat >> {log}')\n"
         "    await w.trackers.replace([s], [], [])\n"
-        "    await w.until(lambda: w.script() == t.WELL)\n"
+        "    await w.until(lambda: w.script() == t.HEALTHY)\n"
         "    host = w.trackers._scripts._host._child.pid\n"
         "    assert os.sched_getscheduler(host) & ~os.SCHED_RESET_ON_FORK == os.SCHED_OTHER\n"
         f"    assert os.sched_getscheduler(0) == {kind}\n"
@@ -289,11 +296,11 @@ async def test_a_reload_keeps_the_row_of_what_did_not_change(world: World, tmp_p
     spec = ScriptSpec(interval=0.2, timeout=5, fall=3)
     kept = sh(f"a=$(cat {answer}); echo $a >> {log}; exit $a", spec)
     await world.trackers.replace([kept, sh("sleep 1000", name="gone")], [], [])
-    await world.until(lambda: world.script() == WELL)
+    await world.until(lambda: world.script() == HEALTHY)
     answer.write_text("1")
     await world.until(lambda: lines(log).count("1") == 2)
     await world.trackers.replace([sh("exit 0", name="new"), kept], [], [])
-    assert world.script() == WELL
+    assert world.script() == HEALTHY
     await world.until(lambda: world.script() == FAILED)
     assert lines(log).count("1") == 3
     assert set(world.trackers.statuses()) == {
@@ -302,7 +309,7 @@ async def test_a_reload_keeps_the_row_of_what_did_not_change(world: World, tmp_p
     }
 
 
-@pytest.mark.parametrize(("text", "status"), [("exit 0", WELL), ("exit 1", FAILED)])
+@pytest.mark.parametrize(("text", "status"), [("exit 0", HEALTHY), ("exit 1", FAILED)])
 async def test_a_changed_or_renamed_script_keeps_its_status(world, text, status):
     await world.trackers.replace([sh(text)], [], [])
     await world.until(lambda: world.script() == status)
@@ -367,7 +374,7 @@ async def test_when_the_host_dies_its_scripts_do_and_another_goes_on(
     await world.until(lambda: len(lines(log)) >= 4)
     assert not alive(int(lines(log)[1]))
     assert [news.reason for news in world.of(ScriptHostLost)] == ["it has ended"]
-    assert world.changes == [(TrackId(TrackKind.SCRIPT, "s"), WELL)]
+    assert world.changes == [(TrackId(TrackKind.SCRIPT, "s"), HEALTHY)]
 
 
 async def test_a_host_that_stands_still_is_replaced(
@@ -375,12 +382,12 @@ async def test_a_host_that_stands_still_is_replaced(
 ) -> None:
     monkeypatch.setattr("lvskeeper.daemon.scripts.host_client.ANSWER_TIMEOUT", 0.5)
     await world.trackers.replace([sh("exit 0", ScriptSpec(interval=0.2, timeout=0.15))], [], [])
-    await world.until(lambda: world.script() == WELL)
+    await world.until(lambda: world.script() == HEALTHY)
     child = world.trackers._scripts._host._child
     assert child
     os.kill(child.pid, signal.SIGSTOP)
     await world.until(lambda: world.script() == FAILED)
-    await world.until(lambda: world.script() == WELL)
+    await world.until(lambda: world.script() == HEALTHY)
     assert child.ended.result() == -signal.SIGKILL
     assert [news.reason for news in world.of(ScriptHostLost)] == ["it does not answer"]
 
@@ -396,17 +403,17 @@ async def test_without_a_host_all_scripts_fail_and_come_back_with_it(
         await world.until(lambda: len(world.changes) == 255)
         assert set(world.trackers.statuses().values()) == {FAILED}
         assert world.of(ScriptHostLost)[0].reason == "no such file or directory"
-    await world.until(lambda: set(world.trackers.statuses().values()) == {WELL}, 15)
+    await world.until(lambda: set(world.trackers.statuses().values()) == {HEALTHY}, 15)
 
 
 async def test_a_reload_to_no_scripts_and_back(world: World) -> None:
     await world.trackers.replace([sh("exit 0")], [], [])
-    await world.until(lambda: world.script() == WELL)
+    await world.until(lambda: world.script() == HEALTHY)
     await world.trackers.replace([], [], [])
     assert world.trackers.statuses() == {}
     await world.trackers.replace([sh("exit 0")], [], [])
     assert world.script() == UNKNOWN
-    await world.until(lambda: world.script() == WELL)
+    await world.until(lambda: world.script() == HEALTHY)
 
 
 async def test_scripts_end_with_the_role(tmp_path: Path) -> None:
@@ -439,7 +446,7 @@ async def test_255_scripts_have_a_result_soon_and_leave_the_loop_free(world: Wor
         await world.trackers.replace(scripts, [], [])
         await world.until(lambda: len(world.changes) == 255)
         took = time.monotonic() - began
-    assert all(status == WELL for status in world.trackers.statuses().values())
+    assert all(status == HEALTHY for status in world.trackers.statuses().values())
     assert took < 4
     assert late[len(late) // 2] < 0.01
     assert late[-1] < 0.25
@@ -452,7 +459,7 @@ async def test_scripts_that_hang_do_not_hold_up_others(world: World) -> None:
     ]
     late = sh("exit 0", ScriptSpec(interval=60), name="late")
     await world.trackers.replace([*hanging, late], [], [])
-    await world.until(lambda: world.script("late") == WELL, 4)
+    await world.until(lambda: world.script("late") == HEALTHY, 4)
     assert len(world.changes) == 1
 
 
@@ -659,20 +666,20 @@ async def test_a_process_that_starts_and_ends(world: World, program: Path) -> No
     await world.trackers.replace([], [], [named(program)])
     assert world.process() == FAILED
     async with running(program):
-        await world.until(lambda: world.process() == WELL, 3)
+        await world.until(lambda: world.process() == HEALTHY, 3)
     await world.until(lambda: world.process() == FAILED, 3)
     assert world.of(QuorumTurned) == [QuorumTurned("p", True, 1), QuorumTurned("p", False, 0)]
-    assert [status for _, status in world.changes] == [WELL, FAILED]
+    assert [status for _, status in world.changes] == [HEALTHY, FAILED]
 
 
 async def test_processes_that_run_already_and_their_quorum(world: World, program: Path) -> None:
     async with running(program), running(program):
         await world.trackers.replace([], [], [named(program, 2, 3)])
-        assert world.process() == WELL
+        assert world.process() == HEALTHY
         async with running(program):
             async with running(program):
                 await world.until(lambda: world.process() == FAILED, 3)
-            await world.until(lambda: world.process() == WELL, 3)
+            await world.until(lambda: world.process() == HEALTHY, 3)
     await world.until(lambda: world.process() == FAILED, 3)
 
 
@@ -683,7 +690,7 @@ async def test_delays_of_start_and_end(world: World, program: Path) -> None:
         pass
     async with running(program):
         began = time.monotonic()
-        await world.until(lambda: world.process() == WELL, 3)
+        await world.until(lambda: world.process() == HEALTHY, 3)
         assert 0.3 < time.monotonic() - began < 1.5
         assert len(world.news) == 1
     ended = time.monotonic()
@@ -698,7 +705,7 @@ async def test_children_that_run_no_program_of_their_own_count(world: World, pyt
     code = "import os, time; os.fork(); os.fork(); time.sleep(60)"
     process = start(program, "-c", code)
     try:
-        await world.until(lambda: world.process() == WELL)
+        await world.until(lambda: world.process() == HEALTHY)
     finally:
         os.killpg(process.pid, signal.SIGKILL)
         process.wait()
@@ -713,7 +720,7 @@ async def test_a_process_that_renames_itself(world: World) -> None:
     code = f"import ctypes, time; ctypes.CDLL(None).prctl(15, b'{name}', 0, 0, 0); time.sleep(60)"
     process = start(sys.executable, "-c", code)
     try:
-        await world.until(lambda: world.process() == WELL, 5)
+        await world.until(lambda: world.process() == HEALTHY, 5)
     finally:
         process.kill()
         process.wait()
@@ -724,7 +731,7 @@ async def test_a_path_with_arguments(world: World, program: Path) -> None:
     await world.trackers.replace([], [], [spec])
     async with running(program, "60"), running(program, "60", "2"):
         async with running(program, "60", "1"):
-            await world.until(lambda: world.process() == WELL, 3)
+            await world.until(lambda: world.process() == HEALTHY, 3)
         await world.until(lambda: world.process() == FAILED, 3)
 
 
@@ -771,9 +778,9 @@ async def test_a_storm_of_forks_leaves_the_loop_free_and_the_count_right(
     storm = start("/bin/sh", "-c", f"({loop}) & ({loop}); wait")
     async with loop_delays() as late:
         async with running(program):
-            await world.until(lambda: world.process() == WELL, 3)
+            await world.until(lambda: world.process() == HEALTHY, 3)
             await world.until(lambda: storm.poll() is not None)
-            assert world.process() == WELL
+            assert world.process() == HEALTHY
         await world.until(lambda: world.process() == FAILED, 3)
     assert len(world.changes) == 2
     assert late[len(late) // 2] < 0.02
@@ -790,7 +797,7 @@ async def test_after_lost_events_all_are_counted(world: World, program: Path) ->
         subprocess.run(["/bin/true"], check=True)  # noqa: ASYNC221 - the loop is not to read
     async with running(program):
         events._socket.setsockopt(1, 8, 1 << 17)
-        await world.until(lambda: world.process() == WELL, 5)
+        await world.until(lambda: world.process() == HEALTHY, 5)
 
 
 @pytest.mark.root
@@ -806,7 +813,7 @@ async def test_without_notifications_of_the_kernel_processes_are_polled(tmp_path
         "    p.symlink_to('/bin/sleep')\n"
         "    await w.trackers.replace([], [], [t.named(p)])\n"
         "    async with t.running(p):\n"
-        "        await w.until(lambda: w.process() == t.WELL)\n"
+        "        await w.until(lambda: w.process() == t.HEALTHY)\n"
         "    await w.until(lambda: w.process() == t.FAILED)\n"
         "    await w.trackers.close()\n"
         f"    t.Path({str(log)!r}).write_text(repr(w.news))\n"
@@ -834,9 +841,9 @@ async def test_a_reload_keeps_the_delay_of_a_process_that_did_not_change(
         await world.trackers.replace([], [], [spec])
     other = TrackedProcess("q", "no-such-process")
     await world.trackers.replace([], [], [spec, other])
-    assert (world.process("p"), world.process("q")) == (WELL, FAILED)
+    assert (world.process("p"), world.process("q")) == (HEALTHY, FAILED)
     await world.trackers.replace([], [], [named(program, down_delay=40)])
-    assert world.process("p") == WELL, "a changed one keeps its status for its delay"
+    assert world.process("p") == HEALTHY, "a changed one keeps its status for its delay"
     await world.trackers.replace([], [], [named(program)])
     assert world.process("p") == FAILED
     await world.trackers.replace([], [], [])

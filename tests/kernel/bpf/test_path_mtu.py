@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
 
 MTU = 1400
 PORT = 8080
-PATIENCE = 3.0
+WAIT_TIMEOUT = 3.0
 LINKS = (
     ("d", "front", ("192.0.2.1/24", "fd02::1/64"), "c", "eth0", ("192.0.2.10/24", "fd02::10/64")),
     ("d", "back", ("10.0.0.1/24", "fd00::1/64"), "r", "r0", ("10.0.0.254/24", "fd00::fe/64")),
@@ -118,7 +118,7 @@ def ask(hosts, family, size):
     """Send a request of *size* bytes and wait for its answer; return the first segment size."""
     run(f"ip -n {hosts['c']} route flush cache; ip -6 -n {hosts['c']} route flush cache")
     with namespace(hosts["c"]):
-        client = socket.create_connection((VIPS[family], PORT), timeout=PATIENCE)
+        client = socket.create_connection((VIPS[family], PORT), timeout=WAIT_TIMEOUT)
     with client:
         segment = client.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG)
         client.sendall(b"x" * (size - 1) + b"\n")

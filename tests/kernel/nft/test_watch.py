@@ -25,7 +25,7 @@ from lvskeeper.observe.events.fullnat import RulesetRepaired
 
 pytestmark = [pytest.mark.root, pytest.mark.steady_clock, pytest.mark.first_namespaces]
 
-PATIENCE: Final = 20.0
+WAIT_TIMEOUT: Final = 20.0
 """Seconds without news after which these tests fail: no fallback comes to their aid before."""
 SERVICES: Final = 20
 
@@ -114,10 +114,10 @@ class Life:
     async def look(self) -> None:
         while True:
             await self.keeper.check_drift()
-            await self.keeper.changed(PATIENCE)
+            await self.keeper.changed(WAIT_TIMEOUT)
 
     async def until_repaired(self, count: int) -> None:
-        async with asyncio.timeout(PATIENCE / 2):
+        async with asyncio.timeout(WAIT_TIMEOUT / 2):
             while len(self.repairs) < count:
                 self.notified.clear()
                 await self.notified.wait()
@@ -174,7 +174,7 @@ async def test_fifty_flushes_in_a_row_leave_the_table_in_place(spec: DirectorSpe
     async with living(spec) as life:
         before = own_table()
         await asyncio.to_thread(run, "for i in $(seq 50); do nft flush ruleset || exit 1; done")
-        await until(lambda: "table inet lvskeeper\n" in run("nft list tables"), PATIENCE / 2)
+        await until(lambda: "table inet lvskeeper\n" in run("nft list tables"), WAIT_TIMEOUT / 2)
         assert own_table() == before
         assert len(life.repairs) > 1
 
@@ -229,7 +229,7 @@ async def test_the_makers_are_the_others_since_a_generation() -> None:
     context = Context()
     context.run("add table inet a\n")
     first, second = (int(run(f"nft add table inet {name} & echo $!; wait")) for name in "bc")
-    await watch.changed(PATIENCE)
+    await watch.changed(WAIT_TIMEOUT)
     generation = watch._commits[0].generation
     assert watch.makers(0) == f"nft[{second}], nft[{first}]"
     assert watch.makers(generation + 1) == f"nft[{second}]"
@@ -249,6 +249,6 @@ async def test_lost_notifications_wake_the_watch_and_name_no_program() -> None:
     assert isinstance(watch._monitor, NftMonitor)
     watch._monitor._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1)
     run("for i in 1 2 3 4 5 6 7 8; do nft add table inet t$i; done")
-    await watch.changed(PATIENCE)
+    await watch.changed(WAIT_TIMEOUT)
     assert watch.makers(0) == UNKNOWN
     watch.stop()

@@ -13,7 +13,7 @@ from support.paths import GOLDEN
 from lvskeeper.cli.commands.events import line_of
 from lvskeeper.core.fullnat.capacity import Load, Place, PoolUse, State
 from lvskeeper.core.fullnat.capacity import Snapshot as Capacity
-from lvskeeper.core.fullnat.sync_readiness import Doubt
+from lvskeeper.core.fullnat.sync_readiness import Risk
 from lvskeeper.core.health.spec import Phase
 from lvskeeper.core.ipvs.types import DestKey, Protocol
 from lvskeeper.core.vrrp.machine import events as ev
@@ -99,7 +99,7 @@ def peer_silent(it: Incident) -> None:
     all_well(it)
     it.state_sync = StateSyncView(
         link="eth2 10.255.0.1 to 10.255.0.2", age=0.4, running=True, peer=False, active=True,
-        keeps=False, doubts=(str(Doubt.SILENT),), own=8123, from_peer=12, behind=377,
+        keeps=False, doubts=(str(Risk.SILENT),), own=8123, from_peer=12, behind=377,
         sent=90_210, received=4711, lost=2, refused=0, errors=1, overruns=0, ipvs="master",
     )  # fmt: skip
 

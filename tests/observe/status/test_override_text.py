@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from lvskeeper.observe.status.explain import explain_server
 from lvskeeper.observe.status.override_text import in_words
 from lvskeeper.observe.status.text import override_section, render_status, server_section
-from lvskeeper.observe.views.director import DirectorView, OverrideView, ServerView, VirtualView
+from lvskeeper.observe.views.director import IpvsProcessView, OverrideView, ServerView, VirtualView
 from lvskeeper.observe.views.snapshot import DaemonView, Snapshot
 
 DRAIN = OverrideView("drain", "draining", 0, 60.0, 1740.0, 240.0, 3, 0, "", "anna", "new disks")
@@ -18,7 +18,7 @@ VIRTUAL = VirtualView(
 
 def snapshot(virtual: VirtualView) -> Snapshot:
     daemon = DaemonView(100.0, 0.0, "1", 1, 100.0, "f", 1, 1.0, None, "", ())
-    return Snapshot(daemon, DirectorView(100.0, "mainline", (virtual,)), None)
+    return Snapshot(daemon, IpvsProcessView(100.0, "mainline", (virtual,)), None)
 
 
 def test_a_draining_server_says_so_with_what_is_left() -> None:

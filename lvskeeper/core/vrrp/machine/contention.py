@@ -64,7 +64,8 @@ class Contention(Struct, frozen=True):
         return self.weaker.received - self.since > SILENT_AFTER * self.stronger.interval
 
     def __str__(self) -> str:
-        return f"{self.stronger} and {self.weaker}: the latter is to yield ({self.why})"
+        weaker = format_address(self.weaker.address)
+        return f"{self.stronger} and {self.weaker}: {weaker} should step down ({self.why})"
 
 
 @final

@@ -114,7 +114,7 @@ def on_timer(r: InstanceState, _event: ev.TimerFired, now: float) -> None:
         r.deadline = now + r.master_down
         return
     if r.impaired and now >= r.offer_ends + OFFER_INTERVAL:
-        _offer(r, now)
+        _invite_takeover(r, now)
         return
     due = r.deadline
     _advertise(r, now)
@@ -131,7 +131,7 @@ def repetition(r: InstanceState) -> fx.SendAdvert | None:
     return None if waits or r.grouped or r.advertised != r.priority else r.own_advert
 
 
-def _offer(r: InstanceState, now: float) -> None:
+def _invite_takeover(r: InstanceState, now: float) -> None:
     """Offer the role to healthy routers."""
     r.out.append(fx.SendAdvert(r.key, 0))
     r.sent = now
@@ -188,6 +188,6 @@ def on_offered(r: InstanceState, event: ev.Offered, now: float) -> None:
     """Offer the role together with the rest of the sync group, and for as long."""
     if event.until > now:
         if not r.offering:
-            _offer(r, now)
+            _invite_takeover(r, now)
         r.deadline = event.until
     r.offer_ends = event.until

@@ -26,7 +26,7 @@ MAX_DECISION_DELAY: Final = 1.0
 class Master(Enum):
     """What the backup knows of the master that it would replace."""
 
-    WELL = auto()
+    HEALTHY = auto()
     """Its adverts arrive, and its priority has not fallen."""
     LEAVING = auto()
     """It has resigned, is impaired, or has lowered its priority."""
@@ -81,9 +81,9 @@ class Restraint:
     def _choose(self, master: Master, obstacles: Obstacles, now: float) -> Wait | None:
         problem, lacking, may_miss_adverts = obstacles
         match master:
-            case Master.WELL if problem:
+            case Master.HEALTHY if problem:
                 return Wait(now + DECISION_INTERVAL, problem)
-            case Master.WELL if lacking:
+            case Master.HEALTHY if lacking:
                 self._lacking_since = min(self._lacking_since, now)
                 reason = f"it does not have the master's {lacking} yet"
                 return (

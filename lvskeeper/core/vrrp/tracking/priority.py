@@ -83,7 +83,7 @@ class Status(Struct, frozen=True):
 
 
 UNKNOWN: Final = Status(None)
-WELL: Final = Status(well=True)
+HEALTHY: Final = Status(well=True)
 FAILED: Final = Status(well=False)
 
 
@@ -159,7 +159,7 @@ def evaluate(base: int, tracks: Iterable[Track], statuses: Mapping[TrackId, Stat
         term = _term(track, status)
         if status.well is None:
             (undecided if track.weight else pending).add(track.id)
-            if (highest := max(_term(track, result) or 0 for result in (WELL, FAILED))) > 0:
+            if (highest := max(_term(track, result) or 0 for result in (HEALTHY, FAILED))) > 0:
                 possible.append(Term(track.id, highest))
         elif term is None:
             fault = Fault(_FAULTS[track.id.kind], track.id.name)

@@ -11,7 +11,7 @@ from typing import Final, final
 from msgspec import Struct
 
 from lvskeeper.core.vrrp.states import IllegalTransitionError
-from lvskeeper.core.vrrp.tracking.priority import FAILED, UNKNOWN, WELL, Status
+from lvskeeper.core.vrrp.tracking.priority import FAILED, HEALTHY, UNKNOWN, Status
 
 KILL_DELAY: Final = 2.0
 """Seconds from SIGTERM to SIGKILL for a script that timed out (keepalived)."""
@@ -135,7 +135,7 @@ class ScriptTracker:
         self._row += 1
         needed = self._spec.rise if well else self._spec.fall
         if self._status.well is None or self._row >= needed:
-            self._status = WELL if well else FAILED
+            self._status = HEALTHY if well else FAILED
             self._row = 0
 
 
@@ -143,11 +143,11 @@ class ScriptTracker:
 class LinkTracker:
     """An interface that may flap: down counts at once, up after a hold that each flap lengthens."""
 
-    __slots__ = ("_flaps", "_hold", "_up", "_up_since", "_well")
+    __slots__ = ("_flaps", "_healthy", "_hold", "_up", "_up_since")
 
     def __init__(self, *, up: bool, hold: float = 0.0) -> None:
         """Start with the link state of the kernel; *hold* is how long any link must be up first."""
-        self._up = self._well = up
+        self._up = self._healthy = up
         self._hold = hold
         self._flaps = 0
         self._up_since = -inf
@@ -155,7 +155,7 @@ class LinkTracker:
     @property
     def status(self) -> Status:
         """Well or failed."""
-        return WELL if self._well else FAILED
+        return HEALTHY if self._healthy else FAILED
 
     @property
     def flaps(self) -> int:
@@ -164,7 +164,7 @@ class LinkTracker:
 
     def deadline(self) -> float:
         """Return when a link that is up gets the status well; infinite if it has it, or is down."""
-        return self._up_since + self._wait if self._up and not self._well else inf
+        return self._up_since + self._wait if self._up and not self._healthy else inf
 
     def on_link(self, now: float, *, up: bool) -> None:
         """Handle a link state from the kernel."""
@@ -174,15 +174,15 @@ class LinkTracker:
         if not up:
             lasted = now - self._up_since
             self._flaps = self._flaps + 1 if lasted < FLAP_TIMEOUT else 0
-            self._well = False
+            self._healthy = False
             return
         self._up_since = now
-        self._well = self._wait == 0
+        self._healthy = self._wait == 0
 
     def on_timer(self, now: float) -> None:
         """Set the status to well if the link was up for long enough."""
         if now >= self.deadline():
-            self._well = True
+            self._healthy = True
 
     @property
     def _wait(self) -> float:
@@ -210,22 +210,22 @@ class ProcessSpec(Struct, frozen=True):
 class ProcessTracker:
     """The number of processes compared with its quorum; a change takes effect after its delay."""
 
-    __slots__ = ("_seen", "_since", "_spec", "_well")
+    __slots__ = ("_healthy", "_seen", "_since", "_spec")
 
     def __init__(self, spec: ProcessSpec, count: int, known: Status = UNKNOWN) -> None:
         """Begin with *count*, or with the status that was *known* before the settings changed."""
         self._spec = spec
-        self._well = self._seen = self._suffices(count) if known.well is None else known.well
+        self._healthy = self._seen = self._suffices(count) if known.well is None else known.well
         self._since = -inf
 
     @property
     def status(self) -> Status:
         """Well or failed."""
-        return WELL if self._well else FAILED
+        return HEALTHY if self._healthy else FAILED
 
     def deadline(self) -> float:
         """Return when the present count takes effect; infinite if it already has."""
-        if self._seen == self._well:
+        if self._seen == self._healthy:
             return inf
         return self._since + (self._spec.up_delay if self._seen else self._spec.down_delay)
 
@@ -239,7 +239,7 @@ class ProcessTracker:
     def on_timer(self, now: float) -> None:
         """Apply a change that lasted for long enough."""
         if now >= self.deadline():
-            self._well = self._seen
+            self._healthy = self._seen
 
     def _suffices(self, count: int) -> bool:
         quorum_max = self._spec.quorum_max or inf

@@ -32,7 +32,7 @@ from lvskeeper.errors import NotStoredError, OperatorError
 from lvskeeper.observe.events import access as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.views.access import AccessView, DenialView
-from lvskeeper.observe.views.director import DirectorView, ProblemView
+from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import Address, format_duration
 
@@ -161,7 +161,7 @@ class ClientAccess(Component):
             )
 
     @override
-    async def describe(self, view: DirectorView) -> DirectorView:
+    async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
         denied = self._denied.view(self._table.policy.refusing, _now())
         orders = tuple(_view(order, time.time()) for order in self._holding.values())
         return replace(view, access=AccessView(denied, orders) if denied or orders else None)

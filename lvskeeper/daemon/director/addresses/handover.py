@@ -23,7 +23,7 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.proc import count_packets
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.observe.events import operator as events
-from lvskeeper.observe.views.director import DirectorView, HandoverProgressView, HandoverView
+from lvskeeper.observe.views.director import HandoverProgressView, HandoverView, IpvsProcessView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import escape_controls
 
@@ -110,7 +110,7 @@ class Handover(Component):
         return HandoverProgressView(now, self._view(now), self._vips.here, *counts)
 
     @override
-    async def describe(self, view: DirectorView) -> DirectorView:
+    async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
         return replace(view, handover=self._view(view.taken))
 
     def _announcing(self) -> list[VirtualServerState]:

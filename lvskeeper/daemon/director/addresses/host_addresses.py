@@ -61,10 +61,10 @@ class HostAddresses:
                 raise
             self._here = frozenset(address for address, _ in self._placed)
 
-    async def change(self, make: Make, places: Collection[PlacedAddress]) -> AddressOutcome:
+    async def change(self, make: Make, all_placed: Collection[PlacedAddress]) -> AddressOutcome:
         """Change *places* through *make*, and have the next :meth:`refresh` read the result."""
         try:
-            outcome = await make(places)
+            outcome = await make(all_placed)
         except BaseException:
             self._monitor.close()
             raise
@@ -84,9 +84,9 @@ class HostAddresses:
         """Return whether *address* is on any device."""
         return address in self._here
 
-    def prefix(self, place: PlacedAddress) -> int | None:
+    def prefix(self, placed: PlacedAddress) -> int | None:
         """Return the prefix length of an address on a device, ``None`` if it is not there."""
-        return self._placed.get(place)
+        return self._placed.get(placed)
 
 
 @final
@@ -167,7 +167,7 @@ class OwnedAddresses:
             return
         async with self._lock:
             await self._host.refresh()
-            missing = [place for place in wanted if self._host.prefix(place) is None]
+            missing = [placed for placed in wanted if self._host.prefix(placed) is None]
             if not missing:
                 self._report("add", ())
                 return
@@ -180,34 +180,36 @@ class OwnedAddresses:
             outcome = await self._host.change(add_addresses, missing)
             self._refused = frozenset(refusal.place for refusal in outcome.refused)
             self._owned -= set(missing) - outcome.changed - before
-            for place in missing:
-                if place in outcome.changed:
-                    self._report_change(place, "restored" if place in before else "added")
+            for placed in missing:
+                if placed in outcome.changed:
+                    self._report_change(placed, "restored" if placed in before else "added")
             self._report("add", outcome.refused)
 
-    async def remove(self, places: Iterable[PlacedAddress]) -> Collection[PlacedAddress]:
+    async def remove(self, all_placed: Iterable[PlacedAddress]) -> Collection[PlacedAddress]:
         """Remove *places*, which must be owned; return those that the kernel refused to remove.
 
         An address that now has another prefix length belongs to another program and stays. Raises
         :class:`OperatorError` if the kernel does not answer.
         """
-        places = sorted(places)
-        if not places:
+        all_placed = sorted(all_placed)
+        if not all_placed:
             return ()
         async with self._lock:
             await self._host.refresh()
-            there = [place for place in places if self._host.prefix(place) == len(place[0]) * 8]
+            there = [
+                placed for placed in all_placed if self._host.prefix(placed) == len(placed[0]) * 8
+            ]
             outcome = await self._host.change(remove_addresses, there)
             refused = frozenset(refusal.place for refusal in outcome.refused)
-            self._owned -= set(places) - refused
-            for place in there:
-                if place in outcome.changed:
-                    self._report_change(place, "removed")
+            self._owned -= set(all_placed) - refused
+            for placed in there:
+                if placed in outcome.changed:
+                    self._report_change(placed, "removed")
             self._report("delete", outcome.refused)
             return refused
 
-    def _report_change(self, place: PlacedAddress, change: AddressChange) -> None:
-        address, device = place
+    def _report_change(self, placed: PlacedAddress, change: AddressChange) -> None:
+        address, device = placed
         self._emit(self._make_changed(format_address(address), device, change))
 
     def _report(self, command: str, refused: Iterable[AddressRefusal]) -> None:

@@ -32,7 +32,7 @@ from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events import fullnat as events
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.views.director import DirectorView, PoolView
+from lvskeeper.observe.views.director import IpvsProcessView, PoolView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 
@@ -56,7 +56,7 @@ class LipUsageMonitor(Component):
         yield Job("use of LIPs", self.poll, CAPACITY_INTERVAL, when=self._director.is_open)
 
     @override
-    async def describe(self, view: DirectorView) -> DirectorView:
+    async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
         return with_capacity(view, self._exhaustion.snapshot)
 
     async def poll(self) -> None:
@@ -70,14 +70,14 @@ class LipUsageMonitor(Component):
         if spec is not self._spec:
             self._places = await asyncio.to_thread(places_of, spec, native=native)
             self._spec = spec
-        places = self._places
-        if not places and self._exhaustion.snapshot == Snapshot():
+        locations = self._places
+        if not locations and self._exhaustion.snapshot == Snapshot():
             return
-        connections = dict.fromkeys(chain.from_iterable(map(dict.values, places.values())), 0)
+        connections = dict.fromkeys(chain.from_iterable(map(dict.values, locations.values())), 0)
         counted: dict[str, dict[Address, int]] = {}
         conflicts: dict[str, int] = {}
         time_slice = TimeSlice()
-        for key, known in places.items():
+        for key, known in locations.items():
             for server, count in client.connection_counts(key):
                 if server in known:
                     connections[known[server]] += count
@@ -86,10 +86,10 @@ class LipUsageMonitor(Component):
                 pool = next(iter(known.values()))[0].pool
                 _add_locals(client, key, counted.setdefault(pool, {}), conflicts, pool)
         connection_counts = [
-            Load(place, lips, count, _leaning(counted.get(place.pool, {})))
-            for (place, lips), count in connections.items()
+            Load(location, lips, count, _leaning(counted.get(location.pool, {})))
+            for (location, lips), count in connections.items()
         ]
-        found = self._stats() if places and not native else None
+        found = self._stats() if locations and not native else None
         synced = found is not None and _receives_sync(client)
         turns = self._exhaustion.on_poll(
             connection_counts, found, conflicts if native else None, synced=synced
@@ -108,7 +108,7 @@ class LipUsageMonitor(Component):
             return None
 
 
-def with_capacity(view: DirectorView, capacity: Snapshot) -> DirectorView:
+def with_capacity(view: IpvsProcessView, capacity: Snapshot) -> IpvsProcessView:
     """Return *view* with the use of the pools and of conntrack."""
     tracked = capacity.conntrack
     return replace(
@@ -164,12 +164,12 @@ def event_of(turn: Turn) -> Event:
     match turn:
         case PoolTurned(use=use, before=before, failures=failures):
             worst = use.worst
-            place = str(worst.place), worst.connections, worst.capacity, f"{worst.share:.0%}"
+            location = str(worst.place), worst.connections, worst.capacity, f"{worst.share:.0%}"
             if use.state is State.EXHAUSTED:
-                return events.PoolExhausted(use.pool, *place, failures)
+                return events.PoolExhausted(use.pool, *location, failures)
             if before is State.ROOMY:
-                return events.PoolNearlyFull(use.pool, *place)
-            return events.PoolRelieved(use.pool, before.value, *place, failures)
+                return events.PoolNearlyFull(use.pool, *location)
+            return events.PoolRelieved(use.pool, before.value, *location, failures)
         case ConntrackTurned():
             return _table_event(turn)
         case ConntrackLost(entries=entries, connections=connections):

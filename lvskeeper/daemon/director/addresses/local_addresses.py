@@ -103,7 +103,7 @@ class LocalAddresses:
         configured = list(pools)
         async with self._lock:
             unused, moved = unwanted_lips(configured, self._owned.places)
-            self._leaving = {place: self._leaving.get(place) for place in sorted(unused)}
+            self._leaving = {lip: self._leaving.get(lip) for lip in sorted(unused)}
             await self._remove(moved)
 
     async def remove_unused(self) -> None:
@@ -149,8 +149,8 @@ class LocalAddresses:
             return None
 
     async def _remove(self, items: Iterable[PlacedAddress]) -> None:
-        for place in await self._owned.remove(items):
-            self._leaving[place] = _AT_ONCE
+        for lip in await self._owned.remove(items):
+            self._leaving[lip] = _AT_ONCE
 
 
 def _changed(address: str, device: str, change: AddressChange) -> events.LocalAddressChanged:

@@ -93,7 +93,7 @@ class VipPlacement:
         }
         self._pause_checks()
         names = {item.name for item in spec.virtual_servers}
-        self._held = {name: places for name, places in self._held.items() if name in names}
+        self._held = {name: vips for name, vips in self._held.items() if name in names}
         self.hold(virtual_servers)
 
     def hold(
@@ -108,8 +108,8 @@ class VipPlacement:
         """
         for item in virtual_servers:
             refused = bool(unserved) and unserved >= set(item.spec.keys)
-            if places := bound_vips(item.spec, served=item.pool.is_served and not refused):
-                self._held[item.spec.name] = places
+            if vips := bound_vips(item.spec, served=item.pool.is_served and not refused):
+                self._held[item.spec.name] = vips
             else:
                 self._held.pop(item.spec.name, None)
 
@@ -164,7 +164,7 @@ class VipPlacement:
     def _needed(self) -> frozenset[PlacedAddress]:
         if self.withheld:
             return frozenset()
-        return frozenset(place for places in self._held.values() for place in places)
+        return frozenset(vip for vips in self._held.values() for vip in vips)
 
     def _pause_checks(self) -> None:
         paused = frozenset(

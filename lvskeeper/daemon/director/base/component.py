@@ -14,7 +14,7 @@ from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.views.director import DirectorView, ProblemView
+from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
 
 
 class Job(NamedTuple):
@@ -100,7 +100,7 @@ class Component:
         """Return what does not work, besides failed steps and jobs."""
         return ()
 
-    async def describe(self, view: DirectorView) -> DirectorView:
+    async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
         """Return *view* with the fields of this feature."""
         return view
 

@@ -4,8 +4,10 @@ from collections.abc import Collection, Iterable
 from collections.abc import Set as AbstractSet
 from typing import NamedTuple, final
 
-from lvskeeper.daemon.specs.director import PoolSpec, VirtualServerSpec
+from lvskeeper.core.ipvs.types import Forward
+from lvskeeper.daemon.specs.director import DirectorSpec, PoolSpec, VirtualServerSpec
 from lvskeeper.kernel.network.addresses import PlacedAddress
+from lvskeeper.units import Address
 
 
 @final
@@ -29,8 +31,8 @@ def unwanted_lips(pools: Collection[PoolSpec], owned: AbstractSet[PlacedAddress]
     used = {lip.address for pool in pools for lip in pool.addresses}
     with_device = {address for address, _ in placed}
     return UnwantedLips(
-        frozenset(place for place in owned if place[0] not in used),
-        frozenset(place for place in owned - placed if place[0] in with_device),
+        frozenset(lip for lip in owned if lip[0] not in used),
+        frozenset(lip for lip in owned - placed if lip[0] in with_device),
     )
 
 
@@ -39,3 +41,13 @@ def bound_vips(virtual: VirtualServerSpec, *, served: bool) -> tuple[PlacedAddre
     if not (virtual.vip_device and served):
         return ()
     return tuple((address, virtual.vip_device) for address in virtual.addresses)
+
+
+def direct_servers(spec: DirectorSpec) -> set[Address]:
+    """Return the addresses of the real servers with DR; this machine may be one of them."""
+    return {
+        server.address
+        for virtual in spec.virtual_servers
+        for server in virtual.servers
+        if server.forward is Forward.DR
+    }

@@ -82,6 +82,12 @@ def ruleset_of(
     )
 
 
+def serving_only(wanted: Ruleset, serving: AbstractSet[ServiceKey]) -> Ruleset:
+    """Return *wanted* with SYN cookies only for *serving*, the services that have a real server."""
+    serverless = frozenset(wanted.cookies.proxied.keys() - serving)
+    return replace(wanted, cookies=replace(wanted.cookies, serverless=serverless))
+
+
 def union(old: Ruleset, new: Ruleset) -> Ruleset:
     """Return a ruleset for the time between *old* and *new* that is safe for the services of both.
 

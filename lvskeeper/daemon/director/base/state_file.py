@@ -10,7 +10,7 @@ from msgspec import Struct, field
 
 from lvskeeper.core.ipvs.types import DestKey, ServiceKey
 from lvskeeper.daemon.runtime.kernel_file import KernelFile
-from lvskeeper.daemon.specs.director import LocalAddressSpec
+from lvskeeper.daemon.specs.director import DirectorSpec, LocalAddressSpec
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.safe_paths import remove
 
@@ -90,3 +90,9 @@ class StateFile:
 def forget_owned(run_dir: Path) -> None:
     """Forget what the last director has left in the kernel, because another program takes it."""
     remove(run_dir / _FILE)
+
+
+def needs_ipvs(spec: DirectorSpec, owned: OwnedState) -> bool:
+    """Return whether *spec* has entries for the kernel, or an earlier IPVS process left some."""
+    left = owned.services or owned.addresses or owned.vips
+    return bool(spec.virtual_servers or spec.pools or spec.sync or left)

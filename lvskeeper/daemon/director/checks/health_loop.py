@@ -205,9 +205,9 @@ class HealthLoop:
                 probe.target.probe = None
                 self._runner.cancel(probe)
 
-    def read_offers(self, *, wanted: bool) -> None:
+    def read_tcp_options(self, *, wanted: bool) -> None:
         """Choose whether the TCP options of real servers are reported; at first they are."""
-        self._runner.read_offers(wanted=wanted)
+        self._runner.read_tcp_options(wanted=wanted)
 
     def use_marks(self, marks: Mapping[ForwardingPath, int]) -> None:
         """Use *marks* for checks that reach real servers at the virtual address."""
@@ -230,9 +230,9 @@ class HealthLoop:
         for pool in resumed:
             for key, checker in pool.checkers:
                 # Probe soon, because the results are old, but not all at the same time.
-                spec, place = checker.spec, checker.place
-                first = first_delay(spec, place, serving=pool.servers[key].up)
-                spread = place * start_span(count, spec.delay_loop)
+                spec, offset = checker.spec, checker.offset
+                first = first_delay(spec, offset, serving=pool.servers[key].up)
+                spread = offset * start_span(count, spec.delay_loop)
                 checker.on_resume(now, now + max(first, spread))
                 if (target := self._targets.by_spec.get(spec.request)) is not None:
                     self._schedule(target)
@@ -457,6 +457,6 @@ async def _spread(fresh: Sequence[Checker]) -> None:
         if checker.fresh:  # otherwise it was due in the meantime
             loop = checker.spec.delay_loop
             span = start_span(len(fresh), loop)
-            checker.defer(now + checker.place * span, whole=span == loop)
+            checker.defer(now + checker.offset * span, whole=span == loop)
         if number % STEPS == 0:
             await time_slice.yield_if_used()

@@ -36,7 +36,7 @@ from lvskeeper.kernel.netlink.tc_codec import SIDES
 from lvskeeper.kernel.system.safe_paths import remove, write_file
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.programs import ProgramsRepaired
-from lvskeeper.observe.views.director import DirectorView, ProblemView
+from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 
@@ -171,7 +171,7 @@ class AttachedPrograms(Component, Generic[P]):
         yield from self._retrying.failures
 
     @override
-    async def describe(self, view: DirectorView) -> DirectorView:
+    async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
         working = dict(view.programs or {})
         if self._users and self._problem is None:
             working[self._object.keyword] = tuple(sorted(self._users))

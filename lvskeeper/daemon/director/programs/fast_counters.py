@@ -24,7 +24,7 @@ class FastCounters:
     def __init__(self, run_dir: Path) -> None:
         self._run_dir = run_dir
         self._tallies = self._saved = read_tallies(run_dir)
-        self._places: dict[Server, int] = {}
+        self._slots: dict[Server, int] = {}
         self._read: dict[int, Counts] = {}
         """The programs' counters at the last reading, by place."""
         self._new: defaultdict[Subject, Counts] = defaultdict(Counts)
@@ -38,29 +38,29 @@ class FastCounters:
     def place(self, servers: Iterable[Server], programs: FastPathPrograms) -> dict[Server, int]:
         """Return the places of *servers*; known ones keep theirs, and the surplus gets none."""
         wanted = list(islice(servers, MAX_SERVERS))
-        places = {server: self._places[server] for server in wanted if server in self._places}
-        taken = set(places.values())
-        free = (place for place in range(MAX_SERVERS) if place not in taken)
-        for server, place in zip(
-            (server for server in wanted if server not in places), free, strict=False
+        slots = {server: self._slots[server] for server in wanted if server in self._slots}
+        taken = set(slots.values())
+        free = (slot for slot in range(MAX_SERVERS) if slot not in taken)
+        for server, slot in zip(
+            (server for server in wanted if server not in slots), free, strict=False
         ):
-            programs.begin_counting(place)
-            places[server], self._read[place] = place, Counts()
-        self._places = places
-        return places
+            programs.begin_counting(slot)
+            slots[server], self._read[slot] = slot, Counts()
+        self._slots = slots
+        return slots
 
     def collect(self, programs: FastPathPrograms) -> None:
         """Read what *programs* have forwarded since the last time."""
-        for server, place in self._places.items():
-            counts = programs.counts(place)
-            if counts != self._read[place]:
-                new, self._read[place] = counts.minus(self._read[place]), counts
+        for server, slot in self._slots.items():
+            counts = programs.counts(slot)
+            if counts != self._read[slot]:
+                new, self._read[slot] = counts.minus(self._read[slot]), counts
                 for subject in (server, (server[0], None)):
                     self._new[subject] = self._new[subject].plus(new)
 
     def release(self) -> None:
         """Forget the places, because the programs are gone."""
-        self._places = {}
+        self._slots = {}
 
     def keep(self, servers: Iterable[Server]) -> None:
         """Forget all but *servers* and their services."""

@@ -25,7 +25,7 @@ from lvskeeper.kernel.netlink.rtnetlink_monitor import PathMonitor
 from lvskeeper.kernel.nft.monitor import NftMonitor
 from lvskeeper.kernel.system.sysctls import Requirement, ensure
 from lvskeeper.observe.events import programs as events
-from lvskeeper.observe.views.director import DirectorView
+from lvskeeper.observe.views.director import IpvsProcessView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 
@@ -106,7 +106,7 @@ class FastPath(AttachedPrograms[FastPathPrograms]):
         self._use("permit", FastPathPrograms.invalidate)
 
     @override
-    async def describe(self, view: DirectorView) -> DirectorView:
+    async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
         return replace(await super().describe(view), fast_path=self.counters())
 
     @override

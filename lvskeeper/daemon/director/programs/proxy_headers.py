@@ -24,7 +24,7 @@ from lvskeeper.kernel.bpf.objects import PROXY_PROTOCOL
 from lvskeeper.kernel.bpf.proxy_protocol import ProxyPrograms
 from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
 from lvskeeper.observe.events import programs as events
-from lvskeeper.observe.views.director import DirectorView, ProblemView
+from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
 from lvskeeper.probes.proxy_mismatch import Mismatch, misses_header, refuses_header
 from lvskeeper.typing_compat import override
 
@@ -96,7 +96,7 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
         )
 
     @override
-    async def describe(self, view: DirectorView) -> DirectorView:
+    async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
         return replace(await super().describe(view), proxy_headers=self.counters())
 
     async def _send_to(self, servers: dict[DestKey, bool], spec: DirectorSpec) -> None:

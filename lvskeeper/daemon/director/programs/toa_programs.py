@@ -14,7 +14,7 @@ from lvskeeper.daemon.director.programs.proven_programs import ProvenPrograms
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
 from lvskeeper.observe.events import programs as events
-from lvskeeper.observe.views.director import DirectorView
+from lvskeeper.observe.views.director import IpvsProcessView
 from lvskeeper.typing_compat import override
 
 
@@ -69,7 +69,7 @@ class ToaPrograms(ProvenPrograms[DirectorPrograms]):
         )
 
     @override
-    async def describe(self, view: DirectorView) -> DirectorView:
+    async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
         return replace(await super().describe(view), toa=self.counters())
 
     @override

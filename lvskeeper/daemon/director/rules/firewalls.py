@@ -18,7 +18,7 @@ from lvskeeper.kernel.nft.client import Generation
 from lvskeeper.kernel.nft.firewalls import read_firewalls
 from lvskeeper.kernel.system.sysctls import CONNTRACK, read_number
 from lvskeeper.observe.events import fullnat as events
-from lvskeeper.observe.views.director import DirectorView
+from lvskeeper.observe.views.director import IpvsProcessView
 from lvskeeper.typing_compat import override
 
 if TYPE_CHECKING:
@@ -76,7 +76,7 @@ class Firewalls(Component):
         yield Job("firewalls", self._poll, FIREWALL_INTERVAL, when=self._director.is_steady)
 
     @override
-    async def describe(self, view: DirectorView) -> DirectorView:
+    async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
         return replace(view, blocking=self.blocking)
 
     @override

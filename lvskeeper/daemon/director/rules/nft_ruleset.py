@@ -30,6 +30,7 @@ from lvskeeper.daemon.director.base.desired_ruleset import (
     Measured,
     differences_from,
     ruleset_of,
+    serving_only,
     union,
 )
 from lvskeeper.daemon.runtime.gc_pause import GC
@@ -380,8 +381,7 @@ class NftRuleset:
     def _as_it_is(self, wanted: Ruleset) -> Ruleset:
         """Return *wanted* with the state that is not configured: hooks and serving services."""
         cookies = replace(
-            wanted.cookies,
-            serverless=frozenset(wanted.cookies.proxied.keys() - self._serving),
+            serving_only(wanted, self._serving).cookies,
             hooked=wanted.cookies.used or self._current.cookies.used,
             strip=self._strip,
             in_flood=self._current.cookies.in_flood,
@@ -493,11 +493,10 @@ def _transaction(current: Ruleset | None, wanted: Ruleset) -> str | None:
 
 def _followed(current: Ruleset, serving: AbstractSet[ServiceKey]) -> tuple[Ruleset, str]:
     """Return *current* with cookies only for *serving*, and the transaction for that, if any."""
-    serverless = frozenset(current.cookies.proxied.keys() - serving)
-    if serverless == current.cookies.serverless:
+    wanted = serving_only(current, serving)
+    if wanted.cookies.serverless == current.cookies.serverless:
         return current, ""
-    cookies = replace(current.cookies, serverless=serverless)
-    return replace(current, cookies=cookies), serving_changes(current.cookies, cookies)
+    return wanted, serving_changes(current.cookies, wanted.cookies)
 
 
 async def _differences(wanted: Ruleset, found: Content | None) -> tuple[str, ...]:

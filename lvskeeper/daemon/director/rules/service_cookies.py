@@ -21,7 +21,7 @@ from lvskeeper.daemon.specs.needed_programs import need_of
 from lvskeeper.kernel.bpf.objects import SYN_COOKIES
 from lvskeeper.kernel.bpf.syn_cookies import Answer
 from lvskeeper.observe.events import syn_cookies as events
-from lvskeeper.observe.views.director import CookiesView, DirectorView, ProblemView
+from lvskeeper.observe.views.director import CookiesView, IpvsProcessView, ProblemView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import format_duration
 
@@ -120,7 +120,7 @@ class ServiceCookies(Component):
         self._xdp.answer(services, others, self._floods.devices, spec.syn_proxy_xdp)
 
     @override
-    async def describe(self, view: DirectorView) -> DirectorView:
+    async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
         if (totals := self._counters.snapshot) is not None:
             view = replace(view, syn_cookies=dict(totals.values))
         if not self._states:

@@ -29,7 +29,7 @@ from lvskeeper.kernel.nft.client_resets import nudge
 from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
-from lvskeeper.observe.views.director import DirectorView
+from lvskeeper.observe.views.director import IpvsProcessView
 from lvskeeper.typing_compat import override
 
 INTERVAL: Final = 0.25
@@ -103,7 +103,7 @@ class ClientResets(Component):
         yield Job("resets of clients", self._reset_failed, INTERVAL, when=self._director.is_open)
 
     @override
-    async def describe(self, view: DirectorView) -> DirectorView:
+    async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
         return replace(view, reset_clients=self._total)
 
     async def _reset_failed(self) -> None:

@@ -64,7 +64,7 @@ class OverrideFile:
             return Book()
         boot = None if saved.kernel == this_kernel() else saved.boot
         orders, lapsed = (
-            {Subject(held.virtual, held.server): _revived(held.order, boot) for held in part}
+            {Subject(held.virtual, held.server): _restored(held.order, boot) for held in part}
             for part in (saved.held, saved.lapsed)
         )
         return Book(orders, dict(saved.ended), lapsed)
@@ -125,7 +125,7 @@ def _encode(book: Book) -> bytes:
     return msgspec.json.encode(_Saved(this_kernel(), held, 2, boot_time(), ended, lapsed))
 
 
-def _revived(order: Order, boot: float | None) -> Order:
+def _restored(order: Order, boot: float | None) -> Order:
     """Return *order* on the monotonic clock of this boot; *boot* is that of an earlier one."""
     if order.boot is None:
         order = replace(order, boot=boot)

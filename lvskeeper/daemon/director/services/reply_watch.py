@@ -102,10 +102,10 @@ class ReplyWatch:
     async def find_silent_servers(self) -> None:
         """Decide which real servers leave clients without a reply, and report changes."""
         now = time.monotonic()
-        for doubt in list(self._detector.doubts(now)):
-            server, _ = read_name(doubt[1], doubt[0].family)
+        for candidate in list(self._detector.candidates(now)):
+            server, _ = read_name(candidate[1], candidate[0].family)
             several = await asyncio.to_thread(has_several_clients, server)
-            self._detector.on_clients(doubt, several=several)
+            self._detector.on_clients(candidate, several=several)
         before = self._silent
         self._silent = {
             (key, read_name(name, key.family)[0]): found

@@ -12,8 +12,14 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from lvskeeper.core.fullnat.conntrackd import PEER_TIMEOUT, Figures, Part, PeerWatch, refresh_pause
-from lvskeeper.core.fullnat.sync_readiness import BACKLOG, Doubt, Facts, Outlook
+from lvskeeper.core.fullnat.conntrackd import (
+    PEER_TIMEOUT,
+    ExchangeRole,
+    Figures,
+    PeerWatch,
+    refresh_pause,
+)
+from lvskeeper.core.fullnat.sync_readiness import BACKLOG, Facts, Outlook, Risk
 from lvskeeper.core.ipvs.dialect import Traits
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.sync.check_sources import check_sources
@@ -33,7 +39,7 @@ from lvskeeper.kernel.conntrack.conntrackd import Request
 from lvskeeper.kernel.conntrack.sentinel import Sentinel
 from lvskeeper.kernel.conntrack.table_size import entries
 from lvskeeper.observe.events import state_sync as events
-from lvskeeper.observe.views.director import DirectorView, StateSyncView
+from lvskeeper.observe.views.director import IpvsProcessView, StateSyncView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import format_duration
 
@@ -131,22 +137,22 @@ class ConntrackSync(Component):
         self._new_role.clear()
 
     @override
-    async def describe(self, view: DirectorView) -> DirectorView:
+    async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
         return replace(view, state_sync=self.view(view.taken))
 
     def view(self, now: float) -> StateSyncView | None:
         """Return the state at the time *now*; ``None`` if state sync is not configured."""
         if self._spec is None:
             return None
-        figures, doubts = self._figures, self._doubts(self._spec)
+        figures, risks = self._figures, self._risks(self._spec)
         return StateSyncView(
             link=link_text(self._spec),
             age=max(0.0, now - self._figures_at) if isfinite(self._figures_at) else None,
             running=self._running,
             peer=self._watch.there,
             active=self._active,
-            keeps=None if doubts is None else not doubts,
-            doubts=tuple(self._words(doubts or ())),
+            keeps=None if risks is None else not risks,
+            doubts=tuple(self._words(risks or ())),
             own=figures.own,
             from_peer=self._from_peer(),
             behind=figures.unconfirmed,
@@ -159,10 +165,10 @@ class ConntrackSync(Component):
             ipvs=self._ipvs.running,
         )
 
-    def _doubts(self, spec: StateSyncSpec) -> tuple[Doubt, ...] | None:
+    def _risks(self, spec: StateSyncSpec) -> tuple[Risk, ...] | None:
         """Return the outlook; it is unknown while a new master does not send yet."""
         waits = self._running and spec.tracks and self._part(spec) is not self._process.part
-        return None if waits and not self._outlook.doubts else self._outlook.doubts
+        return None if waits and not self._outlook.risks else self._outlook.risks
 
     def _from_peer(self) -> int:
         # conntrackd's counters are not enough: some entries arrive as updates, and some expire.
@@ -187,16 +193,16 @@ class ConntrackSync(Component):
             self._new_role.set()
         self._active, self._others = active, others
 
-    def _part(self, spec: StateSyncSpec) -> Part:
+    def _part(self, spec: StateSyncSpec) -> ExchangeRole:
         if self._active:
-            return Part.MASTER
-        return Part.BACKUP if spec.by_vrrp and not self._others else Part.NODE
+            return ExchangeRole.MASTER
+        return ExchangeRole.BACKUP if spec.by_vrrp and not self._others else ExchangeRole.NODE
 
-    def _is_time_for(self, part: Part, now: float) -> bool:
+    def _is_time_for(self, part: ExchangeRole, now: float) -> bool:
         """Return whether to restart conntrackd for *part*, which loses what is on its way."""
         if part is self._process.part:
             return False
-        if part is Part.BACKUP:
+        if part is ExchangeRole.BACKUP:
             busy = self._figures.unconfirmed > BACKLOG and bool(self._watch.there)
         else:
             busy = self._receiving or now - self._role_since < RESTART_DELAY
@@ -207,11 +213,11 @@ class ConntrackSync(Component):
         """Report the current state; nothing if state sync is not configured."""
         if self._spec is None:
             return
-        figures, doubts = self._figures, self._doubts(self._spec)
+        figures, risks = self._figures, self._risks(self._spec)
         self._emit(
             events.StateSyncReport(
-                keeps=_tristate(None if doubts is None else not doubts),
-                reasons=self._in_words(doubts or ()),
+                keeps=_tristate(None if risks is None else not risks),
+                reasons=self._in_words(risks or ()),
                 serves=_tristate(self._active),
                 peer=_tristate(self._watch.there),
                 entries=entries(),
@@ -232,7 +238,7 @@ class ConntrackSync(Component):
         self._emit(
             events.StateSyncTookOver(
                 self._from_peer(), self._figures.own, self._ipvs.running,
-                self._holds.begin(spec.hold, now), self._in_words(self._outlook.doubts or ()),
+                self._holds.begin(spec.hold, now), self._in_words(self._outlook.risks or ()),
             )
         )  # fmt: skip
 
@@ -259,7 +265,10 @@ class ConntrackSync(Component):
                     received = self._received
                     await self._take_figures(now)
                     await self._follow_part(self._spec, now)
-                    if self._received != received and self._part(self._spec) is not Part.BACKUP:
+                    if (
+                        self._received != received
+                        and self._part(self._spec) is not ExchangeRole.BACKUP
+                    ):
                         self._ended.due.set()
             except (OperatorError, OSError) as error:
                 self._process.lose(for_operator(error), now)
@@ -279,20 +288,18 @@ class ConntrackSync(Component):
         )
         if not self._outlook.on_poll(facts, now):
             return
-        if self._outlook.doubts:
-            self._emit(events.StateSyncCuts(self._in_words(self._outlook.doubts)))
+        if self._outlook.risks:
+            self._emit(events.StateSyncCuts(self._in_words(self._outlook.risks)))
         else:
             self._emit(events.StateSyncKeeps(self._figures.own))
 
-    def _in_words(self, doubts: Iterable[Doubt]) -> str:
-        return "; ".join(self._words(doubts))
+    def _in_words(self, risks: Iterable[Risk]) -> str:
+        return "; ".join(self._words(risks))
 
-    def _words(self, doubts: Iterable[Doubt]) -> Iterator[str]:
-        for doubt in doubts:
-            detail = {Doubt.ABSENT: self._process.reason, Doubt.UNREACHED: self._ipvs.way}.get(
-                doubt
-            )
-            yield f"{doubt}: {detail}" if detail else str(doubt)
+    def _words(self, risks: Iterable[Risk]) -> Iterator[str]:
+        for risk in risks:
+            detail = {Risk.ABSENT: self._process.reason, Risk.UNREACHED: self._ipvs.way}.get(risk)
+            yield f"{risk}: {detail}" if detail else str(risk)
 
     @override
     async def remove(self) -> None:
@@ -309,7 +316,7 @@ class ConntrackSync(Component):
     async def _come_up(self, spec: StateSyncSpec) -> None:
         self._watch = PeerWatch()
         await self._start(spec)
-        if self._process.part is Part.BACKUP:
+        if self._process.part is ExchangeRole.BACKUP:
             self._outlook.on_refill(asyncio.get_running_loop().time())
 
     async def _find_sources(self) -> bool:
@@ -331,14 +338,14 @@ class ConntrackSync(Component):
         if spec.external:
             self._process.part = part
             # Its filter is the administrator's, so it can only be made to forget.
-            if self._role_changed or (part is Part.BACKUP and self._figures.own):
+            if self._role_changed or (part is ExchangeRole.BACKUP and self._figures.own):
                 await self._register_own()
         elif self._is_time_for(part, now) or (self._reloaded and await self._find_sources()):
             await self._start(spec)
         elif self._role_changed and part is self._process.part:
             await self._register_own()
 
-        if self._process.part is not Part.BACKUP:
+        if self._process.part is not ExchangeRole.BACKUP:
             self._sentinel.remove()
         elif self._sentinel.was_flushed():
             self._outlook.on_refill(now, flushed=True)
@@ -348,16 +355,16 @@ class ConntrackSync(Component):
         """Make conntrackd take the right connections for its own, and send them to the peer."""
         self._role_changed = False
         part, control = self._process.part, self._process.control
-        if self._active is not None or part is Part.BACKUP:
+        if self._active is not None or part is ExchangeRole.BACKUP:
             # conntrackd registers the kernel's whole table as own when it starts.
             await control.query(Request.FLUSH_OWN)
-        if part is Part.MASTER:
+        if part is ExchangeRole.MASTER:
             await control.query(Request.RESYNC)
         await self._send_own()
 
     async def _send_own(self) -> None:
         part = self._process.part
-        if part is Part.MASTER or (part is Part.NODE and self._active is None):
+        if part is ExchangeRole.MASTER or (part is ExchangeRole.NODE and self._active is None):
             await self._process.control.query(Request.SEND_BULK)
 
     async def _take_figures(self, now: float) -> None:
@@ -372,7 +379,7 @@ class ConntrackSync(Component):
             self._emit(events.StateSyncPeerFound(figures.own))
             # The peer may have restarted, or have missed more than conntrackd keeps for repetition.
             await self._register_own()
-            if self._process.part is Part.BACKUP:
+            if self._process.part is ExchangeRole.BACKUP:
                 self._outlook.on_refill(now)
                 if was_silent:  # the request at the start was lost
                     await self._process.control.query(Request.PULL_FROM_PEER)

@@ -13,7 +13,7 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import Final, TypeAlias, final
 
-from lvskeeper.core.fullnat.conntrackd import Figures, Link, Part, Paths, render
+from lvskeeper.core.fullnat.conntrackd import ExchangeRole, Figures, Link, Paths, render
 from lvskeeper.daemon.runtime.backoff import Backoff
 from lvskeeper.daemon.runtime.saved_file import write_whole
 from lvskeeper.daemon.specs.director import StateSyncSpec
@@ -68,7 +68,7 @@ class ConntrackdProcess:
         self._run_dir, self._spare_dir = run_dir, spare_dir or run_dir
         self._use(run_dir)
         self.state = State.STOPPED
-        self.part: Part | None = None
+        self.part: ExchangeRole | None = None
         """For which it was started."""
         self.left_out: tuple[Address, ...] = ()
         """The addresses whose connections it does not send after the next :meth:`start`."""
@@ -98,7 +98,7 @@ class ConntrackdProcess:
         self.control = Conntrackd(Path(spec.socket)) if spec and spec.external else self._own
         self.state = State.STOPPED if spec is None else State.STARTING
 
-    async def start(self, spec: StateSyncSpec, part: Part) -> Figures:
+    async def start(self, spec: StateSyncSpec, part: ExchangeRole) -> Figures:
         """Start it, adopt it, or give it another *part*; return its first figures.
 
         Raises :class:`OperatorError`.
@@ -134,7 +134,7 @@ class ConntrackdProcess:
             if self._log.stat().st_size > LOG_LIMIT:
                 write_file(self._log, b"")
 
-    async def _start_own(self, spec: StateSyncSpec, part: Part) -> str:
+    async def _start_own(self, spec: StateSyncSpec, part: ExchangeRole) -> str:
         await self._kill_stuck()
         if self._own.process():
             if _read(self._config) == self._text(spec, part):
@@ -155,13 +155,13 @@ class ConntrackdProcess:
         kernel.lower_priority(self._child)
         return "started"
 
-    def _write_files(self, folder: Path, spec: StateSyncSpec, part: Part) -> None:
+    def _write_files(self, folder: Path, spec: StateSyncSpec, part: ExchangeRole) -> None:
         self._use(folder)
         # A killed conntrackd leaves its lock file, and no other would start.
         remove(self._paths.lock)
         write_whole(self._config, os.fsencode(self._text(spec, part)), mode=0o644)
 
-    def _text(self, spec: StateSyncSpec, part: Part) -> str:
+    def _text(self, spec: StateSyncSpec, part: ExchangeRole) -> str:
         return render(link_of(spec), self._paths, entry_limit(), part, self.left_out)
 
     async def _kill_stuck(self) -> None:

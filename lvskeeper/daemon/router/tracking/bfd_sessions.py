@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.instance import Instance
-from lvskeeper.core.vrrp.tracking.priority import FAILED, WELL, Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import FAILED, HEALTHY, Status, TrackId, TrackKind
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.ipc.bfd import (
     MasterAddress,
@@ -121,7 +121,7 @@ class BfdSessions:
         track = TrackId(TrackKind.BFD, change.name)
         ended = change.status is SessionStatus.ADMIN_DOWN
         (self.ended.add if ended else self.ended.discard)(change.name)
-        status = FAILED if change.status is SessionStatus.DOWN else WELL
+        status = FAILED if change.status is SessionStatus.DOWN else HEALTHY
         if self._statuses.get(track) != status:
             self._statuses[track] = status
             self._on_status(track, status)

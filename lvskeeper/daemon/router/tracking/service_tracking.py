@@ -15,7 +15,7 @@ from msgspec import Struct, field
 from lvskeeper.core.health.comparison import Comparison, Decision
 from lvskeeper.core.health.evidence import Evidence
 from lvskeeper.core.vrrp.states import FaultKind, State
-from lvskeeper.core.vrrp.tracking.priority import FAILED, WELL, Status, TrackId
+from lvskeeper.core.vrrp.tracking.priority import FAILED, HEALTHY, Status, TrackId
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire import service_report as wire
 from lvskeeper.core.vrrp.wire.validate import Received
@@ -41,7 +41,7 @@ class _Tracker(Struct):
     decisions: dict[str, Decision] = field(default_factory=dict)
 
     def status(self, track: TrackId) -> Status:
-        return FAILED if self.decisions.get(track.name) is Decision.PEER_BETTER else WELL
+        return FAILED if self.decisions.get(track.name) is Decision.PEER_BETTER else HEALTHY
 
 
 @final

@@ -10,7 +10,14 @@ from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.router import Router
 from lvskeeper.core.vrrp.spec import GroupSpec
 from lvskeeper.core.vrrp.states import Cause, Fault, FaultKind, Occasion, State
-from lvskeeper.core.vrrp.tracking.priority import FAILED, UNKNOWN, WELL, Track, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import (
+    FAILED,
+    HEALTHY,
+    UNKNOWN,
+    Track,
+    TrackId,
+    TrackKind,
+)
 from lvskeeper.core.vrrp.types import InstanceKey
 
 OTHER = InstanceKey("eth1", 4, 52)
@@ -141,7 +148,7 @@ def test_tracks_of_a_group_are_faults_of_all_members() -> None:
     made = Router([spec(), spec(key=OTHER)], [GroupSpec("G", (KEY, OTHER), (Track(LINK),))])
     made.start(100.0)
     assert states(made) == ["INIT", "INIT"]
-    made.on_status(LINK, WELL, 100.1)
+    made.on_status(LINK, HEALTHY, 100.1)
     assert states(made) == ["BACKUP", "BACKUP"]
     made.on_status(LINK, FAILED, 101.0)
     assert states(made) == ["FAULT", "FAULT"]
@@ -151,7 +158,7 @@ def test_weights_count_in_a_group_that_allows_them() -> None:
     made = Router(
         [spec(), spec(key=OTHER)],
         [GroupSpec("G", (KEY, OTHER), (Track(LINK, 20),), tracking_weight=True)],
-        {LINK: WELL},
+        {LINK: HEALTHY},
     )
     made.start(100.0)
     assert [made.instances[key].priority for key in (KEY, OTHER)] == [120, 120]
@@ -164,7 +171,7 @@ def test_a_member_that_waits_for_a_result_holds_the_group_back() -> None:
     run(made, 110.0)
     assert states(made) == ["BACKUP", "INIT"]
     made.on_status(SCRIPT, UNKNOWN, 110.0)
-    made.on_status(SCRIPT, WELL, 111.0)
+    made.on_status(SCRIPT, HEALTHY, 111.0)
     run(made, 115.0)
     assert states(made) == ["MASTER", "MASTER"]
 
@@ -291,7 +298,7 @@ def test_a_new_member_that_waits_for_a_result_leaves_the_masters_alone() -> None
     effects = made.reload(specs, [GroupSpec("G", (KEY, OTHER, NEW))], 104.2)
     effects += run(made, 110.0)
     assert (*states(made), made.instances[NEW].state) == ("MASTER", "MASTER", State.INIT)
-    effects += made.on_status(SCRIPT, WELL, 111.0)
+    effects += made.on_status(SCRIPT, HEALTHY, 111.0)
     effects += run(made, 115.0)
     assert made.instances[NEW].state is State.MASTER
     assert group_changes(effects) == []

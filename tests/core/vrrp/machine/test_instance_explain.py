@@ -25,18 +25,18 @@ def test_impaired() -> None:
     vi = master(spec())
     vi.on(ev.Faulted(Fault(FaultKind.DIRECTOR)), 104.0)
     assert explain(vi, 104.0) == (
-        "MASTER: priority 1 instead of 100; no other master is heard; serves only while no healthy "
-        "router does: director does not answer"
+        "MASTER: priority 1 instead of 100; no other master advertises; serves only while no "
+        "healthy router does: director does not answer"
     )
 
 
 def test_master() -> None:
     vi = master(spec())
-    assert explain(vi, 104.0) == "MASTER: priority 100; no other master is heard"
+    assert explain(vi, 104.0) == "MASTER: priority 100; no other master advertises"
     vi.on_advert(advert(50), LOW, 104.0)
     assert explain(vi, 109.0) == (
         "MASTER: priority 100; contention for 5.0 s between 192.0.2.2 (priority 100, every 1 s) "
-        "and 192.0.2.1 (priority 50, every 1 s): the latter is to yield (higher priority)"
+        "and 192.0.2.1 (priority 50, every 1 s): 192.0.2.1 should step down (higher priority)"
     )
 
 
@@ -55,7 +55,8 @@ def test_master() -> None:
 def test_backup(made: InstanceSpec, priority: int, explanation: str) -> None:
     vi = backup(made)
     assert (
-        explain(vi, 100.0) == "BACKUP: our priority is 100, no master is heard; takes over in 3.6 s"
+        explain(vi, 100.0)
+        == "BACKUP: our priority is 100, no master advertises; takes over in 3.6 s"
     )
     vi.on_advert(advert(priority), HIGH, 101.0)
     assert explain(vi, 101.5) == (
@@ -71,7 +72,7 @@ def test_a_member_of_a_sync_group_that_waits() -> None:
     vi.on_timer(at)
     vi.on_timer(at)
     assert explain(vi, at) == (
-        "BACKUP: our priority is 100, no master is heard; "
+        "BACKUP: our priority is 100, no master advertises; "
         "waits for the other members of its sync group"
     )
 

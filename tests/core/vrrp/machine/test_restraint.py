@@ -31,8 +31,8 @@ def waited(master, obstacles, restraint=None, start=0.0):
         (Master.SILENT, LACKING, 0),
         (Master.SILENT, TROUBLE, 0),
         (Master.SILENT, FULL, 0.3),
-        (Master.WELL, LACKING, CATCH_UP_TIMEOUT),
-        (Master.WELL, TROUBLE, FOR_EVER),
+        (Master.HEALTHY, LACKING, CATCH_UP_TIMEOUT),
+        (Master.HEALTHY, TROUBLE, FOR_EVER),
         (Master.ANSWERING, FULL, FOR_EVER),
     ],
 )
@@ -42,10 +42,10 @@ def test_how_long_it_waits(master, obstacles, seconds):
 
 def test_a_later_take_over_gets_the_whole_time_again():
     restraint = Restraint()
-    assert restraint.decide(Master.WELL, LACKING, 0.0)
+    assert restraint.decide(Master.HEALTHY, LACKING, 0.0)
     assert "orders" in restraint.reason(0.1)
     assert not restraint.reason(50.0)
-    assert waited(Master.WELL, LACKING, restraint, 50.0) == CATCH_UP_TIMEOUT
+    assert waited(Master.HEALTHY, LACKING, restraint, 50.0) == CATCH_UP_TIMEOUT
 
 
 def test_one_answer_among_lost_probes_is_enough():

@@ -9,8 +9,8 @@ from lvskeeper.core.vrrp.machine.router import Router
 from lvskeeper.core.vrrp.states import Fault, FaultKind, IllegalTransitionError, State
 from lvskeeper.core.vrrp.tracking.priority import (
     FAILED,
+    HEALTHY,
     UNKNOWN,
-    WELL,
     Status,
     Track,
     TrackId,
@@ -36,21 +36,21 @@ FILE = TrackId(TrackKind.FILE, "load")
 @pytest.mark.parametrize(
     ("weight", "reverse", "status", "priority", "faults"),
     [
-        (0, False, WELL, 100, 0),
+        (0, False, HEALTHY, 100, 0),
         (0, False, FAILED, 100, 1),
-        (0, True, WELL, 100, 1),
+        (0, True, HEALTHY, 100, 1),
         (0, True, FAILED, 100, 0),
-        (20, False, WELL, 120, 0),
+        (20, False, HEALTHY, 120, 0),
         (20, False, FAILED, 100, 0),
-        (20, True, WELL, 80, 0),
+        (20, True, HEALTHY, 80, 0),
         (20, True, FAILED, 100, 0),
-        (-20, False, WELL, 100, 0),
+        (-20, False, HEALTHY, 100, 0),
         (-20, False, FAILED, 80, 0),
-        (-20, True, WELL, 100, 0),
+        (-20, True, HEALTHY, 100, 0),
         (-20, True, FAILED, 120, 0),
         (20, False, UNKNOWN, 100, 0),
         (-20, False, UNKNOWN, 100, 0),
-        (253, False, WELL, 254, 0),
+        (253, False, HEALTHY, 254, 0),
         (-253, False, FAILED, 1, 0),
     ],
 )
@@ -104,7 +104,7 @@ def started(*tracks, statuses=None):
 
 @pytest.mark.parametrize(
     ("statuses", "state"),
-    [({}, State.BACKUP), ({SCRIPT: FAILED}, State.BACKUP), ({SCRIPT: WELL}, State.MASTER)],
+    [({}, State.BACKUP), ({SCRIPT: FAILED}, State.BACKUP), ({SCRIPT: HEALTHY}, State.MASTER)],
 )
 def test_a_backup_preempts_only_with_all_results(statuses, state):
     router = started(Track(SCRIPT, -20), statuses=statuses)
@@ -130,7 +130,7 @@ def test_a_tracker_that_impairs_causes_no_fault():
     router = started(Track(SCRIPT, impairs=True), statuses={SCRIPT: FAILED})
     instance = run_until(router, START + 10)
     assert (instance.state, instance.priority, instance.blocking) == (State.MASTER, 1, frozenset())
-    router.on_status(SCRIPT, WELL, START + 10)
+    router.on_status(SCRIPT, HEALTHY, START + 10)
     assert (instance.state, instance.priority) == (State.MASTER, 100)
 
 
@@ -150,8 +150,8 @@ def test_an_owner_takes_no_weights_but_has_faults() -> None:
 
 def test_the_sum_shows_its_terms() -> None:
     tracks = [Track(SCRIPT, 20), Track(LINK, -150)]
-    up = evaluate(100, tracks, {SCRIPT: WELL, LINK: WELL})
-    down = evaluate(100, tracks, {SCRIPT: WELL, LINK: FAILED})
+    up = evaluate(100, tracks, {SCRIPT: HEALTHY, LINK: HEALTHY})
+    down = evaluate(100, tracks, {SCRIPT: HEALTHY, LINK: FAILED})
     assert str(evaluate(100, (), {}).priority) == "100"
     assert str(up.priority) == "100 + 20 (script chk) = 120"
     assert str(down.priority) == (
@@ -271,15 +271,15 @@ def test_a_link_that_flaps_waits_longer_each_time() -> None:
         assert link.status == FAILED
         assert link.deadline() == inf
         link.on_link(now + 1, up=True)
-        waits.append(0.0 if link.status == WELL else link.deadline() - now - 1)
+        waits.append(0.0 if link.status == HEALTHY else link.deadline() - now - 1)
         now += 5
     assert waits == [0, 1, 2, 4, 8, 16, 32, 60, 60]
     assert link.flaps == 8
     link.on_timer(link.deadline())
-    assert link.status == WELL
+    assert link.status == HEALTHY
     link.on_link(now + 200, up=False)
     link.on_link(now + 201, up=True)
-    assert link.status == WELL
+    assert link.status == HEALTHY
 
 
 def test_a_hold_that_is_configured_counts_for_every_link() -> None:
@@ -288,11 +288,11 @@ def test_a_hold_that_is_configured_counts_for_every_link() -> None:
     link.on_timer(12.9)
     assert link.status == FAILED
     link.on_timer(13.0)
-    assert link.status == WELL
+    assert link.status == HEALTHY
     assert link.deadline() == inf
 
 
-@pytest.mark.parametrize(("count", "status"), [(0, FAILED), (1, FAILED), (2, WELL), (4, FAILED)])
+@pytest.mark.parametrize(("count", "status"), [(0, FAILED), (1, FAILED), (2, HEALTHY), (4, FAILED)])
 def test_a_quorum_of_processes(count: int, status: Status) -> None:
     assert ProcessTracker(ProcessSpec(quorum=2, quorum_max=3), count).status == status
 
@@ -300,7 +300,7 @@ def test_a_quorum_of_processes(count: int, status: Status) -> None:
 def test_process_delays() -> None:
     tracker = ProcessTracker(ProcessSpec(up_delay=2, down_delay=5), 1)
     tracker.on_count(0, 10.0)
-    assert (tracker.status, tracker.deadline()) == (WELL, 15.0)
+    assert (tracker.status, tracker.deadline()) == (HEALTHY, 15.0)
     tracker.on_count(1, 12.0)
     assert tracker.deadline() == inf
     tracker.on_count(0, 13.0)
@@ -308,7 +308,7 @@ def test_process_delays() -> None:
     assert tracker.status == FAILED
     tracker.on_count(1, 20.0)
     tracker.on_timer(22.0)
-    assert tracker.status == WELL
+    assert tracker.status == HEALTHY
 
 
 @pytest.mark.parametrize(

@@ -33,7 +33,7 @@ from lvskeeper.daemon.ipc.requests import Deny, GetSnapshot, MergeDenials
 from lvskeeper.daemon.planning.director_start import plan
 from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.kernel.ipvs.client import IpvsClient
-from lvskeeper.observe.views.director import DirectorView
+from lvskeeper.observe.views.director import IpvsProcessView
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
@@ -121,7 +121,9 @@ def director(folder):
 
 
 async def access_of(here):
-    return msgspec.json.decode((await here.question(GetSnapshot())).body, type=DirectorView).access
+    return msgspec.json.decode(
+        (await here.question(GetSnapshot())).body, type=IpvsProcessView
+    ).access
 
 
 def tables():
@@ -424,7 +426,7 @@ async def test_an_order_leaves_the_rules_of_services_in_place(clients, tmp_path)
 async def test_a_question_about_one_service_gets_only_that(tmp_path):
     async def names(name):
         body = (await here.question(GetSnapshot(virtual_server=name))).body
-        return [it.name for it in msgspec.json.decode(body, type=DirectorView).virtual_servers]
+        return [it.name for it in msgspec.json.decode(body, type=IpvsProcessView).virtual_servers]
 
     async with director(tmp_path) as here:
         await here.applied(service(""))

@@ -37,7 +37,7 @@ FULLNAT = replace(
 )
 POOL = PoolSpec("lips", (LocalAddressSpec(parse_address("10.0.0.10"), "back0"),))
 SPEC = DirectorSpec(virtual_servers=(FULLNAT,), pools=(POOL,))
-WELL = {
+HEALTHY = {
     "ipv4/vs/conntrack": 1,
     "ipv4/vs/expire_nodest_conn": 1,
     "ipv4/vs/conn_reuse_mode": 1,
@@ -53,7 +53,7 @@ class Tree:
     def __init__(self, root: Path, **values: int) -> None:
         self.root = root
         for name, value in (
-            WELL | {"ipv4/vs/" + key: each for key, each in values.items()}
+            HEALTHY | {"ipv4/vs/" + key: each for key, each in values.items()}
         ).items():
             self.write(name, value)
         self.events: list[Event] = []

@@ -532,7 +532,7 @@ async def test_tcp_options_are_read_only_if_they_are_wanted() -> None:
     loop = HealthLoop(lambda *_: None, lambda *offer: offers.append(offer[-1]), lambda _: None)
     async with serving(answer(b"HTTP/1.0 200 OK\r\n\r\n")) as port:
         for check in (replace(tcp(port), delay_loop=0.05), replace(http(port), delay_loop=0.05)):
-            loop.read_offers(wanted=False)
+            loop.read_tcp_options(wanted=False)
             server = Server(DestKey(check.address, port), 1, (check,))
             pool = Pool([server], QuorumSpec(), time.monotonic())
             pool.start()
@@ -540,7 +540,7 @@ async def test_tcp_options_are_read_only_if_they_are_wanted() -> None:
             ((_, checker),) = pool.checkers
             await until(lambda one=checker: one.last)
             assert not offers
-            loop.read_offers(wanted=True)
+            loop.read_tcp_options(wanted=True)
             await until(lambda: offers)
             offers.clear()
     await loop.close()

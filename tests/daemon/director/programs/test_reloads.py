@@ -18,7 +18,7 @@ from lvskeeper.daemon.ipc.requests import GetSnapshot
 from lvskeeper.kernel.bpf import libbpf
 from lvskeeper.kernel.bpf.fast_path import FastPathPrograms
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
-from lvskeeper.observe.views.director import DirectorView
+from lvskeeper.observe.views.director import IpvsProcessView
 
 pytestmark = [
     pytest.mark.root,
@@ -44,8 +44,8 @@ def namespace() -> Iterator[None]:
         yield
 
 
-async def view(here: Site) -> DirectorView:
-    return msgspec.json.decode((await here.question(GetSnapshot())).body, type=DirectorView)
+async def view(here: Site) -> IpvsProcessView:
+    return msgspec.json.decode((await here.question(GetSnapshot())).body, type=IpvsProcessView)
 
 
 async def problems(here: Site) -> str:

@@ -25,7 +25,7 @@ from lvskeeper.daemon.director.services.override_file import OverrideFile
 from lvskeeper.daemon.ipc.requests import GetSnapshot, ListOverrides, Override
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.conntrack.client import ConntrackClient
-from lvskeeper.observe.views.director import DirectorView, OverridesView
+from lvskeeper.observe.views.director import IpvsProcessView, OverridesView
 from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock]
@@ -108,7 +108,7 @@ async def test_a_drained_server_has_weight_0_until_its_connections_are_gone(
     kernel.active[DestKey(LOCAL, 8091)] = kernel.idle = 0
     await here.until(lambda: here.named("drain_ended"))
     assert weights(here) == {8092: 1, 8093: 1}
-    seen = msgspec.json.decode((await here.question(GetSnapshot())).body, type=DirectorView)
+    seen = msgspec.json.decode((await here.question(GetSnapshot())).body, type=IpvsProcessView)
     override = seen.virtual_servers[0].servers[0].override
     assert override is not None
     assert (override.state, override.by, override.reason) == ("drained", "root", "new\\ndisks")
@@ -171,7 +171,7 @@ async def test_templates_of_persistence_delay_a_drain_and_are_reported(
         looks = record_looks(monkeypatch)
         await here.until(lambda: len(looks) >= 8 or here.named("drain_ended"))
         assert not here.named("drain_ended")
-        seen = msgspec.json.decode((await here.question(GetSnapshot())).body, type=DirectorView)
+        seen = msgspec.json.decode((await here.question(GetSnapshot())).body, type=IpvsProcessView)
         override = seen.virtual_servers[0].servers[0].override
         assert override is not None
         assert override.templates == 9

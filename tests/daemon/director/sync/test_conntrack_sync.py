@@ -32,7 +32,7 @@ from support.waiting import LIMIT, until
 
 from lvskeeper.core.fullnat import conntrackd as pure
 from lvskeeper.core.fullnat.nft_parts import TABLE
-from lvskeeper.core.fullnat.sync_readiness import Doubt
+from lvskeeper.core.fullnat.sync_readiness import Risk
 from lvskeeper.daemon.director.sync import conntrack_sync, conntrackd_process
 from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
@@ -54,7 +54,7 @@ pytestmark = [
     pytest.mark.skipif(find_program("conntrackd") is None, reason="no conntrackd"),
 ]
 
-PATIENCE: Final = 15.0
+WAIT_TIMEOUT: Final = 15.0
 EACH: Final = 2
 MANY: Final = 10_000
 """Entries. A refresh of half as many overruns the default buffers of conntrackd."""
@@ -513,7 +513,7 @@ def test_it_reports_whether_a_fail_over_would_keep_connections(
             view = sides["a"].view
             assert (view.keeps, view.peer, view.running, view.active) == (True, True, True, None)
             assert view.age is not None
-            assert view.age < PATIENCE
+            assert view.age < WAIT_TIMEOUT
             assert view.link == f"{SYNC_DEVICE} {SYNC['a']} to {SYNC['b']}"
             (report,) = sides["a"].reported(events.StateSyncReport)
             assert (report.keeps, report.peer, report.serves) == ("yes", "yes", "unknown")
@@ -521,7 +521,7 @@ def test_it_reports_whether_a_fail_over_would_keep_connections(
             os.kill(sides["b"].process(), signal.SIGKILL)
             await until(lambda: sides["a"].reported(events.StateSyncCuts))
             (cuts,) = sides["a"].reported(events.StateSyncCuts)
-            assert sides["a"].view.doubts == (cuts.reasons,) == (Doubt.SILENT,)
+            assert sides["a"].view.doubts == (cuts.reasons,) == (Risk.SILENT,)
             assert not sides["a"].view.keeps
             sides["b"] = Side(pair, "b")
             await until(lambda: len(sides["a"].reported(events.StateSyncKeeps)) == 2)
