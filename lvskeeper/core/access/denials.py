@@ -1,8 +1,8 @@
 """What ``lvskeeper deny`` has ordered on this director and on the others.
 
-For each network the latest order holds; a shorter one for another reason is not given. An ended
-order is kept for a while, so that a node that was away does not bring an older one back. Times are
-seconds since 1970, because nodes compare them.
+For each network the latest order holds, but no order may shorten an order that has another reason.
+An ended order is kept for a while, so that a node that was away does not bring an older one back.
+Times are seconds since 1970, because nodes compare them.
 """
 
 from collections.abc import Iterable
@@ -18,7 +18,7 @@ from lvskeeper.core.access.spec import Networks
 from lvskeeper.units import escape_controls
 
 MAX_ORDERS: Final = 10_000
-"""Orders in force, and as many ended ones."""
+"""The limit for orders in force, and separately for ended orders."""
 ENDED_ORDER_TIMEOUT: Final = 30 * 86_400.0
 """Seconds for which an ended order is kept."""
 MAX_REASON: Final = 200
@@ -38,7 +38,7 @@ class Denial(Struct, frozen=True):
     """The machine on which it was given."""
     reason: str = ""
     lifted: bool = False
-    """Whether it is an ``undeny``, which has ended whatever the clocks say."""
+    """Whether it is an ``undeny``, which counts as ended regardless of any clock."""
 
     @property
     def end(self) -> float:
@@ -94,7 +94,7 @@ class Denials(Struct, frozen=True):
         return replace(order, given=known.given + 0.001)
 
     def merged(self, orders: Iterable[Denial], now: float) -> "Denials":
-        """Return these orders and the later ones of *orders*; invalid ones are left out."""
+        """Return these orders merged with *orders*: the later order wins, invalid ones drop out."""
         found = dict(self.orders)
         for denial in orders:
             known = found.get(denial.network)
@@ -138,5 +138,5 @@ def _is_network(text: str) -> bool:
 
 
 def stored(text: str) -> str:
-    """Return *text* as an order keeps it."""
+    """Return *text* as an order stores it: escaped and truncated."""
     return escape_controls(text)[:MAX_REASON]

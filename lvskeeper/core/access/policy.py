@@ -12,7 +12,7 @@ from lvskeeper.core.access.spec import Access, Cause, Networks
 from lvskeeper.core.ipvs.types import ServiceKey
 
 OTHERS: Final = "other virtual servers"
-"""Stands for all virtual servers without access rules, which refuse only after a command."""
+"""The name for all virtual servers without access rules; only ``lvskeeper deny`` affects them."""
 
 
 class Family(NamedTuple):
@@ -72,7 +72,7 @@ class Gate(Struct, frozen=True):
 
     @property
     def chain(self) -> str:
-        """The name of its first chain; it follows the rules, so that ``plan`` sees each change."""
+        """The name of its first chain, with a hash of the rules so that ``plan`` sees changes."""
         return self.named(f"gate.{sha256(str(self.access).encode()).hexdigest()[:8]}")
 
     def counter(self, cause: Cause) -> str:
@@ -91,14 +91,14 @@ class Policy(Struct, frozen=True):
     gates: tuple[Gate, ...] = ()
     """The virtual servers with access rules."""
     others: tuple[ServiceKey, ...] = ()
-    """The services of all others."""
+    """The services of the virtual servers without access rules."""
     lists: Mapping[str, Networks] = field(default_factory=dict)
     trusted: Networks = Networks()
     """The other directors, which are never refused."""
     denied: Networks = Networks()
-    """By ``lvskeeper deny``."""
+    """The networks that ``lvskeeper deny`` has denied."""
     synced: bool = False
-    """Whether conntrackd brings connections of the peer, which bypass IPVS."""
+    """Whether conntrackd copies the peer's connections here; their packets bypass IPVS."""
 
     @property
     def used(self) -> bool:

@@ -1,10 +1,10 @@
-"""The nftables table that refuses clients, and the transaction that leads to it.
+"""The nftables table that refuses clients, and the transactions that load it.
 
 A list is one hash set for each prefix length. An interval set would slow down every `nft add
 element` on the machine, because nft reads all interval sets first: a second for 100,000 networks.
 
-The name of a set follows from its content. So a change loads only new lists, and the sets in which
-the rules count stay as they are.
+The name of a set contains a hash of its content. So a change loads only new lists, and the sets in
+which the rules count stay as they are.
 """
 
 from collections import Counter
@@ -64,7 +64,7 @@ class Table:
         for gate in policy.gates:
             self._add_gate(gate)
         self._add_services("services", "", [(gate, gate.chain) for gate in policy.gates])
-        if policy.denied:  # in one place, so that an order does not change each gate
+        if policy.denied:  # checked in one place, so that an order need not change every gate
             self._add_refusal(policy.refusing[-1], Cause.COMMAND)
             refusals = [(gate, gate.counter(Cause.COMMAND)) for gate in policy.refusing]
             self._add_services("denied", _DENIED, refusals)
@@ -172,7 +172,7 @@ class Table:
             self._add_refusal(gate, cause)
 
     def _open(self, gate: Gate, family: Family) -> tuple[str, str]:
-        """Return the set of the open connections of *gate*, and how a packet names its own."""
+        """Return the set of the open connections of *gate*, and the expression for its key."""
         kind = f"{family.kind} . inet_service . {family.kind} . inet_service"
         options = f"size {MAX_OPEN}; flags dynamic,timeout"
         key = f"{family.word} saddr . th sport . {family.word} daddr . th dport"
@@ -200,7 +200,8 @@ class Table:
         if access.rate is not None:
             number, unit = access.rate
             over = f"{{ {client} limit rate over {number}/{unit} burst {number} packets }}"
-            # An element keeps its first limit, so another limit needs another set.
+            # A set element keeps the limit that it was created with, so a new limit needs a new
+            # set.
             purpose, options = f"{number}_{unit}_", f"flags dynamic,timeout; timeout 1{unit[0]}"
             rates = self._set(gate.named(f"rate_{purpose}", family), family.kind, options)
             first = "tcp flags & syn == syn " if gate.cookies else ""
@@ -219,7 +220,8 @@ class Table:
             yield f"ct state new add {counts} {{ {client} ct count over {limit} }} {refusing}"
         if _remembers(gate):
             known, key = self._open(gate, family)
-            # A saved ruleset does not load if an element has more time left than it was added with
+            # Add with the longest timeout first: a saved ruleset does not load if an element has
+            # more time left than it was added with.
             adding = f"add {known} {{ {key} {_IDLE} }} update {known}"
             if _has(gate, tcp=False):
                 yield f"meta l4proto != tcp {adding} {{ {key} {_FLOW} }}"
@@ -311,7 +313,7 @@ def full_clients(gate: Gate, clients: Iterable[Address]) -> str:
 
 
 _HANDSHAKE, _IDLE, _FLOW = "timeout 5s", "timeout 15m", "timeout 30s"
-"""When a connection without packets counts as closed: after its SYN, later, and without TCP."""
+"""The idle timeouts of a connection: during the TCP handshake, after it, and for non-TCP flows."""
 
 _DENIED: Final = "denied_"
 _MAPS: Final = {
@@ -325,7 +327,7 @@ _MAPS: Final = {
         ("any", f"inet_proto . {family.kind}", f"meta l4proto . {family.word} daddr"),
     )
 }  # fmt: skip
-"""The maps of services: the type of their keys, and how a packet gives one."""
+"""The maps of services: the type of each map's key, and the expression that computes the key."""
 
 
 def _element(key: ServiceKey) -> tuple[str, str]:

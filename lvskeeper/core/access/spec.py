@@ -11,7 +11,7 @@ from lvskeeper.units import Address
 
 FEW_LENGTHS: Final = 8
 MAX_PIECES: Final = 8192
-"""Most networks into which the networks of one prefix length are split."""
+"""The largest number of networks that splitting one prefix length may produce."""
 
 Network: TypeAlias = tuple[bytes, int]
 """The packed first address, and the prefix length."""
@@ -64,9 +64,9 @@ class Networks(Struct, frozen=True):
         return None
 
     def with_fewer_lengths(self) -> "Networks":
-        """Return the same addresses; if there are many prefix lengths, rare ones are split up.
+        """Return the same addresses with fewer prefix lengths, if there are many.
 
-        Each length costs a lookup.
+        Each length costs a lookup, so networks of a rare length are split into longer prefixes.
         """
         if len(self.parts) <= FEW_LENGTHS:
             return self
@@ -109,7 +109,7 @@ class Access(Struct, frozen=True, omit_defaults=True):
     deny: tuple[str, ...] = ()
     no_track: tuple[str, ...] = ()
     connections: int = 0
-    """Most open connections of a client; 0 for no limit."""
+    """The limit of open connections per client; 0 for no limit."""
     rate: Rate | None = None
     silent: bool = False
     """Whether refused clients get no answer."""

@@ -7,7 +7,7 @@ MIN_PACKETS: Final = 10
 COUNTING_INTERVAL: Final = 10.0
 """A wave begins with :data:`MIN_PACKETS` refused packets within so many seconds."""
 WAVE_END_DELAY: Final = 30.0
-"""Seconds with fewer, after which it has ended."""
+"""Seconds below that threshold after which a wave has ended."""
 
 
 class Began(NamedTuple):

@@ -1,4 +1,4 @@
-"""What sessions ask their surroundings to do.
+"""The effects that BFD sessions return for their caller to apply.
 
 ``key`` is the discriminator of the session on this side.
 """
@@ -18,7 +18,7 @@ class Send(NamedTuple):
 
 @final
 class Changed(NamedTuple):
-    """The session has another state."""
+    """The session has changed its state."""
 
     key: int
     old: State

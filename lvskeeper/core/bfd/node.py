@@ -37,7 +37,7 @@ class Node:
         self.dropped: Final[dict[str, int]] = {}
         """How many packets were dropped, by reason."""
         self._timers: list[tuple[float, int]] = []
-        """A heap of times and discriminators; entries that :attr:`_armed` does not have are old."""
+        """A heap of times and discriminators; an entry that is not in :attr:`_armed` is stale."""
         self._armed: dict[int, float] = {}
 
     # -- settings
@@ -66,7 +66,7 @@ class Node:
         return session
 
     def remove(self, name: str, now: float) -> None:
-        """Close a session in order; it exists until its neighbour knows."""
+        """Close a session gracefully; it exists until its neighbour confirms that or times out."""
         session = self.sessions.pop(name)
         session.close(now)
         self._arm(session)
@@ -125,7 +125,7 @@ class Node:
         return found
 
     def note_stall(self, length: float, now: float) -> None:
-        """Note that this process, and maybe the whole machine, stood still until *now*."""
+        """Note that this process, and maybe the whole machine, was stalled until *now*."""
         for session in self.by_key.values():
             session.note_stall(length, now)
 
@@ -134,7 +134,7 @@ class Node:
         return self._timers[0][0] if self._timers else inf
 
     def _find(self, received: Received, now: float) -> Session | None:
-        """Return the session of a neighbour that does not know its discriminator yet."""
+        """Return the session for a packet whose sender does not know the local discriminator."""
         for session in self.sessions.values():
             spec = session.spec
             if (

@@ -70,15 +70,15 @@ class Session:
         self.detection = 0.0
         """Seconds without a packet after which the session goes down; 0 before it is known."""
         self._current_timeout = inf
-        """The same at this moment: it is longer while the session is not up."""
+        """The detection time now in force; it is longer while the session is not up."""
         self.interval = inf
         """Seconds between two sent packets, before the jitter; infinite if none is due."""
         self.repeated: Received | None = None
-        """The last packet, if another one with the same content would change only its time."""
+        """The last packet, if a repetition of it would only update :attr:`last_received`."""
         self._expires = inf
         """Earliest time at which the neighbour can count as gone."""
         self._spared = inf
-        """The last packet before a stall of this machine; see :meth:`note_stall`."""
+        """When the last packet arrived before a stall of this machine; see :meth:`note_stall`."""
         self._spared_until = -inf
         self._closes = inf
         """When a closing session ends at the latest."""
@@ -100,8 +100,8 @@ class Session:
         """Return whether a packet with this TTL has passed at most ``max_hops`` routers.
 
         All programs send 255, except keepalived, which sends its ``ttl``. While the session is up
-        with a neighbour that sends 255, no lower value counts: so only machines on the link can
-        end the session (RFC 5881, section 5).
+        with a neighbour that sends 255, a lower TTL is rejected, so that only machines on the link
+        can end the session (RFC 5881, section 5).
         """
         hops, other = self.spec.max_hops, self.spec.other_ttl
         nearest = LOCAL_TTL - hops
@@ -152,8 +152,9 @@ class Session:
     def note_stall(self, length: float, now: float) -> None:
         """Give a silent neighbour another interval after a stall of this machine until *now*.
 
-        Its packets may still wait in this machine, or it stood still too, on the same host. This
-        happens once in a silence, so that a busy machine still notices a failure.
+        The neighbour's packets may still be queued here, or the neighbour runs on the same host and
+        was stalled too. Each silence is extended only once, so that a busy machine still notices a
+        failure.
         """
         if self.remote is None or now < self.last_received + self._current_timeout:
             return
@@ -162,9 +163,10 @@ class Session:
             self._spared, self._spared_until = self.last_received, now + interval
 
     def configure(self, spec: SessionSpec, now: float) -> None:
-        """Change the intervals, the multiplier or who begins; the session stays up."""
+        """Change the intervals, the multiplier or the passive mode; the session stays up."""
         if self.spec.passive and not spec.passive and self.state is State.DOWN:
-            # The neighbour's session has ended, and it would drop packets for that one.
+            # The neighbour's old session has ended, so it would drop packets with that
+            # discriminator.
             self.remote = self.repeated = None
             self._expires = inf
         self.spec = spec
@@ -277,7 +279,7 @@ class Session:
     def _jittered(self) -> float:
         """Return the interval less 10 to 25 %, so that a slightly late packet is in time.
 
-        With multiplier 1 a single late packet ends the session, so it is at least 15 %.
+        With multiplier 1 a single late packet ends the session, so the reduction is at least 15 %.
         """
         longest = 0.9 if self.spec.multiplier > 1 else 0.85
         return self.interval * (longest - (longest - 0.75) * self._chance())

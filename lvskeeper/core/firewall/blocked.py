@@ -36,7 +36,7 @@ _EFFECTS: Final = {
     Direction.REPLY: "drops the replies",
 }
 _AFTER_SYN: Final = "drops the TCP requests after their SYN"
-"""Connection tracking sees no reply of DR and TUN, and cannot skip packets by their later mark."""
+"""Conntrack sees no replies with DR and TUN, and cannot skip packets by a mark set later."""
 _BY_ADDRESS: Final = "(give the virtual server an address and a port instead of the fwmark)"
 _OFFLOADS: Final = "sends replies with the real server's address"
 """A flowtable bypasses IPVS, which would translate the source address."""
@@ -83,7 +83,7 @@ class _Obstacle(Struct, frozen=True):
 
 @final
 class _Examiner:
-    """Finds obstacles; most services differ only in fields that no rule names."""
+    """Finds obstacles, and caches them: most services differ only in fields that no rule tests."""
 
     def __init__(self, tables: Sequence[FirewallTable], clients: frozenset[str]) -> None:
         self._tables = tables
@@ -98,7 +98,7 @@ class _Examiner:
         self._targets: dict[Family, list[tuple[object, Elements]]] = {
             family: [] for family in Family
         }
-        """What rules compare virtual addresses with."""
+        """The values that rules compare the destination address with."""
         names: set[str] = set()
         for table, statement in statements:
             match = statement.get("match", {"left": None})

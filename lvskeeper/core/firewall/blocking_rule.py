@@ -5,7 +5,7 @@ from typing import Final, final
 from msgspec import Struct
 
 SHOWN: Final = 3
-"""Most services that a sentence names."""
+"""The largest number of services that a message names."""
 
 
 @final
@@ -19,7 +19,7 @@ class BlockingRule(Struct, frozen=True):
     rule: str
     """The rule in the words of nft or iptables; ``policy drop`` for the policy."""
     effect: str
-    """What it does, in words that follow "it" and precede "of" and the services."""
+    """What it does, as in the message "RULE EFFECT of SERVICES": ``drops the replies``."""
     services: tuple[str, ...]
     command: str
     """The program's own command that repairs it."""

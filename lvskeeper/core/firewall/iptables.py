@@ -1,6 +1,6 @@
 """Reads ``iptables-save``: nft lists only the names of most matches that iptables makes.
 
-The rules get the form that nft's JSON would have. A match that is not known here may be true.
+The rules get the form that nft's JSON would have. An unknown match counts as possibly true.
 """
 
 import shlex
@@ -46,7 +46,7 @@ def uses_iptables(table: FirewallTable) -> bool:
 def with_iptables(
     tables: Iterable[FirewallTable], saved: Iterable[FirewallTable]
 ) -> tuple[FirewallTable, ...]:
-    """Return *tables* with the complete rules of *saved* in place of the same tables."""
+    """Return *tables*, with each replaced by its complete version in *saved*, if there is one."""
     complete = {(table.family, table.name): table for table in saved}
     return tuple(complete.get((table.family, table.name), table) for table in tables)
 

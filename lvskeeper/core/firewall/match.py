@@ -37,7 +37,7 @@ def matches(expression: Mapping[str, Any], packet: Packet, elements: Elements) -
 
 
 def field_name(left: Any) -> str:
-    """Return the name of a field in :data:`Packet`; empty for what it never has."""
+    """Return the name of the field *left* in a :data:`Packet`; empty for an unsupported field."""
     match left:
         case {"payload": {"protocol": str(header), "field": str(name)}}:
             ported = header in _PORTED and name in {"sport", "dport"}

@@ -66,7 +66,7 @@ def packets_of(
     if key.port:
         request["th dport"] = _one(key.port)
     if path.proxied:
-        # Conntrack does not see the SYN, and takes the ACK for the begin of the connection.
+        # Conntrack does not see the SYN, and treats the ACK as the start of the connection.
         yield Direction.REQUEST, {**request, **_state("untracked", "syn")}
         yield Direction.REQUEST, {**request, **_state("new", "ack")}
     else:
@@ -118,7 +118,7 @@ def _request_state(path: ServicePath) -> str:
 def _reply_state(path: ServicePath) -> str:
     if path.tracked:
         return "established"
-    # Without an entry, a SYN-ACK belongs to nothing, and a datagram begins a connection.
+    # Without a conntrack entry, a SYN-ACK is invalid, and a datagram begins a connection.
     return "invalid" if path.service.protocol is Protocol.TCP else "new"
 
 

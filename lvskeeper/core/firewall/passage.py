@@ -21,11 +21,11 @@ _ELSEWHERE: Final = frozenset({"queue", "synproxy", "tproxy", "dnat", "snat", "m
 
 @final
 class Stop(Struct, frozen=True):
-    """Where packets end: at a rule of a chain, or at the policy of a base chain."""
+    """Where packets are dropped: at a rule of a chain, or by the policy of a base chain."""
 
     table: FirewallTable
     base: FirewallChain
-    """The base chain, where an additional rule is evaluated before."""
+    """The base chain; a rule inserted there is evaluated before the rule that drops."""
     chain: FirewallChain
     rule: FirewallRule | None = None
     """``None`` for the policy."""
@@ -42,7 +42,7 @@ class Passage(Struct):
     continues: bool = False
     """Whether they may leave the chain without a verdict."""
     stop: Stop | None = None
-    """The last place that may end them."""
+    """The last place that may drop them."""
     offloaded: Stop | None = None
     """The rule that hands their connection to a flowtable, for certain."""
 
@@ -56,7 +56,7 @@ def pass_table(table: FirewallTable, hooks: Iterable[str], packet: Packet) -> It
 
 @final
 class _Walk:
-    """One way through a base chain and the chains that it uses."""
+    """One traversal of a base chain and the chains that it jumps to."""
 
     def __init__(self, table: FirewallTable, base: FirewallChain, packet: Packet) -> None:
         self._table: Final = table
@@ -113,7 +113,7 @@ class _Walk:
         return False
 
     def _verdicts(self, kind: str, body: Any) -> tuple[list[Mapping[str, Any]], bool]:
-        """Return the possible verdicts of a statement, and whether there is one in any case."""
+        """Return the possible verdicts of a statement, and whether one of them always applies."""
         if kind == "vmap":
             return self._map_value(body)
         if kind == "xt":

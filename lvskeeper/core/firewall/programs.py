@@ -96,7 +96,7 @@ def command_for(
     """
     reply = traffic.direction is Direction.REPLY
     if reply and not traffic.tracked and program is Program.FIREWALLD:
-        # It drops what connection tracking calls invalid before any rule of a zone.
+        # firewalld drops packets with conntrack state invalid before any rule of a zone.
         return TRACK
     match program:
         case Program.FIREWALLD:

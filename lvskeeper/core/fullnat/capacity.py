@@ -1,4 +1,4 @@
-"""How many connections the pools of LIPs have room for, and when a pool or conntrack fills up.
+"""The capacity of the pools of LIPs, and the detection of a full pool or conntrack table.
 
 A LIP holds as many connections to one real server's address and port as it has source ports. When
 they run out, the kernel drops new connections silently. So the :class:`ExhaustionDetector` reports
@@ -32,7 +32,7 @@ Both keep a TCP connection for about as long in each state. UDP is left out, bec
 far longer.
 """
 MIN_LOST: Final = 8
-"""TCP connections. With fewer, no loss is reported."""
+"""With fewer TCP connections than this, no loss is reported."""
 
 QUIET_POLLS: Final = 6
 """Polls without a failure after which an exhaustion is over."""
@@ -40,13 +40,13 @@ QUIET_POLLS: Final = 6
 TRIES: Final = 10_000
 """Ports that a FULLNAT kernel tries for a connection (``fullnat_lport_tries``).
 
-A connection that finds no port therefore adds as many conflicts.
+A connection that finds no port therefore adds this number to the kernel's count of conflicts.
 """
 
 ENTRY_SIZE: Final = 400
 """Bytes. Size of a conntrack entry with translation, and of its share of the hash table."""
 MEMORY_PART: Final = 8
-"""Conntrack may use one part in so many of the memory."""
+"""Conntrack may use the machine's memory divided by this number."""
 
 
 @final
@@ -130,7 +130,7 @@ def conntrack_limit(rooms: Iterable[Room], memory: int) -> int:
     """Return the ``nf_conntrack_max`` that *rooms* need, within *memory* bytes; 0 without rooms.
 
     Connections of all pools share the table. The kernel allocates an entry only when it is used, so
-    the memory limit only prevents that a flood takes all memory.
+    the memory limit only keeps a flood from taking all memory.
     """
     wanted = sum(room.total for room in rooms)
     return min(wanted, memory // MEMORY_PART // ENTRY_SIZE)
@@ -191,7 +191,7 @@ class PoolTurned(Struct, frozen=True):
     use: PoolUse
     before: State
     failures: int
-    """Failures since the last poll; at the end of an exhaustion, all of it."""
+    """Failures since the last poll; at the end of an exhaustion, the total during it."""
 
 
 @final
@@ -229,7 +229,8 @@ class _Gauge:
     def on_poll(self, share: float, failures: int, *, certain: bool = False) -> bool:
         """Process the result of a poll; return whether the state has changed.
 
-        While there is room, *failures* may have another cause, unless *certain*.
+        Unless *certain*, *failures* are ignored while there is room, because they may have another
+        cause.
         """
         before = self.state
         if before is not State.EXHAUSTED:
@@ -314,7 +315,8 @@ class ExhaustionDetector:
     ) -> Iterator[ConntrackLost]:
         """Yield a loss once, until most connections are tracked again.
 
-        Connections from a peer do not count, nor does the take-over from it.
+        No loss is reported while IPVS has connections of a peer (*synced*), nor after the take-over
+        from that peer.
         """
         if conntrack is None:
             return

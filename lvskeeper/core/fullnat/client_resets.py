@@ -1,9 +1,9 @@
 """``on_server_down reset``: ends the TCP connections of clients whose real server has failed.
 
 With NAT and FULLNAT, nftables answers the next packet of such a client with RST: conntrack knows
-the server. With DR and TUN the kernel does so, once IPVS has forgotten the connection.
-An idle client sends nothing. So it gets two acknowledgements with impossible numbers in the name
-of the virtual server, and answers one of them (RFC 9293, 3.10.7.4).
+the server. With DR and TUN the kernel sends the RST, once IPVS has forgotten the connection. An
+idle client sends nothing. So it is sent two ACKs with impossible sequence numbers from the virtual
+server's address, and answers one of them (RFC 9293, 3.10.7.4).
 """
 
 from collections.abc import Collection, Iterable

@@ -7,11 +7,12 @@ Why this configuration (tests/bench/state_sync.py measures the modes):
 - ``DisableExternalCache`` writes entries straight into the peer's kernel. So a take-over needs no
   commit, which takes 20 us per entry while clients wait, and a restarted conntrackd loses nothing.
 - Only four TCP states are sent: the steps between them cost half of the CPU on the active director.
-- A backup's conntrackd accepts no event of its kernel. Otherwise it would take a copy for its own
-  at its start, after an overrun, and with any update; the copy's end would then delete the
-  master's entry. conntrackd cannot change its filter, so it is restarted when the role changes.
-- Only a master compares its cache with the kernel's table after an overrun, because that also
-  takes the copies of other nodes for its own.
+- A backup's conntrackd accepts no event of its kernel. Otherwise it would mistake a copied entry
+  for its own at its start, after an overrun, and with any update; when the copy ended, it would
+  delete the master's entry. conntrackd cannot change its filter, so it is restarted when the role
+  changes.
+- Only a master compares its cache with the kernel's table after an overrun, because this resync
+  also treats entries copied from other nodes as its own.
 - ``CommitTimeout`` must not be set: entries would travel without a timeout.
 
 The formats are from conntrack-tools 1.4.7: conntrackd.conf(5), and the output of ``conntrackd -s``.
@@ -29,7 +30,7 @@ from lvskeeper.units import Address, format_address
 
 DEFAULT_PORT: Final = 3780
 RESEND_QUEUE: Final = 131_072
-"""Fewest messages that are kept until the peer has confirmed them: conntrackd's default."""
+"""The smallest queue for messages that the peer has not confirmed: conntrackd's default."""
 SOCKET_BUFFER: Final = 32 << 20
 """Bytes. A refresh comes faster than the peer's kernel takes it; this holds 300,000 entries."""
 NETLINK_BUFFER, NETLINK_BUFFER_LIMIT = 32 << 20, 128 << 20
@@ -43,7 +44,7 @@ MIN_REFRESH_INTERVAL: Final = 15.0
 ENTRY_COST: Final = 25e-6
 """Seconds. Measured CPU time of a refresh per entry, on both sides together."""
 REFRESH_SHARE: Final = 0.05
-"""Most of one core that refreshes may use."""
+"""The largest share of one core that refreshes may use."""
 
 _LOOPBACK: Final = {4: "127.0.0.1", 16: "::1"}
 
@@ -57,7 +58,7 @@ class ExchangeRole(Enum):
     MASTER = "master"
     """All connections in its kernel are its own."""
     NODE = "node"
-    """It serves beside others, and only the connections that pass it are its own."""
+    """It is a cluster node: only the connections that pass through it are its own."""
 
 
 @final
@@ -87,7 +88,7 @@ class Paths(Struct, frozen=True):
 
     @property
     def for_file(self) -> "Paths":
-        """As the file has them, which knows no quotes: conntrackd runs in their directory."""
+        """The paths for conntrackd.conf, which has no quoting; conntrackd runs in their folder."""
         if takes_path(self.lock) and takes_path(self.socket):
             return self
         return Paths(*(f"/proc/self/cwd/{path.rpartition('/')[2]}" for path in astuple(self)))

@@ -9,19 +9,19 @@ RAW_CHAIN: Final = "cookie_raw"
 
 _FLAGS: Final = "tcp flags & (fin | syn | rst | ack)"
 _NO_HANDSHAKE: Final = "tcp flags & (fin | rst | psh | ack) != ack"
-"""Neither a SYN-ACK nor a bare ACK."""
+"""Matches a segment that is neither a SYN-ACK nor a bare ACK."""
 _MAX_ACK_SIZE: Final = 100
 """Bytes of an IPv6 packet with the longest TCP header, and no data."""
 _FAMILIES: Final = (("ip", "4"), ("ip6", "6"))
 
 
 def _unless(match: str) -> Rule:
-    """Return a rule for the packets that need no other rule of the chain."""
+    """Return a rule that accepts packets with *match*, so that they skip the rest of the chain."""
     return Rule(f"{match} accept", ("accept",))
 
 
 def _key_and_suffix(family: Family, *, every_port: bool) -> tuple[str, str]:
-    """Return how a packet names its service, and how the names of the sets with such keys end."""
+    """Return the expression for a packet's service, and the name suffix of sets with that key."""
     address = "ip daddr" if family is Family.INET else "ip6 daddr"
     if every_port:
         return address, f"any{family_digit(family)}"
@@ -104,8 +104,9 @@ def _resetting_stale(family: str, digit: str) -> Rule:
 
 
 def lasting_chains(*, modern: bool) -> tuple[Chain, ...]:
-    """Return the chains that all services share; without *modern*, what Linux 5.3 can do."""
-    # Conntrack takes a client's ACK for the begin of a connection, so `new` ones get cookies too.
+    """Return the chains that all services share; without *modern*, only what Linux 5.3 supports."""
+    # Conntrack treats a client's ACK as the start of a connection, so `new` packets go to the
+    # cookie chains too.
     arriving = (
         _unless("ct state established,related"),
         *(rule for names in _FAMILIES for rule in _answered(*names)),

@@ -10,7 +10,7 @@ from typing import Final, final
 from msgspec import Struct, field
 
 MAX_POLL_INTERVAL: Final = 60.0
-"""Seconds. After a longer gap between two polls, a rate would not describe the present."""
+"""Seconds. After a longer gap between two polls, a rate would be out of date."""
 
 _SYNPROXY_FIRST: Final = "entries"
 _WRAP: Final = 1 << 32
@@ -68,7 +68,7 @@ def snapshot(values: Mapping[str, int], now: float, before: Snapshot | None = No
 def growth(before: int, after: int) -> int:
     """Return the growth of a counter, which may have wrapped at 32 bits or restarted at 0.
 
-    A counter that is a little lower has wrapped. If it is far lower, it has restarted.
+    A lower value counts as a wrap if that implies a growth below 2**31, and otherwise as a restart.
     """
     if after >= before:
         return after - before

@@ -40,7 +40,7 @@ HOOK_PRIORITY: Final = INPUT_PRIORITY + 1
 """After the SYN cookies.
 
 A client's ACK to a proxied service has no connection yet, so the check of its cookie must see it
-first. The packets that it passes on are stray.
+first. The packets that fail this check are stray.
 """
 
 FRAGMENT_PRIORITY: Final = -450

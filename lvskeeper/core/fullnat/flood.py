@@ -17,7 +17,7 @@ FLOOD_RATIO: Final = 2.0
 """SYNs without a handshake for each completed one. From this ratio on it may be a flood."""
 
 CALM_SHARE: Final = 0.5
-"""Share of both limits below which the flood has paused; above it, it goes on."""
+"""A flood has paused when it falls below this share of either limit."""
 
 FLOOD_START_DELAY: Final = 3.0
 """Seconds. A flood must last this long before it is reported."""
@@ -26,7 +26,7 @@ FLOOD_END_DELAY: Final = 15.0
 """Seconds of pause after which a flood is over; floods come in waves."""
 
 MAX_POLL_INTERVAL: Final = 60.0
-"""Seconds. After a longer gap between two polls, the first one is ignored."""
+"""Seconds. After a longer gap between two polls, the growth between them is ignored."""
 
 
 @final
@@ -78,7 +78,7 @@ class FloodWatch:
     """Detects floods from the growth of two counters. Works best with a poll per second."""
 
     bound: float = FLOOD_RATE
-    """SYNs per second without a handshake from which it may be a flood."""
+    """The rate of SYNs without a handshake, per second, at which a flood may begin."""
     _before: float | None = field(default=None, init=False)
     _burst: _Burst | None = field(default=None, init=False)
 

@@ -1,9 +1,9 @@
 """Proves that connections pass the eBPF programs of ``proxy_protocol`` and ``toa``.
 
 The programs stamp a server's SYN-ACK if they have also handled its SYN. nftables sees each SYN-ACK,
-whatever way it took, and counts those with and without a stamp. Only real servers send such
-packets, so neither a flood nor a dead server looks like a failure. Nor does a client that
-reuses its port: a SYN-ACK for its earlier SYN has a stamp of its own.
+whatever path it took, and counts those with and without a stamp. Only real servers send such
+packets, so neither a flood nor a dead server looks like a failure. Nor does a client that reuses
+its port: a SYN-ACK for its earlier SYN has a stamp of its own.
 """
 
 from collections.abc import Collection, Mapping
@@ -17,18 +17,21 @@ from lvskeeper.kernel_names import numbered
 from lvskeeper.units import format_address
 
 FAMILIES: Final = {4: ("ip", "ipv4_addr"), 16: ("ip6", "ipv6_addr")}
-"""By the length of an address, with which the names of the sets end."""
+"""nft's words by the length of an address; the names of the sets end with that length."""
 FAILED, PASSED = "failed", "passed"
 """The sets that count by server."""
 
 MIN_SHARE: Final = 0.02
-"""Of a server's handshakes. A client can cause fewer failures of ``toa`` with its own packets."""
+"""The share of a server's handshakes that must fail for a poll to count as failed.
+
+A client can cause a smaller share of ``toa`` failures with its own packets.
+"""
 CONFIRMATION_TIMEOUT: Final = 60.0
 """Seconds in which a second poll must find failures: a repair may have caused the first ones."""
 RECOVERY_DELAY: Final = 3.0
-"""Seconds without a failure, after which a good handshake ends the verdict."""
+"""Seconds without a failure, after which a good handshake clears the server."""
 VERDICT_TIMEOUT: Final = 300.0
-"""Seconds for which the verdict holds without clients, as on a director that has handed over."""
+"""Seconds for which a server stays reported without clients, as after a hand-over."""
 
 # As in bpf/passes.h
 _STAMPED: Final = "4c53"
@@ -49,9 +52,9 @@ OF_TOA: Final = Proof("lvskeeper_toa", _HAS_TOA, refuses=False)
 
 
 def table_text(proof: Proof, servers: Mapping[DestKey, bool]) -> str:
-    """Return the table for the true *servers*; port 0 stands for all ports without an entry."""
+    """Return the table for the *servers* mapped to true; port 0 means all ports not listed."""
     lines = [line for size in FAMILIES for line in _of_family(proof, servers, size)]
-    # A server on this machine answers at `output`. Both come after conntrack, and before NAT.
+    # A server on this machine answers at `output`. Both chains run after conntrack and before NAT.
     hooks = ("prerouting", "output") if proof.refuses else ("prerouting",)
     lines += (
         f"chain {hook} {{ type filter hook {hook} priority -150; policy accept;"
@@ -67,7 +70,7 @@ def _of_family(proof: Proof, servers: Mapping[DestKey, bool], size: int) -> list
     pair, server = f"{kind} . inet_service", f"{family} saddr . tcp sport"
     own = {key: wanted for key, wanted in servers.items() if len(key.address) == size}
     counting = "size 131072; flags dynamic,timeout; timeout 1m;"
-    # Checks, and others who ask the server itself, need no stamp
+    # Checks and other direct connections to the real server need no stamp.
     to_service = f"meta l4proto tcp ct original {family} daddr"
     finding = [
         *([] if proof.refuses else ["ct status & snat == 0 accept"]),
@@ -117,14 +120,14 @@ class _Suspect(Struct):
 
 @final
 class Bypasses:
-    """Decides from the counters which servers' connections miss the programs."""
+    """Decides from the counters which servers' connections bypass the eBPF programs."""
 
     def __init__(self) -> None:
         self._suspects: dict[DestKey, _Suspect] = {}
 
     @property
     def servers(self) -> frozenset[DestKey]:
-        """The verdict."""
+        """The servers whose connections are confirmed to bypass the programs."""
         return frozenset(key for key, suspect in self._suspects.items() if suspect.confirmed)
 
     def on_counts(
@@ -146,7 +149,7 @@ class Bypasses:
                     del self._suspects[key]
 
     def on_repair(self) -> None:
-        """Forget the verdict, because the way has changed."""
+        """Clear all servers, because a repair has changed the path of their packets."""
         for suspect in self._suspects.values():
             suspect.confirmed, suspect.failed_at = False, -inf
 

@@ -36,7 +36,7 @@ FELLOW_MACS: Final = "fellow_mac"
 """The MAC addresses of other real servers; see :mod:`lvskeeper.core.fullnat.shared_machine`."""
 
 SYN_DEVICES: Final = "syn_devices"
-"""The devices at which SYNs have got cookies lately."""
+"""The set of the devices on which SYNs were recently answered with cookies."""
 
 FLOOD_TIMEOUT: Final = 10
 """Seconds for which a service gets cookies after it was last above its rate of SYNs."""
@@ -60,12 +60,12 @@ class Shape(Enum):
     ENDPOINT = "inet_proto . {address} . inet_service"
     EVERY_PORT = "inet_proto . {address}"
     PORT = "{address} . inet_service"
-    """For one protocol only, like the next one."""
+    """For one protocol only, like ``ADDRESS``."""
     ADDRESS = "{address}"
     FAMILY = "nf_proto"
     MAC = "ether_addr"
     DEVICE = "ifname"
-    """Not its index: a saved ruleset would not load while the device is missing."""
+    """The device's name: with its index, a saved ruleset would not load while it is missing."""
     CONNECTION = "{address} . inet_service . {address} . inet_service"
 
 

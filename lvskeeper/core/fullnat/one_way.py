@@ -1,7 +1,8 @@
 """Keeps services whose replies do not pass the director (DR, TUN) out of connection tracking.
 
 With ``net.ipv4.vs.conntrack`` 1, which FULLNAT needs, conntrack remembers the SYN of their clients.
-It never sees a reply, so it takes the rest of the connection for invalid. Most firewalls drop that.
+It never sees a reply, so it marks the rest of the connection as invalid. Most firewalls drop
+invalid packets.
 
 Services with a firewall mark are left out: packets get their mark after conntrack has seen them.
 """
@@ -32,7 +33,7 @@ class OneWay(Struct, frozen=True):
 
     @classmethod
     def of(cls, one_way: Collection[ServiceKey], others: Collection[ServiceKey]) -> Self:
-        """Return it for the services *one_way*; conntrack must see the packets of *others*."""
+        """Return the exemptions for *one_way*; conntrack must still see packets of *others*."""
         needed = {every_port(key) for key in others}
         return cls(
             frozenset(

@@ -247,7 +247,7 @@ def changes(old: Ruleset, new: Ruleset) -> str:
 def serving_changes(old: Cookies, new: Cookies) -> str:
     """Return the transaction between two values that differ only in ``serverless``.
 
-    Services that stay as they are cost nothing, however many there are.
+    The cost does not depend on the number of unchanged services.
     """
     moved = old.serverless ^ new.serverless
     return _turn(dict(old.elements_of(moved)), dict(new.elements_of(moved)))
@@ -320,9 +320,10 @@ _POSTROUTING: Final = Chain(
 _POSTROUTING_DIRECT: Final = replace(
     _POSTROUTING, rules=(Rule("fib daddr type local accept", ("accept",)), *_POSTROUTING.rules)
 )
-# The eBPF programs of TOA do the same at the other side. This is also there without them, and for
-# what they do not read: IPv6 packets with extension headers, and fragments. `reset` removes one
-# option, and only an attacker sends several.
+# Removes the TOA options that clients send. The eBPF programs of TOA also remove them, on the side
+# of the real servers. This chain works without these programs, and covers what they do not parse:
+# IPv6 packets with extension headers, and fragments. `reset` removes one option; a packet with
+# several comes from an attacker and is dropped.
 _DISARM: Final = Chain(
     "toa",
     (

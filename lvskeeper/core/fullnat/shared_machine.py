@@ -34,7 +34,7 @@ class SharedMachine(Struct, frozen=True):
 
     services: frozenset[ServiceKey] = frozenset()
     fellows: frozenset[Address] = frozenset()
-    """Their other real servers; one of them may be the active director."""
+    """The other real servers of these services; one of them may be the active director."""
 
     @property
     def used(self) -> bool:
@@ -63,7 +63,7 @@ class SharedMachine(Struct, frozen=True):
 
 
 def _learn(family: str, digit: str) -> Rule:
-    # Answers to health checks and adverts keep the elements there.
+    # Answers to health checks, and adverts, refresh the MAC addresses before they expire.
     text = f"{family} saddr @fellow{digit} update @{FELLOW_MACS} {{ ether saddr }}"
     return Rule(text, (f"@fellow{digit}", f"@{FELLOW_MACS}"))
 

@@ -9,7 +9,7 @@ from msgspec import Struct
 from lvskeeper.core.fullnat.conntrackd import Figures
 
 BACKLOG: Final = 10_000
-"""Unconfirmed messages that are too many: some seconds of a busy director."""
+"""The number of unconfirmed messages above which the peer is behind: some seconds under load."""
 FAILURE_TIMEOUT: Final = 60.0
 """Seconds for which a failure counts.
 
@@ -17,9 +17,9 @@ After 30 seconds conntrackd compares its table with the kernel's, and a refresh 
 the peer again.
 """
 STALL_INTERVAL: Final = 4.0
-"""Seconds. The peer confirms nothing if the unconfirmed messages grow in two such spans."""
+"""Seconds. The peer counts as stalled if unconfirmed messages grow in two such spans in a row."""
 WINDOW: Final = 300
-"""Messages after which a peer confirms; earlier only if it has sent nothing for a second."""
+"""A peer confirms after this many messages; earlier only if it has sent nothing for a second."""
 REFRESH_TIMEOUT: Final = 5.0
 """Seconds that a refresh may take, besides :data:`PER_ENTRY_TIMEOUT` for each entry."""
 PER_ENTRY_TIMEOUT: Final = 200e-6
@@ -65,7 +65,7 @@ class Facts(Struct, frozen=True):
     direct: bool | None = True
     """Whether the peer's IPVS gets the connections through DR and TUN; ``None`` while unknown."""
     entries: int = 0
-    """In the kernel's table."""
+    """The number of entries in the kernel's conntrack table."""
 
 
 class _Mark(NamedTuple):
@@ -77,7 +77,7 @@ class _Mark(NamedTuple):
 
 @final
 class Outlook:
-    """Judges one poll after the other."""
+    """Derives the risks of a fail-over from successive polls."""
 
     def __init__(self) -> None:
         self._before: Figures | None = None
@@ -156,7 +156,7 @@ class Outlook:
         if self._refill is None:
             return
         since, entries = self._refill
-        # New clients let the table grow too, but far more slowly than a refill does.
+        # New clients make the table grow too, but far more slowly than a refill does.
         if not facts.peer or entries is None or facts.entries - entries > max(500, entries // 20):
             self._refill = _Mark(now, facts.entries)
         elif now - since >= REFILL_END_DELAY:

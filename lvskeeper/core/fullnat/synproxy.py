@@ -106,7 +106,7 @@ class SynProxy(Struct, frozen=True, order=True):
 
 @final
 class Floods(Struct, frozen=True):
-    """What the rules have noted; the numbers are the seconds until they forget a service."""
+    """The state of the dynamic sets; the numbers are the seconds until a service expires."""
 
     flooded: Mapping[ServiceKey, float] = field(default_factory=dict)
     """Services that were above their rate."""
@@ -116,13 +116,14 @@ class Floods(Struct, frozen=True):
     """Indices of the devices at which SYNs got cookies."""
 
     def commands(self) -> str:
-        """Return what a new table needs, so that cookies go on and stay valid."""
+        """Return the commands that copy this state to a new table, so that cookies stay valid."""
         lines = []
         sets = ("syn_flood", self.flooded, FLOOD_TIMEOUT), ("syn_sent", self.sent, COOKIE_TIMEOUT)
         for prefix, services, life in sets:
             for key, seconds in services.items():
                 name = f"{prefix}_{'port' if key.port else 'any'}{family_digit(key.family)}"
-                # Rules renew it for the whole life; with less, a saved ruleset would not load
+                # Rules renew an element to the full timeout. With a shorter `timeout` here, a saved
+                # ruleset would not load.
                 times = f"timeout {life}s expires {min(int(seconds) + 1, life)}s"
                 element = f"{CONTAINERS[name].element(key)} {times}"
                 lines.append(f"add element {FAMILY} {numbered(TABLE)} {name} {{ {element} }}\n")
@@ -151,8 +152,8 @@ class Cookies(Struct, frozen=True):
     """Whether to remove the timestamp from the ACK that ends the handshake with a real server.
 
     The kernel writes a wrong echo into it. Linux 6.15 and newer drop such an ACK. A protocol in
-    which the server speaks first would then start a second late. Kernels that cannot remove it
-    also do without the reset of a server's old connection.
+    which the server speaks first would then start a second late. On kernels that cannot remove the
+    option, the rules also do not reset a server's stale connection.
     """
     in_flood: bool = False
     """Whether a service with a rate sends cookies at present."""
@@ -191,7 +192,7 @@ class Cookies(Struct, frozen=True):
         return (_KEEP, *answering, *cookie_rules.lasting_chains(modern=self.strip), *sending)
 
     def changes_rates(self, new: "Cookies") -> bool:
-        """Return whether a service has another rate in *new*; its element keeps the first one."""
+        """Return whether a service has another rate in *new*; a set element keeps its old rate."""
         return any(
             proxy.above != new.proxied.get(key, proxy).above
             for key, proxy in self.proxied.items()
@@ -220,7 +221,7 @@ class Cookies(Struct, frozen=True):
 
 
 _KEEP: Final = Chain("cookie_keep", (SynProxy(MSS[Family.INET]).statement(),))
-"""No packet passes it: any `synproxy` statement keeps the kernel's hooks, of both families."""
+"""No packet passes this chain: its `synproxy` statement keeps the hooks of both families loaded."""
 
 
 def exempt(

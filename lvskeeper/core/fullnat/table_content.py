@@ -60,7 +60,7 @@ class Content(Struct, frozen=True):
 
 
 def slot_of(key: ServiceKey) -> Slot:
-    """Return the place of FULLNAT's verdict on the service *key*."""
+    """Return the slot of the service *key* in FULLNAT's verdict maps."""
     kind = "mark" if key.fwmark else "port" if key.port else "any"
     return Slot(kind + family_digit(key.family), key)
 

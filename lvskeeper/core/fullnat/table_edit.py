@@ -1,7 +1,7 @@
 """FULLNAT and SYN cookies of single services, read from lvskeeper's table and written to it.
 
 ``lvskeeper ipvs`` changes one service at a time and has no configuration: the table in the kernel
-is its only memory. So each service has a pool of its own, whose name contains the service.
+is its only state. So each service has a pool of its own, whose name contains the service.
 """
 
 from collections.abc import Iterable, Mapping
@@ -48,7 +48,7 @@ def read_translation(content: Content | None) -> Translation:
 
 
 def _addresses(content: Content, chain: str) -> tuple[Address, ...]:
-    """Return the local addresses that *chain* chooses from; port ranges are among its words."""
+    """Return the local addresses that *chain* chooses from, without its port ranges."""
     words = (word for rule in content.chains.get(chain, ()) for word in rule)
     return tuple(parse_address(word) for word in words if "." in word or ":" in word)
 

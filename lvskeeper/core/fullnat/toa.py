@@ -27,4 +27,4 @@ class ToaTables(Struct, frozen=True):
     services: Mapping[ServiceKey, int] = field(default_factory=dict)
     """Kind of the option for IPv6 clients, by service."""
     exceptions: Mapping[ServerPlace, int] = field(default_factory=dict)
-    """The same for real servers that differ from their service; ``OFF`` for none."""
+    """Kind of the option for real servers that differ from their service; ``OFF`` for none."""

@@ -23,7 +23,7 @@ _SEPARATORS: Final = re.compile(r"[ \t,]+")
 
 @final
 class Said(Struct, frozen=True):
-    """A word of an agent."""
+    """A word from an agent's answer, and since when it holds."""
 
     word: str
     since: float
@@ -47,11 +47,11 @@ class AgentState(Struct, frozen=True, omit_defaults=True):
 
     @property
     def words(self) -> tuple[Said, ...]:
-        """All that holds."""
+        """The words that are in force."""
         return tuple(said for said in (self.health, self.admission, self.share) if said)
 
     def weight(self, configured: int) -> int | None:
-        """Return the weight of a server with the weight *configured*; ``None``: no opinion."""
+        """Return the agent's weight for a server with weight *configured*, or ``None``."""
         if self.admission is not None and self.admission.word != "ready":
             return 0
         if self.share is None:

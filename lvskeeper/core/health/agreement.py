@@ -1,7 +1,7 @@
 """Compares what the nodes of a cluster see, and finds differences that last.
 
 Each node checks every real server itself. So nodes may differ for as long as a check takes; a
-longer difference means that a node has lost its way to a server, or reads another file.
+longer difference means that a node cannot reach a server, or has another configuration.
 """
 
 from collections.abc import Iterable, Mapping
@@ -9,8 +9,11 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, TypeAlias, final
 
 DIFFERENCE_DELAY: Final = 120.0
-"""Seconds after which a difference counts: checks once a minute find a failure by then, and an
-operator who reloads one node after the other is done."""
+"""Seconds after which a difference is reported.
+
+By then, checks that run once a minute have found a failure, and an operator has reloaded one node
+after the other.
+"""
 SILENT_NODE_TIMEOUT: Final = 300.0
 """Seconds after which a difference with a node that does not answer ends."""
 
@@ -25,7 +28,7 @@ _CONFIGURATION: Final = ("", "")
 
 @final
 class NodeReport(NamedTuple):
-    """What a node has and sees."""
+    """A node's configuration, and its view of the real servers."""
 
     configuration: str
     servers: Mapping[Server, bool]
@@ -44,7 +47,7 @@ class Difference(NamedTuple):
 
 @final
 class Change(NamedTuple):
-    """A difference that has lasted long enough to be reported, or the end of such a one."""
+    """The start of a difference that has lasted long enough to be reported, or its end."""
 
     began: bool
     difference: Difference
@@ -92,7 +95,7 @@ class Agreement:
         ]
 
     def _is_unknown(self, incident: _Open, now: float) -> bool:
-        """Return whether a node that differed does not answer, but did shortly before."""
+        """Return whether a node involved in *incident* has recently stopped answering."""
         nodes = (name for _, names in incident.views for name in names)
         return any(0 < now - self._answered.get(name, now) < SILENT_NODE_TIMEOUT for name in nodes)
 
@@ -105,7 +108,7 @@ class Agreement:
 
 
 def _compare(reports: Mapping[str, NodeReport]) -> dict[Server, Views]:
-    """Return what the nodes have differently."""
+    """Return the differences between the nodes."""
     found: dict[Server, Views] = {}
     if len({report.configuration for report in reports.values()}) > 1:
         found[_CONFIGURATION] = _views((n, report.configuration) for n, report in reports.items())
@@ -132,7 +135,7 @@ def _views(values: Iterable[tuple[str, str]]) -> Views:
 
 
 def _together(differences: Mapping[Server, _Open]) -> tuple[Difference, ...]:
-    """Put servers together that the same nodes see in the same way."""
+    """Group the servers about which the same nodes disagree in the same way."""
     groups: dict[Views, list[Server]] = {}
     since: dict[Views, float] = {}
     for key, incident in sorted(differences.items()):

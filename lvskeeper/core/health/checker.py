@@ -149,7 +149,7 @@ class Checker(msgspec.Struct, eq=False, gc=False):
     started: float = inf
     """When the latest probe started; infinite before the first."""
     updated: float = 0.0
-    """When the latest result showed something, or since when one is expected."""
+    """When the latest conclusive result arrived, or since when one is expected."""
     silent: bool = False
     """Whether its silence was reported, and nothing has come since."""
     answers: bool = False
@@ -159,9 +159,9 @@ class Checker(msgspec.Struct, eq=False, gc=False):
     broken: int = 0
     """Consecutive probes that failed because of the director."""
     falls: tuple[float, ...] = ()
-    """Times at which it went down recently; as many as damping counts."""
+    """When it last went down; only as many times are kept as damping needs."""
     good_since: float = inf
-    """Since when it has succeeded again while it is held down; infinite if it does not."""
+    """When its current run of successes began while it is held down; otherwise infinite."""
     last: ProbeResult | None = None
     """The latest result."""
     last_at: float = -inf
@@ -169,9 +169,9 @@ class Checker(msgspec.Struct, eq=False, gc=False):
     since: float = -inf
     """When the state was entered; minus infinity while it is unknown."""
     hurried: bool = False
-    """Whether refused probes are repeated without a pause until one decides."""
+    """Whether probes that get ECONNREFUSED are retried without a pause until the check decides."""
     refused_at: float | None = None
-    """When a refused client last made it due."""
+    """When a probe was last brought forward because the server refused a client."""
     cause: str = ""
     remedy: str = ""
     """Why the server fails, and what to do, if the caller has found out; reset by a success."""
@@ -216,7 +216,8 @@ class Checker(msgspec.Struct, eq=False, gc=False):
     def hurry(self, now: float) -> bool:
         """Note that the server has refused clients; return whether to probe at once.
 
-        The pause after a failure of another kind stays, because a scan causes refusals, too.
+        If the last probe failed with another error, the retry delay stays, because a port scan
+        causes refusals too.
         """
         if self.failed and self.last is not None and self.last.errno != ECONNREFUSED:
             return False
@@ -244,7 +245,7 @@ class Checker(msgspec.Struct, eq=False, gc=False):
     def confirm(self, result: ProbeResult, now: float) -> bool:
         """Process a result that changes nothing; return False for any other, and do nothing.
 
-        This is a shorter way than :meth:`on_result` for nearly every result: one more success of a
+        This is a fast path around :meth:`on_result` for nearly every result: one more success of a
         check that is up, and that gives its server no weight.
         """
         spec = self.spec
@@ -299,7 +300,7 @@ class Checker(msgspec.Struct, eq=False, gc=False):
         time until that probe shrinks in proportion, so that spread checks stay spread.
         """
         if spec == self.spec:
-            self.spec = spec  # so that the old configuration can go
+            self.spec = spec  # so that the old configuration can be freed
             return
         if spec.target != self.spec.target:
             raise IllegalTransitionError(f"{spec} does not continue {self.spec}")
@@ -311,7 +312,7 @@ class Checker(msgspec.Struct, eq=False, gc=False):
             self.due = min(self.due, self.last_at + spec.delay_before_retry)
         elif part < 1 and not (self.in_flight or self.fresh):
             self.due = min(self.due, now + (self.due - now) * part)
-        # With the old times it was not silent yet, so give it the whole new interval.
+        # Shorter times must not make the check count as silent at once, so keep its old deadline.
         self.updated += max(0.0, timeout - self._silence_timeout())
 
     def _silence_timeout(self) -> float:
@@ -324,7 +325,7 @@ class Checker(msgspec.Struct, eq=False, gc=False):
         """Keep the state and the failures, because neither an answer nor an error came."""
         self.quiet += 1
         if self.spec.agent is not None:
-            # The result has the agent's last words, which another check may have received
+            # The result carries the agent's last answer, which another check may have received.
             self.weight = result.weight
             if self.failed or not self.up:
                 return self._succeed(result, now)
@@ -367,7 +368,8 @@ class Checker(msgspec.Struct, eq=False, gc=False):
         attempts = 1 if untested else 1 + self.spec.retry
         self.failed += 1
         if self.failed < attempts:
-            # Any client can cause a refusal, so only the check's own spares the pause
+            # Any client can cause a refusal, so skip the delay only if the probe itself was
+            # refused.
             self.hurried &= result.errno == ECONNREFUSED
             self.due = now if self.hurried else now + self.spec.delay_before_retry
             return [CheckFailed(result, self.failed, attempts)]

@@ -1,10 +1,11 @@
 """Decide whether a peer can serve more of the tracked virtual servers than this director.
 
-Directors notice the same failure at different times. So a peer's word counts only if it served the
-virtual server both before and after a failed check of this director. Then neither a failure that
-both share, nor its end, moves an address.
+Directors notice the same failure at different times. So a peer's report counts only if it served
+the virtual server both before and after a failed check of this director. Then neither a failure
+that both share, nor the recovery from it, moves a VIP.
 
-Only a peer that serves more of the virtual servers counts, so one director always remains.
+Only a peer that serves more of the virtual servers counts, so at least one director is never at a
+disadvantage.
 """
 
 from collections.abc import Hashable, Iterable, Mapping

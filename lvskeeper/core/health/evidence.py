@@ -23,7 +23,7 @@ class Evidence(NamedTuple):
 
 
 def is_served(pool: "Pool[Any]") -> bool:
-    """Return whether *pool* has its quorum, and no shortage of the director stops its checks."""
+    """Return whether *pool* is served, and no lack of resources here blocks its checks."""
     return pool.is_served and _blocked_at(pool) == -inf
 
 
@@ -40,7 +40,7 @@ def last_checked(pools: Iterable["Pool[Any]"], now: float) -> float | None:
 
 
 def _blocked_at(pool: "Pool[Any]") -> float:
-    """Return since when a shortage has stopped checks of all servers that are up."""
+    """Return since when a lack of resources has blocked checks of all servers that are up."""
     found = []
     for server in pool.servers.values():
         if server.up:
@@ -54,7 +54,7 @@ def _stopped_at(checker: "Checker") -> float:
     last = checker.last
     if last is None or not last.shortage:
         return -inf
-    # As long as a silent server would have stayed up, a brief shortage moves no address
+    # A shortage counts only after all retries, like a failure, so a brief one moves no VIP.
     return checker.last_at - last.elapsed if checker.broken > checker.spec.retry else -inf
 
 
@@ -88,7 +88,7 @@ def _failing_at(pool: "Pool[Any]", now: float) -> float:
 
 
 def _began(checker: "Checker", *, passed: bool) -> float:
-    """Return when the last probe began, if it has *passed*, or has not; else minus infinity."""
+    """Return when the last probe began if its outcome equals *passed*, else minus infinity."""
     last = checker.last
     if last is None or last.phase is Phase.INTERNAL:
         return -inf

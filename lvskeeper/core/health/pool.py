@@ -9,11 +9,12 @@ A server that is up with weight 0 stays live, whatever has set that weight, and 
 The quorum follows keepalived (``update_quorum_state``). It is gained when the weight of the live
 servers reaches ``quorum + hysteresis``, and lost when that weight is 0 or below ``quorum -
 hysteresis``. Without quorum the sorry server, if there is one, serves alone; otherwise the live
-servers go on.
+servers keep serving.
 
-Backup servers replace the others while these have no quorum, or too many of them are down. They do
-not count for the quorum. A server that has served keeps its connections while the others serve: it
-stays live with weight 0. The sorry server serves if no backup server is up either.
+Backup servers replace the primary servers while these have no quorum, or too many of them are down.
+They do not count for the quorum. A server that has served keeps its connections while the other
+kind of server serves: it stays live with weight 0. The sorry server serves if no backup server is
+up either.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -105,11 +106,11 @@ class Pool(Generic[K]):
     ) -> None:
         """Create a pool at the time *now*.
 
-        The backup servers serve from the time when *threshold* percent of the others are down.
-        *sorry* says whether there is a sorry server. *priors* contains the present state of servers
-        in the kernel's table, *weights* the weights that checks had given them. *ordered* contains
-        weights set by an operator, which have priority. *had_quorum* is the earlier state of the
-        quorum; with ``None``, alpha and weight decide. *agents* has what the agents said last.
+        The backup servers serve once *threshold* percent of the primary servers are down. *sorry*
+        says whether there is a sorry server. *priors* contains the present state of servers in the
+        kernel's table, *weights* the weights that checks had given them. *ordered* contains weights
+        set by an operator, which have priority. *had_quorum* is the earlier state of the quorum;
+        with ``None``, alpha and weight decide. *agents* has what the agents said last.
 
         If a server has two checks with the same target, the first one counts. Raises ``ValueError``
         if two servers have the same key.
@@ -278,14 +279,14 @@ class Pool(Generic[K]):
         return effects + self._update(now)
 
     def order(self, weights: Mapping[K, int], now: float) -> list[PoolEffect[K]]:
-        """Give servers the *weights* that an operator has ordered, and all others their own."""
+        """Apply the *weights* that an operator has ordered; other servers keep their own."""
         self._ordered = dict(weights)
         for key, server in self._servers.items():
             self._set_weight(key, server, now)
         return self._update(now)
 
     def on_silence(self, key: K, checker: Checker, now: float) -> list[PoolEffect[K]]:
-        """Return the effects of a check of *key* that may have had no result for long."""
+        """Return the effects if a check of *key* has had no result for too long."""
         return [
             CheckUnknown(key, checker.spec, silence.seconds) for silence in checker.on_silence(now)
         ]
@@ -318,7 +319,7 @@ class Pool(Generic[K]):
         for effect in turned:
             if isinstance(effect, CheckUp | CheckDown):
                 if all_up(server.checkers) is server.up:
-                    continue  # another check keeps the server's state
+                    continue  # another check keeps the server down
                 server.up, server.since, flipped = not server.up, now, True
             effects.append(server_effect(key, checker.spec, effect))
         return effects + self._update(now) if flipped or changed else effects

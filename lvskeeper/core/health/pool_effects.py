@@ -93,7 +93,7 @@ class QuorumGained(msgspec.Struct, frozen=True):
     weight: int
     needed: int
     sorry: bool = True
-    """Whether this also ends the work of the sorry server, if there is one."""
+    """Whether the sorry server, if there is one, stops serving because of this."""
 
 
 @final

@@ -67,7 +67,7 @@ def all_up(checkers: Iterable[Checker]) -> bool:
 def continued_checkers(
     checkers: tuple[Checker, ...], before: PoolServer, now: float
 ) -> tuple[Checker, ...]:
-    """Return *checkers* after a reload; those that the server had *before* continue."""
+    """Return the checkers after a reload: a check that the server had *before* keeps its state."""
     if [checker.spec for checker in checkers] == [checker.spec for checker in before.checkers]:
         for fresh, old in zip(checkers, before.checkers, strict=True):
             old.follow(fresh.spec, now)

@@ -25,13 +25,13 @@ MAX_FIRST_DELAY: Final = 1.0
 MIN_PHASE: Final = 1 / 1024
 """Smallest part of ``delay_loop`` before the second cycle."""
 TICKS: Final = 50
-"""Ticks of the timer wheel per second. Fewer make a check cheaper, and others wait longer."""
+"""Ticks of the timer wheel per second. Fewer ticks cost less CPU, but delay other work longer."""
 START_RATE: Final = 1000.0
 """First probes per second if many checks start at once; more only if their cycles need more."""
 
 OFFSET_STEP: Final = 0.7548776662466927
 PHASE_STEP: Final = 0.5698402909980532
-"""Multiples of both, without their whole parts, fill a square evenly (Roberts' R2 sequence)."""
+"""The fractional parts of the multiples of both steps fill a square evenly (Roberts' R2)."""
 
 Id = TypeVar("Id", bound=Hashable)
 

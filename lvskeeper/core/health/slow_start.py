@@ -16,13 +16,13 @@ STEPS: Final = 10
 MAX_SCALED_WEIGHT: Final = 65_535
 """Greatest weight that is multiplied: old kernels compute with 32 bits."""
 ACTIVE: Final = 256
-"""``wlc`` counts an open connection as so many closed ones (``ip_vs_dest_conn_overhead``)."""
+"""``wlc`` weighs an open connection like this many closed ones (``ip_vs_dest_conn_overhead``)."""
 CATCHING_UP: Final = 1.05
-"""How much of its share a new server gets, so that it reaches the others in the end."""
+"""The factor by which a new server may exceed its share, so that it eventually catches up."""
 MAX_UPDATES: Final = 1200
-"""After the last step, ten minutes: then it gets its weight even if it has not caught up."""
+"""Updates after the last step (ten minutes) until a server gets its full weight regardless."""
 FINEST: Final = 1000
-"""Steps of the weight with ``wlc``."""
+"""The finest resolution of the weight with ``wlc``, in steps."""
 
 
 def steps_of(
@@ -30,8 +30,8 @@ def steps_of(
 ) -> dict[K, int]:
     """Return how many of :data:`STEPS` each of *shares* has taken; empty if nothing is reduced.
 
-    The server that returned first has taken all of them. So a single server, or servers
-    that start together, get everything at once.
+    The server that returned first has taken all of them. So a single server, or servers that start
+    together, get their full weight at once.
     """
     taken = {
         share.key: min(STEPS, max(1, ceil((now - servers[share.key].returned) * STEPS / seconds)))
@@ -48,9 +48,9 @@ class Load(NamedTuple):
 
     active: int = 0
     inactive: int = 0
-    """Closed ones that IPVS still knows, and all of UDP."""
+    """Closed connections that IPVS still has, and all UDP flows."""
     scheduled: int = 0
-    """All that it ever got."""
+    """All connections that were ever scheduled to the server."""
 
     @property
     def cost(self) -> int:
@@ -68,8 +68,9 @@ class WlcStart(Generic[K]):
     """Keeps ``wlc`` from sending a new server more than its share.
 
     ``wlc`` picks the least (256 * active + inactive) / weight; a closed connection counts for two
-    minutes. A new server has none, so it would get the clients of all others until it has as many.
-    So its weight follows its load, with room for its share until the next update.
+    minutes. A new server has no closed connections, so it would get all new clients until its count
+    matches the other servers'. Therefore its weight follows its load, with room for its share until
+    the next update.
     """
 
     def __init__(self) -> None:
@@ -102,7 +103,8 @@ class WlcStart(Generic[K]):
         per_weight = _arrivals(before, loads) / sum(progress[key] * weights[key] for key in weights)
         self.parts = {}
         for key in new:
-            # Its load if it had run as long as the others; open connections follow the steps.
+            # Estimate its load as if it had run as long as the others; its open connections scale
+            # with the steps.
             scale = weights[key] / old_weight
             active = old_load.active * scale * progress[key]
             load = loads.get(key, Load())
@@ -113,7 +115,7 @@ class WlcStart(Generic[K]):
         self.resolution = _resolution(weights.values(), loads.values())
 
     def _load_of(self, servers: Collection[K], loads: Mapping[K, Load]) -> Load:
-        # Short connections are open only by chance, so take the least of the last updates.
+        # The number of open short connections fluctuates, so take the minimum of the last updates.
         self._active.append(sum(loads.get(key, Load()).active for key in servers))
         return Load(min(self._active), sum(loads.get(key, Load()).inactive for key in servers))
 

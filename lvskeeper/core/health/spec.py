@@ -20,7 +20,7 @@ EXTRA_SCRIPT_TIMEOUT: Final = 30.0
 """Seconds that a script may take to start and to end, in addition to its own limit."""
 USER_AGENT: Final = "lvskeeper"
 MAX_NAME: Final = 120
-"""Characters. Most of a command in the name of a check."""
+"""The longest part of a command or path that appears in the name of a check, in characters."""
 
 
 @final
@@ -123,7 +123,7 @@ class HttpVersion(Enum):
     """With ``Connection: close``."""
     V11 = "1.1"
 
-    __hash__ = object.__hash__  # as above
+    __hash__ = object.__hash__  # as in CheckKind
 
 
 @final
@@ -157,11 +157,11 @@ class ScriptRun(msgspec.Struct, frozen=True):
     user: str = ""
     group: str = ""
     dynamic: bool = False
-    """Whether a status of 2 to 255 is a success too, and sets the weight to it minus 2."""
+    """Whether an exit status of 2 to 255 is a success too, and sets the weight to status - 2."""
     secure: bool = False
     """Do not run it as root if other users could write it."""
     rules: KeepalivedRules | None = None
-    """Set under the name keepalived."""
+    """Set if lvskeeper runs under the name keepalived."""
 
 
 @final
@@ -177,7 +177,7 @@ class Exchange(msgspec.Struct, frozen=True):
 
 @final
 class Agent(msgspec.Struct, frozen=True):
-    """The question of an AGENT_CHECK, and the weight of which the agent reports a percentage."""
+    """What an AGENT_CHECK sends, and the weight that the agent's percentages refer to."""
 
     send: bytes
     weight: int
@@ -205,7 +205,7 @@ class Dns(msgspec.Struct, frozen=True):
     type: int = 6
     """Number of the record type; 6 is SOA."""
     wanted: tuple[str, ...] | None = None
-    """Values that the reply must contain; empty: any record; ``None``: not even a record."""
+    """Values that the reply must contain; empty requires any record, ``None`` requires none."""
 
 
 @final
@@ -265,7 +265,7 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
     alpha: bool = False
     """Start as down, and let the server serve after the first success."""
     damping: tuple[int, float] | None = None
-    """After so many downs within so many seconds, the check must succeed for as long again."""
+    """(count, seconds): after *count* downs within *seconds*, it must succeed for *seconds*."""
     source: Source = ANYWHERE
     way: ForwardingPath | None = None
     """``check_vip``: how its packets reach the server; ``None``: at the server's own address."""
@@ -289,7 +289,8 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
     proxy_header: bool | None = False
     """Whether TCP connections to *port* begin with a header of the PROXY protocol.
 
-    ``None`` until all real servers are known: if that of its address and port gets one.
+    ``None`` until all real servers are known; then it is true if the real server at this address
+    and port gets the header.
     """
 
     @property
@@ -313,12 +314,12 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
 
     @property
     def probed_address(self) -> Address:
-        """The address at which the server is asked."""
+        """The address to which probes are sent."""
         return self.address if self.way is None else self.way.address
 
     @property
     def agent_name(self) -> str:
-        """The name under which its agent's words are kept. Another question has another answer."""
+        """The key under which its agent's state is stored; it depends on what the check sends."""
         assert self.agent is not None
         return f"{format_endpoint(self.address, self.port)} {crc32(self.agent.send):08x}"
 
@@ -346,7 +347,7 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
     def pings(self) -> bool:
         """Whether it may send a ping; a silent server's host gets one, too."""
         if self.way is not None:
-            return True  # to find out why it has failed
+            return True  # to diagnose a failure at the virtual address
         silent = self.kind is CheckKind.UDP and not (self.udp and self.udp.require_reply)
         return silent or self.kind is CheckKind.PING
 
@@ -379,7 +380,7 @@ _POLICY: Final = frozenset({
     "connect_timeout", "check_timeout", "delay_loop", "retry", "delay_before_retry", "warmup",
     "alpha", "damping",
 })  # fmt: skip
-"""The fields of :class:`CheckSpec` that say when to probe. Each other one makes another check."""
+"""The fields of :class:`CheckSpec` that say when to probe; all others identify the check."""
 _POLICY_DEFAULTS: Final = {
     name: getattr(CheckSpec(CheckKind.TCP, NO_ADDRESS, 0), name) for name in _POLICY
 }
@@ -427,17 +428,17 @@ class ProbeResult(msgspec.Struct, frozen=True, gc=False):
     weight: int | None = None
     """The server's new weight, if the check sets one; with a success, or a silent agent."""
     shift: int | None = None
-    """Or the number to add to its weight."""
+    """The number to add to the server's weight, as an alternative to *weight*."""
     expires: float | None = None
     """When the first expiring certificate expires (seconds since 1970), if requested."""
     remark: str = ""
-    """What is wrong with an answer that passes."""
+    """A defect of an answer that still passes the check."""
     agent: AgentState | None = None
     """What the agent has said so far."""
     errno: int = 0
     """The error of the system; ``ETIMEDOUT`` also if the first packet has got no answer."""
     shortage: bool = False
-    """Whether the director could not probe because something has run out there."""
+    """Whether the probe could not run because the director ran out of a resource."""
 
     @property
     def ok(self) -> bool:

@@ -34,7 +34,7 @@ class ProbeTally:
     def __init__(self) -> None:
         self.kinds: dict[CheckKind, KindTally] = {}
         self.hurried = 0
-        """How often refused clients have made the checks of a server due."""
+        """How often the checks of a server were brought forward because it refused clients."""
 
     def note(self, kind: CheckKind, result: ProbeResult) -> None:
         """Count a probe."""

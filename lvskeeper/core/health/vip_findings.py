@@ -16,7 +16,7 @@ from lvskeeper.core.health.spec import (
 from lvskeeper.units import Address, format_address
 
 ANSWER_TIMEOUT: Final = 1.0
-"""Seconds that a server has for each answer: it is near, and works otherwise."""
+"""Seconds to wait for each answer; short, because the server is nearby and otherwise works."""
 
 _NO_CONNECTION: Final = frozenset({Phase.CONNECT, Phase.TIMEOUT, Phase.STATUS})
 _DATAGRAMS: Final = frozenset({CheckKind.UDP, CheckKind.DNS, CheckKind.PING})
@@ -28,7 +28,7 @@ class VipFinding(msgspec.Struct, frozen=True):
 
     text: str
     command: str
-    """Or an instruction in parentheses."""
+    """A shell command, or an instruction in parentheses."""
 
     def remedy(self, server: Address) -> str:
         """Return what to do on *server*, as a sentence."""

@@ -107,7 +107,8 @@ def _destinations(
         if dest_key != configured:
             destination = destination._replace(key=dest_key)  # noqa: PLW2901 - the kernel's key
         previous = present.destinations.get(dest_key)
-        # The search goes on behind the last one found, and after a gap all others follow it.
+        # The search resumes after the last match. Once one destination is out of order, all later
+        # ones must move too.
         moving = moving or (in_order and dest_key not in oldest_first)
         if previous is None:
             operations.append(AddDest(key, destination))

@@ -1,8 +1,8 @@
 """The operations that make the kernel forget the connections of some real servers only.
 
 IPVS has no command for that. But if a server is deleted while ``expire_nodest_conn`` is 1, Linux
-5.9 and newer soon forget the connections of all servers that are not in the table. So the other
-absent servers are in the table for that moment, with weight 0.
+5.9 and newer soon forget the connections of all servers that are not in the table. So absent
+servers that must keep their connections are added with weight 0 for that moment.
 """
 
 from collections.abc import Set as AbstractSet
@@ -21,7 +21,7 @@ class Expiry(NamedTuple):
     deleting: list[Operation]
     """Must be sent while the sysctl is 1."""
     after: list[Operation]
-    """Must wait until the kernel has gone through its connections."""
+    """Must wait until the kernel has scanned its connection table."""
     rejects: bool
     """Whether a hash may choose a server with weight 0 meanwhile, and so reject a client."""
 

@@ -12,7 +12,7 @@ Subject: TypeAlias = tuple[ServiceKey, DestKey | None]
 """A real server, or a whole service, whose counters outlive its servers."""
 
 SMOOTHING: Final = 4
-"""A new rate counts for a quarter, as in IPVS's estimator."""
+"""A new measurement has a weight of one quarter, as in IPVS's estimator."""
 
 
 class Counts(NamedTuple):
@@ -34,12 +34,12 @@ class Counts(NamedTuple):
 
 @final
 class Tally(Struct, frozen=True, array_like=True):
-    """What the counters of a service or a real server lack."""
+    """The fast-path traffic that is missing from the counters of a service or a real server."""
 
     totals: Counts = Counts()
     rates: Counts = Counts()
     seen: int = 0
-    """Packets that IPVS itself had counted. If it has fewer, its counters have begun again."""
+    """Packets that IPVS itself had counted. A lower count means that its counters were reset."""
 
     def after(self, new: Counts, seconds: float, seen: int | None) -> "Tally":
         """Return the tally *seconds* later; *seen* is ``None`` if IPVS lacks the entry now."""

@@ -10,7 +10,8 @@ Directors may share orders. For each subject the latest one holds, and the stamp
 kept, so that a director that was away does not bring an older one back.
 
 Only the time of day says how old an order from before a reboot is, and that clock may be wrong at
-first. So such an order follows each step of the clock, and comes back if it has ended too early.
+first. So such an order follows each step of the clock, and is restored if a wrong clock ended it
+too early.
 """
 
 from collections.abc import Iterable, Mapping
@@ -37,7 +38,7 @@ EMPTY_POLLS: Final = 2
 """Consecutive polls that must find no connection: one may have been scheduled before weight 0."""
 
 MAX_ORDERS: Final = 10_000
-"""Orders in force, and as many ended ones."""
+"""The limit for orders in force, and separately for ended orders."""
 MIN_CLOCK_STEP: Final = 1.0
 """Seconds. Orders from before a reboot ignore smaller changes of the time of day."""
 
@@ -91,7 +92,7 @@ class Order(Struct, frozen=True):
     """Since when the configuration does not contain the subject."""
     stamp: Stamp = Stamp()
     boot: float | None = None
-    """For an order from before a reboot: the time of day at which its times would be 0."""
+    """For an order from before a reboot: the Unix time at which its monotonic times are 0."""
 
     @property
     def drains(self) -> bool:
@@ -141,7 +142,7 @@ class Left(Struct, frozen=True):
     templates: int = 0
     """Persistence templates, which bring clients back to the server."""
     complete: bool = True
-    """Otherwise there may be more, and only a deadline ends the drain."""
+    """If false, there may be more connections, and only a deadline ends the drain."""
 
 
 @final
@@ -226,7 +227,7 @@ class Book:
         self.ended = dict(ended or {})
         """The subjects whose last order was lifted or has expired."""
         self.lapsed = dict(lapsed or {})
-        """Orders from before a reboot that have ended, if the time of day is right."""
+        """Orders from before a reboot that have ended, kept in case the clock turns out wrong."""
         self._polls: dict[str, dict[DestKey, _Poll]] = {}
         """By virtual server, the last poll of each draining server."""
 
@@ -241,7 +242,7 @@ class Book:
         return order.stamp if order else self.ended.get(subject, Stamp())
 
     def next_stamp(self, subject: Subject, now: Stamp) -> Stamp:
-        """Return *now*, or a stamp that replaces the known one although another clock is ahead."""
+        """Return *now*, or a later stamp if a fast clock has put the known stamp ahead of it."""
         return Stamp(max(now.given, self.stamp_of(subject).given + 0.001), now.node)
 
     def forget_surplus(self) -> None:
@@ -277,7 +278,7 @@ class Book:
         self.lapsed = dict(earlier.lapsed)
 
     def lift(self, subject: Subject, stamp: Stamp | None = None) -> Order | None:
-        """Remove the order for *subject*, and return it; no order up to *stamp* comes back."""
+        """Remove and return the order for *subject*; orders up to *stamp* cannot come back."""
         if stamp is not None:
             self.ended[subject] = stamp
             self.lapsed.pop(subject, None)
@@ -322,7 +323,7 @@ class Book:
         return orphans
 
     def follow_clock(self, boot: float, now: float) -> list[Subject]:
-        """Process the time of day at which ``now`` was 0; return the orders that come back."""
+        """Adjust to the Unix time *boot* at which ``now`` was 0; return the restored subjects."""
         self._entries = {subject: order.on_clock(boot) for subject, order in self._entries.items()}
         self.lapsed = {subject: order.on_clock(boot) for subject, order in self.lapsed.items()}
         back = [subject for subject, order in self.lapsed.items() if not order.is_over(now)]
@@ -339,9 +340,11 @@ class Book:
                 continue
             expired, stamp = order.has_expired(now), order.stamp
             if order.boot is not None:
-                # This ends all earlier orders, but lets a peer with a better clock return this one.
+                # A slightly older stamp ends all earlier orders, but lets a peer with a correct
+                # clock restore this order.
                 stamp = Stamp(nextafter(stamp.given, 0.0), stamp.node)
-            # Another director may still have an orphan's subject, and its order holds there.
+            # Record no end for an orphaned order: another director may still have its subject, and
+            # the order holds there.
             self.lift(subject, stamp if expired else None)
             if order.boot is not None:
                 self.lapsed[subject] = order

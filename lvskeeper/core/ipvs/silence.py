@@ -2,10 +2,10 @@
 
 A kernel acknowledges the first packet of a TCP connection and each request at once, whatever its
 program does. So packets without any reply mean that the server is not reached, or that something
-drops its replies. If replies pass, and clients repeat their first packet anyway, the replies
-are lost behind IPVS.
+drops its replies. If replies pass, and clients repeat their first packet anyway, the replies are
+lost between IPVS and the client.
 
-UDP needs no reply. There only a server that has answered before can fall silent.
+UDP needs no reply. With UDP, only a server that has answered before can fall silent.
 """
 
 from collections.abc import Container, Hashable, Iterator
@@ -19,10 +19,12 @@ from lvskeeper.core.ipvs.codec.decode_traffic import Traffic
 K = TypeVar("K", bound=Hashable)
 
 UPDATES: Final = 2
-"""Updates of the counters with new packets and no sign of life. One may fall between a packet and
-its reply."""
+"""How many updates of the counters must show new packets and no sign of life.
+
+A single update may fall between a packet and its reply.
+"""
 SILENT_TIMEOUT: Final = 3.0
-"""Seconds from the first of these packets; the kernel updates its counters every 2 s."""
+"""Seconds from the first unanswered packet; the kernel updates its counters every 2 s."""
 HANDSHAKE_TIMEOUT: Final = 6.0
 """Seconds. A client repeats its first packet after 1, 3 and 7 s."""
 UDP_TIMEOUT: Final = 10.0
@@ -45,12 +47,12 @@ class Symptom(Enum):
 
 @final
 class Suspicion(Struct):
-    """What came since the last sign of life of a real server."""
+    """The traffic of a real server since its last sign of life."""
 
     base: Traffic
-    """The totals at that time."""
+    """The totals at the last sign of life."""
     since: float
-    """When the first packet came after it."""
+    """When the first packet arrived after the last sign of life."""
     replied: bool
     """Whether replies were seen, but no completed connection."""
     streams: bool
@@ -63,7 +65,7 @@ class Suspicion(Struct):
 
     @property
     def new(self) -> Traffic:
-        """What came since then."""
+        """The traffic since the last sign of life."""
         return _difference(self.base, self.total)
 
     def symptom(self, now: float) -> Symptom | None:
@@ -72,9 +74,10 @@ class Suspicion(Struct):
         if self.updates < UPDATES:
             return None
         if self.replied:
-            # A server that refuses sends as many packets, but its clients do not repeat theirs. A
-            # flood of SYNs does not repeat them either. And a client that only tests the port
-            # acknowledges the reply, so it sends more packets than the server.
+            # Rule out three other causes. A server that refuses connections also sends one reply
+            # per packet, but its clients do not repeat their SYN. A SYN flood does not repeat its
+            # SYNs either. And a client that only tests the port acknowledges the reply, so it sends
+            # more packets than the server.
             repeated = new.packets_in >= 2 * new.connections > 2
             lost = self.streams and repeated and new.packets_out >= new.packets_in
             return Symptom.UNFINISHED if lost and lasted >= HANDSHAKE_TIMEOUT else None
@@ -87,9 +90,9 @@ class Suspicion(Struct):
 
     @property
     def needs_clients(self) -> bool:
-        """Whether a single client may cause this, because it ignores replies or sends nonsense.
+        """Whether a single client could be the cause, by ignoring replies or sending nonsense.
 
-        A scan does not repeat its first packets, as a real client does.
+        Unlike a real client, a port scan does not repeat its first packets.
         """
         new = self.new
         return self.replied or not self.streams or new.packets_in <= new.connections
@@ -126,7 +129,7 @@ class SilenceDetector(Generic[K]):
         replied = new.packets_out > 0
         bare = _is_bare(new.packets_in, new.bytes_in) and _is_bare(new.packets_out, new.bytes_out)
         if min(new) < 0 or (replied and (active or not bare or not streams)):
-            # Its counters were zeroed, or it is well.
+            # The server's counters were zeroed, or it is healthy.
             self._suspects.pop(key, None)
             return replied
         if new.packets_in == 0:

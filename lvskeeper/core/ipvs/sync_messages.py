@@ -1,8 +1,8 @@
-"""Messages for the sync daemon of the peer's IPVS: connections, and beats that prove their way.
+"""Messages for the peer's IPVS sync daemon: connections, and heartbeats that test the path.
 
-The format is version 1 of the kernel's ``ip_vs_sync.c``. A beat is a message without connections.
-The kernel ignores what follows its header, so it needs no port of its own, and passes or fails
-with the real messages.
+The format is version 1 of the kernel's ``ip_vs_sync.c``. A heartbeat (*beat*) is a message without
+connections. The kernel ignores what follows its header, so a beat needs no port of its own, and
+gets through only if the real messages do.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -27,7 +27,7 @@ _NODE: Final = Struct("!Q?")
 _CONNECTION: Final = Struct("!BBHIHHHHII")
 """``struct ip_vs_sync_v4`` and ``v6`` up to their addresses."""
 _PER_MESSAGE: Final = 16
-"""Connections; with IPv6 they take 1,152 bytes, which every link carries."""
+"""Connections per message; with IPv6 they take 1,152 bytes, which fits every link's MTU."""
 _NO_OUTPUT: Final = 0x80
 """``IP_VS_CONN_F_NOOUTPUT``: replies do not pass the director."""
 _OPEN: Final = {Protocol.TCP: 1, Protocol.UDP: 0, Protocol.SCTP: 8}
@@ -35,14 +35,14 @@ _OPEN: Final = {Protocol.TCP: 1, Protocol.UDP: 0, Protocol.SCTP: 8}
 
 
 class Beat(NamedTuple):
-    """What a director says every second."""
+    """The heartbeat that a director sends every second."""
 
     node: int
-    """A random number; a new one means that it may have missed connections."""
+    """The sender's random id; a new id means that the sender may have missed connections."""
     ready: bool
     """Whether its sync daemons run."""
     peers: Mapping[int, bool]
-    """The nodes whose beats reach it, and whether it has sent each all its connections."""
+    """The nodes whose beats reach the sender, and whether it has sent each all its connections."""
 
 
 class OpenConnection(NamedTuple):

@@ -1,4 +1,4 @@
-"""Decides from beats whether the peer's IPVS has this director's connections, and the reverse."""
+"""Decides from heartbeats whether this director and its peer have each other's connections."""
 
 from collections.abc import Iterable
 from typing import Final, final
@@ -38,7 +38,7 @@ class SyncPeers:
         return Beat(self._node, ready, {node: node in self._filled for node in self._beats})
 
     def unfilled(self) -> set[int]:
-        """Return the peers that need all connections: IPVS sends one only with its next packet."""
+        """Return the peers that need all connections: IPVS syncs a connection only on a packet."""
         return self._reached() - self._filled
 
     def on_filled(self, nodes: Iterable[int], now: float) -> None:
@@ -49,7 +49,7 @@ class SyncPeers:
     def are_in_step(self, now: float) -> bool | None:
         """Return whether a peer and this director have each other's connections.
 
-        ``None`` while they are getting there.
+        Returns ``None`` while the exchange is still starting or in progress.
         """
         if any(self._beats[node][0].peers[self._node] for node in self._filled & self._reached()):
             return True

@@ -168,9 +168,11 @@ class Entry(Struct, frozen=True, eq=False):
     local_addresses: frozenset[Address] = frozenset()
     """LIPs in the kernel (fork dialects only; empty on mainline)."""
     ordered: bool = False
-    """Whether the kernel must have the destinations in this order: oldest first if desired, newest
-    first in a dump. A scheduler that hashes depends on it. Entries that differ only in this are
-    equal."""
+    """Whether the kernel must have the destinations in this order, as hashing schedulers need.
+
+    A desired entry lists the oldest first, a dump the newest first. Entries that differ only in
+    this field are equal.
+    """
 
     def __eq__(self, other: object) -> bool:
         return (

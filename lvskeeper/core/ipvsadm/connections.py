@@ -9,9 +9,9 @@ from lvskeeper.core.ipvsadm.request import SCTP, TCP, UDP
 PATH: Final = "/proc/net/ip_vs_conn"
 
 CHUNK: Final = 500
-"""Lines that are formatted before they are written."""
+"""How many lines are formatted before they are written."""
 _CACHE: Final = 10_000
-"""Most texts of addresses that are kept."""
+"""The largest number of formatted addresses that are cached."""
 
 _PROTOCOLS: Final = {"TCP": TCP, "UDP": UDP, "SCTP": SCTP}
 

@@ -34,11 +34,11 @@ _LONG: Final = {
     "tun-info": ("tun-info", NO_VALUE), "tun-type": ("tun-type", VALUE),
     "tun-port": ("tun-port", VALUE), "tun-nocsum": ("tun-nocsum", NO_VALUE),
     "tun-csum": ("tun-csum", NO_VALUE), "tun-remcsum": ("tun-remcsum", NO_VALUE),
-    # Of the FULLNAT kernels' ipvsadm:
+    # Options of the FULLNAT kernels' ipvsadm:
     "add-laddr": ("P", NO_VALUE), "del-laddr": ("Q", NO_VALUE), "get-laddr": ("G", NO_VALUE),
     "laddr": ("z", VALUE), "fullnat": ("fullnat", NO_VALUE), "synproxy": ("j", VALUE),
     "vsestablish-timeout": ("V", VALUE),
-    # Of lvskeeper:
+    # Options of lvskeeper:
     "json": ("json", NO_VALUE),
 }  # fmt: skip
 """Long options, each with the option that it stands for."""

@@ -23,7 +23,7 @@ class RestoreReader:
         """The latest request that may get more servers."""
         self._more: list[tuple[bytes, int, int]] = []
         self._start = ""
-        """How the line of such a server begins."""
+        """The common prefix of the lines that add a server to that request."""
         self._method = ""
         """The option of their forwarding method."""
         self._port: int | None = None
@@ -32,8 +32,8 @@ class RestoreReader:
     def read(self, line: str, waiting: Sequence[Request]) -> Request | None:
         """Return the request in *line*, which follows the requests *waiting* to be carried out.
 
-        Returns None if the line is empty, or if the last of them got its server. Raises
-        :class:`~lvskeeper.core.ipvsadm.request.CommandLineError`.
+        Returns None if the line is empty, or if its server was added to the last waiting request.
+        Raises :class:`~lvskeeper.core.ipvsadm.request.CommandLineError`.
         """
         if (
             waiting
@@ -59,7 +59,7 @@ class RestoreReader:
         return request
 
     def _add(self, words: Sequence[str]) -> bool:
-        """Add a server to the latest request; return false if its line needs a closer look.
+        """Add a server to the latest request; return false if its line needs the full parser.
 
         *words* are its address and port, the forwarding method, ``-w`` and the weight.
         """

@@ -1,7 +1,7 @@
 """Reads services and real servers from the kernel's dumps, for printing.
 
-A listing of ten thousands of real servers takes as long as their decoding. So the first message of
-each length shows where the wanted values are, and the others are unpacked in one step.
+Decoding dominates the time of a listing with tens of thousands of real servers. So the first
+message of each length shows where the wanted values are, and the others are unpacked in one step.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -35,7 +35,7 @@ _BYTES: Final = frozenset({_ADDRESS, PORT, TUNNEL_PORT})
 _FORMATS: Final = {1: "B", 2: "H", 4: "I", 8: "Q"}
 
 Counters: TypeAlias = tuple[int, ...]
-"""Connections, packets in and out, bytes in and out; then the rates of the same."""
+"""Connections, packets in and out, bytes in and out; then the rates of these five."""
 
 
 class Service(NamedTuple):
@@ -167,7 +167,7 @@ class ServerReader:
             length, kind, _, number, _ = HEADER.unpack_from(data)
             if kind >= NLMSG_MIN_TYPE and number == sequence and not len(data) % length:
                 form, pick = self._form(data, 0, length)
-                # Padding before the 64-bit counters depends on the place of a message
+                # The padding before the 64-bit counters depends on the offset of a message.
                 if (
                     form.size == length
                     and not (self._counters and length & 7)
@@ -213,13 +213,13 @@ class ServerReader:
 
 
 _Form: TypeAlias = tuple[Struct, Callable[[Row], Row] | None]
-"""The layout of a message, and what brings its values into the order of a row."""
+"""The layout of a message, and the function that puts its values into the order of a row."""
 
 
 def _are_alike(data: bytes, length: int) -> bool:
     """Return whether all messages in *data* have this *length*, as the first one."""
     count = len(data) // length
-    # The length is in the first four bytes, in the order of this machine.
+    # The length is in the first four bytes, in host byte order.
     return all(data[at::length] == data[at : at + 1] * count for at in range(4))
 
 

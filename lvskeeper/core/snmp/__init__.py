@@ -1,1 +1,1 @@
-"""The side of an SNMP sub-agent, without input or output."""
+"""The protocol logic of an SNMP sub-agent, without I/O."""

@@ -16,13 +16,13 @@ TOO_BIG, GENERAL_ERROR, NOT_WRITABLE = 1, 5, 17
 UNSUPPORTED_CONTEXT, DUPLICATE_REGISTRATION = 262, 263
 HAS_CONTEXT, BIG_ENDIAN = 0x08, 0x10
 MAX_BODY_SIZE: Final = 2**20
-"""Bytes of a message's body. SNMP's have 64 KiB, and AgentX needs up to 16 times as much."""
+"""The largest body in bytes. An SNMP message has up to 64 KiB; AgentX needs up to 16 times that."""
 MAX_RESPONSE_SIZE: Final = 65_000
 """Bytes. snmpd ignores a message above 64 KiB, and then ends the session for lack of an answer."""
 MAX_OID_LENGTH: Final = 128
-"""Of an OID."""
+"""The largest number of sub-identifiers in an OID."""
 MAX_BINDINGS: Final = 1000
-"""No further repetition of GetBulk begins after so many."""
+"""GetBulk begins no further repetition once the response has this many bindings."""
 
 _INTERNET: Final = (1, 3, 6, 1)
 _TRAP_OID: Final = (*_INTERNET, 6, 3, 1, 1, 4, 1, 0)

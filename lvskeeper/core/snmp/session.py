@@ -11,9 +11,9 @@ from lvskeeper.core.snmp.values import Oid
 RESPONSE_TIMEOUT: Final = 10.0
 """Seconds for a response of the master."""
 PING_INTERVAL: Final = 5.0
-"""Seconds between two pings, or two attempts to register what another agent has."""
+"""Seconds between two pings, or two attempts to register a subtree that another agent holds."""
 MAX_TRAPS: Final = 1000
-"""That wait for the master; further ones replace the oldest."""
+"""The largest number of traps queued for the master; further traps replace the oldest."""
 
 
 @final

@@ -10,7 +10,7 @@ from lvskeeper.core.snmp.values import END_OF_VIEW, NO_INSTANCE, NO_OBJECT, Oid,
 Row = TypeVar("Row")
 Binding: TypeAlias = tuple[Oid, Value]
 Column: TypeAlias = tuple[str, Callable[[Row], Value | None]]
-"""Its name without the table's prefix, and how a row gives its value."""
+"""A column's name without the table's prefix, and the function that gets its value from a row."""
 Columns: TypeAlias = dict[int, Column[Row]]
 
 
@@ -59,7 +59,7 @@ class Tree:
         self._names = sorted(columns)
         self._columns = [columns[name] for name in self._names]
         self._last: tuple[Oid | None, int, int] = None, 0, 0
-        """The cell that was found last, with its column and row: a walk goes on there."""
+        """The last cell found, with its column and row, so that a walk can resume there."""
 
     def get(self, oid: Oid) -> Value:
         """Return the value of *oid*, or why it has none."""
@@ -71,7 +71,7 @@ class Tree:
         return (self._value(position, index) if known else None) or NO_INSTANCE
 
     def after(self, start: Oid, include: bool, end: Oid) -> Binding:
-        """Return the first cell after *start*, or with *include* at it, and before any *end*."""
+        """Return the first cell after *start* (or at it, with *include*) and before *end*."""
         last, position, row = self._last
         position, first = (
             (position, row + 1) if start == last and not include else self._find(start, include)

@@ -35,7 +35,7 @@ def integer(number: int | None) -> Value | None:
 
 
 def truth(true: object) -> Value | None:
-    """Return a TruthValue, or another pair whose first value is 1."""
+    """Return a TruthValue; this also fits other two-valued types in which 1 means true."""
     return integer(1 if true else 2)
 
 
@@ -65,7 +65,7 @@ def counter(number: int) -> Value:
 
 
 def gauge(number: float | None) -> Value | None:
-    """Return a Gauge32 or Unsigned32, which stays at its maximum."""
+    """Return a Gauge32 or Unsigned32, capped at its maximum."""
     return None if number is None else (66, min(int(number), _WORD - 1).to_bytes(4))
 
 

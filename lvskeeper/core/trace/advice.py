@@ -21,7 +21,7 @@ def on(server: Endpoint | None, command: str) -> str:
 
 
 def rp_filter(device: str) -> str:
-    """Return the command that accepts packets whose way back leads elsewhere."""
+    """Return the command that makes the reverse-path filter of *device* loose."""
     return f"sysctl -w net.ipv4.conf.{device}.rp_filter=2"
 
 

@@ -17,7 +17,7 @@ from lvskeeper.core.trace.steps import (
 from lvskeeper.units import NO_ADDRESS, Address
 
 MAX_CONNECTIONS: Final = 1000
-"""Connections that are kept; a trace is over long before."""
+"""The largest number of connections that are kept; a trace normally ends long before."""
 
 
 @final
@@ -75,7 +75,7 @@ class Connections:
         return iter(self._all)
 
     def add(self, step: Step) -> None:
-        """Give *step* to its connection."""
+        """Add *step* to its connection."""
         if step.protocol not in TRANSPORTS:
             return
         ends = Ends(step.protocol, step.source, step.target)
@@ -105,19 +105,19 @@ class Connections:
         found.last = max(found.last, step.at)
 
     def add_verdict(self, verdict: Verdict) -> None:
-        """Give *verdict* to its connection."""
+        """Add *verdict* to its connection."""
         ends = Ends(verdict.protocol, verdict.source, verdict.target)
         key = self._key(ends, 0, verdict.packet)
         if key is not None and (found := self._open.get(key)):
             found.verdicts.append(verdict)
 
     def enter(self, entry: IpvsConnection) -> None:
-        """Give an entry of IPVS to its connection."""
+        """Attach an IPVS entry to its connection."""
         if found := self._open.get((entry.protocol, entry.client)):
             found.entry = entry
 
     def track(self, entry: TrackedConnection) -> None:
-        """Give an entry of conntrack to its connection, which may be one without steps."""
+        """Attach a conntrack entry to its connection, which may have no steps."""
         key = (entry.protocol, entry.client)
         if key not in self._open and self._wanted(entry.asked) and len(self._all) < MAX_CONNECTIONS:
             self._open[key] = Connection(*key, entry.asked, 0)

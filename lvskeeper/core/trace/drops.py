@@ -163,7 +163,7 @@ def is_too_big(error: IcmpError | None) -> bool:
 
 
 def too_big(path: Path, what: str, packet: Step, where: str = "") -> Finding:
-    """Explain a packet that exceeds the MTU of its way."""
+    """Explain a packet that exceeds the MTU of its path."""
     home = path.comes_back(packet.source, packet.target)
     out = path.answers if home else path.forwarded
     device = out[0].device if out else ""

@@ -203,7 +203,7 @@ def _vanished(path: Path, machine: Machine) -> Finding | None:
 
 
 def _unseen(path: Path, machine: Machine) -> Finding | None:
-    """Explain with counters and conntrack what no packet shows."""
+    """Explain from counters and conntrack what the traced packets do not show."""
     if machine.reverse_path_drops:
         device = path.arrived[0].device if path.arrived else "all"
         text = "nothing left this machine, and rp_filter has dropped packets in the meantime"

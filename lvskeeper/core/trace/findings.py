@@ -38,7 +38,7 @@ class Cause(Enum):
     DROPPED = "dropped"
     """Another reason of the kernel, which the text names."""
     UNFINISHED = "unfinished"
-    """The client has connected and not asked yet."""
+    """The client has connected, but has not sent a request yet."""
     UNKNOWN = "unknown"
 
 
@@ -53,7 +53,7 @@ class Finding(Struct, frozen=True):
     cause: Cause
     text: str
     command: str = ""
-    """Command that repairs it, or shows more; with the machine where it is not the director."""
+    """A command that repairs it or shows more; it names the machine unless that is the director."""
     final: bool = True
     """Whether later packets are unlikely to change it."""
 

@@ -117,7 +117,7 @@ class Path:
 
     @cached_property
     def openings(self) -> int:
-        """How often the client has begun: a repeated SYN says that no answer came."""
+        """How many SYNs the client has sent; a repeated SYN means that no answer came."""
         if self.connection.protocol != TCP:
             return len(self.arrived)
         return sum(step.flags & (Flag.SYN | Flag.ACK) == Flag.SYN for step in self.arrived)

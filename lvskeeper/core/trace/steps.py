@@ -150,7 +150,7 @@ class TrackedConnection(Struct, frozen=True):
     replied: bool
     """Whether a reply has got as far as conntrack."""
     assured: bool = False
-    """Whether the client went on after the reply."""
+    """Whether the client sent more packets after the reply."""
 
 
 @final

@@ -1,10 +1,10 @@
 """Plan when to announce virtual addresses to neighbours, by gratuitous ARP and unsolicited NA.
 
 The planner is separate from the VRRP state machines and has its own deadline, so that it can never
-delay an advert. The shell calls it only when no instance is due, and one call returns at most
-``SLICE`` announcements. All addresses of all instances are announced once before any is repeated.
-One rate limits all instances together; ``garp_interval`` and ``gna_interval`` set the time between
-the announcements of one interface.
+delay an advert. The router process calls it only when no instance is due, and one call returns at
+most ``SLICE`` announcements. All addresses of all instances are announced once before any is
+repeated. One rate limits all instances together; ``garp_interval`` and ``gna_interval`` set the
+time between the announcements of one interface.
 """
 
 from collections.abc import Iterable
@@ -115,7 +115,7 @@ class Planner:
         if occasion is Occasion.LOWER_PRIORITY:
             rounds, delay = spec.lower_prio_repeat, spec.lower_prio_delay
         elif occasion is Occasion.CONTENTION:
-            # The other master receives no adverts. Only announcements show it that this one exists.
+            # The other master receives no adverts, so only announcements reveal this master to it.
             rounds, delay = max(1, spec.lower_prio_repeat), spec.lower_prio_delay
         _begin(plan, rounds)
         if delay:

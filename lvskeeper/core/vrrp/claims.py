@@ -28,13 +28,13 @@ MIN_ANSWER_INTERVAL: Final = 0.5
 REPLY_TIMEOUT: Final = 2.0
 """Seconds after an answer in which a claim counts as a reply to it."""
 ANSWERS: Final = 2
-"""Answers that need only the short pause, although the other machine replies to each."""
+"""How many answers use the short interval although the other machine replies to each."""
 MAX_ANSWER_INTERVAL: Final = 10.0
-"""Seconds. Pause before the last answer to such a machine."""
+"""Seconds. Pause before the last answer to a machine that replies to every answer."""
 ECHO: Final = FIRST_ANSWER_DELAY + 0.1
 """Seconds after an advert of this master in which a claim may be a rival's reply to it."""
 RIVAL_DELAY: Final = 1.5
-"""A rival has replied to all adverts for so many advert intervals, and for so many seconds."""
+"""A rival must reply to every advert for this many intervals, and this many seconds."""
 CLAIM_TIMEOUT: Final = 60.0
 """Seconds without a claim after which the next claim is reported as new."""
 MAX_CLAIMANTS: Final = 64
@@ -79,7 +79,7 @@ class _Defence(Struct):
     proven: bool = False
     """Whether it has done so for long enough to be a rival."""
     wait: float = -inf
-    """Until when it may reply to another advert."""
+    """The time until which the suspect may reply to the next advert."""
 
     @property
     def due(self) -> float:
@@ -121,7 +121,7 @@ class Claims:
     ) -> Verdict:
         """Record a claim of *place* by the machine with *mac*; return what to do about it.
 
-        Give the last own *advert*, unless adverts of another master arrive.
+        Pass this master's last *advert*, unless adverts from another master are arriving.
         """
         defence = self._defences.setdefault(place, _Defence())
         defence.note_claim(now)
@@ -134,7 +134,7 @@ class Claims:
         return Verdict(_answers(defence, now), now - last_claim > CLAIM_TIMEOUT)
 
     def rivals(self) -> dict[Place, Rival]:
-        """Return the rivals that claim addresses; one ends with the answer to its last claim."""
+        """Return the rivals that claim addresses; a rival drops out once its claim is answered."""
         return {
             place: defence.suspect
             for place, defence in self._defences.items()

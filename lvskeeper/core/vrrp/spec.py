@@ -62,8 +62,9 @@ class InstanceSpec(Struct, frozen=True):
     key: InstanceKey
     name: str
     source: Address = NO_ADDRESS
-    """The source address of sent adverts, which decides between equal priorities. Without it the
-    instance is in FAULT until the shell reports an address.
+    """The source address of sent adverts, which decides between equal priorities.
+
+    Without it, the instance is in FAULT until the router process reports an address.
     """
     version: int = 2
     priority: int = 100
@@ -76,8 +77,7 @@ class InstanceSpec(Struct, frozen=True):
     addresses: tuple[Address, ...] = ()
     """The addresses in adverts."""
     accept: bool = True
-    """Whether a master answers at its virtual addresses; the shell configures the firewall for it.
-    """
+    """Whether a master answers at its VIPs; the router process sets up the firewall for it."""
     down_timer_adverts: int = 3
     lower_prio_no_advert: bool = False
     higher_prio_send_advert: bool = False

@@ -54,7 +54,8 @@ class FaultKind(Enum):
     DIRECTOR = "director does not answer"
     MAINTENANCE = "maintenance"
     MUTE = "adverts cannot be sent"
-    """Only after an advert of another master, which has taken over because of that."""
+    """Set only once another master advertises: it took over because this router's adverts failed.
+    """
 
 
 IMPAIRMENTS: Final = frozenset({

@@ -37,7 +37,7 @@ PE_NAME: Final = 11
 STATS: Final = 10
 
 MAX_CACHED: Final = 4_096
-"""Most byte sequences that a reader caches; then it clears the cache."""
+"""The largest number of byte sequences that a reader caches before it clears the cache."""
 
 _ADDRESS_AT: Final = 44
 """Offsets of a service's address and port in a kernel's message."""

@@ -59,7 +59,7 @@ class DestinationStatsReader:
         try:
             for at, stop in (values[kind] for kind in _VALUES):
                 text, last = f"{text}{at - 4 - last}x{_FORMATS[stop - at]}", stop
-            if own := values.get(_FAMILY):  # compared as a part of its header, with the padding
+            if own := values.get(_FAMILY):  # compared with its header and padding
                 text, last = f"{text}{own[0] - 4 - last}xQ0s", own[0] + 4
             else:
                 text += "0s0s"

@@ -1,7 +1,7 @@
 """Reads what each destination has received and sent from a dump, with few steps for each.
 
 The kernel writes all messages of a dump with the same length and order of attributes. So the first
-one shows where the values are. Counters stay bytes until they have changed.
+one shows where the values are. Counters are decoded only after their bytes have changed.
 """
 
 from collections.abc import Iterable, Iterator
@@ -66,7 +66,8 @@ class TrafficReader:
     def traffic(self, counters: bytes) -> tuple[int, ...]:
         """Return the values of *counters*, which :meth:`read` has returned, for :class:`Traffic`.
 
-        Making that takes longer than reading them.
+        The result is a plain tuple, because creating a :class:`Traffic` takes longer than
+        unpacking.
         """
         return self._counters[len(counters)].unpack(counters)
 

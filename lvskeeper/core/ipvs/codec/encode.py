@@ -162,10 +162,10 @@ def _settings(
     family: Family | None,
     traits: Traits,
 ) -> bytes:
-    """Return the attributes after the address and port of a destination; many have the same.
+    """Return the attributes after the address and port of a destination, cached.
 
-    *values* are the fields of :class:`Destination` after its key. *family* is its own if the
-    service has the other one. Errors have ``{}`` in the place of the key.
+    *values* are the fields of :class:`Destination` after its key. *family* is the destination's
+    family if that differs from the service's. Errors have ``{}`` in the place of the key.
     """
     forward, weight, upper, lower, kind, port, flags = values
     if forward is Forward.FULLNAT and not traits.native_fullnat:

@@ -93,7 +93,7 @@ def on_master_lost(r: InstanceState, event: ev.MasterLost, now: float) -> None:
 
 
 def on_addresses_elsewhere(r: InstanceState, event: ev.AddressesElsewhere, now: float) -> None:
-    """Without a master of its own, wait in the same way for the master with the addresses."""
+    """If it knows no master, wait for the other virtual router that holds its addresses."""
     if r.master is None and not (r.installing or r.waits_for_group):
         r.deadline = max(now, event.until) + r.skew
 
@@ -107,7 +107,8 @@ def on_postponed(r: InstanceState, event: ev.Postponed, _now: float) -> None:
 def _is_held_by(r: InstanceState, advert: Advert, source: Address, now: float) -> bool:
     """Return whether *advert* comes from a master that this backup accepts.
 
-    Without all results of tracking, it does not know that it is the better one.
+    While tracking results are missing, the backup accepts any master, because its own priority is
+    not final.
     """
     if advert.priority >= r.priority or not r.spec.preempts or r.verdict.waiting:
         if r.preempt_at > now:
@@ -147,7 +148,7 @@ def on_timer(r: InstanceState, _event: ev.TimerFired, now: float) -> None:
 def _on_addresses_placed(r: InstanceState, now: float) -> None:
     """Become master, or wait for the rest of the sync group: the addresses are installed.
 
-    If the kernel refused a part, a master of lower priority is the better one.
+    If the kernel refused some of them, the backup yields to an active master of lower priority.
     """
     if r.impaired and now - r.weaker_advert_at <= r.master_down:
         r.stop_taking()

@@ -49,7 +49,7 @@ class Contention(Struct, frozen=True):
 
     stronger: Claim
     weaker: Claim
-    """The router that must yield as soon as it receives an advert from the other."""
+    """The router that must yield as soon as it receives an advert from the stronger router."""
     since: float
 
     @property

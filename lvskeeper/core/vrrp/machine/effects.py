@@ -183,7 +183,7 @@ class OwnAddressReceived(Struct, frozen=True):
 
 @final
 class OwnerConflict(Struct, frozen=True):
-    """A second address owner does not yield, so this one uses priority 254 until it is silent."""
+    """A second address owner does not yield, so use priority 254 until that owner is silent."""
 
     key: InstanceKey
     rival: Address

@@ -83,14 +83,14 @@ class AddressesLost(Struct, frozen=True):
 
 @final
 class AddressesElsewhere(Struct, frozen=True):
-    """The master of another virtual router has all addresses of a backup, at least *until* then."""
+    """Another virtual router's master holds all addresses of this backup, at least to *until*."""
 
     until: float
 
 
 @final
 class Postponed(Struct, frozen=True):
-    """The take-over that is due must wait *until* then; see :mod:`.machine.restraint`."""
+    """The take-over that is due must wait until the time *until*; see :mod:`.machine.restraint`."""
 
     until: float
 

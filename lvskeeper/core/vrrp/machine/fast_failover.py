@@ -2,9 +2,10 @@
 
 BFD only shortens the wait for the master: the timer still depends on the priority, and the sockets
 are still read before a take-over. If only BFD packets are lost, the master's adverts prove that it
-is alive. Until it has had time for that, the new master advertises less than its priority, so that
-a live master stays, also with equal priorities or ``nopreempt``. BFD is then ignored for a pause,
-so that a link that loses BFD packets does not cause one take-over after another.
+is alive. Until the old master has had time to send an advert, the new master advertises less than
+its priority, so that a live master stays, also with equal priorities or ``nopreempt``. BFD is then
+ignored for a pause, so that a link that loses BFD packets does not cause one take-over after
+another.
 """
 
 from typing import Final, NamedTuple, final
@@ -18,7 +19,7 @@ DISTRUST_TIMEOUT: Final = 60.0
 """
 MAX_DISTRUST_TIMEOUT: Final = 3600.0
 MIN_ADVERT_TIMEOUT: Final = 1.0
-"""Seconds. A live master gets at least this long to send an advert; a dead one returns later."""
+"""Seconds. The shortest wait for a suspected master's advert; a restart takes longer."""
 
 
 @final
@@ -27,7 +28,7 @@ class Suspicion(NamedTuple):
 
     address: Address = NO_ADDRESS
     until: float = 0.0
-    """If the router is alive, it sends an advert until then."""
+    """If the router is alive, it sends an advert by this time."""
     paused_until: float = 0.0
     pause: float = 0.0
     """The length of the latest pause."""

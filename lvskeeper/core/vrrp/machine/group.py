@@ -3,8 +3,8 @@
 A list of rules couples the members. Each rule compares the members and returns events for the
 members that must change. The first rule that returns events is applied, and the list starts again,
 until no rule returns any. The rules are keepalived's. The group becomes master when all members
-want it. A fault of one member is a fault of all, and so is an impairment. A member that returns to
-backup takes the others along, without priority 0.
+want it. A fault of one member is a fault of all, and so is an impairment. If one member returns to
+backup, the others follow without sending priority 0.
 
 Rules see only how many members are in each condition, so a large group costs them no more than a
 small one.
@@ -194,9 +194,10 @@ class SyncGroup:
 
 
 def _shared_faults(group: SyncGroup) -> Iterator[tuple[Condition, Fault, bool]]:
-    """Yield whether members must have each fault of the group, because another one has a fault.
+    """Yield each condition and group fault, and whether other members impose that fault on it.
 
-    A member serves without addresses of its own, unless no member has any.
+    A member whose addresses the kernel refused still serves, unless the kernel refused every
+    member's addresses.
     """
     conditions = group.conditions
     faulty = sum(count for condition, count in conditions.items() if condition.faulty)

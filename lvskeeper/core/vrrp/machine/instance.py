@@ -15,9 +15,9 @@ Differences from keepalived:
 - a backup reads all waiting packets before it takes over; if it was so late that an advert may have
   been lost, it waits once more;
 - a master that was blocked for more than an advert interval announces its addresses again;
-- with fast fail-over, a backup waits for a short skew only after BFD found the master dead;
-- a missing result of tracking moves nothing: a backup does not preempt, and a master counts it as
-  a good one;
+- with fast fail-over, a backup waits only a short skew once BFD has found the master dead;
+- a missing result of tracking moves no address: a backup does not preempt, and a master counts the
+  result as good;
 - lost addresses are installed again at once, without a change of state;
 - a priority of 0 counts only from the current master, as long as there is one.
 """

@@ -17,13 +17,14 @@ from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.units import NO_ADDRESS, Address
 
 MAX_COMPLAINTS: Final = 32
-"""Peers reported until a transition; the limit matters when somebody forges source addresses."""
+"""The limit of peers reported between transitions; it matters if source addresses are forged."""
 OFFER_INTERVAL: Final = 10.0
-"""Seconds between two offers of an impaired master. They are for healthy routers with
-``nopreempt``; all others take over anyway.
+"""Seconds between two offers (adverts with priority 0) of an impaired master.
+
+Only healthy routers with ``nopreempt`` need an offer; other routers take over anyway.
 """
 TOLERATED_LOOP_DELAY: Final = 0.010
-"""Seconds. Any event loop may be this late, even where the skew time is shorter."""
+"""Seconds. A delay of the event loop up to this is normal, even if the skew time is shorter."""
 
 
 def offer_time(version: int, interval: float) -> float:
@@ -72,8 +73,9 @@ class InstanceState(Struct, eq=False):
     installed: bool = False
     """The addresses are installed; a member of a sync group waits for the other members."""
     joining: bool = False
-    """New in a sync group whose other members are masters. It does not hold them back until it has
-    found a master itself.
+    """Whether it is new in a sync group whose other members are masters.
+
+    It makes them step down only once it has found another master itself.
     """
     waits_for_group: bool = False
     """A member of a sync group found no master, and waits for the other members."""
@@ -92,7 +94,7 @@ class InstanceState(Struct, eq=False):
     """The router that yields to the present master, and has one last advert to send."""
     former_until: float = -inf
     weaker_advert_at: float = -inf
-    """When the last advert of a master of lower priority came, which this backup will replace."""
+    """When the last advert arrived from a lower-priority master that this backup will replace."""
     reported_peers: set[Address] = field(default_factory=set)
     """Peers reported since the last transition, at most :data:`MAX_COMPLAINTS`."""
     watched: Address = NO_ADDRESS
@@ -148,7 +150,7 @@ class InstanceState(Struct, eq=False):
 
     @property
     def _tracked_priority(self) -> PrioritySum:
-        """A master counts missing results as good ones, so that they cannot cost it its role."""
+        """The priority from tracking; a master counts missing results as good, to keep its role."""
         best = self.verdict.best
         return best if best is not None and self.state is State.MASTER else self.verdict.priority
 
@@ -209,7 +211,7 @@ class InstanceState(Struct, eq=False):
             self.out.append(fx.WatchMaster(self.key, master))
 
     def acquit(self, source: Address, now: float) -> None:
-        """Ignore BFD for a pause if it had found *source* dead, which has just sent an advert."""
+        """Ignore BFD for a while if it had declared *source* dead, but *source* sent an advert."""
         if source != self.suspicion.address:
             return
         self.suspicion = self.suspicion.after_advert(now)

@@ -97,7 +97,7 @@ def _shift(r: InstanceState, by: float, now: float) -> None:
 
 @final
 class _Standing(NamedTuple):
-    """What an event may change about an instance, as it was before."""
+    """The values that an event may change, saved before the event for comparison."""
 
     blocking: frozenset[Fault]
     impairments: frozenset[Fault]

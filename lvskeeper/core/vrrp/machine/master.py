@@ -35,7 +35,8 @@ def on_advert(r: InstanceState, event: ev.AdvertHeard, now: float) -> None:
             r.offer_ends = min(r.offer_ends, now)
             _answer(r, now)
             if r.impaired:
-                # The other one may yield to this router's offer, which it does without an advert.
+                # The other router may yield to this router's offer without an advert, so announce
+                # now.
                 r.out.append(fx.Announce(r.key, Occasion.LOWER_PRIORITY))
         return
     advertised = r.advertised
@@ -75,8 +76,9 @@ def _yield(
     r.give_up(resign=False)
     weaker = (advert.priority, source) > (r.priority, r.source)
     if r.spec.higher_prio_send_advert and weaker:
-        # This advert makes the other master announce its addresses again. If they were still here,
-        # the kernel would answer, and switches would send frames for a virtual MAC to this port.
+        # This advert makes the other master announce its addresses again. Send it after the
+        # addresses are released: otherwise this kernel would answer for them, and switches would
+        # send frames for a virtual MAC to this port.
         r.out.append(fx.SendAdvert(r.key, r.priority))
     higher = advert.priority > r.priority
     r.change(
@@ -126,7 +128,7 @@ def on_timer(r: InstanceState, _event: ev.TimerFired, now: float) -> None:
 
 
 def repetition(r: InstanceState) -> fx.SendAdvert | None:
-    """Return the advert that a timer has just sent, if time alone cannot make the next do more."""
+    """Return the advert just sent if later timers only need to repeat it, else ``None``."""
     waits = r.faults or r.owner_since or r.watch.current or r.spec.timer_expired_backup
     return None if waits or r.grouped or r.advertised != r.priority else r.own_advert
 

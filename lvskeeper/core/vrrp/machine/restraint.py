@@ -1,8 +1,8 @@
-"""Decides whether a backup leaves the addresses to a master that serves, against the protocol.
+"""Decides whether a backup delays a take-over from a working master, in deviation from VRRP.
 
-A director that knows of its own trouble never takes them from such a master. A director that lacks
-the master's connections or orders waits for them, for a limited time. Neither waits if no master is
-there, or if the master has lowered its priority, because something has failed there.
+A director that knows that it has a problem never takes the addresses from a working master. A
+director that lacks the master's connections or orders waits for them, for a limited time. Neither
+waits if there is no master, or if the master has lowered its priority after a failure.
 """
 
 from enum import Enum, auto
@@ -10,7 +10,7 @@ from math import inf
 from typing import Final, NamedTuple, final
 
 CATCH_UP_TIMEOUT: Final = 60.0
-"""Seconds. The port of a switch with spanning tree may need 50 to forward."""
+"""Seconds. A switch port with spanning tree may need 50 s before it forwards."""
 DECISION_INTERVAL: Final = 0.25
 """Seconds between two decisions while it waits."""
 PROBES: Final = 3
@@ -19,7 +19,7 @@ PROBE_TIMEOUT: Final = 0.1
 PROBE_INTERVAL: Final = 1.0
 """Seconds from an answer to the next probe."""
 MAX_DECISION_DELAY: Final = 1.0
-"""Seconds. A decision that comes so much later than planned belongs to another take-over."""
+"""Seconds. A decision that is later than planned by this much starts a new take-over."""
 
 
 @final
@@ -39,11 +39,11 @@ class Master(Enum):
 
 
 class Obstacles(NamedTuple):
-    """What speaks against this director, in words."""
+    """The reasons why this director should not take over, as text."""
 
     problem: str = ""
     lacking: str = ""
-    """What it does not have of the master yet."""
+    """The master's state that this director has not received yet."""
     may_miss_adverts: bool = False
 
 
@@ -54,12 +54,12 @@ class Wait(NamedTuple):
     reason: str = ""
     """Empty while it only finds out whether a master is there."""
     probes: bool = False
-    """Whether to ask now which machine has the address."""
+    """Whether to probe now which machine has the address."""
 
 
 @final
 class Restraint:
-    """The waiting of one instance."""
+    """Decides how long one instance delays its take-over."""
 
     def __init__(self) -> None:
         self._wait = Wait(-inf)
@@ -71,7 +71,7 @@ class Restraint:
         return self._wait.reason if now < self._wait.until + MAX_DECISION_DELAY else ""
 
     def decide(self, master: Master, obstacles: Obstacles, now: float) -> Wait | None:
-        """Return the wait of a take-over that is due; ``None`` lets it happen."""
+        """Return how long a take-over that is due must wait; ``None`` lets it proceed."""
         if now >= self._wait.until + MAX_DECISION_DELAY:
             self._wait, self._lacking_since, self._probes = Wait(-inf), inf, 0
         wait = self._choose(master, obstacles, now)

@@ -1,6 +1,6 @@
 """All instances and sync groups of one router, with one set of inputs and one deadline.
 
-The shell uses it like this::
+The router process uses it like this::
 
     router = Router(specs, groups)
     apply(router.start(now))
@@ -10,8 +10,8 @@ The shell uses it like this::
 
 ``apply`` handles the effects in their order, passes ``Announce`` to the announcement planner, and
 then sets one timer to ``router.deadline()``. For ``RecheckTimer`` it reads all waiting packets
-(``on_advert`` for each) and calls ``on_timer`` again. The shell also runs a tick at half the
-shortest advert interval. If a tick is late by more than that, the shell calls
+(``on_advert`` for each) and calls ``on_timer`` again. The process also runs a tick at half the
+shortest advert interval. If a tick is late by more than that, the process calls
 ``on_all(LoopStalled(by), now)`` before anything else, because a backup may have missed adverts
 meanwhile.
 """

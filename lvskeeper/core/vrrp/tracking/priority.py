@@ -136,7 +136,7 @@ class Verdict(Struct, frozen=True):
     undecided: frozenset[TrackId] = frozenset()
     """Tracked objects with a weight and without a result."""
     best: PrioritySum | None = None
-    """The priority if all of these have the better result; ``None`` if that is *priority*."""
+    """The priority if all *undecided* objects get the better result; ``None`` if unchanged."""
 
     @property
     def waiting(self) -> frozenset[TrackId]:
@@ -214,7 +214,8 @@ def in_group(own: Iterable[Track], group: Iterable[Track], *, weights: bool) -> 
 
     The weights of the group always count, because they change the priorities of all members alike.
     All weights of its own count only with *weights* (``sync_group_tracking_weight``). If both track
-    the same item, the weight of the group counts, unless a failure is worse for the member.
+    the same item, the weight of the group counts, unless the member's own entry makes a failure
+    more severe.
     """
     own_tracks = own if weights else without_weights(own)
     found = {track.id: track for track in own_tracks}

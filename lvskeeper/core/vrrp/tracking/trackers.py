@@ -1,7 +1,7 @@
 """State machines of tracked objects: from results, links, files and process counts to a status.
 
-Each one receives what the shell observes, and returns when to call it next (``deadline()``). The
-status goes to :meth:`lvskeeper.core.vrrp.machine.router.Router.on_status`.
+Each one receives what the router process observes, and returns when to call it next
+(``deadline()``). The status goes to :meth:`lvskeeper.core.vrrp.machine.router.Router.on_status`.
 """
 
 from enum import Enum
@@ -23,7 +23,7 @@ FLAP_DELAY: Final = 1.0
 """Seconds that a flapping link must stay up at first; the time doubles with each flap."""
 MAX_FLAP_DELAY: Final = 60.0
 FLAP_TIMEOUT: Final = 60.0
-"""Seconds. After this time up, a link's earlier flaps no longer count."""
+"""Seconds. Once a link has been up this long, its earlier flaps no longer count."""
 
 
 @final

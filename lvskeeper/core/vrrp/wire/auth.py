@@ -51,7 +51,7 @@ class Authentication:
 
     @property
     def data(self) -> bytes:
-        """The authentication data of sent messages; empty with AH."""
+        """The authentication data of sent messages; all zeros unless the type is PASS."""
         return self.secret.ljust(AUTH_SIZE, b"\0") if self.kind is AuthKind.PASS else _NO_DATA
 
     def knows(self, data: bytes) -> bool:

@@ -65,7 +65,7 @@ class HmacMode(Enum):
     PERMISSIVE = "permissive"
     """Packets without a trailer are accepted too."""
     RECEIVE_ONLY = "receive-only"
-    """The same, and sent packets have no trailer."""
+    """Like ``PERMISSIVE``, but sent packets have no trailer."""
 
 
 @final

@@ -40,7 +40,7 @@ LOCAL_TTL: Final = 255
 ADVERTISEMENT: Final = 1
 """The only message type."""
 NO_VRID: Final = 0
-"""No virtual router has it, so routers ignore such a message."""
+"""No virtual router has this VRID, so routers ignore a message with it."""
 HEADER_SIZE: Final = 8
 MAX_ADDRESSES: Final = 255
 MAX_SECONDS: Final = 255

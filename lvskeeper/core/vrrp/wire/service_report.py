@@ -27,7 +27,7 @@ from lvskeeper.core.vrrp.wire.validate import Received, Rules, is_from_peer
 KIND: Final = 2
 SENDER_SIZE: Final = 8
 MAX_ENTRIES: Final = 90
-"""So many fit into the smallest IPv6 packet."""
+"""The number of entries that fit into a packet of the minimum IPv6 MTU."""
 
 _HEADER: Final = Struct("!BBBBI8s")
 _ENTRY: Final = Struct("!I?II")

@@ -116,7 +116,7 @@ class Rules(Struct, frozen=True):
     check_source: bool = False
     """``check_unicast_src``: reject unicast from senders that are not in *peers*."""
     checksum: ChecksumKind = ChecksumKind.STANDARD
-    """Checksum of sent adverts until a peer is received; peers may send either kind of the RFCs."""
+    """The checksum of sent adverts until a peer's advert arrives; peers may use either RFC's."""
     old_checksum: bool = True
     """Accept the unicast checksum of keepalived before 1.3.7 (not ``old_unicast_checksum never``)
     """
@@ -357,7 +357,7 @@ def _checksum(received: Received, rules: Rules) -> ChecksumKind | None:
 
 
 def is_from_peer(received: Received, rules: Rules) -> bool:
-    """Return whether an advert may come from where *received* has come."""
+    """Return whether the source, destination and TTL of *received* are valid for an advert."""
     near = bool(rules.peers) or received.ttl == LOCAL_TTL
     return near and not (_cast(received, rules) or _peer(received, rules))
 
@@ -365,7 +365,7 @@ def is_from_peer(received: Received, rules: Rules) -> bool:
 def other_cluster(accepted: Accepted, rules: Rules, own: AbstractSet[Address]) -> Reject | None:
     """Reject an advert with none of the *own* addresses, unless its sender is a proven peer.
 
-    A password proves nothing, because most files have the one of their tutorial.
+    A password proves nothing, because most configurations copy it from a tutorial.
     """
     listed = accepted.advert.addresses
     is_peer = accepted.key is not None or any(
