@@ -15,7 +15,7 @@ from typing import Final, final
 GREETING_TIMEOUT: Final = 0.1
 """Seconds. Time that a greeting has to arrive."""
 MAX_CLOSING: Final = 512
-"""Most connections that wait for a greeting; others are closed at once."""
+"""The limit of connections that wait for a greeting; further ones are closed at once."""
 MAX_GREETING: Final = 65_536
 
 

@@ -30,12 +30,12 @@ _PING_SOCKETS: Final = (
     # Before Linux 3.0, and before 3.11 for IPv6
     (socket.SOCK_RAW, errno.EPERM, "a ping on this kernel needs CAP_NET_RAW"),
 )
-"""Kinds of sockets, the error of a missing right, and its reason."""
+"""The kinds of socket to try, each with its errno for a missing privilege and an explanation."""
 
 MAX_ANSWER: Final = 65_536
 """Bytes. Longest datagram."""
 MAX_STRANGE: Final = 64
-"""Most unrelated datagrams that are skipped in one turn of the event loop."""
+"""The limit of unrelated datagrams that are skipped in one turn of the event loop."""
 
 
 class Question(Protocol):
@@ -88,14 +88,14 @@ class DatagramFlow(Flow):
         """Whether the request must be repeated over TCP."""
         self._question = question_of(spec)
         self._at_own_address = False
-        """Whether the host did not answer at the virtual address, and is asked at its own."""
+        """Whether the host did not answer at the virtual address, and is now pinged at its own."""
         self._silence = ""
         """The failure to report if nothing else arrives; set when the server itself did not reply.
         """
 
     @property
     def is_unanswered(self) -> bool:
-        """Always, because the first answer ends it."""
+        """Always true, because the first answer ends the probe."""
         return True
 
     def expire(self) -> None:
@@ -132,7 +132,7 @@ class DatagramFlow(Flow):
         self._question = PingQuestion(os.urandom(TOKEN), ipv6=len(spec.address) == 16)
         try:
             self._start(sock)
-        except Exception as error:  # noqa: BLE001 - as in all code that the engine does not call
+        except Exception as error:  # noqa: BLE001 - the engine does not catch errors here
             self.fail(error)
 
     def _start(self, sock: socket.SocketType) -> None:

@@ -2,11 +2,11 @@
 
 The event loop watches the epoll object as a single file. So all replies between two turns of the
 loop cost one wake-up, and no probe needs a task or a timer. While replies arrive in quick
-succession, the loop waits a little to collect more of them. Timeouts are grouped by length.
-Equal ones expire in the order of their creation, so each costs only two dictionary operations.
+succession, the loop waits a little to collect more of them. Timeouts are grouped by length. Equal
+ones expire in the order of their creation, so each costs only two dictionary operations.
 
-Near servers reply while the other probes of a turn begin or continue. So the engine first looks at
-all new sockets together, in the next turn, and adds only those to epoll that are not ready then.
+Nearby servers reply while the engine is still handling the other probes of a turn. So in the next
+turn it polls all new sockets together, and adds only the sockets that are not ready to epoll.
 """
 
 import asyncio
@@ -24,14 +24,14 @@ from lvskeeper.probes.closing import ClosingSockets
 from lvskeeper.probes.errors import ProbeError, describe_os_error, os_error_phase, timeout_detail
 
 MAX_EVENTS: Final = 64
-"""Most sockets that are handled in one turn of the event loop; the next turn handles the rest."""
+"""The limit of sockets handled in one turn of the event loop; the next turn handles the rest."""
 MAX_BEGINS: Final = 64
-"""Most probes that begin in one turn."""
+"""The limit of probes that begin in one turn."""
 
 BURST_INTERVAL: Final = 0.001
 """Seconds. If the next socket is ready this soon after the last, expect more."""
 BATCH_DELAY: Final = 0.002
-"""Seconds. Time to collect ready sockets then, instead of waking the loop for each."""
+"""Seconds to collect ready sockets during a burst, instead of waking the loop for each."""
 
 STALL_DELAY: Final = 0.1
 """Seconds. If a timer fires later than this, lvskeeper was stalled, and the server may be fine."""
@@ -83,7 +83,7 @@ class Flow(ABC):
         self.offer: TcpOffer | None = None
         self.expires: float | None = None
         self.remark = ""
-        """What is wrong with an answer that passes."""
+        """A defect of an answer that still passes the check."""
         self.result: ProbeResult | None = None
         """The result, once it has ended."""
 
@@ -105,7 +105,7 @@ class Flow(ABC):
 
     @property
     def is_unanswered(self) -> bool:
-        """Whether nothing shows that its first packet has left this machine."""
+        """Whether there is no evidence that its first packet has left this machine."""
         return self.phase is Phase.CONNECT
 
     def ready_for(self) -> int:
@@ -206,7 +206,7 @@ class Engine:
         self._flows: dict[int, Flow] = {}
         """Probes by the descriptor of their socket, if that is in epoll."""
         self._fresh: list[Flow] = []
-        """Probes whose sockets are looked at in the next turn, unless they are closed by then."""
+        """Probes whose sockets are polled in the next turn, unless they are closed by then."""
         self._limits: dict[float, dict[Flow, float]] = {}
         """By timeout length: the probes with this timeout, and when each expires."""
         self._alarm: asyncio.TimerHandle | None = None
@@ -222,7 +222,7 @@ class Engine:
         self._pause: asyncio.TimerHandle | None = None
         self.closing: Final = ClosingSockets(self._loop)
         self.first_packets = 0
-        """The share of the probes in :func:`lvskeeper.kernel.system.counters.first_packets`."""
+        """The probes' contribution to :func:`lvskeeper.kernel.system.counters.first_packets`."""
         self.reads_offers = True
         """Whether probes read the TCP options of servers, which costs a system call each."""
         self._loop.add_reader(self._epoll.fileno(), self._on_ready)
@@ -242,9 +242,9 @@ class Engine:
         return len(self._beginning) + len(self._fresh) + (MAX_EVENTS if self._more_ready else 0)
 
     def begin_soon(self, flow: Flow) -> None:
-        """Let *flow* begin in the next turn, right after others.
+        """Let *flow* begin in the next turn, in a batch with other probes.
 
-        The kernel's part of a connection is cheaper if little else runs between two of them.
+        Connecting costs the kernel less if little else runs between two connections.
         """
         if not self._beginning:
             self._loop.call_soon(self._begin_group)
@@ -283,7 +283,8 @@ class Engine:
     def limit(self, flow: Flow, seconds: float, granted: int = 0) -> None:
         """Set the timeout of *flow* in seconds, and replace any earlier one.
 
-        With *granted*, it only extends the earlier one, which was done *granted* - 1 times before.
+        A nonzero *granted* marks this as an extension of the earlier timeout, and counts the
+        extensions so far.
         """
         if not granted:
             flow.limit = seconds
@@ -377,7 +378,7 @@ class Engine:
                 except Exception as error:  # noqa: BLE001 - a bug in one must not stop the others
                     flow.fail(error)
                 if flow.number >= 0 and not flow.in_epoll:
-                    self.watch(flow)  # it continues: look again
+                    self.watch(flow)  # the probe continues, so poll its socket again
         if not reporting:
             self._report_ended()
 
@@ -421,13 +422,13 @@ class Engine:
         """Let *flow* expire, unless lvskeeper itself was late by *stall* seconds.
 
         Data that has arrived but was not read yet counts as arrived in time, after a stall or among
-        many others. A probe without data gets the time of the stall once more.
+        many others. A probe without data is extended once, by the length of the stall.
         """
         mask = flow.ready_for()
         if not (flow.granted < MAX_GRANTS if mask else stall > STALL_DELAY and not flow.granted):
             flow.expire()
         elif flow.result is None:
-            # Only if it did not end when it was woken earlier: by that it may have a new timeout.
+            # A probe that has already ended must not get a new timeout.
             self.limit(flow, max(stall, STALL_DELAY), flow.granted + 1)
             if mask:
                 self._wake([(flow.number, mask)], {flow.number: flow})

@@ -31,7 +31,7 @@ _OWN: Final = EXHAUSTED | {errno.EPERM}
 """Errors of the director, not of the server: they must not take a server down."""
 
 _ECHO: Final = 4
-"""Bytes in a row that count as a repetition, because a server may quote only a part."""
+"""This many matching bytes in a row count as an echo: a server may quote only a part."""
 _SHOWN: Final = 320
 """Bytes; :func:`one_line` reads no more."""
 
@@ -71,7 +71,7 @@ def one_line(text: str, limit: int = 80) -> str:
 
 
 def without_echo(answer: bytes | bytearray, sent: bytes) -> str:
-    """Return the start of *answer* with stars for all that repeats *sent*: it may be a password."""
+    """Return the start of *answer* with any echo of *sent* masked, as it may be a password."""
     start, words = bytes(answer[:_SHOWN]), sent.split()
     shown = bytearray(start)
     for at in range(len(start) - _ECHO + 1):

@@ -1,7 +1,8 @@
 """TCP_CHECK with ``send``, ``expect`` or ``regex``: one question, and the answer to it.
 
-``regex`` searches the first line, and then the whole answer. That ends with the connection or the
-timeout, but never with a packet: the verdict must not depend on how the answer is cut.
+``regex`` searches the first line, and then the whole answer. The answer ends with the connection or
+the timeout, never at a packet boundary: the result must not depend on how the answer is split into
+packets.
 """
 
 from typing import Final, final

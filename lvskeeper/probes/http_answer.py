@@ -14,9 +14,9 @@ from lvskeeper.core.health.spec import USER_AGENT, HttpVersion, Phase, Url
 from lvskeeper.probes.errors import ProbeError, one_line
 
 MAX_BODY: Final = 4 * 1024 * 1024
-"""Bytes. Most that is read of a body. A longer one fails if a digest is wanted, else it passes."""
+"""The limit of body bytes to read. A longer body fails if a digest is set, else it passes."""
 MAX_SEARCHED: Final = 1024 * 1024
-"""Bytes. Most of a body that a regex searches; of a longer one it searches the beginning."""
+"""The limit of body bytes that a regex searches; the rest of a longer body is ignored."""
 MAX_HEAD: Final = 256 * 1024
 """Bytes. Limit for all headers, interim responses included; keepalived has none."""
 MAX_LINE: Final = 4096
@@ -45,14 +45,14 @@ class HttpProtocol:
         self.doing = "waiting for the answer"
         self.done = False
         self.remark = ""
-        """What is wrong with a response that passes."""
+        """A defect of a response that still passes the check."""
         self.searched = bytearray()
         """The body or its beginning, if a regex will search it."""
         self._url: Final = url
         self._request: Final = _request(url, host, version, user_agent)
         self._head = b""
         self._heads = 0
-        # Without both, the body ends with the connection.
+        # If `_left` and `_chunks` are both None, the body ends with the connection.
         self._left: int | None = None
         """Missing bytes of a body whose length is known."""
         self._chunks: _Chunks | None = None

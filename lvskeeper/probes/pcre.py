@@ -15,7 +15,7 @@ LIBRARY: Final = "libpcre2-8.so.0"
 MAX_STEPS: Final = 100_000
 """Steps of a search from one start (``pcre2_set_match_limit``), about a millisecond."""
 MAX_HEAP: Final = 16_384
-"""KiB. Most memory of a search."""
+"""The memory limit of a search, in KiB."""
 PIECE: Final = 512
 """Start positions per piece; between two pieces a search can be cancelled."""
 

@@ -32,7 +32,7 @@ class ProbeProtocol(Protocol):
         ...
 
     remark: str
-    """What is wrong with an answer that passes; empty if nothing is."""
+    """A defect of an answer that still passes the check; empty if there is none."""
 
     @property
     def may_end(self) -> bool:

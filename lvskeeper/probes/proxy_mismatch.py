@@ -41,12 +41,13 @@ MISSED_BY_CHECK: Final = Mismatch(
 
 
 async def refuses_header(server: DestKey) -> Mismatch | None:
-    """Examine a server that gets headers. They contain QUIT, so that other servers close."""
+    """Examine a server that gets headers; these contain QUIT, so an unaware server closes."""
     check = CheckSpec(CheckKind.TCP, *server, CLOSE_TIMEOUT, exchange=_NO_ANSWER, proxy_header=True)
     (result,) = await run_checks([check], {})
     if result.phase not in {Phase.STATUS, Phase.BODY}:
         return None
-    # Some servers greet and close. If they read headers, they do not greet after a broken one.
+    # Some servers greet and then close anyway. If such a server parses headers, it does not greet
+    # after a broken header.
     right = replace(check, exchange=_ANY_ANSWER)
     broken = replace(check, exchange=replace(_ANY_ANSWER, send=_BROKEN), proxy_header=False)
     after_right, after_broken = await run_checks([right, broken], {})
@@ -54,9 +55,9 @@ async def refuses_header(server: DestKey) -> Mismatch | None:
 
 
 async def misses_header(check: CheckSpec, *, of_clients: bool) -> Mismatch | None:
-    """Examine a server that gets no header. It gets one only if it has failed *check* without.
+    """Examine a server that gets no header: if *check* fails, repeat it with a header.
 
-    *of_clients* says that clients use that port, also without a header.
+    *of_clients* says that clients use the same port, also without a header.
     """
     if check.way is not None or not (check.kind in _EXCHANGING or check.exchange):
         return None

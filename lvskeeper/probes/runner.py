@@ -111,7 +111,7 @@ class ProbeRunner(Generic[Id]):
         self._engine.reads_offers = wanted
 
     def use_marks(self, marks: Mapping[ForwardingPath, int]) -> None:
-        """Use *marks* for packets that take the way of clients.
+        """Use *marks* for probes that follow the forwarding path of clients.
 
         Without a mark they go to the server's own address.
         """

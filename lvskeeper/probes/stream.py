@@ -23,7 +23,7 @@ from lvskeeper.probes.tls import Contexts, TlsProtocol
 from lvskeeper.units import Address
 
 READ_SIZE: Final = 65_536
-"""Bytes. Most that is read at a time, before other probes continue."""
+"""The limit of bytes to read at a time, before other probes continue."""
 MAX_PROBE_TIMEOUT: Final = 600.0
 """Seconds. Time limit of a whole probe without a ``check_timeout``: a slow answer must end, too."""
 
@@ -159,7 +159,8 @@ class StreamFlow(ConnectedFlow):
     def expire(self) -> None:
         """Handle the timeout; the server is not at fault while the step waits for lvskeeper itself.
 
-        That is so while TLS files are being read, and while all search threads are busy.
+        The step waits for lvskeeper while TLS files are being read, and while all search threads
+        are busy.
         """
         if self.phase is Phase.INTERNAL:
             self.end(Phase.INTERNAL, f"{self.doing} takes too long")
@@ -202,7 +203,7 @@ class StreamFlow(ConnectedFlow):
             context = self._tools.contexts.take(step.tls)
             self._secure = TlsProtocol(step.protocol, context, step.name, step.tls)
             self._go(step)
-        except Exception as error:  # noqa: BLE001 - as in all code that the engine does not call
+        except Exception as error:  # noqa: BLE001 - the engine does not catch errors here
             self.fail(error)
 
     def _go(self, step: Step) -> None:
@@ -243,7 +244,7 @@ class StreamFlow(ConnectedFlow):
             self._disconnect()
             return
         self.phase, self.doing = protocol.phase, protocol.doing
-        if protocol.phase is not Phase.TLS:  # the handshake belongs to the connection
+        if protocol.phase is not Phase.TLS:  # the TLS handshake shares the connect timeout
             self._wait()
         if self.mask != READ:
             self._watch_for(READ)
@@ -268,7 +269,7 @@ class StreamFlow(ConnectedFlow):
             self._disconnect()
 
     def _search_first_line(self) -> None:
-        """Begin that search once, and go on reading meanwhile."""
+        """Start the search of the first line once, and keep reading meanwhile."""
         step = self._step
         if (
             step.regex
@@ -288,7 +289,8 @@ class StreamFlow(ConnectedFlow):
     def _has_enough(self, protocol: ProbeProtocol) -> bool:
         """Return whether an answer has gone on for so long that its end does not matter.
 
-        That needs another read after the timeout of a step, so a server that stalls still fails.
+        This requires data to arrive after a whole step timeout, so a server that stalls still
+        fails.
         """
         if not protocol.may_pass:
             return False
@@ -331,7 +333,7 @@ class StreamFlow(ConnectedFlow):
             return
         try:
             self._take_step()
-        except Exception as caught:  # noqa: BLE001 - as in all code that the engine does not call
+        except Exception as caught:  # noqa: BLE001 - the engine does not catch errors here
             self.fail(caught)
 
     def _say_farewell(self, secure: TlsProtocol) -> None:

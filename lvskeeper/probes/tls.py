@@ -22,7 +22,7 @@ _VERSIONS: Final = {
     "1.3": ssl.TLSVersion.TLSv1_3,
 }
 _OLD_CIPHERS: Final = "DEFAULT:@SECLEVEL=0"
-"""For unverified servers: only their answer counts, however old they are."""
+"""The ciphers for unverified servers: only the answer counts, however old the server's TLS."""
 _OLD_VERSIONS: Final = frozenset({"1.0", "1.1"})
 """Versions that sign with SHA-1 and MD5, so they only work with old ciphers."""
 _READ_SIZE: Final = 65_536
