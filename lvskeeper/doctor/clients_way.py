@@ -23,7 +23,7 @@ from lvskeeper.probes.run_once import run_checks
 from lvskeeper.units import Address, format_address
 
 MAX_SERVERS: Final = 200
-"""Real servers that are checked."""
+"""The largest number of checks that are run."""
 TCP_HEADER: Final = 20
 
 _HEADERS: Final = {Tunnel.IPIP: 0, Tunnel.GRE: 4, Tunnel.GUE: 12}
@@ -37,7 +37,7 @@ _TUNNELS: Final = {
 def clients_way(needs: Needs, network: Network) -> Iterator[Finding]:
     """Yield the real servers with DR or TUN that clients cannot use.
 
-    Programs are at the devices to these servers while they are checked.
+    During the checks, eBPF programs are attached to the devices that lead to these servers.
     """
     virtuals = needs.director.virtual_servers if needs.director else ()
     checks = list(
@@ -75,7 +75,7 @@ def _too_long(check: CheckSpec, mss: int, mtu: int, network: Network) -> Iterato
         server in ip_interface((address.address, address.prefix)).network
         for address in network.addresses
     ):
-        return  # it uses another route to the clients than to this machine
+        return  # a server on a local network reaches the clients by another route
     header = 40 if server.version == 6 else 20
     max_payload = mtu - header - _HEADERS[check.way.tunnel] - header - TCP_HEADER
     if mss > max_payload:
@@ -114,7 +114,7 @@ def _way(server: RealServerSpec, vip: Address) -> ForwardingPath | None:
 async def _examine(
     checks: list[CheckSpec],
 ) -> tuple[Mapping[CheckSpec, VipFinding], Mapping[CheckSpec, tuple[int, int]]]:
-    """Return why checks fail that work at the server's own address.
+    """Return the causes for checks that fail at the VIP but pass at the server's own address.
 
     Also return for each tunnel the MSS of its server, and the device that leads there.
     """
@@ -131,7 +131,8 @@ async def _examine(
         results = dict(zip(checks, await run_checks(checks, marks, offers=True), strict=True))
         failed = [check for check, result in results.items() if not result.ok]
         for obstacle in find_obstacles(ONCE_HOOK, devices, read_filters()):
-            # It may hide the replies
+            # Another program's ingress filter may hide the replies, so these failures prove
+            # nothing.
             behind = (results[check] for check in checks if obstacle.device in ways[check.address])
             if obstacle.side == INGRESS and not any(result.ok for result in behind):
                 raise OperatorError(obstacle.text, status=ExitStatus.KERNEL, hint=obstacle.hint)

@@ -1,4 +1,4 @@
-"""Whether the nodes of a cluster can ask one another."""
+"""Whether the nodes of a cluster can query one another."""
 
 import asyncio
 import time
@@ -13,11 +13,11 @@ from lvskeeper.observe.views.nodes import NodeAnswer
 
 DAY: Final = 86_400.0
 EXPIRY_WARNING_DAYS: Final = 14.0
-"""Days before the end of the own certificate at which it becomes a finding."""
+"""A warning appears this many days before this node's certificate expires."""
 
 
 def nodes(needs: Needs) -> Iterator[Finding]:
-    """Yield the state of the own files, and whether each other node answers."""
+    """Yield the state of this node's credentials, and whether each other node answers."""
     spec = needs.cluster
     if spec is None:
         return

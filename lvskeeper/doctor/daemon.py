@@ -12,9 +12,9 @@ from lvskeeper.observe.views.snapshot import DEATH_TIMEOUT, Snapshot
 from lvskeeper.units import format_count, format_duration
 
 OFTEN: Final = 3
-"""So many restarts are no single accident."""
+"""This many restarts indicate a persistent problem."""
 _BETWEEN: Final = frozenset({"activating", "deactivating"})
-"""The unit is in the second state while ``ExecStopPost`` runs after a failure."""
+"""The unit is ``deactivating`` while ``ExecStopPost`` runs after a failure."""
 
 
 def running(snapshot: Snapshot, unit: str = UNIT) -> Iterator[Finding]:
@@ -40,7 +40,7 @@ def running(snapshot: Snapshot, unit: str = UNIT) -> Iterator[Finding]:
 
 
 def restarts(service: Service, age: float | None) -> Iterator[Finding]:
-    """Yield whether systemd cannot keep the service up; *age* is that of a daemon that answers."""
+    """Yield whether systemd cannot keep the service up; *age* is the daemon's uptime, if known."""
     state, unit, log = service.state, service.unit, _log_of(service.unit)
     if state.active == "failed":
         text = f"{unit} has failed with status {state.status}, and systemd does not start it again"

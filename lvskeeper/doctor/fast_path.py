@@ -15,7 +15,7 @@ from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.units import Address, format_address
 
 MAX_ROUTES: Final = 200
-"""Real servers whose route is read."""
+"""The largest number of real servers whose route is read."""
 _PART: Final = "fast_path"
 
 

@@ -1,6 +1,6 @@
 """Findings of ``lvskeeper doctor``, each with the command that corrects the problem.
 
-The checks are in the other modules of this package. They only read, and change nothing.
+The checks are in the other modules of this package. They leave the machine unchanged.
 """
 
 from collections.abc import Iterable, Mapping
@@ -129,17 +129,17 @@ class Needs:
     """``track_file``."""
     cluster: ClusterSpec | None = None
     weak_files: tuple[str, ...] = ()
-    """Warnings of files of the configuration that others than root can write."""
+    """Warnings about configuration files that users other than root can write."""
     unreadable: tuple[str, ...] = ()
     """Diagnostics of includes, lists, keys and certificates that the service cannot read."""
     other_scripts: tuple[str, ...] = ()
-    """Warnings about scripts, except those about what the service cannot use of :attr:`scripts`."""
+    """Warnings about scripts, except about :attr:`scripts` that the service cannot use."""
     unstartable: tuple[str, ...] = ()
     """Errors about tracked scripts that cannot start."""
     director: DirectorSpec | None = None
     """The virtual servers, for the firewalls that they must pass."""
     refused: tuple[str, ...] = ()
-    """Warnings of entries that the kernel refuses to VRRP instances."""
+    """Warnings about entries of VRRP instances that the kernel refuses."""
     behind: Mapping[str, tuple[Address, ...]] = field(default_factory=dict)
     """Real servers that reply to the IPv4 LIPs of each device."""
 

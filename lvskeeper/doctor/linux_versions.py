@@ -18,7 +18,7 @@ class Feature(NamedTuple):
     since: str
     is_used: Use
     proof: str = ""
-    """The rule that ``doctor`` tries, because a distribution may have added the feature."""
+    """The nft feature that ``doctor`` tests, because a distribution may have backported it."""
 
     def is_newer_than(self, release: str) -> bool:
         """Return whether it came after the version in *release*, the output of ``uname -r``."""
@@ -30,7 +30,10 @@ def _numbers(version: str) -> tuple[int, ...]:
 
 
 def _service(uses: Callable[[VirtualServerSpec], object]) -> Use:
-    """Return whether any virtual server *uses* something; patched kernels have it or refuse it."""
+    """Return a test whether any virtual server *uses* a feature; false on FULLNAT kernels.
+
+    These kernels either have the feature or refuse it.
+    """
     return lambda needs: (
         needs.director and not needs.native and any(map(uses, needs.director.virtual_servers))
     )

@@ -24,7 +24,7 @@ from lvskeeper.kernel.system.sysctls import ROOT, read_number, strict_filter
 from lvskeeper.units import Address, format_address
 
 MAX_LINKS: Final = 16
-"""Highest number of interfaces to listen on if no configuration names them."""
+"""The largest number of interfaces to listen on."""
 MAX_SERVERS: Final = 256
 """Highest number of real servers whose route is checked."""
 NETWORKD: Final = "systemd-network"
@@ -273,8 +273,8 @@ def managers(
 ) -> Iterator[Finding]:
     """Yield network managers that would remove lvskeeper's addresses from the interfaces.
 
-    This is no warning: it is the default of Ubuntu and RHEL, and lvskeeper restores the addresses.
-    *running* are the process names of this network namespace.
+    These findings are not warnings: such a manager is the default of Ubuntu and RHEL, and lvskeeper
+    restores the addresses. *running* are the process names of this network namespace.
     """
     running = programs_here() if running is None else running
     count = 0
@@ -301,7 +301,8 @@ def managers(
 def programs_here(processes: Path = Path("/proc")) -> frozenset[str]:
     """Return the names of the processes of this network namespace.
 
-    A process of lvskeeper that is named keepalived gets the prefix of its other processes.
+    A process of lvskeeper that is named keepalived is listed with the prefix of lvskeeper's other
+    processes.
     """
     here = network_namespace(processes / f"self/task/{threading.get_native_id()}")
     names = set()

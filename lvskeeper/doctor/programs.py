@@ -1,4 +1,4 @@
-"""Whether the service can have the eBPF programs that its file needs; nothing is attached."""
+"""Whether the service can load the eBPF programs that it needs; nothing is attached."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -48,7 +48,7 @@ def programs(needs: Needs, service: Service | None = None) -> Iterator[Finding]:
 
 
 def _in_the_way(wanted: BpfObject, need: Need) -> Iterator[Finding]:
-    """Yield what may keep packets from the programs; only a running daemon sees if it does."""
+    """Yield what may keep packets from the programs; only a running daemon can confirm it."""
     if wanted.hook is None:
         return
     devices = set[int]().union(*devices_toward(need.servers).values())

@@ -12,7 +12,7 @@ from lvskeeper.doctor.findings import Finding, Needs, problem
 from lvskeeper.probes.proxy_mismatch import Mismatch, misses_header, refuses_header
 
 MAX_SERVERS: Final = 200
-"""Real servers with the keyword that are examined, and checks without a header."""
+"""The limit of examined servers with ``proxy_protocol``, and of checks without a header."""
 _PART: Final = "proxy_protocol"
 
 

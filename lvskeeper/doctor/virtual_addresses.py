@@ -24,9 +24,9 @@ ANSWER_TIMEOUT: Final = 1.0
 """Seconds. Time that other hosts have to respond to a request for an address."""
 NFT_TIMEOUT: Final = 10.0
 QUIET_ARP: Final = "net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2"
-"""What keeps a real server with DR from answering for the virtual address on its ``lo``."""
+"""The sysctls that keep a real server with DR from answering ARP for the VIP on its ``lo``."""
 MAX_SERVERS: Final = 250
-"""Real servers whose MAC addresses are requested."""
+"""The largest number of real servers whose MAC addresses are requested."""
 MAX_ADDRESSES: Final = 5
 """Highest number of addresses of virtual servers that are listed one by one."""
 
@@ -150,7 +150,7 @@ def holders(needs: Needs, network: Network, seconds: float) -> Iterator[Finding]
 
 
 def _direct_servers(needs: Needs) -> list[Address]:
-    """Return the first real servers with DR."""
+    """Return the real servers with DR, at most :data:`MAX_SERVERS`."""
     virtuals = needs.director.virtual_servers if needs.director else ()
     found = dict.fromkeys(
         server.address
@@ -166,7 +166,7 @@ def _answering_servers(
 ) -> Iterator[Finding]:
     """Yield the *servers* that answer for a virtual address, and take them out of *found*.
 
-    They are known by MAC address and length of the address.
+    The keys of *servers* are the MAC address and the length of the IP address.
     """
     for address, others in found.items():
         wrong = {mac for mac in others if (mac, len(address)) in servers}
@@ -201,7 +201,7 @@ def _several(
 def _taken(
     device: str, found: Mapping[Address, frozenset[str]], staying: set[Address]
 ) -> Iterator[Finding]:
-    """Yield local addresses that another host has, though this machine always has them."""
+    """Yield LIPs that are fixed to this machine, but that another host has too."""
     for address, others in found.items():
         if others and address in staying:
             yield problem(

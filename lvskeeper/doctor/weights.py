@@ -31,7 +31,7 @@ def weights(instances: Iterable[InstanceView]) -> Iterator[Finding]:
 
 
 def _counts(track: TrackView) -> bool:
-    """Return whether *track* has a fixed weight, and is in order here; files have any number."""
+    """Return whether *track* has a fixed weight and is healthy here; a file's weight varies."""
     fixed = bool(track.weight) and not track.name.startswith("file ")
     return fixed and track.well is not None and track.well != track.reverse
 
