@@ -72,4 +72,4 @@ class Unstartable(NamedTuple):
     reason: str
     hint: str
     missing: bool = False
-    """Its file or its user is missing, so keepalived does not run it either."""
+    """Whether the script's file or user is missing; then keepalived does not run it either."""

@@ -5,14 +5,14 @@ from typing import Final, final
 from msgspec import Struct
 
 SCRIPT_USER: Final = "keepalived_script"
-"""The user of scripts for which the file names none, if it exists."""
+"""The user that runs scripts without a configured user, if this account exists."""
 UMASK: Final = 0o177
 """keepalived's default."""
 
 
 @final
 class KeepalivedRules(Struct, frozen=True):
-    """A script with these rules finds what it finds under keepalived; see docs/keepalived.md."""
+    """Gives a script the environment that it has under keepalived; see docs/keepalived.md."""
 
     umask: int = UMASK
     supplementary_groups: bool = False

@@ -76,7 +76,7 @@ def last_message(data: bytes) -> tuple[int, int, int, int]:
             break
         last = size - length
         if not start and data[last : last + HEADER_SIZE] == data[:HEADER_SIZE]:
-            return kind, sequence, last, size  # equal messages fill the rest
+            return kind, sequence, last, size  # messages with this header fill the datagram
     if not size or end != size:
         raise CodecError(f"messages that do not fill a datagram of {size} bytes")
     return kind, sequence, start, end

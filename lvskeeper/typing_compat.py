@@ -1,4 +1,4 @@
-"""``typing.override`` of Python 3.12; typing_extensions would cost each director 0.4 MB."""
+"""``typing.override`` of Python 3.12; typing_extensions would cost each IPVS process 0.4 MB."""
 
 from typing import TYPE_CHECKING
 
