@@ -22,21 +22,21 @@ from lvskeeper.kernel_names import PREFIX, numbered
 
 
 class Leftovers(NamedTuple):
-    """What is there."""
+    """The leftover nftables tables and eBPF hooks."""
 
     tables: tuple[str, ...]
     hooks: dict[Hook, set[int]]
-    """The devices of each."""
+    """The device indexes for each hook."""
 
     @property
     def names(self) -> list[str]:
-        """A few words for each."""
+        """A short description of each leftover."""
         programs = sorted({f"eBPF programs {hook.name}" for hook in self.hooks})
         return [*(f"table {FAMILY} {name}" for name in self.tables), *programs]
 
 
 def find_leftovers(spared: Collection[str] = ()) -> Leftovers:
-    """Return all but the tables *spared*. It blocks, and raises :class:`OperatorError`."""
+    """Return the leftovers except the tables *spared*. Blocks; raises :class:`OperatorError`."""
     tables: list[str] = []
     with contextlib.suppress(OperatorError):  # a kernel without nftables, or no right to change it
         tables = [

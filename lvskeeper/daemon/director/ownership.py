@@ -76,7 +76,8 @@ class Ownership:
     async def note_health(self, changed: Iterable[VirtualServerState]) -> None:
         """Save the quorums of *changed*, and the owned virtual addresses.
 
-        Nothing else, because the state of an earlier IPVS process is complete only after a reload.
+        Nothing else is saved, because the state of an earlier IPVS process is complete only after a
+        reload.
         """
         # A reload in the meantime has saved its own state, perhaps without these virtual servers,
         # or will do so.

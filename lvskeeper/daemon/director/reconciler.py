@@ -71,7 +71,7 @@ from lvskeeper.probes.dns import load_reader
 from lvskeeper.units import format_duration
 
 SCRIPT_TIMEOUT: Final = 5.0
-"""Seconds that scripts have to end at a stop."""
+"""Seconds that running scripts get to finish at shutdown."""
 
 
 @final
@@ -139,7 +139,8 @@ class Reconciler:
             retrying=self.retrying,
         )
 
-        # A component has a name only if a message or a change of the table is for it alone.
+        # A component has its own attribute only if a message or a table change addresses it
+        # directly.
         self.access = ClientAccess(self, state_dir, own=lambda: self.nft_ruleset.own)
         self.handover = Handover(self, self.vips, self.virtual_servers)
         self._fast_path = FastPath(self)
@@ -168,7 +169,7 @@ class Reconciler:
 
     @property
     def client(self) -> IpvsClient:
-        """The client of IPVS; it exists once :meth:`is_open`."""
+        """The IPVS client; available once :meth:`is_open` returns true."""
         assert self.table is not None
         return self.table.client
 
@@ -182,13 +183,13 @@ class Reconciler:
 
     @contextlib.asynccontextmanager
     async def prepared(self, spec: DirectorSpec, *, reload: bool) -> AsyncIterator[None]:
-        """Take the steps that may refuse *spec*; the block then calls :meth:`apply`.
+        """Run the steps that may reject *spec*; call :meth:`apply` inside the block.
 
         Raises :class:`OperatorError`; clients are then served as before.
         """
         table = await self.open_table() if self._needs_table(spec) else None
         with contextlib.ExitStack() as release:
-            if reload:  # a start serves what it can
+            if reload:  # at startup, a missing feature must not reject the configuration
                 for component in self._taking_part():
                     await component.reserve(spec, release)
             if table is not None and not table.traits.native_fullnat:
@@ -217,7 +218,7 @@ class Reconciler:
         traits = table.traits
         await self._add_before_table(spec, table)
 
-        # The first table comes before all probes, of which there may be too many.
+        # At startup, fill the table before any probe runs, because many probes would delay it.
         async with contextlib.nullcontext() if self._adopted else self.health.postpone():
             # After LIPs and programs, because checks and changes of health use them.
             keys = await self._adopt(spec, table, new_traits=table.traits != traits)
@@ -228,7 +229,8 @@ class Reconciler:
             # Now new services have their LIPs and rules, and old ones attract no clients.
             outcome = await table.sync()
 
-            # Only now may new services attract clients, and old ones lose LIPs and rules.
+            # After the table sync, so that new services attract clients only once they exist, and
+            # old ones keep their LIPs and rules until they are gone.
             await self._finish_after_table(spec, table, keys=keys, ready=ready)
 
             # Last, so that the file has the virtual addresses that were just added.
@@ -243,12 +245,12 @@ class Reconciler:
         await self.nft_ruleset.prepare(spec)
 
     async def _add_before_table(self, spec: DirectorSpec, table: IpvsTable) -> None:
-        """Add what the new services need; the old ones lose nothing."""
+        """Add what the new services need, and remove nothing that the old ones need."""
         self._wanted_entries = await asyncio.to_thread(wanted_entries, spec)
         await asyncio.to_thread(_import_readers, spec)
         traits = table.traits
         if self._sysctls.apply(spec, traits, self._wanted_entries) and traits.established_timeout:
-            table.client.open()  # it reads the default timeout of services, which is a sysctl
+            table.client.open()  # reread the default service timeout, which is a sysctl
         await self.steps.run(self._set_timeouts, spec)
         await self.addresses.add(spec.pools)
         await self.vips.prepare(spec)
@@ -284,7 +286,8 @@ class Reconciler:
         table.forget((table.owned | set(self.ownership.state.services)) - keys)
         await time_slice.yield_if_used()
 
-        # Before IPVS changes: if this director is killed, the next one must know what it owns.
+        # Save before IPVS changes, so that the next IPVS process knows what it owns if this one is
+        # killed.
         await self.ownership.note(table)
         for virtual in leaving:
             self._notifier.leaving(virtual.spec, virtual.pool)
@@ -292,7 +295,10 @@ class Reconciler:
         return keys
 
     async def _withdraw_unserved(self) -> set[ServiceKey]:
-        """Take SYN cookies and addresses from services without a server; return the others."""
+        """Withdraw SYN cookies and VIPs from services without a server.
+
+        Returns the services that use SYN cookies and have a server.
+        """
         ready = await served(self.virtual_servers)
         await self._withdraw_cookies(self.nft_ruleset.serving - ready)
         await self.retrying.guarded("virtual addresses", self.vips.withdraw)
@@ -316,7 +322,8 @@ class Reconciler:
 
         if not table.traits.native_fullnat:
             self.nft_ruleset.measured = self.server_tcp_options.measured(spec)
-            # Servers that came up meanwhile follow with the next results, after the table.
+            # Services whose server came up meanwhile get their cookies in the next flush, once IPVS
+            # has the server.
             ready = (ready & await served(self.virtual_servers)) - table.unserved(keys)
             await self.nft_ruleset.prune(spec, ready)
         await self._run_after_table(spec)
@@ -328,7 +335,7 @@ class Reconciler:
 
     async def _run_before_table(self, spec: DirectorSpec) -> None:
         for component in self._taking_part():
-            if not component.REQUIRED:  # those have run in prepared()
+            if not component.REQUIRED:  # required components have run in prepared()
                 await self.steps.run(component.before_table, spec)
 
     async def _run_after_table(self, spec: DirectorSpec) -> None:
@@ -340,7 +347,7 @@ class Reconciler:
             self.client.set_timeouts(spec.timeouts)
 
     def problems(self) -> tuple[ProblemView, ...]:
-        """Return what the kernel does not have as asked, besides the IPVS table."""
+        """Return where the kernel differs from the configuration, apart from the IPVS table."""
         found = (
             *self._sysctls.problems(),
             *self.addresses.problems(self.spec.pools),
@@ -360,9 +367,9 @@ class Reconciler:
         return needs_ipvs(spec, self.ownership.state) or self._ipvs_sync.has_daemons
 
     def is_idle(self, spec: DirectorSpec) -> bool:
-        """Return whether *spec* leaves this director nothing to do, as on a pure VRRP router."""
+        """Return whether *spec* leaves the IPVS process idle, as on a pure VRRP router."""
         orders = self.overrides.book.entries or self.handover.in_force
-        # A stop would end the scripts of removed services after a few seconds.
+        # Stopping the idle process would kill the scripts of removed services after a few seconds.
         scripts = self._notifier.busy
         return not (self._has_entries(spec) or spec.state_sync or orders or scripts)
 
@@ -392,7 +399,7 @@ class Reconciler:
             component.on_health(name, pool, effects)
 
     async def flush(self) -> None:
-        """Apply the changes by health to the kernel. Raises :class:`OperatorError`."""
+        """Apply pending health changes to the kernel. Raises :class:`OperatorError`."""
         if self.table is None:
             return
         changed, since = self.virtual_servers.take_changed()
@@ -401,7 +408,8 @@ class Reconciler:
         try:
             await self._flush(changed, since, self.table)
         except (OperatorError, OSError):
-            # The steps after the table, such as SYN cookies, must be repeated, too.
+            # Queue the changes again, so that the steps after the table sync, such as SYN cookies,
+            # are retried too.
             self.virtual_servers.return_changed(changed)
             raise
 
@@ -452,7 +460,8 @@ class Reconciler:
 
     async def remove_all(self) -> tuple[str, ...]:
         """Remove everything owned from the kernel; return what could not be removed."""
-        # First, or the peer would learn of the end of connections that it now serves.
+        # Stop the state sync first, or the peer would be notified of the end of connections that it
+        # now serves.
         await self.state_sync.remove()
         if not self._needs_table(DirectorSpec()):
             return ()
@@ -509,7 +518,7 @@ class Reconciler:
 
 
 def _import_readers(spec: DirectorSpec) -> None:
-    """Import modules that only some checks need; during a reply that would block the loop."""
+    """Preload modules that only some checks need; an import in a probe would block the loop."""
     checks = (
         check
         for virtual in spec.virtual_servers

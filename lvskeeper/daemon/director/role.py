@@ -91,7 +91,7 @@ ORDER_TIMEOUT: Final = 10.0
 
 @final
 class DirectorRole:
-    """One director process."""
+    """One IPVS process."""
 
     def __init__(
         self,
@@ -103,7 +103,7 @@ class DirectorRole:
         *,
         state_dir: Path | None = None,
     ) -> None:
-        """Make it; *bfd* is its end of the connection to the bfd role.
+        """*bfd* is this process's end of the connection to the bfd role.
 
         *state_dir* keeps what must survive a reboot.
         """
@@ -165,7 +165,7 @@ class DirectorRole:
                     self._tasks.create_task(self._reply(message))
                 case _:
                     assert_never(message)
-            del message  # a configuration has megabytes, and the next message may take long
+            del message  # free megabytes of configuration while waiting for the next message
         await _drop(applying)
 
     async def _reply(self, request: Request) -> None:
@@ -268,7 +268,10 @@ class DirectorRole:
         return await overrides.view(subjects, virtual_servers, now)
 
     async def _adopt_overrides(self, request: MergeOverrides) -> int:
-        """Return how many virtual servers have changed. Raises :class:`RequestError`."""
+        """Merge the orders of *request*; return how many virtual servers have changed.
+
+        Raises :class:`RequestError`.
+        """
         reconciler = self._reconciler
         async with self._changing_orders() as changed:
             now = asyncio.get_running_loop().time()
@@ -279,7 +282,7 @@ class DirectorRole:
 
     @contextlib.asynccontextmanager
     async def _changing_orders(self) -> AsyncIterator[set[str]]:
-        """Let the block change orders and name their virtual servers; then store and apply them."""
+        """Save and apply orders after the block, which adds changed virtual servers to the set."""
         reconciler = self._reconciler
         try:
             async with asyncio.timeout(ORDER_TIMEOUT):
@@ -354,7 +357,7 @@ class DirectorRole:
             await asyncio.sleep(SERVICE_INTERVAL if services.tracked else BEAT_INTERVAL)
 
     async def _send(self, message: msgspec.Struct) -> None:
-        # If the supervisor has ended, so does the channel, and then the director.
+        # If the supervisor has exited, the channel closes too, which ends this process.
         with contextlib.suppress(ConnectionError):
             await self._channel.send(message)
 

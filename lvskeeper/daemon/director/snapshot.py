@@ -83,7 +83,7 @@ def _accepted(
 ) -> Serving[DestKey]:
     """Return which servers serve, without those that the kernel refuses.
 
-    With *now*, they have the weights that the kernel has then.
+    With *now*, their weights include the reduction by ``slow_start`` at that time.
     """
     wanted = virtual.pool.serving() if now is None else virtual.serving(now)
     if not absent:
@@ -121,7 +121,7 @@ def _has_quorum(virtual: VirtualServerState, absent: Collection[DestKey]) -> boo
 def _served(
     virtual: VirtualServerState, table: IpvsTable | None, addresses: Mapping[str, str]
 ) -> Served:
-    """Return whether *virtual* serves; *addresses* has those that it lacks, with the reasons."""
+    """Return whether *virtual* serves; *addresses* maps refused addresses to the reasons."""
     spec, pool = virtual.spec, virtual.pool
     state, serving = _state(virtual, table)
     own = map(format_address, spec.addresses) if addresses else ()
@@ -135,7 +135,7 @@ def _served(
         elif not (last.ok or checker.up):
             failing.append((key, f"{checker.spec}: {last.phase.value}: {last.detail}"))
         elif not last.ok and last.agent is None:
-            undecided.add(key)  # it tries again
+            undecided.add(key)  # the check will retry
     return Served(
         name=spec.name,
         state=state,
@@ -147,7 +147,8 @@ def _served(
         else f"the kernel refuses: {lacks[0]}"
         if lacks
         else _why_down(virtual, table),
-        # One healthy server is enough to decide. That all have failed needs the results of all.
+        # One healthy server proves that it serves; proving that all have failed needs a result from
+        # each.
         decided=not (undecided.issuperset(serving) if serving else undecided),
         limit=FIRST_RESULTS_TIMEOUT,
         servers=tuple(pool.servers),
@@ -175,7 +176,7 @@ async def view_health(
     announced: tuple[str, ...],
     table: IpvsTable | None = None,
 ) -> DirectorHealth:
-    """Return what other nodes compare with theirs, without blocking the event loop."""
+    """Return the health that nodes compare with each other, without blocking the event loop."""
     time_slice = TimeSlice()
     found = {}
     for virtual in list(virtual_servers):

@@ -1,4 +1,4 @@
-"""The IPVS process's work between two configurations: when each part of the kernel is checked."""
+"""Schedules the IPVS process's periodic checks and repairs of the kernel between reloads."""
 
 import asyncio
 import time
@@ -23,12 +23,12 @@ DRIFT_SHARE: Final = 0.2
 MAX_DRIFT_INTERVAL: Final = 10.0
 """Seconds. Longest pause between two checks.
 
-A check that took longer was stalled, or waited for a reload. And the watchdog would take a longer
-pause for a stuck director.
+A check that would need a longer pause was stalled, or waited for a reload. The watchdog would also
+mistake a longer pause for a stuck IPVS process.
 """
 
 SLOW_TURN_INTERVAL: Final = 2.0
-"""Seconds between two checks of addresses and sysctls, and two attempts at what has failed."""
+"""Seconds between two checks of addresses and sysctls, and between retries of failed work."""
 
 DRAIN_SHARE: Final = 0.5
 """Largest share of time for counting the connections of draining servers."""
@@ -36,9 +36,9 @@ DRAIN_SHARE: Final = 0.5
 STEP_INTERVAL: Final = 0.5
 """Seconds between two new weights of real servers in a ``slow_start``."""
 STEP_SHARE: Final = 0.5
-"""Pause after these steps: their time divided by this."""
+"""The pause after a round of slow-start steps is their duration divided by this."""
 STEPS_AT_ONCE: Final = 4
-"""Virtual servers that take a step together; a verdict of a check waits only for so many."""
+"""Virtual servers that take a step together; a health change waits for at most this many."""
 
 
 @final
@@ -50,7 +50,7 @@ class Upkeep:
         self._ruleset_watch = RulesetWatch()
         self._tables_checked = False
         self._flushing = asyncio.Lock()
-        """Keeps the steps of ``slow_start`` from taking time from verdicts."""
+        """Makes the steps of ``slow_start`` take turns with health changes, not slow them down."""
         self.rounds = 0
         """Number of completed table checks, for the watchdog."""
 
@@ -59,7 +59,7 @@ class Upkeep:
         return map(self._run, self._jobs())
 
     def close(self) -> None:
-        """Close its socket."""
+        """Close the socket that watches the ruleset."""
         self._ruleset_watch.stop()
 
     async def _run(self, job: Job) -> None:
@@ -128,7 +128,7 @@ class Upkeep:
             yield from component.jobs()
 
     async def _wait_for_health(self) -> None:
-        """Wait for changes by health; the results of one turn of the event loop form one batch."""
+        """Wait for health changes; the results of one event loop iteration form one batch."""
         await self._reconciler.flush_wanted.wait()
         self._reconciler.flush_wanted.clear()
 
@@ -140,11 +140,13 @@ class Upkeep:
         reconciler = self._reconciler
         try:
             await self._apply_verdicts()
-            # A reload changes the table step by step, which is no drift, and checks all of it.
+            # Skip the check during a reload: its gradual changes are not drift, and it verifies the
+            # whole table itself.
             if reconciler.table is None or reconciler.changing.locked():
                 return
             if accepted := await reconciler.table.check_drift():
-                # Their SYN cookies may have waited for the kernel to accept them.
+                # Flush these services again: their SYN cookies may have waited until the kernel
+                # accepted them.
                 reconciler.virtual_servers.return_changed(
                     virtual
                     for virtual in reconciler.virtual_servers
@@ -198,7 +200,8 @@ class Upkeep:
 
     async def _save_changes(self) -> None:
         reconciler = self._reconciler
-        # In a reload, or after a refused first one, a save could lose what was left before.
+        # During a reload, or after a rejected first configuration, a save could drop the record of
+        # what an earlier IPVS process left.
         if reconciler.table is not None and reconciler.is_steady():
             await reconciler.ownership.note_changes(reconciler.table)
 

@@ -31,9 +31,9 @@ WATCH_INTERVAL: Final = 1.0
 MIN_CHECK_INTERVAL: Final = 0.01
 """Seconds between two checks while other programs change their tables constantly."""
 SHARE: Final = 0.1
-"""Largest share of time for each kind of reading; many rules or connections are read less often."""
+"""Largest share of time for reading rules or connections; slow reads happen less often."""
 MAX_CHECK_INTERVAL: Final = 20.0
-"""Seconds."""
+"""Longest pause between two such reads, in seconds."""
 
 
 def policy_of(spec: DirectorSpec, own: frozenset[Address] = frozenset()) -> Policy:
@@ -70,7 +70,7 @@ def _is_tracked(virtual: VirtualServerSpec) -> bool:
 
 
 def during_change(old: Policy, new: Policy) -> Policy:
-    """Return *new* with the rules of the services that it removes, for as long as IPVS has them."""
+    """Return *new* plus the rules of the services that it removes, which IPVS still has."""
     kept = {*new.others, *(key for gate in new.gates for key in gate.keys)}
     names = {gate.name for gate in new.gates}
     leaving = tuple(
@@ -97,9 +97,9 @@ class AccessTable:
         self._generation = -1
         self._next_count = 0.0
         self._examined = False
-        """Whether a table of an earlier IPVS process was looked for."""
+        """Whether this process has looked for a table that an earlier IPVS process left."""
         self.policy = Policy()
-        """What the kernel has."""
+        """The policy that is in the kernel."""
 
     async def become(self, policy: Policy) -> None:
         """Change the table to *policy* in one transaction; after an error nothing has changed."""
@@ -138,7 +138,7 @@ class AccessTable:
             )
             if found == self._loaded.rules and not replaced:
                 self._generation = generation
-            elif replaced or self._nft.generation() == generation:  # else the dump may lack some
+            elif replaced or self._nft.generation() == generation:  # else the dump may be partial
                 makers = self._watch.makers(self._generation)
                 await self._load(self.policy, replacing=True)
                 how = "were changed" if found else "are missing"
@@ -147,7 +147,7 @@ class AccessTable:
                 self._emit(RulesetRepaired(what, makers, took))
 
     async def remove_stale_copy(self) -> None:
-        """Remove a table that a saved ruleset has brought, if none is needed."""
+        """Remove a copy of the table that came with a restored ruleset, if no table is needed."""
         async with self._lock:
             if not self.policy.used and _handle():
                 await self._open().apply(removal(TABLE))
@@ -185,7 +185,7 @@ class AccessTable:
             self._generation = await nft.apply(text)
             return
         text = await asyncio.to_thread(self._loaded.transaction_to, table)
-        # The changes of other programs stay, so check_drift() must still see them.
+        # This edit does not undo changes by other programs, so check_drift() must still see them.
         known = nft.generation() == self._generation
         if text.strip() and (generation := await nft.apply(text)) and known:
             self._generation = generation

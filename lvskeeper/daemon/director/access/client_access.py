@@ -37,7 +37,7 @@ from lvskeeper.typing_compat import override
 from lvskeeper.units import Address, format_duration
 
 POLL_INTERVAL: Final = 1.0
-"""Seconds between two polls of the counters and of the ends of orders."""
+"""Seconds between two polls for new counter values and expired orders."""
 COUNT_INTERVAL: Final = 0.1
 """Seconds between two counts of the connections with DR and TUN."""
 WIDEST: Final = {4: 8, 6: 16}
@@ -64,10 +64,10 @@ class ClientAccess(Component):
         self._wanted = Policy()
         self._files = ListFiles(folder, DirectorSpec())
         self._lost: list[ProblemView] = []
-        """Why the stored orders are gone, until the next order or reload."""
+        """Why the stored orders were lost; cleared by the next order or reload."""
         self._configured = False
         self.not_stored = ""
-        """Why the file lacks the latest orders."""
+        """Why the latest orders could not be saved; empty if they were."""
         self.denials = Denials()
         try:
             self.denials = load_denials(folder, time.time())
@@ -95,7 +95,7 @@ class ClientAccess(Component):
 
     @override
     async def before_table(self, spec: DirectorSpec) -> None:
-        """Load the rules of *spec*, and keep those for the services that it removes."""
+        """Load the rules of *spec*, and keep the rules of the services that it removes."""
         files = await asyncio.to_thread(ListFiles, self._folder, spec)
         wanted = replace(await asyncio.to_thread(policy_of, spec, self._own()), lists=files.lists)
         async with self._lock:
@@ -135,7 +135,7 @@ class ClientAccess(Component):
         self._table.close()
 
     async def execute(self, request: Deny | MergeDenials, by: str) -> tuple[DenialView, ...]:
-        """Execute *request*, and return the orders that it gives. Raises :class:`RequestError`."""
+        """Execute *request*, and return the resulting orders. Raises :class:`RequestError`."""
         async with self._lock:
             now = time.time()
             if isinstance(request, MergeDenials):
@@ -238,7 +238,7 @@ class ClientAccess(Component):
         async with self._lock:
             now = time.time()
             first_end = min((denial.end for denial in self._holding.values()), default=inf)
-            # If the clock was ahead, orders have ended too early.
+            # If the clock was set back, restore the orders that expired too early.
             if first_end <= now or now < self._polled:
                 await self._enforce(self.denials, now)
             self._polled = now
@@ -250,7 +250,7 @@ class ClientAccess(Component):
             await asyncio.sleep(POLL_INTERVAL - COUNT_INTERVAL)
 
     async def _count_connections(self) -> None:
-        if not self._lock.locked():  # the time of a reload must not prolong the pause
+        if not self._lock.locked():  # waiting for a reload would count as a slow run
             async with self._lock:
                 await self._counts.count(_now())
 

@@ -1,7 +1,7 @@
 """``client_connections`` with DR and TUN, where conntrack cannot count: it sees no replies.
 
-The rules note each connection in a set. This module counts them, and gives the rules the clients
-that are at their limit.
+The rules record each connection in a set. This module counts the connections, and puts the clients
+that have reached their limit into another set for the rules.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ from lvskeeper.kernel_names import numbered
 from lvskeeper.units import Address
 
 RENEWAL: Final = AT_LIMIT_TIMEOUT / 3
-"""Seconds after which the rules get the same clients again."""
+"""Seconds after which the set of clients at their limit is rewritten even if it is unchanged."""
 
 
 @final

@@ -1,4 +1,4 @@
-"""Reads what the access rules have denied, and reports the begin and the end of each wave."""
+"""Reads what the access rules have denied, and reports when a wave of denials starts or ends."""
 
 import asyncio
 from collections import Counter
@@ -17,7 +17,7 @@ from lvskeeper.observe.views.access import RefusedView
 from lvskeeper.units import Address, format_address, format_duration
 
 BUSIEST: Final = 5
-"""Addresses that are shown."""
+"""Number of denied addresses that are shown."""
 MAX_SERVERS_PER_READ: Final = 20
 """Virtual servers whose denied addresses are read at a time; the others follow later."""
 
@@ -29,12 +29,12 @@ class _Tally:
     def __init__(self) -> None:
         self.packets: Counter[str] = Counter()
         self.in_wave: Counter[str] = Counter()
-        """By cause, since the last calm moment."""
+        """Denied packets of the current wave, by cause."""
         self.waves = Waves()
         self.busiest: dict[str, int] = {}
         self.last: float | None = None
         self.read = float("-inf")
-        """When its addresses were read."""
+        """When the denied addresses were last read."""
 
 
 @final
@@ -64,7 +64,7 @@ class DeniedClients:
                 await asyncio.to_thread(_busiest, unread[:MAX_SERVERS_PER_READ])
             ).items():
                 tallies[name].busiest, tallies[name].read = busiest, now
-        # The wave of a virtual server that has lost its rules must end, too.
+        # Keep a virtual server that has lost its rules until the end of its wave is reported.
         waving = {
             name: tally for name, tally in self._tallies.items() if tally.waves.since is not None
         }
@@ -88,7 +88,8 @@ class DeniedClients:
     def _count(
         self, tally: _Tally, packets: Counter[str] | None, now: float
     ) -> Began | Ended | None:
-        # The counters of an earlier IPVS process go on, but what they have counted is no news.
+        # The counters survive a restart of the IPVS process, so the first poll only sets a
+        # baseline.
         news = packets - tally.packets if packets and self._started else Counter()
         tally.packets = packets or Counter()
         if news:

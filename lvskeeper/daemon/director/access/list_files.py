@@ -1,4 +1,4 @@
-"""Stands in for lists whose files the start could not read, with the copies in ``lists.json``."""
+"""Replaces address lists that are unreadable at startup with their copies in ``lists.json``."""
 
 import contextlib
 import shlex
@@ -21,7 +21,7 @@ NAME: Final = "lists.json"
 class _Saved(msgspec.Struct, frozen=True):
     format: Literal[1]
     lists: dict[str, Networks]
-    """By the line of the configuration."""
+    """The networks of each list, by the configuration line that names the list."""
 
 
 @final
@@ -30,12 +30,12 @@ class _Unread(msgspec.Struct):
     tried: object
     """The version of the file that has this *reason*."""
     seen: object
-    """Its version at the last poll."""
+    """The version of the file at the last poll."""
 
 
 @final
 class ListFiles:
-    """The lists of one *spec*; *folder* keeps the copies. All but :meth:`problems` blocks."""
+    """The lists of one *spec*, with copies in *folder*. All methods but :meth:`problems` block."""
 
     def __init__(self, folder: Path, spec: DirectorSpec) -> None:
         self._path = folder / NAME
@@ -62,11 +62,11 @@ class ListFiles:
             )
 
     def poll(self) -> list[str]:
-        """Read the files that have returned; return the names of their lists."""
+        """Retry unusable files that have changed; return the names of the lists that work again."""
         before = dict(self._unread)
         for name, unread in before.items():
             last, unread.seen = unread.seen, _version(name)
-            if unread.seen == last != unread.tried:  # a file that still grows may be a download
+            if unread.seen == last != unread.tried:  # wait until a download has stopped growing
                 self._read(name)
         return [name for name in before if name not in self._unread]
 
@@ -89,7 +89,7 @@ class ListFiles:
     def _read(self, name: str) -> None:
         version = _version(name)
         found = _parse(name)
-        # A download begins with an empty file
+        # An empty file may be a download that has just begun.
         if not found and (_is_allow(name) or self._copies.get(name)):
             found = "the file is empty"
         if isinstance(found, str):
@@ -101,7 +101,7 @@ class ListFiles:
 
 def _parse(name: str) -> Networks | str:
     """Return the list *name* from its file, or why that is impossible."""
-    # A healthy director needs no part of the configuration language
+    # A director whose lists are all readable does not need the configuration parser.
     from lvskeeper.config.values.list_file import TooManyEntriesError, parse_list
     from lvskeeper.config.values.value_error import BadValueError
     from lvskeeper.kernel.system.config_files import LocalFiles

@@ -51,7 +51,7 @@ class _Saved(Struct, frozen=True):
 
 @final
 class Handover(Component):
-    """Withdraws the addresses that a routing daemon announces: by order, or before a stop."""
+    """Withdraws the addresses that a routing daemon announces, on an order or before a stop."""
 
     def __init__(
         self, director: Director, vips: VipPlacement, virtual_servers: VirtualServers
@@ -118,7 +118,7 @@ class Handover(Component):
 
     def _save(self, order: HandoverOrder | None) -> None:
         self._order, self._unsaved = order, True
-        with contextlib.suppress(OperatorError):  # the order holds, and its job reports this
+        with contextlib.suppress(OperatorError):  # the order applies; _save_again() reports this
             self._write()
 
     async def _save_again(self) -> None:
@@ -139,8 +139,8 @@ async def count_traffic(
 ) -> tuple[int, int]:
     """Return the connections of *virtual_servers*, and the packets that they have forwarded.
 
-    While `run_estimation` is 0, the counters of a service stand still. Then the packets of
-    all services count.
+    While `run_estimation` is 0, the kernel does not update the counters of a service. The packet
+    count then covers all services.
     """
     connections = packets = 0
     time_slice = TimeSlice()

@@ -1,6 +1,6 @@
 """The addresses of this host: what the kernel has, and what the IPVS process added to devices.
 
-The kernel reports each change of links and addresses. Only then the list is read again.
+The kernel reports each change of links and addresses. The list is read again only after a report.
 """
 
 import asyncio
@@ -51,8 +51,8 @@ class HostAddresses:
         async with self._reading:
             if self._monitor.is_open:
                 return
-            # In this order, because a change during the read is then reported, and causes another
-            # read.
+            # Open the monitor first, so that a change during the read is reported and causes
+            # another read.
             await self._monitor.open()
             try:
                 self._placed = (await read_network()).placed()
@@ -62,7 +62,7 @@ class HostAddresses:
             self._here = frozenset(address for address, _ in self._placed)
 
     async def change(self, make: Make, all_placed: Collection[PlacedAddress]) -> AddressOutcome:
-        """Change *places* through *make*, and have the next :meth:`refresh` read the result."""
+        """Apply *make* to *all_placed*, and have the next :meth:`refresh` read the result."""
         try:
             outcome = await make(all_placed)
         except BaseException:
@@ -91,7 +91,7 @@ class HostAddresses:
 
 @final
 class OutsideAddresses:
-    """The addresses where health checks work, if IPVS has a network namespace of its own."""
+    """The addresses in the network namespace of the health checks, if IPVS is in another one."""
 
     def __init__(self) -> None:
         self._here: frozenset[Address] = frozenset()
@@ -174,8 +174,8 @@ class OwnedAddresses:
             before = self.places
             self._owned.update(missing)
             if self._owned - before - self._refused:
-                # Save first: if this director is killed right after the change, the next one must
-                # know.
+                # Save first, so that the next IPVS process knows these addresses if this one is
+                # killed right after the change.
                 self._save()
             outcome = await self._host.change(add_addresses, missing)
             self._refused = frozenset(refusal.place for refusal in outcome.refused)
@@ -186,7 +186,7 @@ class OwnedAddresses:
             self._report("add", outcome.refused)
 
     async def remove(self, all_placed: Iterable[PlacedAddress]) -> Collection[PlacedAddress]:
-        """Remove *places*, which must be owned; return those that the kernel refused to remove.
+        """Remove *all_placed*, which must be owned; return the addresses that the kernel kept.
 
         An address that now has another prefix length belongs to another program and stays. Raises
         :class:`OperatorError` if the kernel does not answer.

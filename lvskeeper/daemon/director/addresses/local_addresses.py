@@ -33,13 +33,14 @@ IPVS forgets a connection 900 s after its last packet, so what is left after thi
 """
 
 UNCOUNTED_DRAIN_TIMEOUT: Final = 900.0
-"""Seconds. The same if connections cannot be counted: FULLNAT kernels hide a deleted LIP.
+"""Seconds that a LIP waits if its connections cannot be counted.
 
-Those kernels have a timeout of 90 s; this value is also enough for the longer timeout of others.
+FULLNAT kernels hide a deleted LIP. Their connection timeout is 90 s; this value also covers the
+longer timeout of other kernels.
 """
 
 MAX_COUNTS_PER_TURN: Final = 16
-"""LIPs per turn whose connections are counted; for each, the kernel walks its table."""
+"""Most LIPs whose connections one call counts; the kernel walks its table for each LIP."""
 
 COUNTED: Final = 1000
 """Most connections that are counted for the log."""
@@ -59,13 +60,11 @@ class LocalAddresses:
         owned: Iterable[LocalAddressSpec],
         save: Callable[[], None] = lambda: None,
     ) -> None:
-        """*owned* are those that an earlier IPVS process added, *save* is to save :attr:`owned`."""
+        """*owned* are the LIPs that an earlier IPVS process added; *save* stores :attr:`owned`."""
         self._emit = emit
         self._owned = OwnedAddresses(emit, host, owned, save, changed=_changed, refused=_refused)
         self._leaving: dict[PlacedAddress, float | None] = {}
-        """Deadline of each leaving LIP, ``None`` before its first turn; in the order of their
-        turns.
-        """
+        """Deadline of each leaving LIP, in queue order; ``None`` before its first count."""
         self._countable = True
         self._lock = asyncio.Lock()
 

@@ -1,8 +1,8 @@
 """Virtual addresses on this host: ``announce``, ``vip_bind_dev`` and ``ha_suspend``.
 
-With the first two, the addresses of a virtual server are on a device while it has its quorum. A
-routing daemon announces them from there, so traffic goes to a director that can serve it. With
-``ha_suspend`` checks are paused while the addresses of their virtual server are on another host.
+With the first two keywords, the addresses of a virtual server are on a device while it has its
+quorum. A routing daemon announces them from there, so traffic goes to a director that can serve it.
+With ``ha_suspend``, checks pause while the addresses of their virtual server are on another host.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -49,7 +49,8 @@ class VipPlacement:
         """
         self._emit = emit
         self._host = host
-        # As in keepalived: a VRRP instance adds them where the daemon works, not beside IPVS.
+        # As in keepalived, VRRP adds the VIPs in the daemon's network namespace, not in that of
+        # IPVS.
         self._awaited = OutsideAddresses() if ipvs_is_separate() else host
         self._on_pause = on_pause
         self._owned = OwnedAddresses(
@@ -61,7 +62,7 @@ class VipPlacement:
         """By virtual server with ``ha_suspend``, its addresses."""
         self._paused: frozenset[str] = frozenset()
         self.withheld = False
-        """Whether no address may be on a device, whatever the quorums are."""
+        """Whether all addresses must stay off their devices, regardless of the quorums."""
         self._serves_late = True
         """Whether there may be routes for packets that arrive after the withdrawal."""
 
@@ -84,7 +85,7 @@ class VipPlacement:
             await self._awaited.refresh()
 
     def follow(self, spec: DirectorSpec, virtual_servers: Iterable[VirtualServerState]) -> None:
-        """Apply *spec* from now on; :meth:`prepare` was called for it."""
+        """Apply *spec* from now on; call :meth:`prepare` for it first."""
         self._suspending = {
             item.name: item.addresses
             for item in spec.virtual_servers
@@ -103,8 +104,9 @@ class VipPlacement:
     ) -> None:
         """Record which addresses *virtual_servers* need, depending on their quorums.
 
-        *unserved* are the services without a real server, because the kernel refuses it. An address
-        with only such services is not needed, so that other directors serve its clients.
+        *unserved* are the services that have no real server because the kernel refuses to add one.
+        A virtual server with only such services needs no address, so that other directors serve its
+        clients.
         """
         for item in virtual_servers:
             refused = bool(unserved) and unserved >= set(item.spec.keys)
@@ -125,10 +127,10 @@ class VipPlacement:
         await self.withdraw()  # a handover may have begun meanwhile
 
     async def withdraw(self) -> None:
-        """Only remove addresses. Raises as :meth:`reconcile` does.
+        """Remove unneeded addresses, but add none. Raises as :meth:`reconcile` does.
 
-        While addresses are withheld, the services still work. So packets that routers send until
-        they know of the withdrawal are served.
+        While addresses are withheld, the services still serve the packets that routers send before
+        they learn of the withdrawal.
         """
         leaving = self._owned.places - self._needed()
         if self.withheld and (
@@ -149,7 +151,7 @@ class VipPlacement:
         return tuple(dict.fromkeys(format_address(vip.address) for vip in self._owned.owned))
 
     async def release(self) -> None:
-        """Remove all that an IPVS process added. Raises as :meth:`reconcile` does."""
+        """Remove all addresses that an IPVS process added. Raises as :meth:`reconcile` does."""
         self._held.clear()
         await self.withdraw()
         self._refuse_late_traffic()

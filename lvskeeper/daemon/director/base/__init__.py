@@ -1,1 +1,1 @@
-"""What the IPVS process's subjects share: the shape of a feature, desired states, sysctls."""
+"""Shared parts of the IPVS process: the base class of features, desired states, sysctls."""

@@ -18,24 +18,24 @@ from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
 
 
 class Job(NamedTuple):
-    """Work that repeats. Its failure is a problem under *name* until a later run succeeds."""
+    """Periodic work. A failure is listed as a problem under *name* until a later run succeeds."""
 
     name: str
     work: Callable[[], Awaitable[object]]
     every: float = 0.0
     """Seconds between two runs."""
     share: float = inf
-    """Largest share of time: after a slow run the pause is longer."""
+    """Largest share of time that the job may take; a slow run lengthens the next pause."""
     longest: float = inf
-    """Seconds. Limit of such a pause."""
+    """Upper limit of the pause after a slow run, in seconds."""
     wait: Callable[[], Awaitable[object]] | None = None
     """What each run waits for, such as a report of the kernel."""
     when: Callable[[], bool] = lambda: True
-    """Otherwise a run is left out."""
+    """A run is skipped while this returns false."""
 
 
 class Director(Protocol):
-    """What a component may use of its director."""
+    """The parts of the IPVS process that a component may use."""
 
     emit: Emit
     run_dir: Path
@@ -45,7 +45,7 @@ class Director(Protocol):
 
     @property
     def client(self) -> IpvsClient:
-        """The client of IPVS; it exists once :meth:`is_open`."""
+        """The IPVS client; available once :meth:`is_open` returns true."""
 
     def is_open(self) -> bool:
         """Return whether a configuration has needed IPVS."""
@@ -62,18 +62,18 @@ class Component:
     """
 
     REQUIRED: ClassVar = False
-    """Whether a failure of :meth:`before_table` refuses the configuration instead."""
+    """Whether a failure of :meth:`before_table` rejects the configuration, without a retry."""
 
     def __init__(self, director: Director) -> None:
         self._director = director
         self._emit = director.emit
 
     def works_with(self, kernel: Traits | None) -> bool:
-        """Return whether it takes part in a reload; ``None`` stands for one without IPVS."""
+        """Return whether the feature takes part in a reload; *kernel* is ``None`` without IPVS."""
         return kernel is not None
 
     async def reserve(self, spec: DirectorSpec, release: ExitStack) -> None:
-        """Get what a reload to *spec* needs, and change nothing; a failure refuses the reload."""
+        """Acquire what *spec* needs, but change nothing; a failure rejects the reload."""
 
     async def before_table(self, spec: DirectorSpec) -> None:
         """Add what the services of *spec* need; the earlier services are still in IPVS."""
@@ -82,19 +82,19 @@ class Component:
         """Finish the change: IPVS has the services of *spec*, and no others."""
 
     def jobs(self) -> Iterable[Job]:
-        """Return its regular work."""
+        """Return the periodic jobs of the feature."""
         return ()
 
     def on_health(
         self, name: str, pool: Pool[DestKey], effects: Sequence[PoolEffect[DestKey]]
     ) -> None:
-        """Learn what the checks have found out about the virtual server *name*."""
+        """Handle the *effects* of check results on the virtual server *name*."""
 
     def on_network_change(self) -> None:
-        """Learn that a device or an address of this machine has changed."""
+        """Handle a change of a device or an address of this machine."""
 
     async def check_tables(self) -> None:
-        """Restore its nftables tables, or remove stale copies: the ruleset may have changed."""
+        """Restore the feature's nftables tables or remove stale copies after a ruleset change."""
 
     def problems(self) -> Iterable[ProblemView]:
         """Return what does not work, besides failed steps and jobs."""
@@ -105,11 +105,11 @@ class Component:
         return view
 
     def report(self) -> None:
-        """Log its state, because the operator asks for it."""
+        """Log the state of the feature at the operator's request."""
 
     async def remove(self) -> None:
-        """Remove it from the kernel, even if an earlier IPVS process put it there."""
+        """Remove the feature from the kernel, even if an earlier IPVS process put it there."""
         await self.close()
 
     async def close(self) -> None:
-        """Close its connections; what outlives this process stays in the kernel."""
+        """Close the feature's connections; kernel state that outlives this process stays."""

@@ -1,4 +1,4 @@
-"""Which addresses an IPVS process adds and removes. The daemon and ``plan`` both decide by this."""
+"""Decides which addresses the IPVS process adds and removes, for the daemon and ``plan``."""
 
 from collections.abc import Collection, Iterable
 from collections.abc import Set as AbstractSet
@@ -15,9 +15,9 @@ class UnwantedLips(NamedTuple):
     """The owned local addresses that must leave their devices."""
 
     unused: frozenset[PlacedAddress]
-    """They are in no pool, and leave when their connections have ended."""
+    """Addresses that are in no pool; they leave when their connections have ended."""
     moved: frozenset[PlacedAddress]
-    """They belong on another device, and leave at once."""
+    """Addresses that belong on another device; they leave at once."""
 
 
 def placed_lips(pools: Iterable[PoolSpec]) -> list[PlacedAddress]:

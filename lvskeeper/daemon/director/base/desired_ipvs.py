@@ -42,7 +42,7 @@ from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, Virtua
 from lvskeeper.units import Address
 
 LocalPools: TypeAlias = dict[str, LocalPool]
-"""The local-address groups by name; separated by family once, because that takes long."""
+"""The local-address groups by name, split by family in advance because that is slow."""
 
 
 _WITH_FALLBACK: Final = frozenset({"sh", "mh"})
@@ -107,14 +107,15 @@ def prior_of(
 ) -> Prior | None:
     """Return the state of *virtual* in *table*; ``None`` if the table has no service of it.
 
-    A real server counts as up if any service of the virtual server sends it new connections. So
-    adopting the table does not interrupt any client.
+    A real server counts as up if any service of the virtual server sends it new connections, so
+    adopting the table interrupts no client.
 
-    An earlier IPVS process has stored *past*. A server that is missing there has no prior state.
-    Without *past*, a sorry server in the table or too little weight mean that the quorum is lost.
+    *past* is what an earlier IPVS process stored. A server that is in neither *past* nor the table
+    has no prior state. Without *past*, the quorum counts as lost if the sorry server serves or the
+    weight is too low.
 
-    A server with an order to drain counts as up while it is in the table. After that its state is
-    unknown. So is the state of a backup server that is not in the table.
+    A server with an order to drain counts as up while it is in the table. Once it has left the
+    table its state is unknown, as is the state of a backup server that is not in the table.
     """
     found = [
         {
@@ -159,7 +160,7 @@ def _sorry_serves(
     virtual: VirtualServerSpec, found: Iterable[Mapping[DestKey, Destination]]
 ) -> bool:
     sorry = virtual.sorry_server
-    # With inhibit_on_failure it stays in the table, with weight 0.
+    # With inhibit_on_failure, an idle sorry server stays in the table with weight 0.
     return sorry is not None and any(
         held[server_key(sorry)].weight > 0 for held in found if server_key(sorry) in held
     )
@@ -187,8 +188,8 @@ def entries(
     :func:`~lvskeeper.core.ipvs.desired.render_entry` adapts them to the kernel.
     """
     members = _members(virtual, serving, gone)
-    # Without a server, cookies would let clients connect and wait. Without cookies IPVS refuses
-    # them.
+    # Without a server, SYN cookies would let clients connect and then hang. Without cookies, IPVS
+    # refuses the clients.
     proxied = virtual.syn_proxy is not None and is_served(virtual, serving)
     flags = virtual.flags | (ServiceFlag.SYNPROXY if proxied else ServiceFlag(0))
     scheduler = virtual.scheduler
@@ -198,7 +199,7 @@ def entries(
         scheduler = _PASSING_OVER.get(scheduler, scheduler)
         if scheduler in _WITH_FALLBACK:
             flags |= ServiceFlag.SCHED_1
-    # To add a server without weight again would change its part of the hash.
+    # Reordering would add a server with weight 0 again, which changes its part of the hash.
     ordered = virtual.ordered and not weightless
     result = {}
     for key in virtual.keys:
@@ -266,7 +267,7 @@ def _members(
     ]
     sorry = virtual.sorry_server
     if sorry is not None and (serving.sorry or sorry.inhibit_on_failure):
-        # A sorry server that is also a real server replaces it while it serves.
+        # If the sorry server is also a real server, its entry replaces that of the real server.
         configured = server_key(sorry)
         members = [item for item in members if item[1] != configured]
         members.append((sorry, configured, sorry.weight if serving.sorry else 0))
@@ -291,8 +292,8 @@ def _destinations(
 ) -> dict[DestKey, Destination]:
     """Return the destinations of a service with *port*.
 
-    There may be tens of thousands: they share the keys of the health state, and keyword arguments
-    would take half as long again.
+    There may be tens of thousands, so they reuse the keys of the health state and are built with
+    positional arguments; keyword arguments would take 50% longer.
     """
     found = {}
     for server, configured, weight in members:

@@ -30,7 +30,7 @@ from lvskeeper.daemon.specs.director import (
 from lvskeeper.units import Address
 
 Measured: TypeAlias = Mapping[ServiceKey, tuple[int, int]]
-"""By service, the least that all its real servers offer: MSS in bytes and window scale."""
+"""By service, the smallest MSS in bytes and the smallest window scale of its real servers."""
 
 EMPTY: Final = Ruleset()
 UNDEFENDED: Final = DefenceSpec()
@@ -46,7 +46,7 @@ def ruleset_of(
     """Return the ruleset that the virtual servers of *spec* need, as if each had a server.
 
     SYN cookies use the configured options, otherwise the *measured* ones, otherwise the defaults.
-    *tracked* is whether firewalls may judge packets of IPVS by connection tracking, *own* are the
+    *tracked* is whether firewalls may filter packets of IPVS by conntrack state. *own* are the
     addresses of this machine.
     """
     groups = local_pools(spec)
@@ -193,9 +193,9 @@ def _one_way(spec: DirectorSpec, every: list[ServiceKey]) -> OneWay:
 def _hold(spec: DirectorSpec, pools: Iterable[Pool]) -> Hold:
     """Return which packets are held after a take-over, if the peer sends its connections.
 
-    If replies do not pass the director, conntrack has fewer connections than IPVS. So the addresses
-    of such services are left out. With a firewall mark the addresses are unknown, so all are left
-    out.
+    If replies bypass the director, conntrack has fewer connections than IPVS, so the addresses of
+    such services are left out. If such a service uses a firewall mark, its addresses are unknown,
+    so all addresses are left out.
     """
     if spec.state_sync is None or not spec.state_sync.hold:
         return Hold()

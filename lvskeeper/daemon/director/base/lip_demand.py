@@ -10,7 +10,7 @@ from lvskeeper.daemon.director.base.desired_ipvs import local_addresses, local_p
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 
 Places: TypeAlias = dict[ServiceKey, dict[DestKey, tuple[Place, int]]]
-"""By service and destination: the place whose ports its connections use, and its LIPs."""
+"""By service and destination: the :class:`Place` (pool and port range), and the number of LIPs."""
 
 
 NATIVE_FIRST: Final = 5000

@@ -1,7 +1,7 @@
 """Counts the connections of draining servers in connection tracking.
 
-A connection that came from the peer by ``state_sync`` has no entry in IPVS, which would take its
-server for drained.
+A connection that came from the peer by ``state_sync`` has no entry in IPVS, so by the counters of
+IPVS alone its server would look drained.
 """
 
 import contextlib
@@ -23,8 +23,8 @@ def count_tracked(
 ) -> Mapping[Subject, int]:
     """Return the connections of each draining server. It blocks, and raises ``OperatorError``.
 
-    TCP connections that were silent for *idle_limit* seconds do not count, as in IPVS. Most of
-    them are copies whose end this director has missed, and they would stay for days.
+    As in IPVS, TCP connections that have been idle for *idle_limit* seconds do not count. Most of
+    them are synced copies whose end this director missed, and they would stay for days.
     """
     silent = range(idle_limit + 1, (read_number(_ESTABLISHED) or 0) - idle_limit)
     entries: dict[bytes, Counter[tuple[int, DestKey, int]]] = {}

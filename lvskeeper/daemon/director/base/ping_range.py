@@ -32,7 +32,7 @@ def pings(spec: DirectorSpec) -> bool:
         for virtual in spec.virtual_servers
         for server in virtual.real_servers
         for check in server.checks
-        # Most are TCP_CHECKs, and the property takes longer.
+        # Skip plain TCP_CHECKs, the most common kind, because the `pings` property is slower.
         if check.kind is not CheckKind.TCP or check.way is not None
     )
 

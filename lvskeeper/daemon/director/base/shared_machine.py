@@ -1,4 +1,4 @@
-"""What a director needs that is one of its own real servers, with DR."""
+"""Computes the rules and services for a director that is also one of its DR real servers."""
 
 from collections.abc import Set as AbstractSet
 

@@ -23,7 +23,7 @@ class LastKnownHealth(Struct, frozen=True):
 
     had_quorum: bool
     servers: tuple[DestKey, ...]
-    """Its real servers at that time. A known server that the table lacks is down."""
+    """The real servers when the state was saved. If the table lacks one of them, it is down."""
 
 
 @final
@@ -88,7 +88,7 @@ class StateFile:
 
 
 def forget_owned(run_dir: Path) -> None:
-    """Forget what the last director has left in the kernel, because another program takes it."""
+    """Forget what the last IPVS process left in the kernel, because another program takes over."""
     remove(run_dir / _FILE)
 
 

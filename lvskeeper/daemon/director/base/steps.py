@@ -1,4 +1,4 @@
-"""Steps of a reload that may fail without ending it."""
+"""Steps of a reload whose failure does not abort the reload."""
 
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -8,17 +8,17 @@ from lvskeeper.daemon.runtime.retry import Retrying
 from lvskeeper.daemon.specs.director import DirectorSpec
 
 Step: TypeAlias = Callable[[DirectorSpec], Awaitable[None]]
-"""It must depend on the spec alone, or a repetition would restore an old state of health."""
+"""A step must depend on the spec alone, or a retry would restore an outdated health state."""
 
 
 @final
 class Steps:
-    """Runs steps, reports those that fail, and keeps them for a repetition."""
+    """Runs steps, reports failures, and keeps the failed steps for a retry."""
 
     def __init__(self, retrying: Retrying) -> None:
         self._retrying = retrying
         self.failed: dict[Step, DirectorSpec] = {}
-        """Clear it when their spec no longer applies."""
+        """The failed steps with their specs. Clear it when these specs no longer apply."""
 
     async def run(self, step: Step, spec: DirectorSpec) -> None:
         """Run *step* for *spec*."""

@@ -1,4 +1,4 @@
-"""Notes in ``sync_daemons.json`` where a director runs IPVS's sync daemons, which outlive it."""
+"""Stores in ``sync_daemons.json`` where IPVS's sync daemons run, as they outlive this process."""
 
 import contextlib
 from pathlib import Path
@@ -22,7 +22,7 @@ class _Saved(Struct, frozen=True):
 
 @final
 class SyncFile:
-    """The note in one runtime directory."""
+    """The file ``sync_daemons.json`` in one runtime directory."""
 
     def __init__(self, run_dir: Path) -> None:
         self._file = KernelFile(run_dir / _FILE, _Saved)
@@ -31,7 +31,7 @@ class SyncFile:
         """Empty if no daemon runs."""
 
     def save(self, interface: str) -> None:
-        """Note *interface*, if the directory takes it; ``director.json`` reports a full one."""
+        """Store *interface*. Errors are ignored: saving ``director.json`` reports a full disk."""
         if interface != self.interface:
             with contextlib.suppress(OperatorError, OSError):
                 if interface:

@@ -50,13 +50,13 @@ BELOW: Final = "net/ipv4/vs"
 """Folder of the names in `ipvs_sysctls`."""
 
 MAX_WAYS: Final = 64
-"""Real servers per LIP device whose route is checked; others probably use the same routes."""
+"""Real servers per LIP device whose route is checked; the others probably share these routes."""
 
 TCP_TIMEOUT: Final = 900
 """Seconds for which IPVS keeps an idle connection, unless `lvs_timeouts` changes that."""
 
 UDP_TIMEOUT: Final = 300
-"""The same for UDP."""
+"""Seconds for which IPVS keeps an idle UDP flow, unless `lvs_timeouts` changes that."""
 
 DNS: Final = 53
 
@@ -70,7 +70,7 @@ class _Needs(Struct, frozen=True):
     families: frozenset[Family] = frozenset()
     """Families of the services that need conntrack."""
     cookies: bool = False
-    """Whether any of them has `syn_proxy`."""
+    """Whether any service that needs conntrack has `syn_proxy`."""
     forwards: frozenset[Family] = frozenset()
     """Families of the other services with NAT, whose replies pass this machine."""
     servers: Mapping[str, tuple[Address, ...]] = field(default_factory=dict)
@@ -97,14 +97,14 @@ class ManagedSysctls:
         self._root: Final = root
         self._problems = ReportedProblems[Event]()
         self._advice = ReportedProblems[Event]()
-        """Values that work, but have a disadvantage."""
+        """Findings about values that work but have a disadvantage."""
         self._spec: DirectorSpec | None = None
         self._needs = _Needs()
         self.firewalled = False
         """Whether a firewall on this machine drops replies unless conntrack knows them."""
 
     def problems(self) -> Iterator[ProblemView]:
-        """Yield the sysctls that have a wrong value; a setting that this kernel lacks has none."""
+        """Yield the sysctls that have a wrong value, but not sysctls that this kernel lacks."""
         for event in self._problems.current:
             if isinstance(event, events.SysctlWrong):
                 yield view_problem(event)
@@ -112,7 +112,7 @@ class ManagedSysctls:
     def apply(
         self, spec: DirectorSpec, traits: Traits, connections: int = CONNTRACK_MINIMUM
     ) -> bool:
-        """Set the sysctls that *spec* requires, as far as it allows that.
+        """Set the sysctls that *spec* requires, as far as *spec* allows setting them.
 
         *connections* is the capacity of the pools. Returns whether one of `ipvs_sysctls` was set,
         because that may change the kernel's defaults. Raises nothing. Costs some 20 microseconds
@@ -266,7 +266,8 @@ def _needs_of(spec: DirectorSpec, traits: Traits) -> _Needs:
 def required_by_udp(spec: DirectorSpec) -> tuple[Requirement, ...]:
     """Return the sysctls for UDP with FULLNAT on a stock kernel.
 
-    DNS needs none: its servers only answer, and its many flows would hold their ports for longer.
+    DNS needs none: its servers only send replies, and a longer timeout would make its many flows
+    hold their ports for longer.
     """
     needed = any(
         uses_fullnat(virtual) and not virtual.flags & ServiceFlag.ONE_PACKET
@@ -278,7 +279,7 @@ def required_by_udp(spec: DirectorSpec) -> tuple[Requirement, ...]:
 
 
 def required_by_fast_path(spec: DirectorSpec) -> tuple[Requirement, ...]:
-    """Return the sysctls without which the fast path of *spec* would change more than speed."""
+    """Return the sysctls that the fast path of *spec* needs in order to affect only speed."""
     if not any(virtual.fast_path for virtual in spec.virtual_servers):
         return ()
     needed = required_for_missed_packets(max(spec.timeouts.tcp, TCP_TIMEOUT))

@@ -1,6 +1,6 @@
 """AGENT_CHECK: ask the agent of a real server for its state and its share of the clients.
 
-Silence is no opinion: each result has what the agent said last.
+If the agent does not answer, its last answer still applies.
 """
 
 import asyncio

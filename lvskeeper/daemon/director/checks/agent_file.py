@@ -1,4 +1,4 @@
-"""Stores what the agents have said in ``agents.json``, because they need not repeat it."""
+"""Stores the last answers of the agents in ``agents.json``, because agents need not repeat them."""
 
 import asyncio
 import contextlib
@@ -22,7 +22,7 @@ NAME: Final = "agents.json"
 INTERVAL: Final = 1.0
 """Seconds between two searches for changes."""
 SHARE_INTERVAL: Final = 60.0
-"""Seconds between two writes for changed shares: an agent may report its load at each check."""
+"""Seconds between two writes if only weights change: an agent may report its load at each check."""
 
 
 @final
@@ -42,7 +42,7 @@ def load_agents(folder: Path) -> dict[str, AgentState]:
 
 @final
 class AgentFile(Component):
-    """Keeps :attr:`states`, which the checks change, in step with the file in *folder*."""
+    """Saves :attr:`states` to the file in *folder* as the checks change them."""
 
     def __init__(self, director: Director, folder: Path) -> None:
         super().__init__(director)
@@ -58,7 +58,7 @@ class AgentFile(Component):
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
-        """Forget the agents that *spec* does not ask."""
+        """Forget the agents that no check of *spec* queries."""
         names = await asyncio.to_thread(_agent_names, spec)
         for name in self.states.keys() - names:
             del self.states[name]
@@ -71,7 +71,7 @@ class AgentFile(Component):
 
     @override
     async def close(self) -> None:
-        with contextlib.suppress(OperatorError):  # a stop must go on
+        with contextlib.suppress(OperatorError):  # a failed save must not abort the shutdown
             await self._save()
 
     async def _save_when_due(self) -> None:

@@ -24,7 +24,7 @@ class CertificateExpiry:
     def __init__(self, emit: Emit) -> None:
         self._emit = emit
         self._reported: dict[_Id, dict[float, int]] = {}
-        """Days left at the last report, by the certificate's end."""
+        """For each check, the days left at the last report, by expiry time of the certificate."""
 
     def follow(self, pools: Mapping[str, Pool[DestKey]]) -> None:
         """Forget the reports of checks that are no longer in *pools*."""
@@ -35,7 +35,7 @@ class CertificateExpiry:
         }
 
     def note(self, name: str, key: DestKey, checker: Checker, expires: float) -> None:
-        """Process the end (since 1970) of the certificate that a check of *key* has received."""
+        """Process the expiry (Unix time) of the certificate that a check of *key* received."""
         tls = checker.spec.tls
         days = int((expires - time.time()) // DAY)
         if tls is None or days >= tls.expiry:

@@ -1,7 +1,7 @@
-"""Checks a real server at once when it refuses clients, instead of at its next turn.
+"""Checks a real server as soon as it refuses clients, without waiting for the check interval.
 
-With ``wlc`` such a server has the fewest connections, and would get nearly all new ones until then.
-A report only makes a check due, so no client can take a healthy server out of service.
+With ``wlc`` such a server has the fewest connections, and would get nearly all new ones until its
+next probe. A refusal only makes a check due, so no client can take a healthy server out of service.
 """
 
 import asyncio
@@ -20,9 +20,9 @@ from lvskeeper.units import Address
 
 @final
 class EarlyChecks(Component):
-    """Receives the reports for the configured real servers.
+    """Receives the kernel's reports of connections that the configured real servers refuse.
 
-    If the kernel cannot make them, each server is checked at its turn.
+    If the kernel cannot report refusals, each server is checked only at its usual interval.
     """
 
     def __init__(self, director: Director, on_refusal: Callable[[Address], None]) -> None:

@@ -50,21 +50,21 @@ if TYPE_CHECKING:
     from lvskeeper.daemon.director.checks.file_check import FileProber
 
 MAX_STARTS: Final = 64
-"""Most probes that wait for a turn of the event loop; the others stay due until there is room."""
+"""Most probes that may wait for the event loop to start them; further probes stay due."""
 PIECE: Final = 16
 """Probes that start between two readings of the clock."""
 TURN_TIMEOUT: Final = 0.004
-"""Seconds after which a turn starts no more probes."""
+"""Seconds after which one iteration of the event loop starts no more probes."""
 SILENCE_SCAN_INTERVAL: Final = 0.5
 """Seconds between two searches for checks without results."""
 OTHER_FILES: Final = 256 + MAX_CLOSING
 """Open files that the IPVS process needs apart from its running probes."""
 MAX_CHECKS_PER_SCAN: Final = 1000
-"""Checks per search, in turn."""
+"""Most checks that one search examines; the next search continues with the rest."""
 CONNECTING: Final = frozenset({CheckKind.TCP, CheckKind.HTTP, CheckKind.SSL, CheckKind.SMTP})
 """Kinds of checks that notice whether a server refuses connections."""
 REFUSAL_CHECK_INTERVAL: Final = 1.0
-"""Seconds between two checks of a server because of refused clients."""
+"""Minimum seconds between two early checks of a server that refuses clients."""
 
 OnOffer: TypeAlias = Callable[[str, DestKey, TcpOffer], None]
 OnEffects: TypeAlias = Callable[[str, list[PoolEffect[DestKey]]], None]
@@ -72,7 +72,7 @@ OnEffects: TypeAlias = Callable[[str, list[PoolEffect[DestKey]]], None]
 
 @final
 class HealthLoop:
-    """The timer and the probes of a director. The pools make the decisions."""
+    """Schedules and runs the probes of the IPVS process; the pools evaluate the results."""
 
     def __init__(
         self,
@@ -81,7 +81,7 @@ class HealthLoop:
         emit: Emit,
         agents: dict[str, AgentState] | None = None,
     ) -> None:
-        """Keep in *agents* what the agents say."""
+        """*agents* stores the last answer of each agent."""
         self._on_effects = on_effects
         self._on_offer = on_offer
         self._targets: Final = ProbeTargets()
@@ -129,7 +129,7 @@ class HealthLoop:
 
     @asynccontextmanager
     async def hold(self) -> AsyncIterator[None]:
-        """Let results wait while new pools take over from the old ones."""
+        """Queue probe results during the block, while new pools take over from the old ones."""
         self._held = []
         try:
             yield
@@ -142,7 +142,7 @@ class HealthLoop:
 
     @asynccontextmanager
     async def postpone(self) -> AsyncIterator[None]:
-        """Start no probe in the block, and spread the first ones from its end on."""
+        """Start no probe during the block; afterwards spread the first probes over time."""
         self._postponed = True
         try:
             yield
@@ -169,7 +169,8 @@ class HealthLoop:
         self._runner.forget_files()
         self._targets.age += 1
         at_once()
-        # A usual reload changes few of many pools. After a cancelled one, nothing is certain.
+        # A reload usually changes few pools, so skip the others. After a cancelled reload the
+        # targets may be incomplete, so skip none.
         same = {name for name, pool in pools.items() if self._complete and before.get(name) is pool}
         self._complete = False
         changed = await self._targets.remove_checks(same)
@@ -206,7 +207,7 @@ class HealthLoop:
                 self._runner.cancel(probe)
 
     def read_tcp_options(self, *, wanted: bool) -> None:
-        """Choose whether the TCP options of real servers are reported; at first they are."""
+        """Choose whether probes report the TCP options of real servers; by default they do."""
         self._runner.read_tcp_options(wanted=wanted)
 
     def use_marks(self, marks: Mapping[ForwardingPath, int]) -> None:
@@ -244,7 +245,7 @@ class HealthLoop:
             self._timer.cancel()
         self._scan_timer.cancel()
         if self._files is not None:
-            self._files.close()  # first, because its reports start probes
+            self._files.close()  # first, because file changes start probes
         await self._runner.close()
         await self._scripts.close()
 
@@ -268,8 +269,8 @@ class HealthLoop:
         due = self._wheel.next_due()
         if due > self._last_tick:
             due = max(due, self._last_tick + 1 / TICKS)
-        # Otherwise the loop is behind, and a sleep would waste time. Other tasks run in between
-        # anyway.
+        # If probes are overdue, do not wait for the next tick: that would waste time, and other
+        # tasks get to run in between anyway.
         if due >= self._timer_at or self._postponed:
             return
         if self._timer is not None:
@@ -304,7 +305,8 @@ class HealthLoop:
         if target.probe is not None:
             target.probe.members += started  # checks that become due meanwhile get its result, too
         elif started:
-            # Its own age: a reload in progress may still move its checks to another target.
+            # Use the target's age, because a reload in progress may still move its checks to
+            # another target.
             probe = target.probe = Probe(target, started, target.age)
             self._runner.start(probe, target.spec)
 
@@ -408,7 +410,7 @@ class HealthLoop:
         self._arm()
 
     def check_now(self, addresses: AbstractSet[Address]) -> None:
-        """Make the checks that ask one of *addresses* due."""
+        """Make the checks that probe one of *addresses* due."""
         self._make_due(lambda spec: spec.address in addresses)
 
     def _make_due(self, concerns: Callable[[CheckSpec], bool]) -> None:

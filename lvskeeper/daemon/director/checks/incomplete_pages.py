@@ -1,4 +1,4 @@
-"""Logs pages of a wrong length; they are no failure, as in keepalived."""
+"""Logs pages of a wrong length; as in keepalived, they do not fail the check."""
 
 from collections.abc import Mapping
 from typing import TypeAlias, final
@@ -14,7 +14,7 @@ _Id: TypeAlias = tuple[str, DestKey, Checker]
 
 @final
 class IncompletePages:
-    """Logs the first one of each check."""
+    """Logs the first incomplete page of each check."""
 
     def __init__(self, emit: Emit) -> None:
         self._emit = emit

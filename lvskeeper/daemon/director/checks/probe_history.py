@@ -9,9 +9,9 @@ from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.observe.views.probe_records import DirectorFlight, ProbeRecord
 
 MAX_NOTED: Final = 4000
-"""Probes that the flight recorder remembers, and as many failed ones."""
+"""Number of recent probes, and of failed probes, that the flight recorder keeps."""
 GOOD: Final = (Phase.DONE, Phase.SILENT)
-"""Ends of a probe that found no failure, of the server or of the director."""
+"""Final phases of a probe that found no failure of the server or of the director."""
 ProbeNote: TypeAlias = tuple[float, CheckSpec, ProbeResult]
 
 

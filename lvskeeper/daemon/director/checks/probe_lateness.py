@@ -1,4 +1,4 @@
-"""Reports that the probes cannot keep up; after a single stall they soon do."""
+"""Reports when probes keep starting late, but not after a single stall of the event loop."""
 
 from math import inf
 from typing import Final, final
@@ -13,7 +13,7 @@ MAX_START_DELAY: Final = 2.0
 
 @final
 class ProbeLateness:
-    """Follows how long the first due probe has waited."""
+    """Tracks how long the most overdue probe has waited."""
 
     def __init__(self, emit: Emit) -> None:
         self._emit = emit
@@ -22,7 +22,7 @@ class ProbeLateness:
         """By how much probes start too late, while they cannot keep up; otherwise 0."""
 
     def note(self, late: float, now: float) -> None:
-        """Process that the next probe is *late* by so many seconds."""
+        """Record that the next probe is *late* seconds overdue."""
         if late < (MAX_START_DELAY / 2 if self.seconds else MAX_START_DELAY):
             if self.seconds:
                 self._emit(ChecksOnTime())

@@ -1,8 +1,9 @@
 """Finds the probes that may have failed because something has run out on the director.
 
-A full table makes the kernel drop a probe's first packet, for TCP without an error, and a healthy
-server looks silent. Each excuse is only as wide as its cause: tests/e2e/test_shortages.py has what
-each kind of check gets from a real kernel.
+If the conntrack or neighbour table is full, the kernel drops a probe's first packet, for TCP
+without an error, and a healthy server looks silent. A shortage excuses only the failures that it
+can cause. tests/e2e/test_shortages.py shows which errors each kind of check gets from a real
+kernel.
 """
 
 import contextlib
@@ -34,31 +35,38 @@ NEIGHBOURS_FULL: Final = {
     size: f"the director's neighbour table is full: raise net.{name}.neigh.default.gc_thresh3"
     for size, name in ((4, "ipv4"), (16, "ipv6"))
 }
-"""By the length of an address."""
+"""The message for a full neighbour table, by address length in bytes."""
 NO_MEMORY: Final = "the kernel has killed the script, because memory has run out"
 
 COUNTER_CACHE_TIMEOUT: Final = 0.05
 """Seconds for which one reading of the counters serves all failed probes."""
 SHORT_CACHE_TIMEOUT: Final = 0.002
-"""The same for probes that fail at once, and find no cause in the last reading."""
+"""The shorter cache time for probes that fail at once and find no cause in the last reading."""
 SHORTAGE_END_DELAY: Final = 15.0
-"""Seconds after the last sign of a shortage at which it is over."""
+"""Seconds without a sign of a shortage after which the shortage counts as over."""
 BFD_RECOVERY_TIMEOUT: Final = 10.0
-"""Seconds in which a full table may end BFD sessions. By then their packets have entries."""
+"""Seconds from the start of an overflow during which it may explain a BFD session that is down.
+
+After that time the packets of the session have table entries.
+"""
 
 _BY_CONNTRACK: Final = frozenset({errno.ETIMEDOUT, errno.EPERM})
 _BY_NEIGHBOURS: Final = frozenset(
     {errno.ETIMEDOUT, errno.ENOBUFS, errno.EINVAL, errno.EHOSTUNREACH}
 )
-"""What a probe gets if a full table drops its packet."""
+"""The error numbers that a probe gets if a full table drops its packet."""
 
 
 @final
 class Shortages:
-    """Reads the counters at the start and after failures; an old overflow costs one more probe."""
+    """Blames failed probes on shortages of the director.
+
+    It reads the kernel's overflow counters only at startup and after failures, so an old overflow
+    may excuse one failure and cost an extra probe.
+    """
 
     def __init__(self, probes_packets: Callable[[], int]) -> None:
-        """*probes_packets* returns the share of the probes in the kernel's ``first_packets``."""
+        """*probes_packets* returns how many of the kernel's ``first_packets`` came from probes."""
         self._probes_packets = probes_packets
         self._read_at = self._tried_at = -inf
         self._was_nearly_full = False
@@ -68,14 +76,14 @@ class Shortages:
         self._resolved: set[Address] = set()
         """The servers that had a neighbour entry after their last failure."""
         self._refusal: OSError | None = None
-        """Of the last trial to begin a connection."""
+        """The shortage that stopped the last test connection, if any."""
         self._trials = 0
         self._kills = memory_kills()
         self._last = "", -inf
         self._read_counters(-inf)  # overflows before the start explain nothing
 
     def current(self, now: float) -> str:
-        """Return what has lately stopped a probe; empty if nothing has."""
+        """Return the shortage that recently stopped a probe; empty if there was none."""
         detail, found_at = self._last
         return detail if now - found_at < SHORTAGE_END_DELAY else ""
 
@@ -123,14 +131,14 @@ class Shortages:
             )
         if number in _BY_CONNTRACK and CONNTRACK_FULL in full:
             return CONNTRACK_FULL
-        # An open connection keeps its conntrack entry, but may lose its neighbour
+        # An open connection keeps its conntrack entry, but may lose its neighbour entry.
         sends = number in _BY_NEIGHBOURS or (waited and spec.kind is not CheckKind.MISC)
         if sends and neighbours in full:
             return "" if self._had_neighbour(spec.address) else neighbours
         return ""
 
     def _had_neighbour(self, address: Address) -> bool:
-        """Return whether the way to *address* had its entry now and after the failure before."""
+        """Return whether the next hop had a neighbour entry at this failure and the last one."""
         before = address in self._resolved
         self._resolved.discard(address)
         with (
@@ -152,12 +160,12 @@ class Shortages:
         if result.errno == errno.ENOMEM:
             before, self._kills = self._kills, memory_kills()
             return NO_MEMORY if self._kills > before else ""
-        # A script has a limit of descriptors of its own, and shares all else
+        # A script has its own descriptor limit, but shares all other resources with this process.
         refusal = self._try_connection(now)
         return describe_os_error(refusal) if refusal and refusal.errno != errno.EMFILE else ""
 
     def _try_connection(self, now: float) -> OSError | None:
-        """Return what has run out if no connection can begin; nothing listens at port 0."""
+        """Connect to port 0, where nothing listens; return the error if it shows a shortage."""
         if now - self._tried_at >= (
             COUNTER_CACHE_TIMEOUT if self._refusal else SHORT_CACHE_TIMEOUT
         ):
@@ -180,7 +188,8 @@ class Shortages:
         self._read_at = now
         with outside_ipvs():
             found = {NEIGHBOURS_FULL[size]: number for size, number in overflows().items()}
-            # Below that, dropped packets have other causes, and a request would load the module
+            # Query conntrack only if its table is nearly full. Otherwise drops have other causes,
+            # and the query would load the module.
             nearly_full = is_nearly_full()
             if nearly_full or self._was_nearly_full:
                 with (

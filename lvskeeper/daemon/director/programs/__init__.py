@@ -1,1 +1,1 @@
-"""Keeps eBPF programs at devices: one module for each keyword that needs some."""
+"""Keeps eBPF programs attached to devices, with one module for each keyword that needs them."""

@@ -41,7 +41,7 @@ from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 
 DEVICES_INTERVAL: Final = 1.0
-"""Seconds between two checks of the devices: the kernel reports neither tcx nor sysctls."""
+"""Seconds between two checks of the devices: the kernel reports no changes of tcx or sysctls."""
 
 ROUTES_INTERVAL: Final = 10.0
 """Seconds between two checks of the routes to the real servers, if the kernel reports nothing."""
@@ -58,13 +58,13 @@ T = TypeVar("T")
 
 
 class AttachedPrograms(Component, Generic[P]):
-    """Loads the programs of a keyword, and attaches them in the place of earlier ones."""
+    """Loads the eBPF programs of a keyword, and attaches them in place of earlier ones."""
 
     PROGRAMS: type[P]
     UNAVAILABLE: Callable[[str, str], Event]
-    """The event for each new reason why the programs do not work, and its hint."""
+    """Creates the event that says why the programs do not work, from a reason and a hint."""
     AT_LOOPBACK: ClassVar = True
-    """Whether real servers on this machine need them."""
+    """Whether real servers on this machine need the programs."""
 
     def __init__(self, director: Director) -> None:
         super().__init__(director)
@@ -80,16 +80,16 @@ class AttachedPrograms(Component, Generic[P]):
         self._filled = False
         self._users: frozenset[str] = frozenset()
         self._need: tuple[DirectorSpec, Need | None] = director.spec, None
-        """Of the last spec, because thousands of servers take milliseconds."""
+        """The need of the last spec, cached because thousands of servers take milliseconds."""
         self._addresses: frozenset[Address] = frozenset()
         self._devices: frozenset[int] = frozenset()
-        """The devices that have got these programs."""
+        """The devices to which this process has attached the programs."""
         self._ways: Mapping[Address, frozenset[int]] = {}
         self._needed: frozenset[int] = frozenset()
         self._optional: frozenset[int] = frozenset()
         """Other devices that get the programs; it is no problem if they cannot have them."""
         self._complete: frozenset[int] = frozenset()
-        """The devices with programs at both sides, perhaps of an earlier director."""
+        """The devices with programs at ingress and egress, perhaps from an earlier IPVS process."""
         self._obstacles: tuple[Obstacle, ...] = ()
         self._bridges_filter: set[int] = set()
         self._wanted = asyncio.Event()
@@ -97,7 +97,9 @@ class AttachedPrograms(Component, Generic[P]):
         """Whether this process has attached programs; the marker may be missing."""
         self._attaching = asyncio.Lock()
         self._due = self._earliest = self._retry_at = 0.0
-        """When the routes must and may be read again, and when a failure is retried."""
+        """The latest and the earliest time to read the routes again, and the time of the next
+        retry.
+        """
         self._problem: OperatorError | None = None
         """Why the last attempt failed."""
 
@@ -107,7 +109,10 @@ class AttachedPrograms(Component, Generic[P]):
 
     @override
     async def reserve(self, spec: DirectorSpec, release: contextlib.ExitStack) -> None:
-        """Only for new users: programs that were missing before must not block other changes."""
+        """Check that the programs can work, but only if *spec* adds users of them.
+
+        Programs that were already missing must not block unrelated changes.
+        """
         need = await self._need_of(spec)
         if need is None or need.users <= self._users:
             return
@@ -204,10 +209,10 @@ class AttachedPrograms(Component, Generic[P]):
         return frozenset()
 
     def _on_way_changed(self) -> None:
-        """Learn that programs were attached, or that an obstacle has come or gone."""
+        """React after programs were attached, or after an obstacle appeared or disappeared."""
 
     def _on_attached(self, devices: int) -> None:
-        """Learn the number of devices, after programs were attached to one."""
+        """React after programs were attached; *devices* is how many devices need them."""
 
     def _use(self, what: str, work: Callable[[P], T]) -> T | None:
         """Return the result of *work*; ``None`` without programs, or after reporting a failure."""
@@ -232,7 +237,7 @@ class AttachedPrograms(Component, Generic[P]):
             if self._placed or os.path.lexists(self._marker):  # noqa: ASYNC240 - a file in memory
                 await asyncio.to_thread(lambda: detach(self._hook, attached_devices(self._hook)))
                 self._placed = False
-                with contextlib.suppress(OSError):  # then the next start looks in vain
+                with contextlib.suppress(OSError):  # a stale marker only costs a search
                     remove(self._marker)
 
     async def _load(self) -> P:
@@ -251,7 +256,7 @@ class AttachedPrograms(Component, Generic[P]):
     async def _update(self, *, prune: bool = False) -> None:
         """Attach the programs where they are missing; with *prune* remove them from other devices.
 
-        Otherwise they stay, because a route that has gone often returns.
+        Without *prune* they stay on those devices, because a lost route often returns.
         """
         assert self._fill is not None
         obstacles = self._obstacles
@@ -269,7 +274,8 @@ class AttachedPrograms(Component, Generic[P]):
                 self._devices -= others
         except (OperatorError, OSError) as failure:
             error = for_operator(failure)
-            # A device may have gone in this moment, but a kernel refuses programs for good
+            # Retry soon if a device may just have vanished, but rarely if the kernel rejects the
+            # programs, which is permanent.
             pause = DEVICES_INTERVAL if self._filled else RETRY_INTERVAL
             self._retry_at = time.monotonic() + pause
             before, self._problem = self._problem, error
@@ -318,7 +324,7 @@ class AttachedPrograms(Component, Generic[P]):
         if not (missing := self._needed - (self._complete & self._devices)):
             return
         self._placed = True
-        # One device that cannot have programs must not keep them from the others
+        # A device that cannot take the programs must not block the other devices.
         possible = missing.difference(await asyncio.to_thread(one_sided_devices))
         refused = await asyncio.to_thread(programs.attach_to, possible)
         names = {device: name for device, name in socket.if_nameindex() if name not in refused}

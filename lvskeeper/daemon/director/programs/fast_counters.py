@@ -19,24 +19,24 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 
 @final
 class FastCounters:
-    """Gives each real server a place in the programs' counters, and keeps ``fast_path.json``."""
+    """Gives each real server a slot in the programs' counters, and maintains ``fast_path.json``."""
 
     def __init__(self, run_dir: Path) -> None:
         self._run_dir = run_dir
         self._tallies = self._saved = read_tallies(run_dir)
         self._slots: dict[Server, int] = {}
         self._read: dict[int, Counts] = {}
-        """The programs' counters at the last reading, by place."""
+        """The programs' counters at the last reading, by slot."""
         self._new: defaultdict[Subject, Counts] = defaultdict(Counts)
         self._counted = time.monotonic()
 
     @property
     def is_empty(self) -> bool:
-        """Whether no counter of IPVS lacks anything."""
+        """Whether there is no fast-path traffic to add to the counters of IPVS."""
         return not (self._tallies or self._saved or self._new)
 
     def place(self, servers: Iterable[Server], programs: FastPathPrograms) -> dict[Server, int]:
-        """Return the places of *servers*; known ones keep theirs, and the surplus gets none."""
+        """Return the slots of *servers*: known ones keep theirs, those over the limit get none."""
         wanted = list(islice(servers, MAX_SERVERS))
         slots = {server: self._slots[server] for server in wanted if server in self._slots}
         taken = set(slots.values())
@@ -59,7 +59,7 @@ class FastCounters:
                     self._new[subject] = self._new[subject].plus(new)
 
     def release(self) -> None:
-        """Forget the places, because the programs are gone."""
+        """Forget the slots, because the programs are gone."""
         self._slots = {}
 
     def keep(self, servers: Iterable[Server]) -> None:

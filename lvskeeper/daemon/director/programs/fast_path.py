@@ -1,6 +1,6 @@
 """``fast_path``: keeps its eBPF programs at the devices, and their flows up to date.
 
-Whatever fails here only costs speed: the kernel's path still serves all clients.
+A failure here only costs speed: the kernel's normal path still serves all clients.
 """
 
 import asyncio
@@ -34,10 +34,10 @@ COUNT_INTERVAL: Final = 2.0
 COUNT_SHARE: Final = 0.02
 """Largest share of time for these readings."""
 PERMIT_TIMEOUT: Final = 5.0
-"""Seconds for which the programs work on without a sign of life from the director."""
+"""Seconds for which the programs keep forwarding unless the IPVS process renews their permit."""
 PERMIT_INTERVAL: Final = 1.0
 REACTION_INTERVAL: Final = 0.25
-"""Seconds between two reactions to changes: BGP or a busy ARP table would stop the fast path."""
+"""Minimum seconds between two invalidations, or BGP or ARP churn would stop the fast path."""
 
 
 def servers_of(spec: DirectorSpec, *, only_fast: bool) -> Iterator[Server]:
@@ -102,7 +102,7 @@ class FastPath(AttachedPrograms[FastPathPrograms]):
             await super().check_devices()
 
     def invalidate(self) -> None:
-        """Let the kernel judge the next packets of all connections, because it has changed."""
+        """Send the next packets of all connections through the kernel, whose state has changed."""
         self._use("permit", FastPathPrograms.invalidate)
 
     @override
@@ -157,7 +157,7 @@ class FastPath(AttachedPrograms[FastPathPrograms]):
         self._use("permit", permit)
 
     async def _watch(self, open_monitor: Callable[[], Monitor[Any]]) -> None:
-        """Invalidate the flows after each reported change. Without reports they soon expire."""
+        """Invalidate the flows after each reported change. If reports fail, flows soon expire."""
         with contextlib.suppress(OperatorError, OSError), open_monitor() as monitor:
             while self._wanted.is_set():
                 await monitor.wait()

@@ -20,7 +20,7 @@ from lvskeeper.units import Address
 
 POLL_INTERVAL: Final = 1.0
 MAX_POLL_INTERVAL: Final = 2.0
-"""Seconds between two polls, if thousands of servers make them slow."""
+"""Longest time between two polls, in seconds, when thousands of servers make them slow."""
 _OTHER_WAY: Final = ProblemView(
     "their packets use other devices than the route to the server names",
     "Look for policy routing, IPsec, or replies that arrive elsewhere; `lvskeeper trace` shows it.",
@@ -32,7 +32,7 @@ class ProvenPrograms(AttachedPrograms[P]):
 
     PROOF: ClassVar[Proof]
     LOSS: ClassVar[str]
-    """What that means, after "connections to SERVER"."""
+    """The consequence of missing the programs, worded to follow "connections to SERVER"."""
 
     def __init__(self, director: Director) -> None:
         super().__init__(director)
@@ -66,7 +66,7 @@ class ProvenPrograms(AttachedPrograms[P]):
 
     @override
     async def close(self) -> None:
-        """Remove the table: the next programs may be of a version that stamps nothing."""
+        """Also remove the counting table: the next version's programs may not stamp packets."""
         await super().close()
         await self._count({})
 
@@ -75,11 +75,11 @@ class ProvenPrograms(AttachedPrograms[P]):
         self._bypasses.on_repair()
 
     def _foreseen(self) -> dict[DestKey, ProblemView]:
-        """Return the servers that will fail, before a client has tried."""
+        """Return the servers that are known to fail even before a client has tried them."""
         return {}
 
     async def _count(self, servers: Mapping[DestKey, bool]) -> None:
-        """Count for *servers* from now on."""
+        """Count the handshakes of *servers* from now on."""
         if servers != self._counted:
             text = await asyncio.to_thread(table_text, self.PROOF, servers) if servers else ""
             await asyncio.to_thread(self._table.write, text)

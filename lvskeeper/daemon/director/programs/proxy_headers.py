@@ -40,7 +40,7 @@ Question: TypeAlias = Callable[[], Awaitable[Mismatch | None]]
 
 
 def header_servers(spec: DirectorSpec) -> dict[DestKey, bool]:
-    """Return the servers that expect the header, and exceptions from those with all ports."""
+    """Return the servers that expect the header, and the ports exempt from an all-ports entry."""
     if need_of(PROXY_PROTOCOL, spec) is None:
         return {}
     found = {
@@ -102,12 +102,13 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
     async def _send_to(self, servers: dict[DestKey, bool], spec: DirectorSpec) -> None:
         if not any(servers.values()):
             await self.remove()
-            self._servers = servers  # only now, so that a repetition finds work to do
+            self._servers = servers  # after the removal, so that a retry repeats a failed one
             return
         before, self._servers = self._servers, servers
         addresses = frozenset(key.address for key, expects in servers.items() if expects)
         await self._attach(lambda programs: programs.fill(servers), addresses)
-        # A sorry server on this machine gets no header, although its virtual server says so
+        # A sorry server on this machine gets no header, even if its virtual server has
+        # proxy_protocol.
         spared = {
             sorry.key_in(key): False
             for virtual in spec.virtual_servers
@@ -152,7 +153,8 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
         for effect in effects:
             if isinstance(effect, ServerDown | ServerUp) and effect.check is not None:
                 key = DestKey(effect.check.address, effect.check.port)
-                # During a reload, the check knows better than the list of servers.
+                # Trust the check's own setting, because the list of servers may be stale during a
+                # reload.
                 if effect.check.proxy_header:
                     self._probe(key, partial(refuses_header, key))
                 elif isinstance(effect, ServerDown):
@@ -164,13 +166,13 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
         self._probe_wanted.set()
 
     async def _examine_servers(self) -> None:
-        """Report each server that disagrees once, until it agrees."""
+        """Probe the queued servers, and report each mismatch once until it changes or ends."""
         self._probe_wanted.clear()
         while group := list(self._questions)[:MAX_CONCURRENT_PROBES]:
             try:
                 found = await asyncio.gather(*(self._questions.pop(key)() for key in group))
             except OSError:
-                continue  # the next change of a server asks again
+                continue  # the server is probed again when its state next changes
             for key, new in zip(group, found, strict=True):
                 old = self._mismatches.pop(key, None)
                 if new is not None:

@@ -1,6 +1,6 @@
 """Lets checks reach real servers with DR or TUN at the virtual address (``check_vip``).
 
-If a server fails there, but not at its own address, this finds out why.
+If a server fails at the VIP but not at its own address, this module finds the cause.
 """
 
 import asyncio
@@ -29,9 +29,9 @@ from lvskeeper.probes.run_once import run_checks
 from lvskeeper.typing_compat import override
 
 MAX_CONCURRENT_PROBES: Final = 32
-"""Servers that are examined at a time; after a common fault, the others wait."""
+"""Most servers that are examined at a time; if many fail together, the rest wait."""
 TRIAL_INTERVAL: Final = 2.0
-"""Seconds between two attempts behind another program's filter."""
+"""Seconds between two tests of whether replies get past another program's filter."""
 
 
 @final
@@ -50,7 +50,7 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
         self._use_marks = use_marks
         self._marks: dict[ForwardingPath, int] = {}
         self._proven: tuple[Obstacle, ...] = ()
-        """The obstacles in spite of which replies have reached the programs."""
+        """The obstacles that replies are known to get past on their way to the programs."""
         self._hidden: ProblemView | None = None
         self._failed: asyncio.Queue[tuple[str, DestKey, Checker]] = asyncio.Queue()
 
@@ -87,7 +87,8 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
 
     @override
     def _find_optional(self) -> frozenset[int]:
-        # A server may route what it sends from the virtual address through another network
+        # A server may route replies from the VIP through another network, so they may arrive at any
+        # device.
         return receiving_devices()
 
     def _unverified_filters(self) -> list[Obstacle]:
@@ -133,7 +134,7 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
     def on_health(
         self, name: str, pool: Pool[DestKey], effects: Sequence[PoolEffect[DestKey]]
     ) -> None:
-        """Have the cause found for each server of the virtual server *name* that went down."""
+        """Queue a diagnosis for each server of the virtual server *name* that went down."""
         if self._problem or self._unverified_filters():
             return
         for effect in effects:
@@ -153,7 +154,7 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
         group = [await self._failed.get()]
         while len(group) < MAX_CONCURRENT_PROBES and not self._failed.empty():
             group.append(self._failed.get_nowait())
-        with contextlib.suppress(OSError):  # the failure is reported, only its cause is not
+        with contextlib.suppress(OSError):  # the failure is still reported, without a cause
             await asyncio.gather(*(self._explain(*failure) for failure in group))
 
     async def _explain(self, name: str, key: DestKey, checker: Checker) -> None:

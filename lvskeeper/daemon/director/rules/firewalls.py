@@ -37,8 +37,10 @@ SHARE: Final = 0.05
 """Largest share of time for reading the rules, which may have very many addresses."""
 
 CREDIT_INTERVAL: Final = 600.0
-"""Seconds without a reading that count for this share. Only constant changes wait for their turn: a
-single new rule is read at once, even if that takes long."""
+"""Most idle seconds that count as credit toward SHARE.
+
+So only constant changes are throttled: a single new rule is read at once, even if that takes long.
+"""
 
 
 @final
@@ -48,7 +50,7 @@ class Firewalls(Component):
     def __init__(
         self, director: Director, ruleset: NftRuleset, track: Callable[[bool], None]
     ) -> None:
-        """*track* learns whether plain NAT needs ``net.ipv4.vs.conntrack`` 1, and may set it."""
+        """*track* is called with whether plain NAT needs ``net.ipv4.vs.conntrack`` set to 1."""
         super().__init__(director)
         self._ruleset = ruleset
         self._track = track
@@ -56,11 +58,11 @@ class Firewalls(Component):
         self._nftables: Generation | None = None
         self._tables: tuple[FirewallTable, ...] = ()
         self._read = self._seen = -1
-        """The generations of the rules that were read, and at the last poll."""
+        """The nftables generation at the last read of the rules, and at the last poll."""
         self._steps = 0
         self._next_reading = -CREDIT_INTERVAL
         self._spec: DirectorSpec | None = None
-        """The configuration that was examined, with ``_tracked``."""
+        """The configuration that was last examined; ``_tracked`` is the conntrack sysctl then."""
         self._tracked = False
         self.blocking: tuple[BlockingRule, ...] = ()
         """The rules that stop all clients of a service."""
@@ -87,7 +89,7 @@ class Firewalls(Component):
 
     @property
     def _may_filter_ipvs(self) -> bool:
-        """Whether there are rules of other programs, and connection tracking knows IPVS."""
+        """Whether other programs have rules, and conntrack tracks the connections of IPVS."""
         native = self._director.client.traits.native_fullnat
         return self._tracked and bool(self._tables) and not native
 
@@ -99,12 +101,12 @@ class Firewalls(Component):
                 await self._inform_ruleset(self._director.spec)
 
     async def _inform_ruleset(self, spec: DirectorSpec) -> None:
-        """Let connection tracking skip DR and TUN services while firewalls may judge by it."""
+        """Exempt DR and TUN services from conntrack while firewalls may filter by its state."""
         if self._ruleset.tracked is not self._may_filter_ipvs:
             await self._ruleset.follow_firewalls(spec, tracked=self._may_filter_ipvs)
 
     async def _examine_changes(self, spec: DirectorSpec, *, at_once: bool = False) -> None:
-        """Examine the rules if they or *spec* have changed; unless *at_once*, when they settle."""
+        """Examine the rules if they or *spec* changed; unless *at_once*, wait for stable rules."""
         if self._is_due(at_once=at_once):
             await self._read_rules()
         if spec is self._spec and _is_tracked() == self._tracked:

@@ -51,7 +51,7 @@ LISTING_SHARE: Final = 0.2
 """Largest share of time for listing the table when only other programs' tables change."""
 
 LISTING_TIMEOUT: Final = 10.0
-"""Seconds. Time limit of a listing, which cannot end while other programs make transactions.
+"""Timeout of a listing in seconds; a listing cannot finish while other programs commit changes.
 
 Some programs restore thousands of addresses with one transaction each.
 """
@@ -69,7 +69,7 @@ class NftRuleset:
         self.measured: Measured = {}
         """TCP options of the real servers; the next :meth:`prune` makes the cookies offer them."""
         self.tracked = False
-        """Whether firewalls may judge packets of IPVS by connection tracking."""
+        """Whether firewalls may filter packets of IPVS by conntrack state."""
         self.own: frozenset[Address] = frozenset()
         """The real servers that are this machine itself."""
         self._nft: Nft | None = None
@@ -84,11 +84,11 @@ class NftRuleset:
         self._probed = False
         self._strip = True
         self._floods = Floods()
-        """As last read, for the case that another program deletes the table."""
+        """The floods as last read; used if another program deletes the table."""
         self._answered: Counter[ServiceKey] = Counter()
         """SYNs that got a cookie from earlier tables."""
         self._gaps: set[ServiceKey] = set()
-        """FULLNAT services that this table or IPVS lacked for a while."""
+        """FULLNAT services that had a gap: a time in which this table or IPVS lacked them."""
         self.gap_ended: Final = asyncio.Event()
 
     @property
@@ -102,7 +102,7 @@ class NftRuleset:
         return self._serving
 
     async def follow_floods(self) -> Floods:
-        """Return the floods that the rules have noted, and keep the chains that these need.
+        """Return the floods that the rules have recorded, and add or remove the chains for them.
 
         Raises :class:`OperatorError`.
         """
@@ -117,7 +117,7 @@ class NftRuleset:
 
     async def _adjust_to_floods(self, nft: Nft) -> None:
         old, in_flood = self.cookies, bool(self._floods.flooded or self._floods.devices)
-        # A table that another program may have changed waits for check_drift().
+        # If another program may have changed the table, leave it to check_drift().
         if in_flood is old.in_flood or nft.generation() != self._known_generation:
             return
         new = replace(old, in_flood=in_flood)
@@ -171,10 +171,10 @@ class NftRuleset:
                 self._ruleset_guard.release()
 
     async def follow_firewalls(self, spec: DirectorSpec, *, tracked: bool) -> None:
-        """Adjust the table to whether firewalls may judge packets of IPVS by connection tracking.
+        """Adjust the table to whether firewalls may filter packets of IPVS by conntrack state.
 
-        Raises :class:`OperatorError`, and leaves ``tracked`` as it was, so that a next call tries
-        again.
+        Raises :class:`OperatorError`, and then leaves ``tracked`` unchanged so that the next call
+        retries.
         """
         before, self.tracked = self.tracked, tracked
         try:
@@ -222,7 +222,7 @@ class NftRuleset:
         """Repair and report changes of the ruleset by other programs.
 
         A missing table is restored at once. If other programs constantly change their own tables,
-        lvskeeper's is listed the less often the longer a listing takes.
+        listings of lvskeeper's table take at most :data:`LISTING_SHARE` of the time.
         """
         async with self._lock:
             if self._nft is None:
@@ -250,11 +250,11 @@ class NftRuleset:
             await self._resolve_drift(nft, found, generation, started)
 
     async def remove_stale_copy(self) -> None:
-        """Remove a daemon's table that a saved ruleset has brought, if this one needs none."""
+        """Remove a daemon's table that came with a restored ruleset, if no table is needed."""
         async with self._lock:
             if self._nft is None and table_handle(numbered(TABLE)):
                 with contextlib.closing(Nft()) as nft:
-                    # An editable table is the work of `lvskeeper ipvs`
+                    # An editable table belongs to `lvskeeper ipvs`, so it stays.
                     if not read_translation(await nft.read(LISTING_TIMEOUT)).editable:
                         await nft.apply(removal())
 
@@ -288,7 +288,10 @@ class NftRuleset:
         self._note_gap(self._current.services)
 
     def on_services_added(self, keys: Iterable[ServiceKey]) -> None:
-        """Learn that IPVS lacked *keys*. Their TCP clients were refused, but UDP clients go on."""
+        """Record a gap for the UDP services among *keys*, which IPVS lacked until now.
+
+        TCP clients were refused in the meantime, but UDP clients keep sending on the same flow.
+        """
         self._note_gap(key for key in keys if key.protocol is Protocol.UDP)
 
     def _note_gap(self, keys: Iterable[ServiceKey]) -> None:
@@ -299,14 +302,15 @@ class NftRuleset:
     async def forget_untranslated(self) -> None:
         """Let connections that began in a gap get their LIP with their next packet.
 
-        Only a first packet is translated, so they would otherwise fail until they pause.
+        NAT is decided at a connection's first packet, so these connections would otherwise fail
+        until they go idle.
         """
         self.gap_ended.clear()
         gaps, self._gaps = self._gaps, set()
         await asyncio.to_thread(_forget, gaps)
 
     async def guard(self) -> None:
-        """Retry a refused guard; an earlier IPVS process may have owned it until now."""
+        """Retry taking the guard, which an earlier IPVS process may have held until now."""
         async with self._lock:
             if self._unguarded and self._nft is not None:
                 self._hold_guard()
@@ -389,7 +393,7 @@ class NftRuleset:
         return replace(wanted, cookies=cookies, strips_toa=wanted.strips_toa and self._strip)
 
     async def _become(self, nft: Nft, requested: Ruleset) -> None:
-        """Change the table to *requested*: only its elements if its content is known, else all."""
+        """Change the table to *requested*: edit it if its content is known, else replace it."""
         wanted = await asyncio.to_thread(self._as_it_is, requested)
         generation = nft.generation()
         # Another transaction came in between, perhaps that of lvskeeper's guard. Usually it did not
@@ -411,9 +415,10 @@ class NftRuleset:
         )
 
     async def _apply(self, nft: Nft, text: str, wanted: Ruleset) -> int:
-        """Run the transaction to *wanted*; a new table takes over what the old one has noted.
+        """Run the transaction to *wanted*; a new table inherits the flood state of the old one.
 
-        Otherwise a flood would get through, and clients that answer a cookie would be reset.
+        Without that state a flood would get through, and clients that answer a cookie would be
+        reset.
         """
         if not (wanted.cookies.proxied and text.startswith(removal())):
             return await nft.apply(text)
@@ -444,7 +449,7 @@ class NftRuleset:
         try:
             generation = await self._nft.apply(text)
         except OperatorError:
-            # The table has changed, so replace all of it at once.
+            # Another program has changed the table, so replace all of it in one transaction.
             text = await asyncio.to_thread(render, wanted)
             generation = await self._apply(self._nft, text, wanted)
             known = True

@@ -33,7 +33,7 @@ class ServerTcpOptions:
         self._least: dict[str, tuple[int, int]] = {}
         """The smallest options by virtual server, at the last :meth:`measured`."""
         self._fresh: set[str] = set()
-        """Virtual servers that have changed since then."""
+        """Virtual servers that have changed since the last :meth:`measured`."""
         self._mismatches = ReportedProblems[SynProxyMismatch]()
         self.changed = False
         """Whether any options have changed since the last :meth:`measured`."""

@@ -1,6 +1,6 @@
 """Follows which services send SYN cookies, reports the changes, and lets XDP help in a flood.
 
-The rules in the kernel decide alone, so a flood gets cookies also while the daemon is down.
+The rules in the kernel decide on their own, so a flood gets cookies even while the daemon is down.
 """
 
 import asyncio
@@ -29,10 +29,10 @@ POLL_INTERVAL: Final = 1.0
 """Seconds between two polls of the counters and the floods."""
 
 XDP_DELAY: Final = 4.0
-"""Seconds of cookies until XDP helps; some drivers restart their link when they get a program."""
+"""Seconds of cookies before XDP is attached; attaching restarts the link with some drivers."""
 
 PASSING: Final = 2
-"""XDP leaves this many times the rate of a flood to nftables, so that the flood goes on there."""
+"""XDP passes this multiple of the flood threshold on to nftables, so that it still sees a flood."""
 
 
 @final
@@ -72,7 +72,7 @@ class ServiceCookies(Component):
         self._counters.report()
 
     def answered_in_xdp(self) -> int:
-        """Return the SYNs that the kernel's own counters lack."""
+        """Return how many SYNs XDP has answered; the kernel's own counters miss them."""
         return sum(self._xdp.answered().values())
 
     async def _poll_floods(self) -> None:
@@ -107,7 +107,7 @@ class ServiceCookies(Component):
         self._update_xdp()
 
     def _update_xdp(self) -> None:
-        """Follow servers and addresses that have gone. Raises :class:`OperatorError`."""
+        """Drop lost servers and addresses from XDP's services. Raises :class:`OperatorError`."""
         cookies, spec = self._ruleset.cookies, self._director.spec
         services = {
             key: Answer(options, PASSING * (options.above or spec.syn_flood_rate))
@@ -144,5 +144,5 @@ class ServiceCookies(Component):
 
     @override
     async def close(self) -> None:
-        """Remove the program of XDP; the rules stay."""
+        """Remove the XDP program; the nftables rules stay."""
         self._xdp.close()

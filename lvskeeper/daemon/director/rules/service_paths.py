@@ -49,7 +49,8 @@ def read_ways(spec: DirectorSpec) -> Ways:
         names = {link.index: link.name for link in client.links() if link.up}
         servers = {address: names.get(client.way_out(address), "") for address in addresses}
     possible = {name for name in names.values() if name != LOOPBACK and not _OF_GUESTS.match(name)}
-    # Rules often admit everything from the servers' network, and few clients are there.
+    # Leave out the servers' interfaces: rules often admit everything there, but few clients arrive
+    # there.
     return Ways(servers, frozenset(possible - {*servers.values()} or possible))
 
 
@@ -72,7 +73,7 @@ def find_blocking(
 def needs_tracking(spec: DirectorSpec, tables: Sequence[FirewallTable], ways: Ways) -> bool:
     """Return whether replies of *spec* only pass if connection tracking knows the connections.
 
-    Without it, a firewall takes the replies of plain NAT for invalid.
+    Without tracking, a firewall treats the replies of plain NAT as invalid.
     """
 
     def dropped(*, tracked: bool) -> bool:

@@ -22,7 +22,7 @@ _MAC_SIZE: Final = 6
 
 @final
 class XdpAnswers:
-    """Keeps the program as floods require. If it cannot work, nftables answers alone."""
+    """Attaches the XDP program during floods. If it cannot work, nftables answers alone."""
 
     def __init__(self, emit: Emit, run_dir: Path) -> None:
         self._emit = emit
@@ -32,10 +32,10 @@ class XdpAnswers:
         self._problems = ReportedProblems[events.XdpUnavailable]()
         self._names: dict[int, str] = {}
         self.services: frozenset[ServiceKey] = frozenset()
-        """The services for which it answers now."""
+        """The services for which XDP answers now."""
 
     def answered(self) -> dict[ServiceKey, int]:
-        """Return how many SYNs it has answered."""
+        """Return by service how many SYNs XDP has answered."""
         return self._program.answered() if self._program else {}
 
     def problems(self) -> Iterator[ProblemView]:
@@ -91,7 +91,8 @@ class XdpAnswers:
             program.detach(index)
             self._emit(events.XdpChanged(self._names.pop(index), "detached"))
         for link in wanted:
-            # A card removes the tag before its driver runs the program, so answers would lack it.
+            # The NIC strips the VLAN tag before its driver runs the program, so in driver mode the
+            # answers would lack the tag.
             tagged = any(other.kind == "vlan" and other.lower == link.index for other in links)
             self._attach(program, link, driver=mode is XdpMode.DRIVER and not tagged)
         self.services = frozenset(here if program.devices else ())

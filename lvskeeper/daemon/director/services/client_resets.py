@@ -35,16 +35,17 @@ from lvskeeper.typing_compat import override
 INTERVAL: Final = 0.25
 """Seconds between two searches for servers whose clients must be reset."""
 MAX_LISTINGS: Final = 2
-"""Groups of failed servers whose clients are looked for at a time; each takes a thread."""
+"""Most groups of failed servers whose clients are listed at a time; each group takes a thread."""
 MANY: Final = 200
-"""With more failed servers than this, that search takes at most :data:`SHARE` of the time."""
+"""With more failed servers than this, listing clients takes at most :data:`SHARE` of the time."""
 SHARE: Final = 0.1
 MAX_SEARCH_INTERVAL: Final = 10.0
 ANSWER_TIMEOUT: Final = 0.2
-"""Seconds in which idle clients answer. After that the kernel forgets which server they had."""
+"""Seconds to wait for idle clients to answer before the kernel forgets their connections."""
 AGAIN: Final = (0.3, 1.0)
-"""Pauses in seconds until idle clients are asked again. Packets get lost, and Linux answers only
-twice a second."""
+"""Pauses in seconds before idle clients are nudged again. Packets get lost, and Linux answers only
+twice a second.
+"""
 
 
 @final
@@ -61,12 +62,12 @@ class ClientResets(Component):
         self._open_table = open_table
         self._virtual_servers = virtual_servers
         self._names: frozenset[str] = frozenset()
-        """The virtual servers in which a real server has the keyword."""
+        """The virtual servers in which a real server has ``on_server_down reset``."""
         self._may_set_sysctls = True
         self._rules = SmallTable(TABLE, "reset the clients of failed servers")
         self._failed: frozenset[FailedServer] = frozenset()
         self._by_name: dict[str, tuple[FailedServer, ...]] = {}
-        """The same by virtual server."""
+        """The failed servers by virtual server."""
         self._unsettled: set[str] = set()
         """The virtual servers whose failed servers may have changed."""
         self._listings = 0
@@ -123,16 +124,17 @@ class ClientResets(Component):
                 news = await asyncio.to_thread(_served_here, news)
             self._ended |= news
         if news:
-            # Rules that must change meanwhile do not wait for idle clients.
+            # Use a task, so that changes of the rules need not wait for idle clients.
             self._listings += 1
             task = asyncio.create_task(self._end_connections(news))
             self._ending.add(task)
             task.add_done_callback(self._ending.discard)
 
     async def spare(self, changed: Iterable[VirtualServerState]) -> None:
-        """Only stop to reset the clients of servers that are about to return to the IPVS table.
+        """Stop resetting the clients of servers that are about to return to the IPVS table.
 
-        A server that has just failed must leave that table first. Raises :class:`OperatorError`.
+        It starts no resets, because a server that has just failed must leave the table first.
+        Raises :class:`OperatorError`.
         """
         names = self._names.intersection(virtual.spec.name for virtual in changed)
         self._unsettled |= names
@@ -187,7 +189,8 @@ class ClientResets(Component):
         try:
             clients = await self._wake_and_forget(failed)
         finally:
-            # Verdicts wait while the kernel forgets, so many failures make few, large groups.
+            # Health changes wait while the kernel expires connections, so pause to batch many
+            # failures into a few large groups.
             pause = (time.monotonic() - began) / SHARE if len(self._failed) > MANY else 0
             loop.call_later(min(pause, MAX_SEARCH_INTERVAL), self._end_listing)
         for pause in AGAIN:
@@ -200,7 +203,8 @@ class ClientResets(Component):
     async def _wake_and_forget(
         self, failed: frozenset[FailedServer]
     ) -> dict[FailedServer, list[DestKey]]:
-        # They come from two lists of the kernel, and IPVS's is slow.
+        # List the two groups in parallel: their clients come from conntrack and from IPVS, and
+        # IPVS's list is slow.
         translated = frozenset(failure for failure in failed if failure.translated)
         groups = filter(None, (translated, failed - translated))
         clients = dict(ChainMap(*await asyncio.gather(*map(self._find_and_wake, groups))))
@@ -221,8 +225,8 @@ class ClientResets(Component):
         was_quick = time.monotonic() - began < LISTING_TIMEOUT / 2
         if await self._wake(clients):
             await asyncio.sleep(ANSWER_TIMEOUT)
-        # The lists skip entries while others come and go, so read a quick one twice. Clients of
-        # UDP and DR wait meanwhile.
+        # The kernel's lists skip entries while others come and go, so read a list twice if that is
+        # quick. A slow second read would keep UDP and DR clients waiting.
         if was_quick:
             for failure, found in (await self._list_clients(failed)).items():
                 clients[failure] = list({*found, *clients.get(failure, ())})
@@ -251,7 +255,7 @@ class ClientResets(Component):
         return bool(connections)
 
     async def _forget(self, failed: frozenset[FailedServer], table: IpvsTable) -> None:
-        """Let the next packet of each client find a living server, even from the same port."""
+        """Expire the connections, so that even a client that reuses its port gets a live server."""
         if not self._may_set_sysctls:
             return
         idle: dict[ServiceKey, Entry] = {}

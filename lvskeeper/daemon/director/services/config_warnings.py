@@ -19,7 +19,7 @@ from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.fullnat import LocalAddressGap, OptionsPassedOver
 
 RESERVED: Final = "net/ipv4/vs/reserve_core"
-"""Setting with the number of CPUs that carry no data; the third generation only."""
+"""The sysctl with the number of CPUs that carry no traffic; third-generation FULLNAT only."""
 
 SHOWN: Final = 5
 """Most virtual servers that one event names."""
@@ -42,9 +42,9 @@ _OPTIONS: Final[tuple[tuple[str, str, _Given], ...]] = (
     ("defence_udp_drop", "defence_udp_drop", lambda item: item.defence.udp),
     ("defence_frag_drop", "defence_frag_drop", lambda item: item.defence.fragments),
 )
-"""The option, the ``ipvs_sysctls`` that replace it, and whether it differs from its default.
+"""Each option, the ``ipvs_sysctls`` that replace it, and a test for a non-default value.
 
-A FULLNAT kernel does not apply the default either.
+A FULLNAT kernel does not apply the option's default either.
 """
 
 
@@ -68,7 +68,8 @@ def _missing_addresses(
 ) -> Iterator[LocalAddressGap]:
     """Yield the services that lack a LIP for some or all CPUs.
 
-    In the second generation all CPUs share the LIPs of a service, in the third they do not.
+    In second-generation FULLNAT kernels all CPUs share the LIPs of a service. In the third
+    generation each CPU needs its own.
     """
     groups = local_pools(spec)
     for virtual in spec.virtual_servers:
@@ -84,7 +85,7 @@ def _missing_addresses(
 
 
 def unsupported_options(spec: DirectorSpec) -> list[OptionsPassedOver]:
-    """Return the options that have no effect for a single virtual server, one event per option."""
+    """Return one event for each option that a FULLNAT kernel ignores per virtual server."""
     found = []
     for option, settings, given in _OPTIONS:
         names = [item.name for item in spec.virtual_servers if given(item)]

@@ -49,13 +49,13 @@ SLICE: Final = 256
 """Operations per send; the event loop runs between two slices (5 to 10 ms)."""
 
 DRIFT_PART: Final = 5000
-"""Real servers that one drift check reads; a bigger table is checked in parts, in turn."""
+"""Real servers that one drift check reads; a bigger table is split over several checks."""
 DRIFT_PARTS: Final = 6
-"""Most parts: the reply watch needs the counters of a service with traffic every 2.5 s."""
+"""Most parts of a table, because the reply watch must read each busy service every 2.5 s."""
 QUIET_ROUNDS: Final = 3
-"""With that many parts, a service without traffic is read only in one of so many rounds."""
+"""With DRIFT_PARTS parts, a service without traffic is read only once in this many rounds."""
 DUMP_COST: Final = 10
-"""A service counts as so many real servers."""
+"""The cost of dumping a service, as a number of real servers."""
 
 SHOWN: Final = 3
 """Most repairs that one event describes."""
@@ -93,23 +93,23 @@ class Outcome(Struct, frozen=True):
 
 
 class _Hashes(NamedTuple):
-    """Of a dump with and without its counters."""
+    """The hashes of a service's dump, with and without its counters."""
 
     whole: int
     settings: int
     quiet: bool = False
-    """Whether the dump before it was the same."""
+    """Whether the dump was identical to the previous one."""
 
 
 class _Done(NamedTuple):
     """The result of sending changes."""
 
     sent: Sequence[Operation]
-    """What was sent; after a second comparison without the failures of the first attempt."""
+    """The operations sent; after a second comparison, without the failures of the first attempt."""
     failures: Sequence[Failure]
     """What the kernel refused in the end."""
     drift: AbstractSet[Operation]
-    """Those among *sent* that repair changes by other programs."""
+    """The operations in *sent* that repair changes by other programs."""
 
 
 @final
@@ -122,7 +122,7 @@ class IpvsTable:
         emit: Emit,
         reject_filter: AbstractContextManager[object] = nullcontext(),  # noqa: B008 - no state
     ) -> None:
-        """*reject_filter* is active while schedulers change: services then have none."""
+        """*reject_filter* is active while a service changes its scheduler and so has none."""
         self._client = client
         self._emit = emit
         self._reject_filter = reject_filter
@@ -136,7 +136,7 @@ class IpvsTable:
         """What the next drift checks read."""
         self._rounds = cycle(range(QUIET_ROUNDS))
         self._right: dict[ServiceKey, _Hashes] = {}
-        """Of the last dump of each service whose real servers were as desired."""
+        """The hashes of the last dump of each service whose real servers were as desired."""
         self.blocked: Mapping[str, Mapping[DestKey, str]] = {}
         """By virtual server: the real servers that this director keeps clients from, and why."""
         self.replies: ReplyWatch | None = None
@@ -150,7 +150,7 @@ class IpvsTable:
 
     @property
     def client(self) -> IpvsClient:
-        """The client, for other uses than services: sync daemons."""
+        """The IPVS client, for uses other than services, such as sync daemons."""
         return self._client
 
     @property
@@ -191,7 +191,7 @@ class IpvsTable:
         return found
 
     def unserved(self, keys: AbstractSet[ServiceKey]) -> set[ServiceKey]:
-        """Return the *keys* that have no real server because the kernel refuses it."""
+        """Return the *keys* that have no real server because the kernel refuses the changes."""
         return {key for key in self._rejected.services & keys if self._is_unserved(key)}
 
     def _is_unserved(self, key: ServiceKey) -> bool:
@@ -204,7 +204,8 @@ class IpvsTable:
     def want(self, entries: Mapping[ServiceKey, Entry]) -> None:
         """Set the desired state of the services in *entries*; :meth:`sync` applies it."""
         self._unsynced.update(entries)  # `|= keys()` would copy the whole set, for each service
-        # Then the kernel would end connections whose packets come while their server moves.
+        # With expire_nodest_conn, do not reorder servers: the kernel would end connections whose
+        # packets arrive while their server is out of the table.
         ends = any(entry.ordered for entry in entries.values()) and read_number(EXPIRE_NODEST) == 1
         for key, entry in entries.items():
             rendered = render_entry(entry, self.traits)
@@ -236,12 +237,11 @@ class IpvsTable:
         return await self._entries((await self._existing(keys, services)).values())
 
     async def sync(self, keys: AbstractSet[ServiceKey] | None = None) -> Outcome:
-        """Apply the desired state of *keys*; by default all changes of it, with a check afterwards.
+        """Apply the desired state of *keys*; by default apply all changes and verify the result.
 
-        By default, all services are compared with the kernel's, too. The real servers of services
-        without a change are left to :meth:`check_drift`, which compares them all the time.
-
-        With *keys*, changes that the kernel refused before wait for their retry.
+        By default, all services are also compared with the kernel's. The real servers of unchanged
+        services are left to :meth:`check_drift`, which compares them continuously. With *keys*,
+        changes that the kernel refused before wait until their retry is due.
         """
         async with self._lock:
             services, chosen = None, keys or set()
@@ -269,7 +269,8 @@ class IpvsTable:
         kinds = {_KINDS[kind]: count for kind, count in Counter(map(type, done.sent)).items()}
         if everything and not done.failures:
             self._removing -= chosen - actual.keys()
-            # All other services were just read, and the next drift check comes soon.
+            # Verify only the changed services: the others were just read, and the next drift check
+            # comes soon.
             if wrong := await self._wrong({operation.service for operation in operations}):
                 # Another program has written to the table meanwhile.
                 again = await self._compare(wrong, await self.read(wrong))
@@ -287,7 +288,8 @@ class IpvsTable:
             self._parts = self._parts or self._divide()
             suspects = await self._changed_servers(self._parts.pop())
             services: dict[ServiceKey, Service] = {}
-            # Any part shows a flush, which has also removed the services of the others.
+            # A flush of the table shows in any part. So after a difference, check the services of
+            # all parts.
             if not self._parts or suspects - refused:
                 services = await self._own_services()
                 suspects |= await self._changed_services(services)
@@ -378,7 +380,8 @@ class IpvsTable:
     async def _wrong(self, keys: AbstractSet[ServiceKey]) -> set[ServiceKey]:
         """Return the *keys* that the kernel does not have as desired.
 
-        One service is read at a time: a whole table would leave megabytes that Python keeps.
+        It reads one service at a time, because Python would not return the megabytes of a whole
+        table to the system.
         """
         services = await self._existing(keys)
         self._removing -= keys - services.keys()
@@ -395,7 +398,7 @@ class IpvsTable:
         actual = {} if entry is None else {key: entry}
         wanted = self._desired.get(key)
         if wanted is not None and not wanted.ordered and actual.get(key) == wanted:
-            return False  # the usual case; the other way takes longer
+            return False  # the usual case; a full diff is slower
         return bool(self._differences({key}, actual))
 
     async def _existing(
@@ -418,7 +421,7 @@ class IpvsTable:
         return found
 
     async def _find(self, keys: Iterable[ServiceKey]) -> dict[ServiceKey, Service]:
-        """Return the *keys* that exist, each looked up."""
+        """Return the *keys* that exist, by direct lookup instead of a dump."""
         found = {}
         time_slice = TimeSlice()
         rest = iter(keys)
@@ -501,7 +504,8 @@ class IpvsTable:
     async def _apply(
         self, operations: Sequence[Operation], quiet: AbstractSet[Operation]
     ) -> list[Failure]:
-        # Changes of schedulers come last, and the kernel needs a whole slice's time for each.
+        # Scheduler changes come last and are sent one by one, because each takes the kernel as long
+        # as a whole slice.
         steady = next(
             (at for at, operation in enumerate(operations) if _reschedules(operation)),
             len(operations),

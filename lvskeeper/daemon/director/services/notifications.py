@@ -41,8 +41,9 @@ from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
 
 MAX_RUNNING: Final = 8
-"""Servers whose scripts run at the same time, because thousands may fail at once. The scripts of as
-many quorums run in addition."""
+"""Most real servers whose scripts run at the same time, because thousands may fail at once. Quorum
+scripts have a separate limit of the same size.
+"""
 
 
 @final
@@ -123,8 +124,8 @@ class DirectorNotifier:
     ) -> None:
         """Report that the service of *virtual* is about to end, by a reload or by a stop.
 
-        This covers only servers and a quorum that are up, because a failure was reported before. A
-        stop is reported only with *omega*.
+        It reports only servers and a quorum that are up, because the others were reported when they
+        failed. A stop is reported only with ``omega``.
         """
         if stopping and not virtual.omega:
             return

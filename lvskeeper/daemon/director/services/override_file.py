@@ -1,8 +1,8 @@
 """Stores operators' orders in ``overrides.json``.
 
-The copy in the state directory outlives a reboot. The one in the runtime directory counts while
-its boot lasts: ``plan`` and dry runs read it, and the state directory may be full. Format 1 has
-only that copy, and neither stamps nor ended orders.
+The copy in the state directory survives a reboot. The copy in the runtime directory takes
+precedence until the next boot: ``plan`` and dry runs read it, and the state directory may be full.
+Format 1 has only the runtime copy, and neither stamps nor ended orders.
 """
 
 import contextlib
@@ -38,7 +38,7 @@ class _Saved(Struct, frozen=True):
     held: tuple[_Held, ...]
     format: Literal[1, 2] = 1
     boot: float = 0.0
-    """When the monotonic clock of these orders began, in seconds since 1970."""
+    """The Unix time at which the monotonic clock of these orders was 0."""
     ended: tuple[tuple[Subject, Stamp], ...] = ()
     lapsed: tuple[_Held, ...] = ()
 
@@ -51,7 +51,7 @@ class OverrideFile:
         self._running = run_dir / _FILE
         self._lasting = None if state_dir is None or state_dir == run_dir else state_dir / _FILE
         self._written: dict[Path, object] = {}
-        """What each copy has, so that the retries for one copy leave the other alone."""
+        """The content last written to each copy, so that a retry rewrites only the failed copy."""
         self.damage: OperatorError | None = None
         """Why :meth:`load` could not use the copy in the state directory."""
 
@@ -74,7 +74,7 @@ class OverrideFile:
         running = self._write(self._running, book)
         lasting = running if self._lasting is None else self._write(self._lasting, book)
         if running is not None and lasting is None:
-            # The next IPVS process would prefer the outdated copy
+            # Remove the outdated runtime copy, which the next IPVS process would prefer.
             with contextlib.suppress(OSError):
                 remove(self._running)
                 raise _with_consequence(running, "`plan` does not see")
@@ -126,7 +126,7 @@ def _encode(book: Book) -> bytes:
 
 
 def _restored(order: Order, boot: float | None) -> Order:
-    """Return *order* on the monotonic clock of this boot; *boot* is that of an earlier one."""
+    """Return *order* on this boot's monotonic clock; *boot* is the time of an earlier boot."""
     if order.boot is None:
         order = replace(order, boot=boot)
     order = order.on_clock(boot_time())

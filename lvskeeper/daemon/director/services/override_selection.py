@@ -57,7 +57,7 @@ def select(
 
 
 def read_shared(shared: SharedOrder, now: float) -> tuple[Subject, Stamp, Order | None] | None:
-    """Return an order of another node, or its end; ``None`` if no command could have given it."""
+    """Return another node's order or its end; ``None`` if no valid command could produce it."""
     stamp, view = Stamp(shared.given, _plain(shared.node)), shared.override
     try:
         server = None

@@ -1,4 +1,4 @@
-"""Executes operators' orders at runtime: finds the servers, saves the orders, follows drains."""
+"""Executes operators' orders at runtime: finds the servers, saves the orders, tracks drains."""
 
 import asyncio
 import contextlib
@@ -59,7 +59,7 @@ OVERRIDE_INTERVAL: Final = 1.0
 """Seconds between two polls for drains and expired orders."""
 
 FINISH_TURN_TIMEOUT: Final = 2.0
-"""Seconds per turn for deleting the flows of drained servers, so that other orders are on time."""
+"""Seconds per call for deleting the flows of drained servers, so that other orders stay on time."""
 
 _TEMPLATES: Final = "net/ipv4/vs/expire_quiescent_template"
 
@@ -74,13 +74,14 @@ class Overrides:
         self.book: Final = self._file.load()
         if (damage := self._file.damage) is not None:
             emit(UpkeepFailed(damage.message, damage.hint))
-        # The state directory may lack what an earlier version or a full disk has left out.
+        # Save the orders again: an earlier version or a full disk may have left the copy in the
+        # state directory incomplete.
         self._unsaved = bool(self.book.entries or self.book.ended)
         self._not_stored = ""
         self._until_reboot: Final = state_dir is None
         self._node = os.uname().nodename
         self._tracked: Mapping[Subject, int] | None = None
-        """Connections of draining servers in connection tracking; ``None`` if IPVS has all."""
+        """Connections of draining servers in conntrack; ``None`` if IPVS knows all connections."""
         self._drain_ends: dict[tuple[str, DestKey], float] = {}
         self._over: deque[tuple[VirtualServerSpec, Drained, float]] = deque()
         self._conntrack = ConntrackClient()
@@ -98,7 +99,7 @@ class Overrides:
     ) -> list[Subject]:
         """Add or lift the order in *request*; return its subjects.
 
-        The kernel does not have it yet, nor do the files: call :meth:`save`. Raises
+        The order is not yet in the kernel or in the files: call :meth:`save`. Raises
         :class:`RequestError` if a subject does not exist, or if no server would be left to serve.
         Nothing has changed then.
         """
@@ -169,7 +170,7 @@ class Overrides:
         return (*held, *ended)
 
     def adopt(self, orders: Iterable[SharedOrder], now: float) -> set[str]:
-        """Take the *orders* of other nodes that are later than the known ones.
+        """Adopt the *orders* of other nodes that are newer than the known ones.
 
         Returns the names of the virtual servers that change; :meth:`save` stores them.
         """
@@ -182,7 +183,7 @@ class Overrides:
                 continue
             self._unsaved = True
             if order is not None:
-                with contextlib.suppress(ValueError):  # too many; status shows the difference
+                with contextlib.suppress(ValueError):  # too many orders; `status` shows it
                     self.book.give(subject, order)
                     self._emit(self._given(subject, order, now))
             elif (held := self.book.lift(subject, stamp)) is not None:
@@ -191,7 +192,10 @@ class Overrides:
         return changed
 
     async def count_peer_connections(self, spec: DirectorSpec, client: IpvsClient) -> None:
-        """Count for :meth:`poll` what IPVS does not know. Raises :class:`OperatorError`."""
+        """Count synced connections that IPVS lacks, for :meth:`poll`.
+
+        Raises :class:`OperatorError`.
+        """
         self._tracked = {} if spec.state_sync and spec.state_sync.tracks else None
         if self._tracked is None or not self.book.entries:
             return
@@ -206,12 +210,12 @@ class Overrides:
     def _with_tracked(self, subject: Subject, left: Left) -> Left:
         if self._tracked is None:
             return left
-        # Connection tracking also has most of the connections of IPVS.
+        # Take the maximum, not the sum: conntrack also has most of the connections of IPVS.
         connections = max(left.connections, self._tracked.get(subject, 0))
         return Left(connections, left.templates, complete=subject in self._tracked)
 
     def follow(self, spec: DirectorSpec, now: float) -> None:
-        """Process the virtual servers of *spec*, which now applies; see :meth:`save`."""
+        """Match the orders against *spec*, which now applies; :meth:`save` stores the result."""
         if not self.book.entries:
             return
         known = {
@@ -228,8 +232,8 @@ class Overrides:
     ) -> set[str]:
         """Poll drains and expired orders; return the names of the virtual servers that change.
 
-        The changes are effective even if they cannot be saved; :meth:`save` does that. For ended
-        drains call :meth:`finish_drains` next.
+        The changes take effect even if :meth:`save` cannot store them. Call :meth:`finish_drains`
+        next, for the drains that have ended.
         """
         if not (self.book.entries or self.book.lapsed):
             return set()

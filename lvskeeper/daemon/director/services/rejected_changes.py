@@ -19,7 +19,7 @@ FIRST_RETRY_DELAY: Final = 1.0
 """Seconds until the first retry; each further pause is twice as long."""
 
 MAX_RETRY_DELAY: Final = 60.0
-"""Seconds. The kernel logs each attempt to use a scheduler whose module is missing."""
+"""Longest pause in seconds; the kernel logs each attempt to use a scheduler without a module."""
 
 
 @final
@@ -82,7 +82,7 @@ class RejectedChanges:
         )
 
     def absent(self, key: ServiceKey) -> str | dict[DestKey, str]:
-        """Return the real servers that *key* lacks, or why it is absent itself."""
+        """Return why each missing real server of *key* was rejected, or why the service was."""
         rejected = self._rejected.get(key)
         found = {}
         if rejected:
@@ -108,8 +108,8 @@ class RejectedChanges:
     ) -> list[events.OperationRefused]:
         """Update the rejected changes of *keys* after an attempt; return the events to report.
 
-        *waiting* are missing changes that were not tried, *failures* those that the kernel rejected
-        now.
+        *waiting* are the missing changes that were not tried, and *failures* the changes that the
+        kernel has just rejected.
         """
         old = {key: self._rejected.pop(key) for key in self._rejected.keys() & keys}
         for operation in waiting:

@@ -17,13 +17,15 @@ from lvskeeper.observe.events import health as events
 from lvskeeper.observe.logs.render import Emit
 
 INTERVAL: Final = 1.0
-"""Seconds between two readings of a service's counters. The kernel updates them every 2 s, and no
-reading must have two updates."""
+"""Seconds between two readings of a service's counters. The kernel updates them every 2 s, and two
+updates must not fall between two readings.
+"""
 SHARE: Final = 0.005
 """Largest share of one core for these readings."""
 MAX_INTERVAL: Final = 2.5
-"""Seconds between two readings in any case: a single one may take long on a busy machine, and
-silence must be noticed within 10 s."""
+"""Upper limit of that interval in seconds: one reading may be slow on a busy machine, but silence
+must be noticed within 10 s.
+"""
 
 _OUT: Final = Traffic._fields.index("packets_out")
 
@@ -32,12 +34,12 @@ Server: TypeAlias = tuple[ServiceKey, DestKey]
 
 @final
 class ReplyWatch:
-    """Follows the counters of all services, and reports who gets no reply."""
+    """Tracks the counters of all services, and reports servers whose clients get no reply."""
 
     def __init__(self, emit: Emit) -> None:
         self._emit = emit
         self._detector: SilenceDetector[tuple[ServiceKey, bytes]] = SilenceDetector()
-        """Its servers have the name in the dump."""
+        """Identifies each real server by its raw name in the kernel's dump."""
         self._reader = TrafficReader()
         self._names: dict[ServiceKey, str] = {}
         """The virtual server of each service whose replies pass here."""
@@ -66,7 +68,8 @@ class ReplyWatch:
     def read(self, key: ServiceKey, datagrams: Iterable[bytes]) -> bool:
         """Read the counters in *datagrams*, a dump of the real servers of *key*.
 
-        Return whether it needs the same dump no more; it leaves out those that come too soon.
+        Returns false if it skipped the dump because the last reading was too recent. The caller
+        must then offer the dump again even if it is unchanged.
         """
         started = time.monotonic()
         if key not in self._names or started < self._due.get(key, 0.0):
@@ -81,7 +84,7 @@ class ReplyWatch:
                 continue
             old, new = traffic(known), traffic(counters)
             if new[_OUT] > old[_OUT] and (active or not streams) and (key, name) not in suspects:
-                replied = True  # the usual case; the other way takes ten times as long
+                replied = True  # the usual case; the detector takes ten times as long
                 continue
             if read_name(name, key.family)[1] in TRANSLATING:
                 replied |= self._detector.on_change(

@@ -1,4 +1,4 @@
-"""The virtual servers that VRRP instances track: what their checks prove, for the router role."""
+"""Gives the router the check results of the virtual servers that VRRP instances track."""
 
 from collections.abc import Iterable, Mapping
 from typing import final
@@ -22,7 +22,7 @@ class TrackedServices:
         self._states: dict[str, Evidence] = {}
 
     def states(self, now: float, table: IpvsTable | None) -> dict[str, Evidence]:
-        """Return the evidence for each entry; call it often, because it notes the changes."""
+        """Return the evidence for each entry; call it often, because it timestamps the changes."""
         before, self._states = self._states, {}
         suspects = self._virtual_servers if table and table.blocked else ()
         blocked = {virtual.spec.name for virtual in suspects if virtual.why_blocked(table)}
@@ -38,12 +38,12 @@ class TrackedServices:
         return self._states
 
     def checked_addresses(self, names: Iterable[str]) -> set[Address]:
-        """Return the addresses that the checks of the entries *names* ask."""
+        """Return the addresses that the checks of the entries *names* probe."""
         pools = (pool for name in names for pool in self._pools(name))
         return {checker.spec.address for pool in pools for _, checker in pool.checkers}
 
     def _pools(self, name: str) -> list[Pool[DestKey]]:
-        # A reload or a stop may have removed some.
+        # A reload or a stop may have removed some of the tracked virtual servers.
         known = (
             service for service in self.tracked.get(name, ()) if service in self._virtual_servers
         )

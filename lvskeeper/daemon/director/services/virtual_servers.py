@@ -41,7 +41,7 @@ from lvskeeper.observe.status.virtual_names import names_of
 from lvskeeper.units import format_address, format_duration
 
 MAX_MEASURED: Final = 16
-"""Services of a group, and virtual servers of one change, whose connections a slow start reads."""
+"""Limits on reading connections in a slow start: services per group, virtual servers per change."""
 
 
 @final
@@ -104,7 +104,7 @@ class Adoption(NamedTuple):
     """What a new configuration changes."""
 
     leaving: list[VirtualServerState]
-    """Virtual servers that it no longer has."""
+    """Virtual servers that the new configuration no longer has."""
     changed: list[VirtualServerState]
     """Virtual servers whose entries in the IPVS table may be different now."""
 
@@ -120,18 +120,18 @@ class VirtualServers:
         book: Book | None = None,
         agents: Mapping[str, AgentState] = MappingProxyType({}),
     ) -> None:
-        """*book* has the operators' orders, *agents* the agents' words; both change at any time."""
+        """*book* has the operators' orders, *agents* the agents' answers; both change any time."""
         self._agents = agents
         self._emit = emit
         self._notifier = notifier
         self._book = book or Book()
         self._items: dict[str, VirtualServerState] = {}
         self._by_name: dict[str, list[str]] = {}
-        """By all that operators may call them; filled when first needed after a reload."""
+        """Virtual servers by each name that operators may use; built lazily after a reload."""
         self._up: dict[str, int] = {}
         """The number of real servers that are up, by name; absent after a change."""
         self._stirred: set[str] = set()
-        """The only ones that may be in a ``slow_start``."""
+        """The virtual servers that may be in a ``slow_start``; no others need to be examined."""
         self._groups: LocalPools = {}
         self._changed: set[str] = set()
         self._changed_since = 0.0
@@ -161,7 +161,7 @@ class VirtualServers:
         return self._items.get(name)
 
     def named(self, name: str, table: IpvsTable | None) -> list[VirtualServerState]:
-        """Return those that an operator means by *name*, and those that *table* blocks."""
+        """Return the virtual servers that match *name*, and all that *table* blocks."""
         if name and not self._by_name:
             for item in self._items.values():
                 spec = item.spec
@@ -185,10 +185,10 @@ class VirtualServers:
     ) -> Adoption:
         """Replace the virtual servers by those in *spec*; return what that changes.
 
-        An existing virtual server continues. If a new one is already in the kernel, it starts from
-        *table* and *past*, otherwise according to alpha. :meth:`take_changed` returns nothing
-        afterwards. The old virtual servers stay in place until all new ones are ready, so no result
-        of a check may arrive before the end.
+        An existing virtual server keeps its health. A new one starts from *table* and *past* if it
+        is already in the kernel, otherwise according to ``alpha``. :meth:`take_changed` returns
+        nothing afterwards. The old virtual servers stay in place until all new ones are ready, so
+        the caller must hold back check results until this returns.
         """
         now = asyncio.get_running_loop().time()
         fresh = [item for item in spec.virtual_servers if item.name not in self._items]
@@ -239,8 +239,9 @@ class VirtualServers:
     ) -> list[VirtualServerState]:
         """Return the *items* whose entries in the IPVS table may be different now.
 
-        Few configurations have local addresses or orders, so their changes are not looked at one by
-        one. A sysctl decides on the entries of an ordered virtual server.
+        Few configurations have local addresses or orders, so all items count as changed if the
+        groups differ or any order exists. An ordered virtual server always counts as changed,
+        because its entries depend on a sysctl.
         """
         if groups != self._groups or self._book.entries:
             return list(items.values())
@@ -274,7 +275,7 @@ class VirtualServers:
     def count_up(self, table: IpvsTable | None = None) -> tuple[int, int]:
         """Return the number of real servers that are up, and of all real servers.
 
-        Those that the kernel refuses in *table* are not up.
+        Servers that the kernel refuses in *table* do not count as up.
         """
         pools = [item.pool for item in self._items.values()]
         for name in self._items.keys() - self._up.keys():
@@ -309,11 +310,11 @@ class VirtualServers:
         return changes
 
     def starting(self) -> list[str]:
-        """Return the names of all that may be in a ``slow_start``."""
+        """Return the names of all virtual servers that may be in a ``slow_start``."""
         return sorted(self._stirred | self._steps.keys())
 
     def take_steps(self, names: Iterable[str], now: float) -> None:
-        """Mark each of *names* as changed if it must take their next step of ``slow_start``."""
+        """Mark each of *names* as changed if its ``slow_start`` needs new weights."""
         for name in names:
             before = self._steps.pop(name, {})
             self._stirred.discard(name)
@@ -347,7 +348,7 @@ class VirtualServers:
     async def reorder(self, names: Iterable[str]) -> None:
         """Apply the current orders of operators to the virtual servers *names*.
 
-        No reload may happen in between.
+        The caller must prevent reloads until this returns.
         """
         now = asyncio.get_running_loop().time()
         time_slice = TimeSlice()

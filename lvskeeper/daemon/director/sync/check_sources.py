@@ -1,7 +1,7 @@
-"""Finds the addresses from which this director checks its servers; conntrackd leaves them out.
+"""Finds the source addresses of this director's checks, which conntrackd must not sync.
 
-The peer would send such copies back after a take-over. A later check from the same port meets the
-copy of a connection that seems open, and gets no answer if any service has SYN cookies.
+The peer would send the synced check connections back after a take-over. A later check from the same
+port would match such a copy, which looks open, and get no answer if any service has SYN cookies.
 """
 
 import contextlib
@@ -15,11 +15,11 @@ from lvskeeper.probes.sockets import endpoint, open_socket
 from lvskeeper.units import Address
 
 MAX_ADDRESSES: Final = 16
-"""Addresses of each family. The filter of libnetfilter_conntrack takes only 20 for IPv6."""
+"""Most addresses per family. The filter of libnetfilter_conntrack takes only 20 for IPv6."""
 
 
 def check_sources(spec: DirectorSpec) -> tuple[Address, ...]:
-    """Return those that no client's connection has at either end. It blocks."""
+    """Return the source addresses of checks that no client connection uses. It blocks."""
     if spec.state_sync is None or spec.state_sync.external:
         return ()
     needed, targets = set(spec.moving), set[tuple[Address, Source]]()

@@ -46,16 +46,16 @@ from lvskeeper.units import format_duration
 STATE_SYNC_INTERVAL: Final = 1.0
 """Seconds between two polls; one poll costs some milliseconds."""
 RESTART_DELAY: Final = 1.0
-"""Seconds for which a new master goes on receiving, before its conntrackd is restarted."""
+"""Seconds for which a new master keeps receiving before its conntrackd is restarted."""
 TRANSFER_TIMEOUT: Final = 10.0
-"""Seconds. Longest wait of a new role for the end of a transfer that is under way."""
+"""Longest time in seconds that a role change waits for a running transfer to end."""
 ERROR_REPORT_INTERVAL: Final = 60.0
 """Seconds between two reports of errors."""
 
 
 @final
 class ConntrackSync(Component):
-    """Reads the figures of conntrackd, and has it send what the peer needs."""
+    """Reads the statistics of conntrackd, and makes it send what the peer needs."""
 
     def __init__(
         self,
@@ -78,7 +78,7 @@ class ConntrackSync(Component):
         """Whether the next poll switches to ``_wanted``; a reload does not wait for conntrackd."""
         self._applied = DirectorSpec()
         self._reloaded = False
-        """Whether checks may come from other addresses than conntrackd leaves out."""
+        """Whether a reload may have changed the check addresses that conntrackd leaves out."""
         self._active: bool | None = None
         self._others = False
         """Whether this director is master of other instances than the followed one."""
@@ -90,7 +90,7 @@ class ConntrackSync(Component):
         self._received = 0
         """Entries and their changes that have come from the peer."""
         self._receiving = False
-        """Whether the last poll found very many."""
+        """Whether more than BACKLOG entries arrived between the last two polls."""
         self._outlook = Outlook()
         self._watch = PeerWatch()
         self._figures = self._reported = Figures()
@@ -112,7 +112,7 @@ class ConntrackSync(Component):
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
-        # Without state sync, it must still stop what an earlier IPVS process left.
+        # Even without state sync, stop a conntrackd that an earlier IPVS process left.
         self._must_switch |= spec.state_sync is None or spec.state_sync != self._wanted
         self._wanted, self._applied, self._reloaded = spec.state_sync, spec, True
         self._process.retry_at_once()
@@ -166,21 +166,22 @@ class ConntrackSync(Component):
         )
 
     def _risks(self, spec: StateSyncSpec) -> tuple[Risk, ...] | None:
-        """Return the outlook; it is unknown while a new master does not send yet."""
+        """Return the risks of a fail-over; ``None`` while a new master does not send yet."""
         waits = self._running and spec.tracks and self._part(spec) is not self._process.part
         return None if waits and not self._outlook.risks else self._outlook.risks
 
     def _from_peer(self) -> int:
-        # conntrackd's counters are not enough: some entries arrive as updates, and some expire.
-        # But they are a limit, where the kernel's table has only this machine's own connections.
+        # conntrackd's counters alone are inexact: some entries arrive as updates, and some expire.
+        # But they are an upper limit, which matters if the kernel's table has only this machine's
+        # own connections.
         own = 0 if self._active is False else self._figures.own
         return max(min(entries() - own - self._sentinel.placed, self._received), 0)
 
     def follow_role(self, *, active: bool, others: bool = False) -> None:
         """Process whether this director is master of the followed instance, and of *others*.
 
-        After a take-over, the connections from the peer become own ones, so that a restarted peer
-        receives them. A director that gives up must at once stop to send anything.
+        After a take-over, the connections from the peer become this director's own, so that a
+        restarted peer receives them. A director that stops being master must stop sending at once.
         """
         if active and self._active is False and self._spec is not None:
             self._report_take_over(self._spec)
@@ -199,7 +200,7 @@ class ConntrackSync(Component):
         return ExchangeRole.BACKUP if spec.by_vrrp and not self._others else ExchangeRole.NODE
 
     def _is_time_for(self, part: ExchangeRole, now: float) -> bool:
-        """Return whether to restart conntrackd for *part*, which loses what is on its way."""
+        """Return whether to restart conntrackd for *part* now; a restart loses data in transit."""
         if part is self._process.part:
             return False
         if part is ExchangeRole.BACKUP:
@@ -320,7 +321,7 @@ class ConntrackSync(Component):
             self._outlook.on_refill(asyncio.get_running_loop().time())
 
     async def _find_sources(self) -> bool:
-        """Return whether the addresses of checks have changed."""
+        """Update the source addresses of checks; return whether they have changed."""
         before, self._reloaded = self._process.left_out, False
         self._process.left_out = await asyncio.to_thread(check_sources, self._applied)
         return self._process.left_out != before
@@ -337,7 +338,8 @@ class ConntrackSync(Component):
         part = self._part(spec)
         if spec.external:
             self._process.part = part
-            # Its filter is the administrator's, so it can only be made to forget.
+            # An external conntrackd has the administrator's filter, so the only way to stop it from
+            # sending entries is to flush them.
             if self._role_changed or (part is ExchangeRole.BACKUP and self._figures.own):
                 await self._register_own()
         elif self._is_time_for(part, now) or (self._reloaded and await self._find_sources()):
@@ -352,7 +354,7 @@ class ConntrackSync(Component):
             await self._process.control.query(Request.PULL_FROM_PEER)
 
     async def _register_own(self) -> None:
-        """Make conntrackd take the right connections for its own, and send them to the peer."""
+        """Reset which connections conntrackd treats as its own, and send them to the peer."""
         self._role_changed = False
         part, control = self._process.part, self._process.control
         if self._active is not None or part is ExchangeRole.BACKUP:
@@ -377,7 +379,7 @@ class ConntrackSync(Component):
         news = self._watch.on_figures(figures, now)
         if news is True:
             self._emit(events.StateSyncPeerFound(figures.own))
-            # The peer may have restarted, or have missed more than conntrackd keeps for repetition.
+            # The peer may have restarted, or have missed more than conntrackd can retransmit.
             await self._register_own()
             if self._process.part is ExchangeRole.BACKUP:
                 self._outlook.on_refill(now)
@@ -393,7 +395,8 @@ class ConntrackSync(Component):
     async def _refresh(self, now: float) -> None:
         """Restart the timeouts of this director's entries in the peer's kernel.
 
-        Packets renew them only here, and an idle peer's entries would expire before a fail-over.
+        Packets renew the timeouts only on this director, so the copies on an idle peer would expire
+        before a fail-over.
         """
         if self._next_refresh and self._watch.there:
             self._outlook.on_refresh(self._figures.own, now)

@@ -1,7 +1,7 @@
-"""Starts and stops conntrackd, or only reaches the administrator's.
+"""Starts and stops conntrackd, or connects to the administrator's conntrackd.
 
-conntrackd ends with the IPVS process. If one is running anyway, that process finds it by its
-control socket in the runtime directory, and adopts it.
+conntrackd exits with the IPVS process. If it is still running at startup, the IPVS process finds it
+by its control socket in the runtime directory, and adopts it.
 """
 
 import asyncio
@@ -49,7 +49,7 @@ class State(Enum):
     """What is known of conntrackd."""
 
     STOPPED = auto()
-    """None is configured."""
+    """No conntrackd is configured."""
     STARTING = auto()
     """It has neither answered nor failed under this configuration."""
     RUNNING = auto()
@@ -62,14 +62,14 @@ class ConntrackdProcess:
     """One conntrackd. Only one task at a time may use it."""
 
     def __init__(self, emit: Emit, run_dir: Path, start: Starter, spare_dir: Path | None) -> None:
-        """*spare_dir* takes its files if *run_dir* is full or read-only."""
+        """*spare_dir* takes conntrackd's files if *run_dir* is full or read-only."""
         self._emit = emit
         self._launch = start
         self._run_dir, self._spare_dir = run_dir, spare_dir or run_dir
         self._use(run_dir)
         self.state = State.STOPPED
         self.part: ExchangeRole | None = None
-        """For which it was started."""
+        """The role for which conntrackd was started."""
         self.left_out: tuple[Address, ...] = ()
         """The addresses whose connections it does not send after the next :meth:`start`."""
         self.reason = ""
@@ -92,14 +92,14 @@ class ConntrackdProcess:
         self._backoff, self.next_try = Backoff(*PAUSES, stable_after=0.0), 0.0
 
     async def switch_to(self, spec: StateSyncSpec | None) -> None:
-        """Prepare for :meth:`start` with *spec*; stop lvskeeper's conntrackd if it needs none."""
+        """Prepare for :meth:`start` with *spec*; stop lvskeeper's conntrackd if it is unneeded."""
         if spec is None or spec.external:
             await self._end()
         self.control = Conntrackd(Path(spec.socket)) if spec and spec.external else self._own
         self.state = State.STOPPED if spec is None else State.STARTING
 
     async def start(self, spec: StateSyncSpec, part: ExchangeRole) -> Figures:
-        """Start it, adopt it, or give it another *part*; return its first figures.
+        """Start or adopt conntrackd, or restart it for another *part*; return its first figures.
 
         Raises :class:`OperatorError`.
         """
@@ -112,7 +112,7 @@ class ConntrackdProcess:
         return figures
 
     def lose(self, error: OperatorError, now: float) -> None:
-        """Note that it has failed, report that once, and set :attr:`next_try`."""
+        """Record that conntrackd has failed, report that once, and set :attr:`next_try`."""
         pause = self._backoff.next(now - self._since if self.state is State.RUNNING else 0.0)
         self.reason, self.next_try = error.message, now + pause
         if self.state is not State.LOST:
@@ -121,9 +121,10 @@ class ConntrackdProcess:
             self._emit(events.StateSyncLost(reason, f"in {format_duration(pause)}"))
 
     def kill(self) -> None:
-        """End it without its help, because it has the wrong part and cannot be restarted.
+        """Kill conntrackd, because it has the wrong role and cannot be restarted.
 
-        A master's conntrackd that only receives would let the peer believe that it gets all.
+        If a master's conntrackd only received, the peer would wrongly believe that it gets all
+        connections.
         """
         if self._child:
             os.kill(self._child, signal.SIGKILL)
@@ -141,8 +142,8 @@ class ConntrackdProcess:
                 return "adopted"
             await self._end(quiet=self.state is State.RUNNING)
         if self._child:
-            # Its queue of requests is so full that it accepts no more, and it still occupies its
-            # port.
+            # The child's request queue is so full that it accepts no connection. It still occupies
+            # its port, so no other conntrackd can start.
             reason = f"conntrackd at {self._paths.socket}: it does not answer"
             raise OperatorError(reason, status=ExitStatus.KERNEL)
         try:
@@ -157,7 +158,7 @@ class ConntrackdProcess:
 
     def _write_files(self, folder: Path, spec: StateSyncSpec, part: ExchangeRole) -> None:
         self._use(folder)
-        # A killed conntrackd leaves its lock file, and no other would start.
+        # A killed conntrackd leaves its lock file, which would keep a new one from starting.
         remove(self._paths.lock)
         write_whole(self._config, os.fsencode(self._text(spec, part)), mode=0o644)
 
@@ -187,7 +188,7 @@ class ConntrackdProcess:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(START_TIMEOUT):
                 while self._child:
-                    # It listens for a moment even if it cannot start.
+                    # Require an answer: conntrackd listens for a moment even if its start fails.
                     if self._own.process() == child:
                         with contextlib.suppress(OperatorError):
                             await self._own.figures()

@@ -1,8 +1,8 @@
 """Frees the clients' ports of connections that have ended at the peer.
 
-conntrackd copies their state, but not who closed them. So for two minutes the kernel would take a
-new connection from the same port for the old one: it passes neither IPVS nor the access rules, and
-it hangs if any service has SYN cookies.
+conntrackd copies their state, but not which side closed them. So for two minutes the kernel would
+mistake a new connection from the same port for the old one. The new connection would bypass IPVS
+and the access rules, and hang if any service has SYN cookies.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ class EndedConnections:
         self.due: Final = asyncio.Event()
 
     async def free_ports(self) -> None:
-        """Search the table. Raises :class:`OperatorError`, and then stays due."""
+        """Mark ended connections in conntrack; after an :class:`OperatorError` it stays due."""
         self.due.clear()
         cancelled = threading.Event()
         try:

@@ -22,7 +22,7 @@ from lvskeeper.kernel.ipvs.proc import open_connections
 from lvskeeper.kernel.ipvs.sync_socket import SyncSocket
 
 FILL_TIMEOUT: Final = 60.0
-"""Seconds for listing the connections; a stop does not wait for that."""
+"""Timeout in seconds for listing the connections; a stop does not wait for the listing."""
 IDLE_TIMEOUT: Final = 900.0
 """Seconds in which a connection sends a packet or expires, with the default timeout."""
 
@@ -45,7 +45,7 @@ class IpvsLink:
 
     @property
     def works(self) -> bool | None:
-        """Whether a peer and this director have each other's connections; ``None``: not yet."""
+        """Whether this director and a peer have each other's connections; ``None`` if unknown."""
         return self._peers.are_in_step(_now())
 
     def exchange_beats(self, *, ready: bool) -> None:
@@ -53,11 +53,11 @@ class IpvsLink:
         sync_id = self.daemon.sync_id
         beats = (decode_beat(sync_id, data) for data in self._socket.receive())
         self._peers.on_beats(filter(None, beats), _now())
-        with contextlib.suppress(OSError):  # the link is down, or a firewall refuses; beats show it
+        with contextlib.suppress(OSError):  # link down or firewalled; missing beats show it
             self._socket.send(encode_beat(sync_id, self._peers.beat(ready=ready)))
 
     async def fill_peers(self, spec: DirectorSpec, *, serving: bool) -> None:
-        """Send the connections to the peers that lack them; a backup has only copies."""
+        """Send the connections to peers that lack them, unless this backup has only copies."""
         if not (nodes := self._peers.unfilled()):
             return
         if serving:
@@ -91,7 +91,8 @@ def _direct_connections(
                     marks[server.address] = key
     for protocol, client, virtual_end, server_end in listed:
         family, address = Family.of(virtual_end.address), server_end.address
-        # The kernel does not list the service of a connection; it looks for one in this order.
+        # The kernel does not list a connection's service, so look it up in the order that the
+        # kernel uses.
         keys = (
             marks.get(address),
             ServiceKey(family, protocol, *virtual_end),

@@ -25,10 +25,10 @@ INTERVAL: Final = 1.0
 
 @final
 class IpvsSync(Component):
-    """Starts and stops sync daemons; stops only those that an IPVS process of lvskeeper started.
+    """Starts and stops sync daemons; stops only daemons that an IPVS process started.
 
     Without an instance to follow, both directions run, as in keepalived. With an instance, the
-    daemon sends while that is master, and receives otherwise.
+    daemon sends while the instance is master, and receives otherwise.
     """
 
     def __init__(self, director: Director) -> None:
@@ -38,15 +38,15 @@ class IpvsSync(Component):
         """The state of VRRP; :meth:`after_table` applies it."""
         self._own: set[SyncState] = set()
         self._index = 0
-        """Of the device at which they were started."""
+        """The index of the device on which the daemons were started."""
         self._began = False
-        """Whether they have run under this configuration."""
+        """Whether the daemons have run under this configuration."""
         self._link: IpvsLink | None = None
         self._file = SyncFile(director.run_dir)
 
     @property
     def has_daemons(self) -> bool:
-        """Whether this director or an earlier one has started daemons that may still run."""
+        """Whether this or an earlier IPVS process has started daemons that may still run."""
         return bool(self._own or self._file.interface)
 
     @property
@@ -82,7 +82,7 @@ class IpvsSync(Component):
             # Daemons with the old settings must be stopped or replaced.
             self._own |= self._directions()
         self._spec, self._began = spec.sync, False
-        # A stop goes on if IPVS cannot be opened
+        # If IPVS cannot be opened, skip the daemons so that a stop can continue.
         if (self._spec is not None or self.has_daemons) and self._director.is_open():
             self._start_and_stop(self._director.client)
         self._began = True
@@ -113,7 +113,7 @@ class IpvsSync(Component):
 
     async def _restore_daemons(self) -> None:
         """Start daemons that another program has stopped, or whose device was created again."""
-        if self._spec is not None and self._began:  # after_table() repeats a first start
+        if self._spec is not None and self._began:  # a failed first start is retried as a step
             self._start_and_stop(self._director.client)
 
     async def _exchange_beats(self) -> None:
@@ -149,11 +149,13 @@ class IpvsSync(Component):
             for state in self._directions()
             if self._spec is not None
         }
-        # The kernel's threads keep a device that is gone, and go on without a sign.
+        # The kernel's sync threads silently keep using a deleted device, so compare the device
+        # index.
         interface = self._spec.daemon.interface if self._spec else ""
         index = index_of(interface) if interface else 0
         moved, self._index = self._index not in {0, index}, index
-        # An unknown daemon on the configured or the noted interface belongs to an earlier director.
+        # An unknown daemon on the configured or the saved interface belongs to an earlier IPVS
+        # process.
         present = {daemon.state: daemon for daemon in client.daemons()}
         for state, daemon in present.items():
             own = state in self._own or daemon.interface in {interface, self._file.interface}
@@ -167,7 +169,7 @@ class IpvsSync(Component):
         running = {daemon.state for daemon in client.daemons()}
         if moved or not self._own <= running:
             self._own &= running
-            self._drop_link()  # a new one makes the peer send what was missed
+            self._drop_link()  # a new link makes the peer resend what was missed
         for state, daemon in sorted(wanted.items()):
             if state not in running:
                 client.start_daemon(daemon)

@@ -36,8 +36,8 @@ class TakeoverHoldReport:
         """Read the counters, and report their growth once a hold has ended."""
         held = self._held() or NOTHING
         if self._until == inf:
-            # The router starts the hold before this role knows about it, so include what it held
-            # already.
+            # The router starts the hold before this process learns of it, so measure from the last
+            # poll before the hold.
             self._before = held
         elif now >= self._until:
             # A replaced table counts from 0 again.
