@@ -47,7 +47,9 @@ class _SocketPair:
                 receiver = Receiver(interface, key.family, protocol=protocol, groups=need.groups)
                 self.receivers.append(enter(receiver))
             self.reporter = self.sender
-            """Sends with the machine's own MAC: switches must not see a backup's virtual one."""
+            """Sends reports with the machine's own MAC: switches must not see a backup's virtual
+            MAC.
+            """
             if need.below:
                 below = find_interface(need.below)
                 enter(Membership(below, key.family, need.groups))
@@ -118,7 +120,8 @@ class AdvertSockets:
         """Open the sockets that are missing, or that have lost their interface or a group."""
         families = {key.family for key, wire in self._advert_sockets.items() if wire.need.groups}
         joined = {family: joined_groups(family) for family in families}
-        # Close all before any is opened: to close an old socket ends a new one's membership.
+        # Close all stale sockets first: closing an old socket would end a new one's group
+        # membership.
         for key, wire in [*self._advert_sockets.items()]:
             if not wire.present() or wire.has_lost_group(joined.get(key.family, {})):
                 self.drop(key)
@@ -173,7 +176,7 @@ class AdvertSockets:
             runtime.usual = priority, runtime.source, *messages[0]
 
     def repeat(self, runtime: InstanceRuntime, priority: int) -> bool:
-        """Send the last advert again, if it is the same; else, or after a failure, return False."""
+        """Resend the cached advert if it still applies; return whether it was sent."""
         wire = self._advert_sockets.get(runtime.wire)
         if runtime.usual is None or wire is None:
             return False
@@ -194,12 +197,12 @@ class AdvertSockets:
             return
         borrowed = wire.reporter is not wire.sender
         for destination in runtime.destinations:
-            # The same cause stops adverts, and is reported there.
+            # An error here also stops adverts, and is reported for them.
             with contextlib.suppress(OperatorError):
                 wire.reporter.send(message, source, destination, runtime.ttl, transparent=borrowed)
 
     def can_send(self, runtime: InstanceRuntime, wall: float) -> bool:
-        """Return whether adverts can leave; all routers ignore the trial."""
+        """Return whether adverts can be sent, using a test packet that all routers ignore."""
         messages = (
             (destination, without_vrid(message, signed=runtime.signed))
             for destination, message in runtime.messages(LOWEST, wall)

@@ -42,9 +42,9 @@ from lvskeeper.units import NO_ADDRESS, Address
 MAX_TICK_INTERVAL: Final = 1.0
 """Seconds. Longest time between two checks of how late the event loop is."""
 MAX_NOTED: Final = 4096
-"""Problems with strangers' packets that are remembered, so that each is logged once."""
+"""Most problems with packets of no instance that are remembered, so that each is logged once."""
 REFUSALS: Final = frozenset({FaultKind.REFUSED, FaultKind.PARTLY_REFUSED})
-"""Faults because of what the kernel refused; an instance has one of them at most."""
+"""Faults caused by a refusal of the kernel; an instance has at most one of them."""
 MIN_SUSPENSION: Final = 0.5
 """Seconds. Shorter suspensions of the machine are ignored."""
 _MUTE: Final = Fault(FaultKind.MUTE)
@@ -69,7 +69,7 @@ class DriverCallbacks(Protocol):
         """Handle any other effect that reports something."""
 
     def on_other_addresses(self, runtime: InstanceRuntime) -> None:
-        """Handle an advert that lists other addresses than configured, or than the last one."""
+        """Handle an advert whose addresses differ from the configuration or the last advert."""
 
     def on_other_vrid(self, wire: SocketKey, packet: Received) -> None:
         """Handle a packet that belongs to no instance."""
@@ -116,7 +116,7 @@ class VrrpDriver:
 
     @property
     def core(self) -> Router:
-        """The state machines, to read only."""
+        """The state machines; callers must not modify them."""
         return self._core
 
     def state(self, key: InstanceKey) -> State:
@@ -160,7 +160,7 @@ class VrrpDriver:
         }
 
     def retire(self, keys: set[InstanceKey]) -> None:
-        """Stop the instances *keys* in order, and remove them."""
+        """Stop the instances *keys* cleanly, and remove them."""
         with self.turn() as now:
             staying = [
                 instance.spec for key, instance in self._core.instances.items() if key not in keys
@@ -209,7 +209,8 @@ class VrrpDriver:
         self._by_wire = {}
         for runtime in self.runtimes.values():
             self._by_wire.setdefault(runtime.wire, {})[runtime.key.vrid] = runtime
-            # A peer may still have an older file, or the address in another instance.
+            # Share all addresses ever configured: a peer may still run an older configuration, or
+            # have the address in another instance.
             runtime.own_addresses = self._own_addresses
             self._own_addresses.update(held.address for held in runtime.config.addresses)
         self.advert_sockets.replace(self.runtimes.values())
@@ -358,7 +359,7 @@ class VrrpDriver:
                 self._on_socket_failure(wire, error)
             self.advert_sockets.drop(wire)
             return
-        # The packets have arrived by now, but perhaps after the turn began.
+        # Read the clock again, because the packets may have arrived after the turn began.
         now = self._seen = max(now, self._loop.time())
         runtimes = self._by_wire.get(wire, {})
         for packet in packets:
@@ -408,7 +409,7 @@ class VrrpDriver:
         ):
             self._callbacks.on_other_addresses(runtime)
         if runtime.cut_off and accepted.advert.priority and self.state(runtime.key) is State.MASTER:
-            # The other master will never yield, so this one must.
+            # The other master gets no adverts from here and will never yield, so this one must.
             self.event(runtime.key, ev.Faulted(_MUTE), now)
         effects = self._core.on_advert(runtime.key, accepted.advert, accepted.source, now)
         if effects:
@@ -447,7 +448,7 @@ class VrrpDriver:
         held: dict[InstanceKey, Fault | None] = {}
         due: list[InstanceKey] = []
         for effect in effects:
-            if type(effect) is fx.SendAdvert:  # a class pattern takes a microsecond
+            if type(effect) is fx.SendAdvert:  # a `match` class pattern costs a microsecond
                 self._send(self.runtimes[effect.key], effect.priority)
                 continue
             match effect:
@@ -474,7 +475,8 @@ class VrrpDriver:
         """Report to the state machines whether the kernel installed everything they requested."""
         refused = [key for key, fault in held.items() if fault is not None]
         if refused and len(held) > 1:
-            # A route may need the address of another instance, which is installed by now
+            # Retry once: a route may need an address of another instance, which is installed by
+            # now.
             held = {key: self._callbacks.hold(self.runtimes[key]) for key in refused}
         for key, fault in held.items():
             self.on_refusal(key, fault, now)
@@ -505,7 +507,7 @@ class VrrpDriver:
         self.apply(self._core.on_timer(now), now)
 
     def _restrain(self, due: list[InstanceKey], now: float) -> None:
-        """Postpone the take-overs that must wait; the next call of the timers begins the others."""
+        """Postpone the take-overs that must wait; the others begin when the timers next run."""
         for key in due:
             instance = self._core.instances[key]
             is_due = instance.deadline() <= now and not instance.installing
@@ -542,7 +544,7 @@ class VrrpDriver:
     def _send(self, runtime: InstanceRuntime, priority: int) -> None:
         instance = self._core.instances.get(runtime.key)
         if instance is not None and instance.source != NO_ADDRESS:
-            runtime.source = instance.source  # if it is lost, resign with the old one
+            runtime.source = instance.source  # keep the last source, to resign if it is lost
         if runtime.source == NO_ADDRESS:
             return
         try:

@@ -93,7 +93,7 @@ def event_of(  # noqa: C901, PLR0911, PLR0912 - one case an effect
 def _lower(
     effect: fx.LowerDiscarded | fx.LowerReceived, runtime: InstanceRuntime, state: State
 ) -> events.VrrpLowerReceived | events.VrrpLowerUntold | None:
-    """Return the event for a weaker router, if it is new; the last event covers all that follow."""
+    """Return the event for a lower-priority router, unless it is known or the limit is hit."""
     known, source = runtime.insisted, effect.source
     if source in known or len(known) >= MAX_COMPLAINTS:
         return None
@@ -123,7 +123,8 @@ def report(
         runtime.name,
         str(runtime.key),
         explain(instance, now),
-        # An instance that was not started, or waits for its scripts, was always in INIT.
+        # An instance that has not started, or waits for its scripts, has never left INIT and has no
+        # start time.
         format_duration(max(0.0, now - instance.since)) if isfinite(instance.since) else "",
         counters.sent,
         counters.received,

@@ -89,7 +89,7 @@ class History(Struct):
     """When it last left FAULT."""
     last_sender: Address = NO_ADDRESS
     highest_priority: int = 0
-    """Of the last sender, since the last transition."""
+    """The highest priority of the last sender since the last transition."""
 
     def on_advert(self, source: Address, priority: int) -> None:
         """Note an accepted advert."""
@@ -128,7 +128,7 @@ class InstanceRuntime:
         self.reported: Final[set[RejectKind | NoteKind]] = set()
         """Problems reported since the last transition."""
         self.insisted: Final[set[Address]] = set()
-        """Weaker routers reported since the last transition, at most
+        """Lower-priority routers reported since the last transition, at most
         :data:`~lvskeeper.core.vrrp.machine.instance_state.MAX_COMPLAINTS`.
         """
         self.aside = -inf
@@ -136,14 +136,14 @@ class InstanceRuntime:
         self.mute = False
         """Whether the last advert could not be sent to some destination."""
         self.cut_off = False
-        """Whether it could be sent to none."""
+        """Whether the last advert could not be sent to any destination."""
         self.sent = -inf
         """When the last advert was sent."""
         self.rival: Rival | None = None
         """A second master whose adverts do not arrive here."""
         self.other_cluster: OtherCluster | None = None
         self.own_addresses: AbstractSet[Address] = frozenset()
-        """The addresses by which the adverts of its peers are known, besides its present ones."""
+        """Addresses besides the current ones that identify an advert as coming from a peer."""
         self.last_advert: Advert | None = None
         """The last accepted advert."""
         self.last_advert_at = -inf
@@ -201,7 +201,7 @@ class InstanceRuntime:
         self.awaited, self.kept = awaited, kept
         present = (address for address in self.config.addresses if address.address not in awaited)
         self.addresses = (*present, *kept)
-        """What it holds as master."""
+        """The addresses that the instance holds as master."""
         self.places = tuple(Place(held.device, held.address) for held in self.addresses)
 
     @property
@@ -252,7 +252,8 @@ class InstanceRuntime:
     def _checksum(self, destination: Address) -> ChecksumKind:
         """Return the kind of checksum that *destination* uses.
 
-        Some routers accept no other. They would be master as well, whatever is configured here.
+        Some routers accept only their own kind. They would ignore the adverts and become master
+        too, whatever is configured here.
         """
         peer = self.peers.get(destination)
         return peer.checksum if peer else self.checksum

@@ -73,7 +73,8 @@ class VrrpNotifier:
         groups = {group.spec.name: group.notifies for group in spec.groups}
         names = {item.spec.key: item.spec.name for item in spec.instances}
         for group in self._spec.groups:
-            # If members stay, only the group was removed: no service has to stop.
+            # Report the deletion only if the members are gone too; otherwise no service has to
+            # stop.
             if group.spec.name not in groups and names.keys().isdisjoint(group.spec.members):
                 self.deleted("GROUP", group.spec.name, 0, group.notifies)
         self._spec = spec
@@ -180,7 +181,7 @@ class VrrpNotifier:
     def deleted(
         self, kind: Kind, name: str, priority: int, notifies: Notifies, *, cause: str = ""
     ) -> None:
-        """Report that a reload removed it: as DELETED if that has a script, else as FAULT."""
+        """Report a removal by a reload: as DELETED if there is a script for that, else as FAULT."""
         word, script = DELETED, notifies.deleted
         if script is None:
             word, script = State.FAULT.value, notifies.fault

@@ -1,7 +1,7 @@
 """The router role: VRRP, virtual addresses, announcements, tracking, notifications.
 
 It follows the supervisor's messages. When the channel closes, for whatever reason, the router stops
-in order. Without a supervisor no process checks the real servers, so a peer must take over.
+cleanly. Without a supervisor no process checks the real servers, so a peer must take over.
 """
 
 import asyncio
@@ -69,8 +69,8 @@ UPKEEP_INTERVAL: Final = 1.0
 """Seconds between two attempts to repair what failed: sockets, VMACs."""
 
 RECHECK_DELAY: Final = 0.5
-"""Seconds that this event loop must run after the timeout, before the IPVS process counts as
-silent.
+"""Seconds that this event loop must keep running after the heartbeat timeout before the IPVS
+process counts as silent.
 """
 
 TABLE_TIMEOUT: Final = 5.0
@@ -82,7 +82,8 @@ SCRIPT_TIMEOUT: Final = 2.0
 _DIRECTOR: Final = Fault(FaultKind.DIRECTOR)
 
 
-# Created before the supervisor forks: the processes share what msgspec knows about the types.
+# Create the decoders before the supervisor forks, so that the processes share msgspec's type
+# information.
 _MESSAGE_DECODER: Final[msgspec.json.Decoder[ToRouter]] = msgspec.json.Decoder(ToRouter)
 _SPEC_DECODER: Final = msgspec.json.Decoder(RouterSpec)
 
@@ -94,7 +95,7 @@ class RouterRole:
     def __init__(
         self, channel: Channel, run_dir: Path, emit: Emit, bfd: socket.socket | None = None
     ) -> None:
-        """Make it; *bfd* is its end of the connection to the bfd role."""
+        """*bfd* is this process's end of the connection to the bfd role."""
         self._channel = channel
         self._loop = asyncio.get_running_loop()
         self._driver = VrrpDriver(emit, self)
@@ -110,7 +111,7 @@ class RouterRole:
         self._takeover_hold = TakeoverHold(self._driver.emit)
         self._spec: RouterSpec | None = None
         self._retiring = False
-        """A reload is removing instances."""
+        """Whether a reload is removing instances."""
         self._beaten = self._loop.time()
         """When the IPVS process was last known to be alive."""
         self._suspected = inf
@@ -123,11 +124,12 @@ class RouterRole:
         self._refused = ReportedProblems[vrrp_events.SchedulingFailed]()
         """Scheduling settings that the kernel refused."""
         self._rounds = 0
-        """Rounds of the upkeep, for the watchdog."""
+        """Number of completed upkeep rounds, for the watchdog."""
 
     async def run(self) -> None:
         """Follow the supervisor's messages until it sends a stop or is gone."""
-        # A peer may hold what a dead router left here, so do not wait for a configuration.
+        # Remove a dead router's addresses without waiting for a configuration, because a peer may
+        # already hold them.
         self._interface_monitor.drop_leftovers()
         async with asyncio.TaskGroup() as tasks:
             self._tasks = tasks
@@ -152,7 +154,8 @@ class RouterRole:
             while (message := await self._channel.receive(_MESSAGE_DECODER)) is not None:
                 match message:
                     case Apply():
-                        # This may wait for nft; a stop and the heartbeats must not wait with it.
+                        # Use a task: applying may wait for nft, which must not delay a stop or
+                        # heartbeats.
                         applying = self._tasks.create_task(self._apply_in_turn(message, applying))
                     case Stop():
                         return True
@@ -202,7 +205,7 @@ class RouterRole:
                 assert_never(message)
 
     async def _report_flight(self, number: int) -> None:
-        """Send the flight recording piece by piece, because packets come first."""
+        """Send the flight recording, encoded in pieces so that it does not delay adverts."""
         tape = self._driver.core.tape
         pieces = []
         if tape:
@@ -227,7 +230,7 @@ class RouterRole:
 
     async def _apply(self, spec: RouterSpec) -> None:
         self._schedule(spec)
-        # All that waits comes first, so that the instances then change in one turn of the loop.
+        # Await all slow steps first, so that the instances then change in one turn of the loop.
         await self._tracking.replace(spec.scripts, spec.files, spec.processes)
         await self._vip_firewall.configure(spec)
         self._takeover_hold.set_duration(spec.hold)
@@ -273,7 +276,7 @@ class RouterRole:
         }
 
     def _refuse_without_privilege(self) -> None:
-        """Raise the error if sockets are forbidden, because a retry cannot help."""
+        """Raise a permission error from opening the sockets, because a retry cannot help."""
         for error in self._driver.advert_sockets.failures.values():
             if error.status is ExitStatus.PERMISSION:
                 raise error
@@ -320,7 +323,8 @@ class RouterRole:
             self._interface_monitor.vips.remove_strays({})
             self._claim_listener.follow_soon()
             self._bfd.follow_soon()
-        # The sync daemon may follow another instance now, whose state changed long ago.
+        # Resend the states: the sync daemon may now follow another instance, which may have no
+        # transition soon.
         for key, runtime in self._driver.runtimes.items():
             self._notifier.send_sync_state(runtime.name, self._driver.state(key))
 
@@ -393,7 +397,8 @@ class RouterRole:
         if silent <= spec.director_timeout:
             self._suspected = inf
             return
-        # If this process was blocked, heartbeats may be waiting in the channel.
+        # Check again after a delay: if this process was blocked, heartbeats may be waiting in the
+        # channel.
         self._suspected = min(self._suspected, now)
         if now - self._suspected >= RECHECK_DELAY:
             self._silent = True
@@ -415,7 +420,7 @@ class RouterRole:
     # -- stop and periodic work
 
     async def _leave(self) -> None:
-        """Stop in order: send priority 0, remove the addresses, end the scripts."""
+        """Stop cleanly: send priority 0, remove the addresses, end the scripts."""
         if self._starting is not None:
             self._starting.cancel()
         self._service_tracking.close()

@@ -31,7 +31,7 @@ from lvskeeper.observe.views.router import (
 from lvskeeper.units import NO_ADDRESS, format_address
 
 MAX_OUTPUT: Final = 400
-"""Characters of a failed script's output that are shown: the last ones."""
+"""Number of characters shown from the end of a failed script's output."""
 
 
 def view_router(

@@ -12,7 +12,7 @@ from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
 
 MIN_HOLD_INTERVAL: Final = 0.1
-"""Seconds after a hold in which another take-over starts none: sync groups have many instances."""
+"""Minimum seconds between two holds, because all instances of a sync group take over together."""
 
 
 @final
@@ -31,7 +31,8 @@ class TakeoverHold:
     def begin(self, now: float) -> None:
         """Start a hold in a thread, so that it is active when the first packets arrive.
 
-        The kernel delays the transaction while the IPVS process has one: 60 ms with 5,000 services.
+        The kernel delays this nftables transaction while the IPVS process runs its own, which takes
+        60 ms with 5,000 services.
         """
         if not self._seconds or now - self._begun < MIN_HOLD_INTERVAL:
             return

@@ -1,4 +1,4 @@
-"""Postpones take-overs as :mod:`.machine.restraint` decides, and collects its facts."""
+"""Postpones take-overs as :mod:`.machine.restraint` decides, and collects the inputs for that."""
 
 import contextlib
 from typing import Final, final
@@ -18,26 +18,26 @@ from lvskeeper.units import format_duration
 
 FULL: Final = "its conntrack table is full"
 SIZE_CACHE_TIMEOUT: Final = 0.05
-"""Seconds for which one reading of its size counts: hundreds of instances may be due at once."""
+"""Seconds to cache the conntrack table's size: hundreds of instances may be due at once."""
 FIRST_ADVERT: Final = 1.25
 """Advert intervals within which a starting backup receives an advert of a master."""
 
 
 @final
 class TakeoverRestraint:
-    """Knows the state of this director."""
+    """Checks whether this director is fit to take over."""
 
     def __init__(self, emit: Emit) -> None:
         self._emit = emit
         self._spec = RouterSpec()
         self.director = DirectorHeartbeat()
-        """The last one."""
+        """The last heartbeat of the IPVS process."""
         self._probes: dict[str, AddressProbe] = {}
         self._full = -1.0, False
-        """The time and the result of the last reading."""
+        """When the conntrack table's size was last read, and whether it was nearly full."""
 
     def configure(self, spec: RouterSpec) -> None:
-        """Apply *spec*, and forget the director's state: it may have no director."""
+        """Apply *spec*, and forget the last heartbeat: *spec* may need no IPVS process."""
         self._spec, self.director = spec, DirectorHeartbeat()
 
     def postpone(self, runtime: InstanceRuntime, instance: Instance, now: float) -> float | None:
@@ -56,7 +56,7 @@ class TakeoverRestraint:
         if wait.probes and runtime.addresses:
             held, vmac = runtime.addresses[0], runtime.config.vmac
             device = runtime.key.interface if vmac and held.device == vmac.name else held.device
-            with contextlib.suppress(OSError):  # then nothing answers
+            with contextlib.suppress(OSError):  # a failed probe counts as unanswered
                 self._probes[runtime.name] = AddressProbe(device, held.address)
         return wait.until
 
@@ -81,7 +81,8 @@ class TakeoverRestraint:
         if now - self._full[0] > SIZE_CACHE_TIMEOUT:
             self._full = now, is_nearly_full()
         full, director = self._full[1], self.director
-        # Orders may have been given while the link of the instance was down
+        # Require orders that were compared after the last fault: new ones may have been given while
+        # the instance's link was down.
         has_orders = (
             director.orders_at is not None and director.orders_at >= runtime.history.recovered_at
         )

@@ -1,8 +1,8 @@
 """Let an address move to another instance while the directors are reloaded one after the other.
 
-Adverts list the addresses of their master. So a reloaded director waits for an address that the
-master of its old instance still lists. And as that master, it keeps the address until a master of
-the new instance has it.
+Adverts list the addresses of their master. A reloaded director waits for an address while the
+master of the old instance still lists it. If the reloaded director is itself that master, it keeps
+the address until a master of the new instance has it.
 """
 
 import asyncio
@@ -43,7 +43,7 @@ class AddressMoves:
         self._owners: dict[OnLink, InstanceKey] = {}
         """The configured instance of each address."""
         self._retired: dict[InstanceKey, InstanceRuntime] = {}
-        """Removed instances whose masters still have addresses of the present ones."""
+        """Removed instances whose masters still hold addresses of current instances."""
         self._waiting: dict[InstanceKey, _Listing] = {}
         """Backups all of whose addresses are at the master of another instance."""
         self._reported: dict[InstanceKey, str] = {}
@@ -56,7 +56,7 @@ class AddressMoves:
         before: Mapping[InstanceKey, InstanceRuntime],
         held: Mapping[InstanceKey, tuple[HeldAddress, ...]],
     ) -> None:
-        """Handle new configurations, before masters change the addresses that they have *held*."""
+        """Handle a reload, before masters change the addresses that they have *held* so far."""
         runtimes = self._driver.runtimes
         self._owners = {
             (key.interface, address.address): key
@@ -80,7 +80,7 @@ class AddressMoves:
         self._decide(self._driver.begin_turn())
 
     def on_other_addresses(self, runtime: InstanceRuntime) -> None:
-        """Handle an advert for *runtime* with other addresses than configured, or than before."""
+        """Handle an advert whose addresses differ from the configuration or the last advert."""
         key, listed = runtime.key, runtime.last_advert.addresses if runtime.last_advert else ()
         moved = any(self._owners.get((key.interface, address), key) != key for address in listed)
         self._moving |= moved
@@ -101,7 +101,7 @@ class AddressMoves:
             self._scheduled = self._loop.call_soon(self._continue)
 
     def close(self) -> None:
-        """Stop looking."""
+        """Cancel the scheduled work on moves."""
         self._moving = False
         if self._scheduled is not None:
             self._scheduled.cancel()
@@ -181,7 +181,8 @@ class AddressMoves:
             if listing != before:
                 self._driver.event(key, ev.AddressesElsewhere(listing.until), now)
         elif before is not None:
-            # If that director is still there, it was reloaded: its new instance may come first.
+            # If the old master is still alive, it was reloaded. Wait, so that its new instance can
+            # become master first.
             alive = self._listing(before.runtime, now) is not None
             wait = (spec.down_timer_adverts + 1) * spec.interval if alive else 0.0
             self._driver.event(key, ev.AddressesElsewhere(now + wait), now)

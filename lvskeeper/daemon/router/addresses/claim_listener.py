@@ -1,4 +1,4 @@
-"""Receive other machines' claims of masters' addresses, and announce these addresses again."""
+"""Detect other machines' ARP or ND claims of a master's addresses, and announce them again."""
 
 import asyncio
 from collections.abc import Callable
@@ -25,7 +25,7 @@ UPDATE_DELAY: Final = 0.05
 """Seconds from a transition to the update of the sockets. Several transitions often come together.
 """
 UNHEARD: Final = "it claims the addresses after each advert, but its own adverts do not arrive here"
-"""Why a rival is taken for a master."""
+"""The reason given when a rival is treated as a second master."""
 
 
 @final
@@ -40,7 +40,7 @@ class ClaimListener:
         self._claims = Claims()
         self._held: dict[Place, InstanceRuntime] = {}
         self._unreported: dict[Place, list[vip_events.VipClaimed]] = {}
-        """Claims that are reported with the next answer: until then they may prove rightful."""
+        """Claims whose report waits for the next answer, because they may yet prove legitimate."""
         self._receivers: dict[SocketKey, ClaimReceiver] = {}
         self._watched: dict[SocketKey, frozenset[Address]] = {}
         self._problems = ReportedProblems[Event]()
@@ -102,7 +102,7 @@ class ClaimListener:
     def _on_readable(self, key: SocketKey, receiver: ClaimReceiver) -> None:
         claims = [claim for claim in receiver.drain() if not self._is_local(claim.mac)]
         if claims:
-            # A new master sends its advert before it announces its addresses
+            # Read adverts first: a new master sends its advert before it announces its addresses.
             self._driver.read_adverts()
         now = self._loop.time()
         again = []
@@ -131,7 +131,8 @@ class ClaimListener:
             and self._driver.state(runtime.key) is State.MASTER
         ]
         self._driver.garp_sender.announce(announcements)
-        # A rival gets no answer, but it may be any machine that claims an address all the time.
+        # Report the claims of rivals too. A rival gets no answer, but it need not be a master: it
+        # may be any machine that keeps claiming an address.
         for place in (
             *(announcement.place for announcement in announcements),
             *self._claims.rivals(),
@@ -147,7 +148,7 @@ class ClaimListener:
             self._answering = self._loop.call_at(due, self._on_due)
 
     def _note_rivals(self) -> None:
-        """Leave the neighbours to a rival while there is one, and report its begin and end."""
+        """Stop announcing while a rival exists, and report the start and end of the contention."""
         rivals = {self._held[place].key: rival for place, rival in self._claims.rivals().items()}
         for key, runtime in self._driver.runtimes.items():
             if key in rivals:

@@ -13,7 +13,7 @@ from lvskeeper.kernel.network.interfaces import find_interface
 from lvskeeper.kernel.network.neighbours import NeighbourAnnouncer, NoNeighboursError
 
 MAX_PREPARED: Final = 16
-"""The kernel needs about 20 ms to close a packet socket, and a stop must stay quick."""
+"""Most sockets opened in advance: closing one takes about 20 ms, and a stop must stay quick."""
 
 
 @final
@@ -31,9 +31,9 @@ class GarpSender:
         self._problems = ReportedProblems[str]()
 
     def prepare(self, devices: Iterable[str]) -> None:
-        """Open the sockets of some *devices* now: at a take-over, no descriptor may be left."""
+        """Open sockets for some *devices* now, in case descriptors run out before a take-over."""
         for device in islice(dict.fromkeys(devices), MAX_PREPARED):
-            with contextlib.suppress(OperatorError):  # an announcement reports it
+            with contextlib.suppress(OperatorError):  # the next announcement reports the error
                 self._announcer(device)
 
     def announce(self, announcements: Iterable[Announcement]) -> None:

@@ -39,7 +39,7 @@ class VipFirewallManager:
 
     @property
     def failures(self) -> Iterator[ProblemView]:
-        """All that failed the last time."""
+        """The operations whose last attempt failed."""
         return self._retrying.failures
 
     async def configure(self, spec: RouterSpec) -> None:
@@ -53,7 +53,7 @@ class VipFirewallManager:
         """Restore the table whenever another program changes the ruleset."""
         while True:
             changed = await self._watch.changed(POLL_INTERVAL)
-            self._pending |= changed and not any(self._wanted)  # a saved copy may have come
+            self._pending |= changed and not any(self._wanted)  # a restored ruleset may hold a copy
             if not await self._retrying.guarded("table", self._renew):
                 await asyncio.sleep(POLL_INTERVAL)
             elif changed:
@@ -69,7 +69,7 @@ class VipFirewallManager:
             await asyncio.sleep(POLL_INTERVAL)
 
     async def close(self, time_limit: float) -> None:
-        """Remove the table within *time_limit* seconds, also that of an earlier router."""
+        """Remove the table within *time_limit* seconds, even if an earlier router created it."""
         try:
             async with asyncio.timeout(time_limit):
                 await self._firewall.sweep()
@@ -83,7 +83,7 @@ class VipFirewallManager:
 
 
 def blocked_by(spec: RouterSpec) -> tuple[list[HeldAddress], list[str]]:
-    """Return the addresses that must not answer, and the devices that must not report groups."""
+    """Return the addresses that must not answer, and the VMACs that must not send IGMP or MLD."""
     blocked = [
         held
         for config in spec.instances

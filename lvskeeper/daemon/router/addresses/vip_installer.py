@@ -85,12 +85,10 @@ class VipInstaller:
         self._absent: set[AddressName | Route | Rule] = set()
         """Addresses, routes and rules that the kernel refused."""
         self._indices: dict[AddressName, int] = {}
-        """The device that got each address. It may be renamed before the address is removed."""
+        """The device index of each address, as the device may be renamed before the removal."""
         self.fence = 0.0
         self.unsure = False
-        """Whether the kernel did not respond to additions; :meth:`.VipManager.retry` then repeats
-        them.
-        """
+        """Whether the kernel did not answer additions; :meth:`.VipManager.retry` repeats them."""
 
     @property
     def held(self) -> Mapping[str, Holdings]:
@@ -105,8 +103,8 @@ class VipInstaller:
     def hold(self, owner: str, wanted: Holdings, *, own: bool = False) -> Result:
         """Install *wanted*, and remove everything else that *owner* held.
 
-        With *own*, these are the machine's own addresses: lvskeeper never changes or removes those
-        that exist already. Without it, lvskeeper takes over existing addresses from any program.
+        With *own*, these are the machine's own addresses: lvskeeper never changes or removes any
+        that already exist. Without *own*, lvskeeper takes over existing addresses from any program.
         """
         before = self._held.get(owner, Holdings())
         if own:
@@ -191,9 +189,10 @@ class VipInstaller:
     def remove_leftovers(self, configured: Holdings, owned: set[Address]) -> tuple[str, Result]:
         """Remove what an earlier router left; return its names and the result.
 
-        This includes all that the earlier router noted. It also includes the *configured* addresses
-        that exist, because a killed keepalived leaves them too. The machine may have the addresses
-        in *owned* from another source, so they are removed only if they were noted.
+        This includes everything in the earlier router's state file. It also includes the
+        *configured* addresses that exist, because a killed keepalived leaves them too. The machine
+        may have the addresses in *owned* from another source, so they are removed only if the file
+        lists them.
         """
         noted = self._load().holdings
         addresses = dict.fromkeys(
@@ -206,16 +205,16 @@ class VipInstaller:
 
     @property
     def noted(self) -> bool:
-        """Whether there is a note: a router is running, or did not stop in order."""
+        """Whether the state file exists: a router is running, or did not stop cleanly."""
         return self._path.exists()
 
     @property
     def left_devices(self) -> tuple[str, ...]:
-        """Virtual devices that an earlier router noted."""
+        """The virtual devices in the state file of an earlier router."""
         return self._load().devices
 
     def note(self, possible: Holdings, owned: set[Address], devices: tuple[str, ...] = ()) -> None:
-        """Write down what may be held, before it is installed; a failure raises ``OSError``.
+        """Save what may be held, before it is installed; a failure raises ``OSError``.
 
         Addresses in *owned* that the machine has by itself are left out, so that no router removes
         them.
@@ -229,11 +228,11 @@ class VipInstaller:
             or not self._links.stands(*address.name)
         )
         possible = replace(possible, addresses=addresses)
-        # No sync is needed: after a crash of the machine nothing of it is installed.
+        # No fsync is needed, because a crash of the machine also removes all that the file lists.
         write_whole(self._path, msgspec.json.encode(_Saved(this_kernel(), possible, devices)))
 
     def forget(self) -> None:
-        """Remove the note, because nothing is held any more."""
+        """Remove the state file, because nothing is held any more."""
         with contextlib.suppress(OSError):
             remove(self._path)
 
@@ -291,7 +290,7 @@ class VipInstaller:
             refusals = self._made(changes)
         refused = {refusal.change for refusal in refusals}
         for change in changes:
-            # The kernel's notification arrives later.
+            # Update the link table now, because the kernel's notification arrives later.
             if isinstance(change, DeleteAddress) and change not in refused:
                 self._links.forget(*change.held.name)
             elif (what := _added(change)) is not None:
@@ -315,7 +314,8 @@ class VipInstaller:
             if any(
                 isinstance(change, DeleteAddress | DeleteRoute | DeleteRule) for change in changes
             ):
-                # Another router may hold them by now. The next router here starts by removing them.
+                # Do not ignore failed removals: a peer may hold these addresses by now. The next
+                # router on this machine starts by removing them.
                 raise
             self.unsure = True
             return tuple(Refusal(change, error.message, error.hint) for change in changes)

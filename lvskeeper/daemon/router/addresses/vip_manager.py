@@ -77,7 +77,7 @@ class VipManager:
 
     @property
     def problems(self) -> Iterator[ProblemEvent]:
-        """The events of all that the kernel refuses."""
+        """The events for everything that the kernel currently refuses."""
         return self._problems.current
 
     def prepare(self, spec: RouterSpec, *, first: bool) -> None:
@@ -119,7 +119,7 @@ class VipManager:
         try:
             self._installer.note(possible, owned, devices)
         except OSError as error:
-            # Continue: the note only helps a later router to clean up.
+            # Continue, because the state file only helps a later router to clean up.
             self._driver.emit(
                 UpkeepFailed(
                     f"the runtime directory cannot be written: {error.strerror}",
@@ -129,7 +129,7 @@ class VipManager:
 
     @property
     def left_behind(self) -> bool:
-        """Whether an earlier router did not stop in order; valid before :meth:`prepare`."""
+        """Whether an earlier router did not stop cleanly; valid before :meth:`prepare`."""
         return self._installer.noted
 
     @property
@@ -138,7 +138,7 @@ class VipManager:
         return self._installer.left_devices
 
     def sweep(self) -> None:
-        """Remove what an earlier router noted."""
+        """Remove what the state file of an earlier router lists."""
         self._clear(Holdings(), set())
 
     def _clear(self, possible: Holdings, owned: set[Address]) -> None:
@@ -152,7 +152,7 @@ class VipManager:
         before: Mapping[InstanceKey, InstanceConfig],
         held: Mapping[InstanceKey, tuple[HeldAddress, ...]],
     ) -> None:
-        """Update what masters hold; they had the configurations *before*, and *held* these."""
+        """Update what masters hold; *before* and *held* are their old configs and addresses."""
         for key, runtime in self._driver.runtimes.items():
             old = before.get(key)
             if old is None or self._driver.state(key) is not State.MASTER:
@@ -184,7 +184,8 @@ class VipManager:
         if not wanted and owner not in self._installer.held:
             return None
         result = self._installer.hold(owner, wanted, own=runtime.config.spec.owner)
-        # The notification of an IPv6 address comes later; until then it seems to be missing.
+        # The kernel reports a new IPv6 address late. Record the addresses, so that retry() does not
+        # announce them again while they seem missing.
         self._tried[owner] = (
             set() if result.refusals else {address.name for address in wanted.addresses}
         )
@@ -294,7 +295,7 @@ class VipManager:
     # -- losses
 
     def on_renamed(self, old: str, new: str) -> None:
-        """Remove held addresses from the device *new*, formerly *old*: it is another device now."""
+        """Remove held addresses from the device that was renamed from *old* to *new*."""
         self._report_kept(f"{old}, now {new}", self._installer.leave(old, new))
 
     @property
@@ -321,7 +322,7 @@ class VipManager:
                 if gone:
                     self._lost(owner, ", ".join(f"route {route}" for route in gone), "", now)
                 else:
-                    # No program removed them, so the addresses need no announcement.
+                    # These routes were refused, not removed, so the addresses need no announcement.
                     self._put_back(owner, now)
 
     def on_gone(self, lost: Changed, now: float) -> None:

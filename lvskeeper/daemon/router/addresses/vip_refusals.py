@@ -1,4 +1,4 @@
-"""What the kernel refused to instances: the resulting faults, and when to retry."""
+"""Tracks what the kernel refused to install for instances: the resulting faults and retries."""
 
 from collections.abc import Iterable, Mapping
 from collections.abc import Set as AbstractSet
@@ -14,7 +14,7 @@ from lvskeeper.kernel.netlink.rtnetlink import Refusal
 from lvskeeper.kernel.netlink.rtnetlink_changes import AddAddress, AddRoute, AddRule, Change
 
 MAX_RETRY_DELAY: Final = 10.0
-"""Seconds. Longest time between two attempts; changed interfaces and addresses cause one too."""
+"""Longest time between two retries, in seconds; interface and address changes also cause one."""
 
 Held: TypeAlias = HeldAddress | Route | Rule
 
@@ -41,10 +41,10 @@ class VipRefusals:
         *,
         addresses: AbstractSet[HeldAddress] = frozenset(),
     ) -> Fault | None:
-        """Return the fault that follows from *refusals*, all that *owner* has now.
+        """Return the fault that follows from *refusals*, the complete current list for *owner*.
 
-        It is worse if the kernel accepts none of the owner's *addresses*. If the kernel did not
-        respond, it refused nothing.
+        The fault is more severe if the kernel accepts none of the owner's *addresses*. A missing
+        response from the kernel does not count as a refusal.
         """
         found = [
             (refusal, held)

@@ -31,7 +31,7 @@ VIRTUAL_MAC: Final = bytes.fromhex("00005e00")
 LINK_SCOPE: Final = 253
 """``RT_SCOPE_LINK``."""
 MAX_REPAIRS: Final = 10
-"""Repairs of a device in a row. If it is still wrong, the kernel stores something else."""
+"""Most repairs of a device in a row; after that, the kernel evidently stores other values."""
 
 
 @final
@@ -50,14 +50,14 @@ class VmacManager:
         self._promoted: set[str] = set()
         """Interfaces that keep their secondary addresses when the primary one is removed."""
         self._repairs: Counter[str] = Counter()
-        """By device: repairs since it was last right."""
+        """For each device, the number of repairs since it was last correct."""
         self._problems = ReportedProblems[Event]()
         self.failed: frozenset[str] = frozenset()
         """Devices that cannot be created, for example because another device has their name."""
 
     @property
     def problems(self) -> Iterator[ProblemEvent]:
-        """The events of all that the kernel refuses."""
+        """The events for everything that the kernel currently refuses."""
         kinds = events.VipRefused, SysctlWrong  # the others report a repair
         return (event for event in self._problems.current if isinstance(event, kinds))
 
@@ -124,10 +124,11 @@ class VmacManager:
             changes += map(AddAddress, self._own_addresses(device, vmac, family))
             first = master_address(vmac, family, device.lower, self._links)
             if first is not None:
-                # IPv6 receives multicast there only after a first address; a master adds it again
+                # A device receives IPv6 multicast only once it has had an address, so add one
+                # briefly. A master adds it again.
                 changes += AddAddress(first), DeleteAddress(first)
         refusals = (*outcome.refusals, *self._client.apply(changes))
-        if not refusals:  # what the kernel refuses is reported, and may work later
+        if not refusals:  # a refused repair may work later, so it does not count
             self._repairs.update(there)
         self._report("repair", refusals, outcome.findings)
         return bool(there)
@@ -186,7 +187,7 @@ def _sends_ipv6(vmac: VmacSpec | None, family: int) -> bool:
 def advert_source(vmac: VmacSpec | None, family: int, lower: str, links: LinkTable) -> Address:
     """Return the source of IPv6 adverts on a virtual device, or ``NO_ADDRESS`` for the usual one.
 
-    As in keepalived, it is the link-local address that the MAC of the interface below gives.
+    As in keepalived, the source is the link-local address derived from the lower interface's MAC.
     """
     below = links.link(lower)
     if vmac is None or not _sends_ipv6(vmac, family) or below is None or len(below.mac) != 6:
@@ -201,8 +202,8 @@ def master_address(
     """Return the link-local address of a VMAC for IPv6, or ``None``.
 
     Only a master has this address: a backup would answer for it with the virtual MAC, and switches
-    would send it the master's traffic. It is the source of the adverts, unless the interface below
-    has that address: neighbours would then learn two MACs for it.
+    would send the backup the master's traffic. The address equals the source of the adverts, unless
+    the lower interface has that one: neighbours would then learn two MACs for it.
     """
     source, below = advert_source(vmac, family, lower, links), links.link(lower)
     if vmac is None or vmac.kind is not VmacKind.MACVLAN or below is None or source == NO_ADDRESS:
@@ -232,7 +233,7 @@ def _devices(spec: RouterSpec) -> Iterator[tuple[Device, tuple[VmacSpec, int]]]:
         if config.vmac is not None:
             yield _device(config.vmac, config.spec.key.interface), (config.vmac, family)
         for lower, vmac in config.address_vmacs:
-            # It carries addresses only, and no adverts.
+            # This device carries only addresses, and no adverts.
             yield _device(vmac, lower), (vmac, 4)
 
 

@@ -26,7 +26,7 @@ from lvskeeper.observe.events import vrrp as events
 from lvskeeper.units import NO_ADDRESS, Address, format_address
 
 SESSION_TIMEOUT: Final = 5.0
-"""Seconds without a session to the master after which a backup says that it has none."""
+"""Seconds without a session to the master after which a backup reports the missing session."""
 
 
 @final
@@ -56,7 +56,7 @@ class BfdSessions:
         self._missing: dict[InstanceKey, float] = {}
         """Since when a backup has had no session to its master."""
         self.unwatched: frozenset[InstanceKey] = frozenset()
-        """The backups with ``fast_failover`` that rely on adverts."""
+        """The backups with ``fast_failover`` that have no session, and so rely on adverts alone."""
         self.ended: Final[set[str]] = set()
         """Tracked sessions that the neighbour has ended, which is no failure."""
 
@@ -140,8 +140,8 @@ def needed_sessions(
 ) -> VrrpSessions:
     """Return the sessions for the *instances*; many of them may share one.
 
-    *source_device* returns the device with the address from which a master sends adverts. If it is
-    a virtual device, a backup does not have the address, and watches the master from another one.
+    *source_device* returns the device that has the source address of a master's adverts. If that is
+    a virtual device, a backup lacks the address, and watches the master from another address.
     """
     watches: dict[MasterWatch, None] = {}
     masters: dict[MasterAddress, None] = {}

@@ -56,7 +56,7 @@ _MONITORED: Final = frozenset({
 """Kinds of faults that this module detects."""
 
 ADDRESS_LOSS_DELAY: Final = 0.1
-"""Seconds. DHCP clients remove the machine's address for a moment when its lease changes."""
+"""Seconds to wait for a lost address: DHCP clients remove it briefly when the lease changes."""
 
 
 @final
@@ -85,7 +85,7 @@ class InterfaceMonitor:
         self._macs: dict[str, bytes] = {}
         self._hold_timer: asyncio.TimerHandle | None = None
         self._loss_timer: asyncio.TimerHandle | None = None
-        """Until then, an address that this machine has lost may come back."""
+        """Runs while an address that this machine has lost may still come back."""
         self._behind = False
         """Whether notifications were lost or not handled; the next upkeep then reads everything
         again.
@@ -100,7 +100,8 @@ class InterfaceMonitor:
         self._know_addresses(spec.instances)
         routes = chain(spec.static_routes, *(config.routes for config in spec.instances))
         self._listen(frozenset({PROTOCOL, *(route.protocol for route in routes)}))
-        # An interface that is up at the start did not just come up: its first failure is no flap.
+        # Read the links before watching them. Otherwise an interface that is up at the start would
+        # seem to have just come up, and its first failure would count as a flap.
         self._fill()
         self._links.watch(_interfaces(spec), dict(spec.link_delays))
         if self._vmacs.prepare(spec, left=self.vips.left_devices if first else ()):
@@ -119,7 +120,7 @@ class InterfaceMonitor:
             else config
             for config in self._spec.instances
         )
-        with contextlib.suppress(OSError):  # also reported for ``router.json``
+        with contextlib.suppress(OSError):  # a full disk is reported for ``router.json``
             self._saved.save(configs)
 
     def _save_checksums(self) -> None:
@@ -139,12 +140,12 @@ class InterfaceMonitor:
 
     @property
     def problems(self) -> Iterator[ProblemEvent]:
-        """The events of all that the kernel refuses."""
+        """The events for everything that the kernel currently refuses."""
         return chain(self.vips.problems, self._vmacs.problems)
 
     @property
     def left_behind(self) -> bool:
-        """Whether an earlier router did not stop in order; valid before :meth:`prepare`."""
+        """Whether an earlier router did not stop cleanly; valid before :meth:`prepare`."""
         return self.vips.left_behind
 
     def drop_leftovers(self) -> None:
@@ -242,9 +243,10 @@ class InterfaceMonitor:
                 self.vips.check_routes_soon()
 
     def _may_return(self, news: Sequence[News]) -> bool:
-        """Return whether *news* are about an address of this machine that may come back."""
+        """Return whether to delay the survey, because a lost local address may come back."""
         for item in news:
-            # News of a working link can wait, too. The kernel sends some up to a second late.
+            # Only a failed link or an overrun is urgent. News of a working link can wait, and the
+            # kernel sends some of it up to a second late.
             if isinstance(item, Overrun) or (
                 isinstance(item, LinkNews) and (item.gone or not item.link.running)
             ):
@@ -387,7 +389,7 @@ class InterfaceMonitor:
             return
         wanted = self._faults_of(runtime.config)
         if runtime.wire in self._driver.advert_sockets.failures:
-            # Without sockets it would receive no adverts, and become master.
+            # Without sockets the instance would receive no adverts, and wrongly become master.
             wanted.add(Fault(FaultKind.NO_SOCKET, runtime.device))
         present = {
             fault for fault in self._driver.core.instances[key].faults if fault.kind in _MONITORED

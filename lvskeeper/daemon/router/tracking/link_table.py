@@ -52,7 +52,7 @@ class LinkTable:
     def watch(self, names: Iterable[str], holds: Mapping[str, float]) -> None:
         """Track the interfaces *names*.
 
-        An interface in *holds* must be up for so many seconds before it counts as up.
+        An interface in *holds* must be up for the given number of seconds before it counts as up.
         """
         wanted = set(names)
         before, self._holds = self._holds, holds
@@ -156,7 +156,7 @@ class LinkTable:
         return (address, prefix) in self._addresses.get(index, {})
 
     def has_secondaries(self, device: str) -> bool:
-        """Return whether *device* has IPv4 addresses that the kernel removes with another one."""
+        """Return whether *device* has secondary IPv4 addresses, which go with their primary."""
         return any(
             len(present.address) == 4 and present.flags & IFA_F_SECONDARY
             for present in self._addresses.get(self._by_name.get(device, 0), {}).values()

@@ -1,6 +1,7 @@
 """``track_virtual_server``: exchange with the peers what each director can serve.
 
-The IPVS process says what this one can serve, and :mod:`lvskeeper.core.health.comparison` decides.
+The IPVS process reports what this director can serve, and :mod:`lvskeeper.core.health.comparison`
+decides which director is better.
 """
 
 import asyncio
@@ -74,7 +75,7 @@ class ServiceTracking:
 
     @property
     def decisions(self) -> dict[TrackId, str]:
-        """Why each tracked virtual server counts or does not."""
+        """Why each tracked virtual server does or does not count against its instance."""
         return {
             track: tracker.decisions[track.name].value
             for tracker in self._trackers.values()
@@ -85,7 +86,8 @@ class ServiceTracking:
     def on_states(self, states: Mapping[str, Evidence]) -> None:
         """Handle what the IPVS process can serve; report at once what peers wait for."""
         before = self._own
-        # A new IPVS process, or new checks after a reload, have no results at first.
+        # Keep the old evidence while the new one agrees but has no check result, as after a restart
+        # of the IPVS process or a reload.
         self._own = {
             name: old
             if new.checked is None and (old := before.get(name, new)).served is new.served
@@ -108,7 +110,7 @@ class ServiceTracking:
             if report is not None and report.sender != self._sender:
                 now = self._loop.time()
                 tracker.comparison.on_report(report.sender, _evidence(report, tracker, now), now)
-                # The driver is in the middle of its packets.
+                # Decide later, because the driver is still processing its packets.
                 self._loop.call_soon(self._decide)
 
     def report(self) -> None:
@@ -120,7 +122,7 @@ class ServiceTracking:
             self._send(key, (_entry(name, evidence, now) for name, evidence in own.items()))
 
     def close(self) -> None:
-        """Report that this director takes nothing over any more."""
+        """Report to the peers that this director will no longer take over."""
         for key in self._trackers:
             self._send(key, ())
         self._trackers = {}
