@@ -32,11 +32,11 @@ class ConfigApplier:
         self._emit = emit
         self._generation = 0
         self._idle_spec = NOTHING
-        """The IPVS process's specification, if that leaves it nothing to do."""
+        """The spec of the IPVS process if that spec leaves it idle; otherwise ``NOTHING``."""
         self._sync: SyncRole | None = None
 
     def forward_sync(self, news: SyncRole) -> None:
-        """Send the state of the sync instance to the IPVS process, and to each later director."""
+        """Send the state of the sync instance to the IPVS process, and to its successors."""
         self._sync = news
         self._role_manager.send(self._role_manager.director, news)
 
@@ -57,13 +57,13 @@ class ConfigApplier:
         for slot in self._role_manager.slots.values():
             before, spec = slot.spec, wanted[slot.name]
             if before == NOTHING and slot is self._role_manager.director:
-                before = self._idle_spec  # it had ended, because it had nothing to do
+                before = self._idle_spec  # the process had exited because it was idle
             if spec == NOTHING:
                 continue
             answer = await self._send_spec(slot, spec, reload=reload)
             if isinstance(answer, Failed):
                 if not answer.intact:
-                    slot.spec = before  # a new process undoes what this one has done
+                    slot.spec = before  # its successor undoes the partial change
                 await self._undo(done)
                 return answer
             done.append((slot, before))
@@ -80,11 +80,11 @@ class ConfigApplier:
     async def _undo(self, done: Sequence[tuple[RoleSlot, msgspec.Raw]]) -> None:
         """Give the roles in *done* their old configurations back."""
         for slot, old in reversed(done):
-            slot.spec = old  # a new process needs it if this one fails to apply it
+            slot.spec = old  # for a successor, in case the undo fails
             if old != NOTHING:
                 await self._send_spec(slot, old)
             elif slot is not self._role_manager.director:
-                await self._stop_role(slot)  # an IPVS process leaves its entries to the next start
+                await self._stop_role(slot)  # the IPVS process keeps its entries for the next start
 
     async def _send_spec(
         self, slot: RoleSlot, spec: msgspec.Raw, *, reload: bool = False

@@ -1,6 +1,6 @@
 """Removes from the kernel what a dead daemon left behind, as its state files list it.
 
-It starts the usual roles and sends them a stop before any configuration. So they remove the same
+It starts the usual roles and sends them a stop before any configuration, so they remove the same
 things as when a running daemon stops.
 """
 

@@ -1,7 +1,7 @@
 """Loads the configuration file in a child process of the supervisor.
 
-The process of a reload stays for a while, because the next reload then costs a fraction: it imports
-nothing, and reads only changed virtual servers again.
+After a reload the process stays for a while, which makes the next reload much faster: it imports
+nothing, and reads only the changed virtual servers again.
 """
 
 import asyncio
@@ -71,17 +71,17 @@ class ConfigLoader:
         self._waiting: _LoaderProcess | None = None
         """The process of the last reload, if it is still there."""
         self._timer: asyncio.Task[None] | None = None
-        """Ends it."""
+        """The task that ends the waiting process after IDLE_TIMEOUT."""
 
     async def load(
         self, running: Namespaces | None = None, *, servers: int = 0, allow_empty: bool = False
     ) -> Loaded:
         """Load the file and return the result.
 
-        For a reload, *running* are the namespaces of this daemon: the file must also fit the
-        machine. If *servers* virtual servers are in force, it must have one, unless *allow_empty*.
-        If the process dies, hangs or cannot be started, the result is an error, as for an
-        invalid file.
+        For a reload, *running* are the namespaces of this daemon, and the file must also fit the
+        machine. *servers* is the number of virtual servers in force; if there are any, the file
+        must have at least one, unless *allow_empty*. If the process dies, hangs or cannot be
+        started, the result is an error, as for an invalid file.
         """
         try:
             async with asyncio.timeout(LOAD_TIMEOUT):
@@ -94,7 +94,8 @@ class ConfigLoader:
             loaded = await self._load_in(process, request, stay=True)
             if isinstance(loaded, Loaded):
                 return loaded
-            # It may have died long ago, for example because the machine had no memory left.
+            # The waiting process may have died long ago, for example from lack of memory, so retry
+            # with a new one.
         try:
             process = await _LoaderProcess.start(self._main(running))
         except OSError as error:

@@ -1,8 +1,8 @@
 """The supervisor's side of the control socket: runs the control process and answers its requests.
 
-The control socket opens after the first configuration is applied. Its process starts with the first
-client, because many daemons never have one, and again whenever it ends or is stuck. No other
-process depends on it.
+The control socket opens after the first configuration is applied. The control process starts when
+the first client connects, because many daemons never have one. It is restarted whenever it exits or
+is stuck. No other process depends on it.
 """
 
 import asyncio
@@ -46,7 +46,10 @@ if TYPE_CHECKING:
     import socket
 
 MISSED_BEATS: Final = 6
-"""Then the process is stuck. It has a low priority, and a large answer takes it seconds."""
+"""Missed heartbeats after which the process counts as stuck.
+
+The limit is generous because the process has a low priority, and a large answer takes it seconds.
+"""
 END_TIMEOUT: Final = 2.0
 """Seconds. How long the process may take to exit after its channel was closed."""
 
@@ -62,7 +65,7 @@ class ControlProcess:
         answer: Callable[[Request], Awaitable[Response]],
         web: str = "",
     ) -> None:
-        """Prepare it; *answer* must answer every request within a limited time.
+        """*answer* must answer every request within a limited time.
 
         *web* is the address of the status page, or empty. Raises :class:`OperatorError` if that
         address cannot be opened.
@@ -75,21 +78,22 @@ class ControlProcess:
         self._listener: socket.socket | None = None
         """The control socket, until the first process has it."""
         self._needed = asyncio.Event()
-        """The first process must start."""
+        """Set when the first control process must start."""
         self._channel: Channel | None = None
         self._missed_beats = 0.0
         self.orders_at: float | None = None
-        """As in the last :class:`OrdersCompared`."""
+        """Monotonic time of the last comparison of orders with the other nodes."""
         self._running: asyncio.Task[None] | None = None
 
     async def apply_access_rules(self, serve: AccessRules, tasks: asyncio.TaskGroup) -> None:
         """Apply the access rules *serve*; open the control socket at the first call."""
         changed, self._serve = serve != self._serve, serve
         if serve != AccessRules() or self._web is not None:
-            # Only the process can look up groups, talk to other nodes, and take samples.
+            # Start the process now: only it can look up groups, talk to other nodes, and take
+            # samples.
             self._needed.set()
         if self._running is None:
-            with contextlib.suppress(OSError):  # the process tries it again, and reports it
+            with contextlib.suppress(OSError):  # the process retries, and reports a failure
                 self._listener = listen(self._run_dir / SOCKET_NAME)
                 keep_private(self._listener)
             self._running = tasks.create_task(self._run(tasks))
@@ -98,7 +102,7 @@ class ControlProcess:
                 await self._channel.send(serve)
 
     async def close(self) -> None:
-        """Close the socket."""
+        """End the control process, and close the socket."""
         if self._running is not None:
             self._running.cancel()
             await asyncio.wait({self._running})
@@ -181,12 +185,14 @@ class ControlProcess:
         return status
 
     async def _kill_when_stuck(self, child: ForkedChild) -> None:
-        # It counts pauses, not time: a stall of the supervisor is no fault of the process.
+        # Count sleeps instead of elapsed time, so that a stall of the supervisor is not blamed on
+        # the process.
         self._missed_beats = 0
         while self._missed_beats < MISSED_BEATS:
             before = _cpu_seconds(child.pid)
             await asyncio.sleep(BEAT_INTERVAL)
-            # On a busy machine it gets little time, and a successor would get no more.
+            # If the process ran at all, count only its CPU time: on a busy machine it gets little,
+            # and a successor would get no more.
             self._missed_beats += (_cpu_seconds(child.pid) - before) / BEAT_INTERVAL or 1
         self._emit(events.RoleStuck("control", format_duration(MISSED_BEATS * BEAT_INTERVAL)))
         os.kill(child.pid, signal.SIGKILL)

@@ -29,7 +29,7 @@ class EventHistory:
     """The latest events, and the readers that wait for the next one."""
 
     def __init__(self, state_dir: Path | None = None) -> None:
-        """Make it; *state_dir* keeps the events over a reboot."""
+        """*state_dir* keeps the events across a reboot."""
         self._store = EventWriter(state_dir) if state_dir else None
         self.ring: Final = EventRing()
         self.on_entry: Callable[[Entry], None] = lambda _entry: None

@@ -1,6 +1,6 @@
-"""Stores events in the state directory, each burst in a short process of its own.
+"""Stores events in the state directory, with a short-lived child process for each burst.
 
-So a slow disk delays nothing, and no process holds memory while nothing happens.
+This way a slow disk delays nothing, and no process uses memory while there are no events.
 """
 
 import asyncio
@@ -18,12 +18,12 @@ from lvskeeper.observe.logs.event_store import store_events
 BATCH_INTERVAL: Final = 0.25
 """Seconds between two batches."""
 STAY: Final = 4
-"""Pauses without events until the process ends. A fork costs more than many batches."""
+"""Batch intervals without events before the process exits; a fork costs more than many batches."""
 READ_SIZE: Final = 1 << 20
 MAX_WAITING: Final = 4 << 20
-"""Bytes that wait for a slow disk. Further events are only in the log."""
+"""Most bytes that wait for a slow disk. Further events appear only in the log."""
 STOP_TIMEOUT: Final = 2.0
-"""Seconds for the last events at a stop."""
+"""Seconds allowed for writing the last events at a stop."""
 
 
 @final
@@ -44,7 +44,7 @@ class EventWriter:
                 self._writing = asyncio.create_task(self._write_all())
 
     async def close(self) -> None:
-        """Store what waits, and nothing after it."""
+        """Store the queued events, and accept no more."""
         self._closing.set()
         if self._writing is not None:
             with contextlib.suppress(TimeoutError):
@@ -54,7 +54,7 @@ class EventWriter:
         while self._waiting:
             try:
                 await self._write_burst()
-            except OSError:  # no further process is allowed now
+            except OSError:  # the fork failed
                 if self._closing.is_set():
                     return
             if self._waiting:
@@ -63,7 +63,7 @@ class EventWriter:
     async def _write_burst(self) -> None:
         child = fork_child("events", self._store)
         try:
-            with contextlib.suppress(ConnectionError), child.sock:  # it may be killed
+            with contextlib.suppress(ConnectionError), child.sock:  # the child may be killed
                 await self._feed(child.sock)
             await wait_for_exit(child.pid)
         except asyncio.CancelledError:
@@ -87,7 +87,8 @@ class EventWriter:
             await asyncio.wait_for(self._closing.wait(), BATCH_INTERVAL)
 
     def _store(self, channel: socket.socket) -> int:
-        # A disk that hangs must not keep the lock of the runtime directory from the next daemon.
+        # Close inherited descriptors, so that a process stuck on the disk does not hold the runtime
+        # directory's lock and block the next daemon.
         os.dup2(channel.fileno(), 0)
         os.closerange(3, os.sysconf("SC_OPEN_MAX"))
         rest = b""

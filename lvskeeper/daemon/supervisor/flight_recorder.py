@@ -56,7 +56,7 @@ class _Recording(msgspec.Struct, frozen=True):
 
 @final
 class FlightRecorder:
-    """Gets the records of the roles from *collect* (director, then router) and writes them."""
+    """Writes the records that *collect* returns for the IPVS process and the router."""
 
     def __init__(
         self,
@@ -133,7 +133,7 @@ class FlightRecorder:
         return path
 
     def share(self, path: Path) -> None:
-        """Let the group of the control socket read the recording *path*: it may request one."""
+        """Let the control socket's group, which may request recordings, read *path*."""
         with contextlib.suppress(OSError):
             group = (self._folder.parent / SOCKET_NAME).stat().st_gid
             with held(self._folder) as folder, held(folder / path.name) as file:
@@ -144,7 +144,7 @@ class FlightRecorder:
         make_folder(self._folder, 0o750)
         with held(self._folder) as folder:
             write_whole(folder / path.name, body, mode=0o640)
-            # Keep the new file even if the clock was set back, so that older ones have later names.
+            # Never delete the new file: if the clock was set back, older files have later names.
             others = sorted(old for old in folder.glob("*.json.gz") if old.name != path.name)
             for old in others[: 1 - MAX_FILES]:
                 old.unlink(missing_ok=True)

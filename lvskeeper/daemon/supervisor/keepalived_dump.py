@@ -150,7 +150,7 @@ def _data(
         "smtp_alert": config.notifies.mail,
         "notify_deleted": config.notifies.deleted is not None,
     }
-    # Whole numbers without a decimal point, because exporters expect integers
+    # Write whole numbers without a decimal point, because exporters expect integers.
     found = {key: _whole(value) for key, value in found.items()}
     return found | _scripts(config) | _lists(config, view, scripts) | {
         "auth_type": int(config.rules.auth.kind)
@@ -249,7 +249,8 @@ class KeepalivedDumper:
             text = nothing  # keepalived's dump without VRRP is empty too
         try:
             write_whole(self._path, text.encode(), mode=self._mode)
-            # Readers wait for inotify's IN_CLOSE_WRITE of this name, which a rename does not cause.
+            # Reopen and close the file: readers wait for inotify's IN_CLOSE_WRITE on this name,
+            # which a rename does not cause.
             os.close(os.open(self._path, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK))
         except OSError as error:
             self._emit(events.DumpFailed(name, f"{self._path.parent}: {error.strerror}"))

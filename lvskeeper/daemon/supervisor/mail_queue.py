@@ -248,7 +248,7 @@ class MailQueue:
         self._on_result(ok, detail)
 
     async def _deliver(self, mail: _Mail) -> tuple[int, str, _Mail]:
-        """Try several times; return the status, the reason, and *mail* for the other recipients."""
+        """Try several times; return the status, the reason, and *mail* for recipients left."""
         lost: list[str] = []
         attempts = 1
         outcome = await self._try(mail)

@@ -33,7 +33,7 @@ class OverloadWatch:
         self._tasks: list[asyncio.Task[None]] = []
 
     async def apply(self, loaded: Loaded | None, tasks: asyncio.TaskGroup) -> None:
-        """Watch for the packets of *loaded* from now on; ``None`` ends it."""
+        """Protect the peer traffic of *loaded* from now on; ``None`` stops watching."""
         wanted: dict[str | None, tuple[OwnPackets, ...]] = {}
         if loaded is not None:
             wanted[None] = loaded.own_packets
@@ -64,7 +64,7 @@ class OverloadWatch:
             failure = await self._run(packets, tables, of_ipvs=namespace is not None)
             if not failure:
                 self._emit(events.KernelTablesHaveRoom(format_duration(time.monotonic() - began)))
-                tables = FullTables()  # this one has missed the overflows of that time
+                tables = FullTables()  # the old one missed the overflows in between
                 reported = ""
                 continue
             if failure != reported:

@@ -75,7 +75,7 @@ class ReloadReporter:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(POLL_INTERVAL):
                     await self._hurry.wait()
-        # Long lists are cut, so losses come first, and then what has another trouble.
+        # Long lists are truncated, so put losses first, then changes with another problem.
         changes = sorted(
             _changes(before, after, now - began),
             key=lambda change: (not change.lost, not change.why),

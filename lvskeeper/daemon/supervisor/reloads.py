@@ -1,8 +1,8 @@
 """The queue of reloads, and the rollback of reloads that no operator confirms in time.
 
-A reload with a time limit for its confirmation keeps the configuration that ran before. All later
-reloads need the same confirmation: when the time is over, the last confirmed configuration comes
-back. A rollback does not change the file, so the next start reads the file as it is.
+A reload that needs a confirmation saves the configuration that ran before it. Later reloads are
+covered by the same pending confirmation: when the time is up, the last confirmed configuration is
+restored. A rollback does not change the file, so the next start reads the file as it is.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ MAX_WAITING: Final = 16
 
 APPLIED: Final = "applied and verified"
 APPLIED_IN_PART: Final = "applied in part"
-"""The kernel refused a part."""
+"""The result if the kernel refused a part of the configuration."""
 STOPPING: Final = "the daemon is about to stop"
 
 MAX_CONFIRM_TIMEOUT: Final = 86_400.0
@@ -73,7 +73,7 @@ class Reloads:
     """The reloads that wait, and the configurations that run and that are confirmed."""
 
     def __init__(self, wake: Callable[[], None]) -> None:
-        """Make an empty queue; *wake* is called when :meth:`take` has something to return."""
+        """*wake* is called when :meth:`take` has something to return."""
         self._wake = wake
         self._waiting: deque[ReloadOrder] = deque()
         self._running: Loaded | None = None
@@ -81,7 +81,7 @@ class Reloads:
         """What a rollback restores; ``None`` if no reload waits for its confirmation."""
         self._timer: asyncio.TimerHandle | None = None
         self._rolling = False
-        """The time to confirm is over, and the rollback has begun."""
+        """Whether the time to confirm is up and the rollback has begun."""
 
     @property
     def deadline(self) -> float | None:
@@ -99,7 +99,7 @@ class Reloads:
         return self._confirmed
 
     def request(self) -> None:
-        """Request a reload without waiting for its result, unless one like it is queued already."""
+        """Request a reload without waiting for it, unless a plain reload is already queued."""
         if not any(order.confirm is None and not order.rollback for order in self._waiting):
             self._put(ReloadOrder())
 

@@ -76,7 +76,7 @@ class _Snapshot(msgspec.Struct, frozen=True):
 
 @final
 class _Node(msgspec.Struct, frozen=True):
-    """A :class:`~lvskeeper.observe.views.nodes.NodeView` with the JSON of the director."""
+    """A :class:`~lvskeeper.observe.views.nodes.NodeView` with the IPVS process's JSON."""
 
     version: str
     configuration: str
@@ -241,7 +241,7 @@ class RequestHandler:
         return Response(number, msgspec.Raw(msgspec.json.encode(view)))
 
     async def _flight_parts(self) -> tuple[Response | RequestError, Response | RequestError]:
-        """Return the records of director and router, each or the reason why it is missing."""
+        """Return the record of the IPVS process and of the router, or why one is missing."""
         director, router = await asyncio.gather(
             self.query_role(self._role_manager.director, GetRecording()),
             self.query_role(self._role_manager.router, GetRecording()),

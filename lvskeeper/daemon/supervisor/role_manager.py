@@ -39,9 +39,9 @@ MAX_DEATHS: Final = 100
 """Deaths of a role that are remembered."""
 
 CRASH_LOOP: Final = (3, 120.0)
-"""So many deaths within so many seconds are a loop of crashes."""
+"""A crash loop is this number of deaths within this number of seconds."""
 CRASH_LOOP_END_DELAY: Final = 10.0
-"""Seconds that a process must live to end such a loop."""
+"""Seconds that a process must live to end a crash loop."""
 
 STOP_TIMEOUT: Final = 20.0
 """Seconds. How long a role may take to remove lvskeeper's entries from the kernel."""
@@ -68,7 +68,7 @@ class RoleSlot(Struct):
     """Held while the process is being started."""
 
     def keeps_dying(self, now: float) -> bool:
-        """Return whether its processes die before they get their work done."""
+        """Return whether the role is in a crash loop."""
         count, span = CRASH_LOOP
         often = len(self.deaths) >= count and now - self.deaths[-count] < span
         return often and (self.role is None or now - self.role.born < CRASH_LOOP_END_DELAY)
@@ -85,7 +85,7 @@ class RoleManager:
         on_news: Callable[[RoleSlot, News], None],
         on_death: Callable[[], None],
     ) -> None:
-        """Make it; *mains* has each role's main function, which gets an end of a channel."""
+        """*mains* has each role's main function, which gets one end of a channel."""
         self.slots: Final = {name: RoleSlot(name, mains[name]) for name in RoleName}
         self.director: Final = self.slots[RoleName.DIRECTOR]
         self.router: Final = self.slots[RoleName.ROUTER]
@@ -125,7 +125,7 @@ class RoleManager:
     async def stop(self, slot: RoleSlot, *, remove: bool) -> Stopped:
         """Stop the role of *slot* for good; with *remove* it takes its entries out of the kernel.
 
-        If it is dead or stuck, a new process does that.
+        If its process is dead or stuck, a new process removes the entries.
         """
         spec, slot.spec = slot.spec, NOTHING
         has_entries = spec != NOTHING and (remove or slot is self.router)
@@ -135,7 +135,7 @@ class RoleManager:
         for _ in range(2 if has_entries else 1):
             try:
                 return await self._stop_once(slot, spec, remove=remove)
-            except OSError as error:  # also its end, and the time limit
+            except OSError as error:  # includes ConnectionError and TimeoutError
                 reason = f"the {role_title(slot.name)} did not stop: {str(error) or 'no answer'}"
         return Stopped(kept=False, left=(reason,))
 
@@ -143,10 +143,10 @@ class RoleManager:
         role = await self.ensure_running(slot)
         try:
             if slot is self.director and remove and spec != NOTHING and not role.configured:
-                # Only the configuration says whether to keep the entries, and state files may lack
-                # some of them.
+                # Send a new process the configuration first: only that says whether to keep the
+                # entries, and the state files may lack some of them.
                 await role.command(Apply(0, spec), STOP_TIMEOUT)
-            slot.role = None  # any earlier, and a cancelled reload would lose a running process
+            slot.role = None  # after the wait, or a cancelled reload would lose the process
             answer = await role.command(Stop(remove), STOP_TIMEOUT)
         except OSError:
             slot.role = None
@@ -157,7 +157,8 @@ class RoleManager:
 
     async def _spawn(self, slot: RoleSlot) -> RoleProcess:
         if slot is not self.director:
-            # All processes of the role share these modules, so that a new one starts at once.
+            # Import the role before the fork, so that its processes share the modules and a new one
+            # starts at once.
             importlib.import_module(f"lvskeeper.daemon.{slot.name}.role")
         child = fork_child(slot.name, slot.main)
         try:
@@ -189,8 +190,8 @@ class RoleManager:
             slot.deaths.append(time.monotonic())
             self._on_death()
             if slot is not self.director and slot.spec != NOTHING:
-                # The supervisor may be busy for minutes, but the old addresses must go now, and
-                # the BFD sessions must come back.
+                # Restart the role here: the main loop may be busy for minutes, but the dead
+                # router's addresses must be removed and the BFD sessions restored now.
                 await asyncio.sleep(slot.pause)
                 if not self.leaving and slot.died:
                     with contextlib.suppress(OSError):  # restart_role() tries again and reports it

@@ -146,7 +146,8 @@ class RoleProcess:
             began = time.monotonic()
             await asyncio.wait({listening}, timeout=POLL_INTERVAL)
             now = time.monotonic()
-            # While the supervisor itself was stalled, it could not receive heartbeats.
+            # Do not count time in which the supervisor itself was stalled and could not receive
+            # heartbeats.
             self._last_sign = min(now, self._last_sign + max(0.0, now - began - POLL_INTERVAL))
             silent = now - self._last_sign
             if not listening.done() and not stuck and silent > self._heartbeat_timeout:

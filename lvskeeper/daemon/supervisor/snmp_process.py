@@ -27,12 +27,12 @@ END_TIMEOUT: Final = 2.0
 
 @final
 class SnmpProcess:
-    """Keeps the process running until it is closed. Nothing else ever waits for it."""
+    """Keeps the SNMP process running until :meth:`close`. Nothing else ever waits for it."""
 
     def __init__(
         self, run_dir: Path, roles: RoleManager, handler: RequestHandler, emit: Emit, after: int
     ) -> None:
-        """Prepare it; the events with numbers above *after* become traps."""
+        """Events with numbers above *after* become traps."""
         self._run_dir = run_dir
         self._roles = roles
         self._handler = handler
@@ -43,7 +43,7 @@ class SnmpProcess:
         self._running: asyncio.Task[None] | None = None
 
     def apply(self, loaded: Loaded, tasks: asyncio.TaskGroup) -> None:
-        """Serve the configuration *loaded*, which the roles have."""
+        """Serve the configuration *loaded*, which the roles have applied."""
         self._specs = Specs(loaded.snmp, loaded.spec, loaded.router)
         if self._running is None:
             self._running = tasks.create_task(self._run())
@@ -51,7 +51,7 @@ class SnmpProcess:
             tasks.create_task(self._send(self._channel, self._specs))
 
     async def close(self) -> None:
-        """End the process, after it has got the last events."""
+        """End the process after sending it the last events."""
         if self._running is not None:
             self._running.cancel()
             await asyncio.wait({self._running})

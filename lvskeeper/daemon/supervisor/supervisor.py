@@ -126,7 +126,7 @@ class Supervisor:
         emit: Emit,
         report: TextIO,
     ) -> None:
-        """Make it; *mains* has each role's main function, which gets an end of a channel."""
+        """*mains* has each role's main function, which gets one end of a channel."""
         self._settings = settings
         self._event_history = EventHistory(settings.state_dir)
         emit = self._event_history.tee("supervisor", emit)
@@ -136,7 +136,7 @@ class Supervisor:
         self._snmp: SnmpProcess | None = None
         self._overload_watch = OverloadWatch(emit)
         self._claim: socket.socket | None = None
-        """Holds the daemon's number."""
+        """The socket that reserves the daemon's number."""
         self._stop_reason = ""
         self._hurry = asyncio.Event()
         """Set by the second request to stop."""
@@ -202,7 +202,7 @@ class Supervisor:
             if self._claim is not None:
                 self._claim.close()
             lock.close()
-            remove_pid_file(self._settings.pid_file)  # last: callers then start the next daemon
+            remove_pid_file(self._settings.pid_file)  # last, as callers then start the next daemon
 
     def _catch_signals(self) -> None:
         loop = asyncio.get_running_loop()
@@ -262,7 +262,8 @@ class Supervisor:
         """Load and apply the first configuration; return the exit status."""
         # The IPVS process imports its modules while the file is being loaded.
         await self._role_manager.ensure_running(self._role_manager.director)
-        # Devices may appear late during boot: services that need them wait, the others start.
+        # Load without checking the host, because devices may appear late during boot: services that
+        # need them wait, the others start.
         loaded = await self._loader.load()
         if loaded.errors:
             self._show(loaded)
@@ -359,7 +360,8 @@ class Supervisor:
     async def _serve(self) -> None:
         """Restart roles and apply reloads until a stop is requested."""
         while not self._stop_reason:
-            # The router first: until it runs, this machine and its peer may both have the VIPs.
+            # Restart the router first: until it runs, this machine and its peer may both have the
+            # VIPs.
             dead = next(
                 (slot for slot in reversed(self._role_manager.slots.values()) if slot.died), None
             )
@@ -435,7 +437,7 @@ class Supervisor:
     async def _complete_reload(
         self, order: ReloadOrder, before: State, began: float, view: ReloadView
     ) -> None:
-        """Add to *view* what has changed since the state *before*, and settle *order* with it."""
+        """Add to *view* what has changed since the state *before*, and complete *order*."""
         try:
             view = await self._reporter.report(before, began, view)
         finally:
@@ -451,7 +453,8 @@ class Supervisor:
             return
         rules = running.control
         if self._settings.dry_run:
-            # The other nodes must see the daemon that serves.
+            # A dry run stays out of the cluster, so that the other nodes talk to the daemon that
+            # serves.
             rules = msgspec.structs.replace(rules, cluster=None)
         await self._control_process.apply_access_rules(rules, self._tasks)
 
@@ -530,7 +533,7 @@ class Supervisor:
         return take_keep_mark(self._settings.run_dir) or self._settings.keep_services
 
     async def _withdraw(self) -> None:
-        """Withdraw announced addresses, and serve on until the routers have noticed."""
+        """Withdraw announced addresses, and keep serving until the routers have noticed."""
         delay = self._reloads.running.stop_delay if self._reloads.running else 0.0
         if not delay or self._settings.dry_run:
             return
@@ -554,7 +557,8 @@ class Supervisor:
         kept = False
         for slot in reversed(self._role_manager.slots.values()):
             if slot is self._role_manager.router and remove and self._settings.keep_vips:
-                # Its addresses stay, and its peers get no advert, as with keepalived
+                # Kill the router, so that its addresses stay and its peers get no advert, as with
+                # keepalived.
                 self._role_manager.discard(slot)
                 continue
             stays = slot is self._role_manager.director and keep_services

@@ -21,13 +21,14 @@ from lvskeeper.observe.status.text_table import format_summary
 
 ROUND_SHARE: Final = 0.5
 """Share of ``WatchdogSec`` that a role may need for a round. If it needs more, the watchdog gets no
-sign of life. The rest of the time must suffice to kill a stuck role and to start a new one."""
+ping. The rest of the time must suffice to kill a stuck role and to start a new one.
+"""
 
 RETRY_DELAY: Final = 1.0
 """Seconds until the next attempt when systemd's socket is gone."""
 
 PING_SHARE: Final = 0.25
-"""Share of ``WatchdogSec`` between two signs of life."""
+"""Share of ``WatchdogSec`` between two watchdog pings."""
 
 
 @final
@@ -69,7 +70,7 @@ class SystemdNotifier:
         self._send("STOPPING=1", f"STATUS=stopping: {reason}")
 
     def alive(self) -> None:
-        """Send the watchdog a sign of life."""
+        """Ping the watchdog."""
         self._send("WATCHDOG=1")
 
     def close(self) -> None:
@@ -105,9 +106,9 @@ class SystemdNotifier:
 class ProgressWatch(Struct):
     """Checks whether the roles make progress, by the rounds that their heartbeats count.
 
-    A heartbeat alone only shows that the event loop runs. A round of the IPVS process is a finished
-    comparison with the kernel's tables; one of the router is a new attempt at what has failed so
-    far.
+    A heartbeat alone only shows that the event loop runs. For the IPVS process, a round is a
+    finished comparison with the kernel's tables. For the router, it is a retry of whatever has
+    failed so far.
     """
 
     rounds: dict[str, int] = field(default_factory=dict)
