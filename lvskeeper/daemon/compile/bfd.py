@@ -11,8 +11,10 @@ from lvskeeper.daemon.specs.bfd import BfdSpec
 from lvskeeper.daemon.specs.common import ProcessClass
 
 REAL_TIME: Final = 50
-"""``SCHED_RR`` priority for fast fail-over: in the normal class, and behind other real-time
-processes, a busy machine delays packets for longer than a session lasts without one.
+"""``SCHED_RR`` priority for fast fail-over.
+
+In the normal class, or behind other real-time processes, a busy machine delays packets beyond a
+session's detection time.
 """
 
 

@@ -79,7 +79,7 @@ def compile_check(
 ) -> health.CheckSpec:
     """Return the spec of *check* for the real server *real*, which serves *members*.
 
-    If that has no address, nor has a check that goes to the server itself.
+    If *real* has no address, a check that goes to the server itself gets none either.
     """
     # A group may have several ports. A real server without a port is checked at the first of them.
     given = real.settings
@@ -134,7 +134,11 @@ def compile_check(
 
 
 def _sends_header(check: AnyCheck, *, at_own_port: bool) -> bool | None:
-    """Return ``CheckSpec.proxy_header``; *at_own_port*: it asks a server that gets headers."""
+    """Return ``CheckSpec.proxy_header``.
+
+    *at_own_port* is whether the check probes the real server's own port, and that server expects
+    the header.
+    """
     if isinstance(check, TcpCheck | Http | SmtpCheck) and check.proxy_protocol is not None:
         return check.proxy_protocol
     elsewhere = isinstance(check, Connected) and (check.connect_ip or check.connect_port)
@@ -144,9 +148,9 @@ def _sends_header(check: AnyCheck, *, at_own_port: bool) -> bool | None:
 def _way(
     server: VirtualServer, real: RealServer, members: tuple[GroupMember, ...], check: AnyCheck
 ) -> health.ForwardingPath | None:
-    """Return the way of clients to *real*, without the virtual address.
+    """Return the forwarding path of clients to *real*, without the virtual address.
 
-    ``None`` if they use the server's own address, or if *check* goes elsewhere.
+    Returns ``None`` if their packets go to the server's own address, or if *check* goes elsewhere.
     """
     kind = real.settings.lvs_method or server.lb_kind
     if not takes_clients_way(check, {member.port for member in members}):
@@ -159,7 +163,7 @@ def _way(
 
 
 def _has_plain_header(kind: Forwarding) -> bool:
-    """Return whether a tunnel is without a checksum of its own, which checks cannot make."""
+    """Return whether a tunnel has no checksum of its own; checks cannot compute one."""
     return kind.type == "ipip" or kind.csum == "nocsum"
 
 
@@ -236,7 +240,7 @@ def _add_other(
         case _:
             weight = first(real.settings.weight, default=server.weight)
             agent = health.Agent(bytes.fromhex(check.send), weight)
-            # `down` is an order, which needs no second attempt
+            # An agent's `down` is explicit, so by default it is not retried.
             return replace(spec, agent=agent, retry=first(check.retry, default=0))
 
 

@@ -8,7 +8,7 @@ from lvskeeper.units import format_address
 def compile_cluster(config: Config, own: str) -> ClusterSpec | None:
     """Return the cluster in which this machine is the node *own*.
 
-    Returns ``None`` if its nodes do not ask one another.
+    Returns ``None`` if there is no cluster, or its nodes do not query each other.
     """
     given = config.cluster
     if given is None or not given.token_file:

@@ -78,7 +78,7 @@ FORWARD: Final = {
 }
 MAX_SYNC_ID: Final = 255
 ANNOUNCE_DEVICE: Final = "lo"
-"""Every kernel has it, but not the module for dummy interfaces, and it never goes down."""
+"""The loopback, because it never goes down and every kernel has it, unlike the dummy module."""
 _TUNNEL: Final = {"ipip": TunnelType.IPIP, "gue": TunnelType.GUE, "gre": TunnelType.GRE}
 _CHECKSUM: Final = {"nocsum": 0, "csum": 1, "remcsum": 2}
 """``TUNNEL_ENCAP_FLAG_*`` of the kernel."""
@@ -92,7 +92,7 @@ class LastCompilation(Struct):
     specs: dict[tuple[int, int], tuple[VirtualServer, VirtualServerSpec, Addresses]] = field(
         default_factory=dict
     )
-    """By the identity of the virtual server, and its place in its group."""
+    """The compiled specs, by the ``id`` of the virtual server and its position in its group."""
     context: object = None
     """What these specs depend on besides the virtual server."""
 
@@ -226,8 +226,9 @@ def _implied_sync(config: Config) -> SyncSpec | None:
     if all(server.methods.isdisjoint(KEEP_ADDRESS) for server in config.served):
         return None
     if any(crosses_families(server) for server in config.served):
-        return None  # the kernel does not support both
-    # Other pairs on the same link must have another number, and the peer the same.
+        return None  # the kernel cannot sync mixed address families
+    # Derive the sync ID from the addresses, so that both peers get the same ID and other pairs on
+    # the link most likely get a different one.
     ends = sorted(
         address for address in (given.address, given.peer) if address and not given.multicast
     )
@@ -284,7 +285,8 @@ def _keys(server: VirtualServer, members: Iterable[GroupMember]) -> Iterator[Ser
 def _split(server: VirtualServer) -> tuple[VirtualServer, Addresses]:
     """Return *server* without addresses, and the addresses of its real servers.
 
-    It has one real server for each row of them that are alike. So it often equals other ones.
+    Each run of consecutive real servers that differ only in their address becomes one real server.
+    The result therefore often equals that of other virtual servers, and is compiled only once.
     """
     rows, addresses = [], []
     for (settings, port, backup), row in groupby(
@@ -347,7 +349,7 @@ def _virtual_server(
         failover_up=script(server.failover_up, common.scripts),
         failover_down=script(server.failover_down, common.scripts),
         mail=first(server.smtp_alert, common.mails, default=False),
-        # If the quorum adds the address, the checks must not wait for it.
+        # If the address is added only with the quorum, checks that wait for it would never start.
         suspends=server.ha_suspend and not device,
         vip_device=device,
         announce=server.announce,

@@ -1,7 +1,8 @@
 """Joins real servers that are one entry for the kernel, as in keepalived.
 
-DR and TUN do not translate ports. So a virtual server that lists an address with several ports has
-one entry for it: otherwise this server would get the share of several. All checks must succeed.
+DR and TUN do not translate ports, so an address that a virtual server lists with several ports gets
+one entry. Otherwise that server would get the share of several. The checks of all its ports must
+succeed.
 """
 
 from typing import TYPE_CHECKING, Any, Final

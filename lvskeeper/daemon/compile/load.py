@@ -41,12 +41,16 @@ def load_file(
 ) -> Loaded:
     """Parse, lint and compile the configuration at *path*.
 
-    With *last*, only changed virtual servers are read and compiled, and it is updated for the next
-    load.
-    With *host* the file must also fit this machine and the other nodes of its cluster, as in
+    With *last*, only changed virtual servers are read and compiled, and *last* is updated for the
+    next load.
+
+    With *host*, the file must also fit this machine and the other nodes of its cluster, as in
     ``lvskeeper check``. This process may then change its network namespace.
-    If *running* virtual servers are in force, the file must have one, unless it may be empty.
-    With *starting*, the files of lists may be missing or invalid.
+
+    *running* is the number of virtual servers in force. If there are any, the file must have at
+    least one, unless the options allow an empty file.
+
+    With *starting*, the files of address lists may be missing or invalid.
     """
     from lvskeeper.config.builder.compat import HINT
     from lvskeeper.config.diagnostics.codes import Code
@@ -62,7 +66,7 @@ def load_file(
     if host is not None:
         host.namespace = options.namespace
         if options.as_keepalived:
-            host.service = None  # it does not run this file
+            host.service = None  # lvskeeper's service does not run this file
     if os.geteuid() != 0:
         off = (*off, Code.SCRIPT_SECURITY.number)  # no script of this process runs as root
 
@@ -78,7 +82,8 @@ def load_file(
         )  # fmt: skip
 
     own = local_surroundings(options.config_id).config_id
-    # A start must not wait for what other nodes read.
+    # At startup, read only this node's view of the file; the other nodes' views would delay the
+    # start.
     loaded = read(own, True) if host is None else load_for_every_node(read, own, off=off)
     loaded = unless_all_go(path, loaded, 0 if options.allow_empty else running)
     report = [render_text(item) for item in loaded.diagnostics]
@@ -169,11 +174,11 @@ def loader_main(
     """
 
     def main(sock: socket.socket) -> int:
-        gc.disable()  # it would scan the growing tree again and again
+        gc.disable()  # the collector would rescan the growing syntax tree
         from lvskeeper.daemon.compile.director import LastCompilation
         from lvskeeper.daemon.compile.local_host import LocalHost
 
-        last = None if running is None else LastCompilation()  # a start has no next load
+        last = None if running is None else LastCompilation()  # the loader exits after a start
         while message := sock.recv(MAX_REQUEST_SIZE):
             request = msgspec.json.decode(message[HEAD:], type=LoadFile)
             gc.freeze()
@@ -189,7 +194,7 @@ def loader_main(
             )
             sock.sendall(encode(loaded))
             if loaded.report:
-                gc.collect()  # an exception may keep the whole tree
+                gc.collect()  # an exception may still reference the whole tree
         return ExitStatus.OK
 
     return main

@@ -33,13 +33,13 @@ class LocalHost:
     """This machine; see :class:`lvskeeper.config.lint.host.Host`."""
 
     def __init__(self, running: Namespaces | None = None) -> None:
-        """Make it; *running* are the namespaces of a daemon that reads its file again."""
+        """Create it; *running* are the namespaces of a daemon that reloads its file."""
         from lvskeeper.kernel.system.config_files import LocalFiles
 
         self.files: Files = LocalFiles()
         """The files, as the daemon can read them."""
         self.namespace = ""
-        """Replaces ``net_namespace``."""
+        """If set, overrides ``net_namespace``."""
         self.for_service = False
         """Whether a user asks about a file that the installed service reads."""
         self._running = running
@@ -48,7 +48,7 @@ class LocalHost:
 
     @property
     def for_user(self) -> bool:
-        """Whether a user asks, and not the daemon for its log."""
+        """Whether the check runs for a user's command, and not for the daemon's log."""
         return self._running is None
 
     def enter_namespace(self, name: str) -> None:
@@ -73,10 +73,10 @@ class LocalHost:
             self._ipvs = name
 
     def interfaces(self) -> Collection[str]:
-        """Return the names of its network interfaces, with those in the namespace of IPVS."""
+        """Return the names of the network interfaces, including those in IPVS's namespace."""
         import socket
 
-        # Not from /sys: a chroot may have none, and /sys shows the namespace that mounted it
+        # Do not use /sys: a chroot may have none, and it shows the namespace that mounted it.
         here = socket.if_nameindex()
         with _inside(self._ipvs):
             return frozenset(name for _, name in (*here, *socket.if_nameindex()))
@@ -101,7 +101,7 @@ class LocalHost:
 
         found: dict[str, list[IPv4Network]] = {}
         with suppress(OSError):
-            # Of this thread's namespace: net_namespace may have moved it.
+            # Read the routes of this thread's namespace, which net_namespace may have changed.
             for line in ROUTES.read_text().splitlines()[1:]:
                 device, network, gateway, *_ = fields = line.split()
                 if int(gateway, 16) == 0:
@@ -156,7 +156,7 @@ class LocalHost:
         return weakness(argv, who) or (self.service.command_problem(argv) if self.service else "")
 
     def has_group(self, name: str) -> bool:
-        """Return whether the group *name* exists; True also if a directory service is silent."""
+        """Return whether the group *name* exists; also true if the lookup times out."""
         import grp
 
         from lvskeeper.kernel.system.accounts import run_lookup
@@ -193,7 +193,7 @@ class LocalHost:
     def lacking_programs(self, config: "Config") -> dict[str, OperatorError]:
         """Return the keywords of *config* whose eBPF programs this installation lacks, and why."""
         blocks = [model for server in config.served for model in (server, *server.settings)]
-        # Most files have no such keyword, and a check must be quick.
+        # Test cheaply before compiling: most files have no such keyword, and a check must be quick.
         lacking = {
             bpf_object: why
             for bpf_object in OBJECTS
@@ -207,7 +207,7 @@ class LocalHost:
         from lvskeeper.daemon.specs.needed_programs import needed_programs
         from lvskeeper.kernel.nft.synproxy_stats import EXTENDED, ROOT
 
-        # Before ip_vs is loaded, only its age shows that a kernel may be a FULLNAT kernel.
+        # Before ip_vs is loaded, only an old version number hints at a FULLNAT kernel.
         native = (ROOT / EXTENDED).exists() or os.uname().release.startswith(("2.", "3."))
         needed = needed_programs(compile_director(config), native=native)
         return {
@@ -255,7 +255,7 @@ def _needs_restart(keyword: str, there: str) -> OperatorError:
 
 
 def compile_regex(pattern: str, options: tuple[str, ...]) -> object:
-    """Compile *pattern*; load the library for it only then, as few files have one."""
+    """Compile *pattern*; the regex library is loaded only now, because few files need it."""
     from lvskeeper.probes.pcre import compiled
 
     return compiled(pattern, options)

@@ -39,14 +39,17 @@ def lifetime_scripts(config: Config) -> LifetimeScripts:
 def fifos(
     settings: vrrp_config.VrrpGlobals, defaults: ScriptDefaults, *, director: bool
 ) -> Iterator[Fifo]:
-    """Yield the FIFOs of the router, the general one first; a *director* runs its reader."""
+    """Yield the FIFOs of the router, the general one first.
+
+    With *director*, the IPVS process runs the reader of the general FIFO.
+    """
     reader = None if director else settings.notify_fifo_script
     yield from _fifo(settings.notify_fifo, reader, defaults)
     yield from _fifo(settings.vrrp_notify_fifo, settings.vrrp_notify_fifo_script, defaults)
 
 
 def director_fifos(settings: vrrp_config.VrrpGlobals, defaults: ScriptDefaults) -> Iterator[Fifo]:
-    """Yield the FIFOs of the director."""
+    """Yield the FIFOs of the IPVS process."""
     yield from _fifo(settings.notify_fifo, settings.notify_fifo_script, defaults)
     yield from _fifo(settings.lvs_notify_fifo, settings.lvs_notify_fifo_script, defaults)
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 @final
 class ReadFiles:
-    """Like *files*, and notes the patterns that it searches."""
+    """Wraps *files*, and records the glob patterns that are searched."""
 
     def __init__(self, files: "Files") -> None:
         self._files: Final = files

@@ -23,7 +23,7 @@ def refused_entries(config: "Config") -> tuple[Refused, ...]:
     for instance, compiled in zip(config.vrrp.instances, spec.instances, strict=True):
         for block, number, change in _changes(instance, compiled):
             changes.setdefault(change, (instance.name, block, number))
-    # Routes and rules may need the addresses of other instances
+    # Add the addresses first, because routes and rules may need the addresses of other instances.
     ordered = sorted(changes, key=lambda change: not isinstance(change, AddAddress))
     devices = {instance.spec.key.interface for instance in spec.instances}
     devices |= {held.device for instance in spec.instances for held in instance.addresses}

@@ -53,7 +53,7 @@ from lvskeeper.daemon.specs import router as router_specs
 from lvskeeper.daemon.specs.common import ProcessClass
 
 DIRECTOR_TIMEOUT: Final = 20.0
-"""Seconds. How long the router waits for a sign of life of the director."""
+"""Seconds that the router waits for a heartbeat of the IPVS process."""
 _MAC: Final = {4: bytes.fromhex("00005e000100"), 6: bytes.fromhex("00005e000200")}
 """RFC 5798 7.3; the VRID replaces the last byte."""
 
@@ -111,7 +111,7 @@ def compile_router(config: Config, *, director_runs: bool = True) -> router_spec
 
 
 def written_tracks(config: Config) -> dict[str, tuple[Track, ...]]:
-    """Return what the file lets each instance and its group track, also where it has no effect."""
+    """Return what each instance and its group track in the file, even if it has no effect."""
     vrrp = config.vrrp or VrrpConfig()
     compiler = _Compiler(vrrp, config.script_defaults)
     of_group = {name: (*compiler.tracks(group),) for group in vrrp.groups for name in group.group}
@@ -340,7 +340,7 @@ class _Compiler:
     def service_tracks(self, instance: vrrp_model.VrrpInstance) -> Iterator[Track]:
         """Yield the tracked virtual servers; all members of a group track the same ones.
 
-        Otherwise one member could be better here and another one at the peer.
+        Otherwise one member could prefer this director and another member the peer.
         """
         if not self.services:
             return
@@ -363,8 +363,8 @@ class _Compiler:
     def group_tracks(self, group: vrrp_model.SyncGroup) -> tuple[Track, ...]:
         """Return what all members of a group track.
 
-        As in keepalived, an address owner among them makes each failure a fault, because its
-        priority never changes.
+        As in keepalived, if a member is an address owner, each failure is a fault, because an
+        owner's priority never changes.
         """
         owned = any(
             priority_of(member) == OWNER

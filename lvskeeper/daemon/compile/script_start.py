@@ -28,9 +28,9 @@ def start_problem(
     argv: Sequence[str], who: ScriptDefaults, service: Service | None, *, secure: bool,
     is_daemon: bool,
 ) -> Unstartable | None:  # fmt: skip
-    """Return why *argv* cannot start as *who*; ``None`` also if a directory service is silent.
+    """Return why *argv* cannot start as *who*; ``None`` if it can, or if a lookup times out.
 
-    It speaks for the *service*, or else for this process if it *is_daemon*, or else for root.
+    The answer applies to *service* if given, else to this process if *is_daemon*, else to root.
     """
     try:
         user, account = run_lookup(partial(_account, who, service, is_daemon=is_daemon))
@@ -48,7 +48,8 @@ def start_problem(
             return os.access(file, right, effective_ids=True)
 
     folders = with_system_folders(os.environ.get("PATH", ""))
-    # A daemon of another user checks each script that it runs as root.
+    # A daemon that does not run as root applies script security to each script that it runs as
+    # root.
     own_is_root = service.user == "root" if service else os.geteuid() == 0 or not is_daemon
     guarded = user == "root" and (secure or not own_is_root)
     problem = file_problem(path, user, may_use, partial(find_script, folders=folders))
@@ -94,7 +95,7 @@ class _NoAccountError(LookupError):
 def _account(
     who: ScriptDefaults, service: Service | None, *, is_daemon: bool
 ) -> tuple[str, Account | None]:
-    """Return the name of the user that a script runs as, and its IDs if they can be tried."""
+    """Return the name of the script's user, and the IDs to test access with, if any."""
     own = service.user if service else "root"
     may_change = service.changes_user if service else not is_daemon or "SETUID" in effective()
     if not service and is_daemon and os.geteuid() != 0:

@@ -1,6 +1,6 @@
 """The installed service as systemd starts it: its user, its options, and the files that it sees.
 
-``check``, ``plan`` and ``doctor`` run as root, but must speak for the service.
+``check``, ``plan`` and ``doctor`` run as root, but their answers must hold for the service.
 """
 
 import contextlib
@@ -45,7 +45,7 @@ class UnitState(Struct, frozen=True):
     sub: str = "dead"
     enabled: bool = False
     restarts: int = 0
-    """Automatic ones since an operator last started it."""
+    """Automatic restarts since an operator last started the unit."""
     status: int = 0
     """The last exit status, or the number of the signal."""
     main_pid: int = 0
@@ -67,7 +67,7 @@ class Service(Struct, frozen=True):
     hidden: tuple[str, ...] = ()
     """Folders whose content it does not see."""
     bound: tuple[str, ...] = ()
-    """Places in these folders that it sees."""
+    """Paths inside the hidden folders that bind mounts make visible."""
     options: tuple[str, ...] = ()
     """The words after ``lvskeeper run``, or after ``keepalived``."""
     state: UnitState = UnitState()

@@ -13,16 +13,16 @@ from lvskeeper.kernel.system.config_files import LocalFiles, searched_folders
 class ServiceFiles:
     """Like :class:`LocalFiles`, but raises ``OSError`` for what *service* cannot read.
 
-    A *draft* is a file that the service does not read where it is now, such as the temporary file
-    of Ansible. So it is not judged. With *moves*, the files that it names by relative paths will be
-    copied with it, and are not judged either.
+    A *draft* is a file that the service does not read at its current path, such as Ansible's
+    temporary file, so its permissions are not checked. With *moves*, the files that it names by
+    relative paths will be copied with it, and are not checked either.
     """
 
     def __init__(self, service: Service, draft: str = "", *, moves: bool = False) -> None:
         self._service: Final = service
         self._draft: Final = draft
         self._folder = f"{Path(draft).absolute().parent}/" if moves else ""
-        """Paths below it are relative ones, until a file names it."""
+        """The draft's folder. Paths below it count as relative until a file names it explicitly."""
         self._moves: Final = moves
         self._files: Final = LocalFiles()
         self.exposed: Final = self._files.exposed

@@ -41,7 +41,7 @@ def compile_snmp(config: Config, options: LoadOptions) -> SnmpSpec | None:
 
 
 def _members(members: Iterable[GroupMember]) -> tuple[Member, ...]:
-    """Return them as keepalived numbers them: the marks first."""
+    """Return *members* in the order in which keepalived numbers them: firewall marks first."""
     return tuple(
         Member(member.fwmark, member.address, _last(member), member.port)
         for member in sorted(members, key=lambda member: not member.fwmark)
