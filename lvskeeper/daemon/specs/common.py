@@ -18,7 +18,7 @@ class Script(Struct, frozen=True):
     user: str = ""
     group: str = ""
     rules: KeepalivedRules | None = None
-    """Set under the name keepalived."""
+    """keepalived's rules for scripts; set only if the daemon runs under the name keepalived."""
 
 
 @final
@@ -39,10 +39,10 @@ class Namespaces(NamedTuple):
     daemon: str = ""
     """``net_namespace``; empty: the one in which the daemon was started."""
     ipvs: str | None = None
-    """``net_namespace_ipvs``; empty: that of the first process; ``None``: the daemon's."""
+    """``net_namespace_ipvs``; empty: the namespace of PID 1; ``None``: the daemon's."""
 
     def __str__(self) -> str:
-        """Return them as in the configuration."""
+        """Return the namespaces as the configuration writes them."""
         lines = [f"net_namespace {self.daemon}"] if self.daemon else []
         if self.ipvs is not None:
             lines.append(f"net_namespace_ipvs {self.ipvs}".rstrip())

@@ -50,7 +50,7 @@ class TunnelSpec(Struct, frozen=True, omit_defaults=True):
 
 
 PLAIN_TUNNEL: Final = TunnelSpec()
-"""All real servers without settings of a tunnel share this object, and it is not sent."""
+"""Shared by all real servers without tunnel settings; as the default, it is left out of JSON."""
 
 
 @final
@@ -122,7 +122,7 @@ class TcpDefence(Enum):
     SERVICE = "yes"
     """All except SYN, to the virtual service."""
     VIP = "vip"
-    """The same, and all segments to ports of its address without a virtual server."""
+    """All except SYN to the virtual service, and all segments to its address's unserved ports."""
 
 
 @final
@@ -178,7 +178,7 @@ class VirtualServerSpec(Struct, frozen=True, omit_defaults=True):
     announce: bool = False
     """Its addresses are withdrawn some time before a stop."""
     slow_start: float = 0.0
-    """Seconds in which a real server that comes up gets its whole share; 0: at once."""
+    """Seconds over which a recovered real server ramps up to its full weight; 0: at once."""
     ordered: bool = False
     """Whether its scheduler must choose the same servers on all nodes of a cluster."""
     access: Access | None = None
@@ -238,7 +238,7 @@ class StateSyncSpec(Struct, frozen=True, omit_defaults=True):
     hold: float = 3.0
     """Seconds after a take-over in which packets without a connection are queued; 0 for none."""
     tracks: bool = True
-    """Whether any service needs conntrackd; those with DR and TUN need only IPVS's sync daemon."""
+    """Whether any service needs conntrackd; DR and TUN services need only IPVS's sync daemon."""
     direct: bool = False
     """Whether any service has DR or TUN."""
     by_vrrp: bool = False
@@ -276,7 +276,7 @@ class DirectorSpec(Struct, frozen=True, omit_defaults=True):
     init_notifies: bool = False
     """``rs_init_notifies``: also notify about real servers that are up from the start."""
     notify_timeout: float = NOTIFY_TIMEOUT
-    """0 for no limit."""
+    """Seconds that a notify script may run; 0 for no limit."""
     script_security: bool = False
     """``enable_script_security``: root runs no script that another user could change."""
     tracked: tuple[tuple[str, tuple[str, ...]], ...] = ()
@@ -284,6 +284,6 @@ class DirectorSpec(Struct, frozen=True, omit_defaults=True):
     address_lists: dict[str, Networks] = {}
     """The lists that the access rules name."""
     unread_lists: tuple[str, ...] = ()
-    """The lists whose files the start could not use; the IPVS process finds a substitute."""
+    """The lists whose files were unusable at startup; the IPVS process substitutes saved copies."""
     peers: tuple[Address, ...] = ()
     """The addresses of the directors, as far as the file has them; they are never refused."""

@@ -1,7 +1,7 @@
-"""An IPVS process's spec as the processes send it: real servers that are alike are described once.
+"""The IPVS process's spec in compact form, which describes similar real servers only once.
 
-Most real servers of a virtual server differ only in their address. So the message is small, and the
-loader need not make an object for each of them.
+Most real servers of a virtual server differ only in their address. Sharing their description keeps
+the message small, and saves the loader from creating an object for each of them.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -16,22 +16,22 @@ from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, Virtua
 from lvskeeper.units import Address
 
 MAX_CHECKED_VIPS: Final = 16
-"""Virtual addresses of a group at which ``check_vip`` checks each real server."""
+"""Most virtual addresses of a group at which ``check_vip`` checks each real server."""
 
 Addresses: TypeAlias = tuple[tuple[Address, ...], ...]
 """For each description of real servers in a virtual server, the addresses of these servers."""
 Expanded: TypeAlias = dict[str, tuple[VirtualServerSpec, Addresses, VirtualServerSpec]]
-"""By name: the two parts of a virtual server in a message, and what was made of them."""
+"""By name: a virtual server's compact spec, its addresses, and the expanded spec."""
 
 
 @final
 class DirectorMessage(msgspec.Struct, frozen=True):
-    """What a ``DirectorSpec`` is made of."""
+    """A ``DirectorSpec`` with the addresses of its real servers split off."""
 
     spec: DirectorSpec = DirectorSpec()
-    """Its real servers have no address. Nor have their checks, if they go to the server itself."""
+    """The spec, whose real servers have no address; nor do checks of the server itself."""
     addresses: tuple[Addresses, ...] = ()
-    """For each virtual server."""
+    """The addresses of the real servers, for each virtual server."""
 
     def expand(self) -> DirectorSpec:
         """Return the spec with all real servers."""
@@ -50,7 +50,7 @@ class DirectorMessage(msgspec.Struct, frozen=True):
                 servers = _servers(virtual.real_servers, addresses, checked)
                 checks = [check for server in virtual.real_servers for check in server.checks]
                 if any(check.proxy_header is None for check in checks):
-                    # It depends on other virtual servers, so it is not kept.
+                    # The headers depend on other virtual servers, so do not cache this one.
                     servers = (_with_headers(server, marked) for server in servers)
                     yield replace(virtual, real_servers=tuple(servers))
                     continue
@@ -81,7 +81,8 @@ def _servers(
     alike: Iterable[RealServerSpec], addresses: Addresses, virtual: Sequence[Address]
 ) -> Iterator[RealServerSpec]:
     for server, places in zip(alike, addresses, strict=True):
-        # Each check for all servers at once: tens of thousands of short lists would take longer.
+        # Expand one check at a time for all servers; tens of thousands of short lists would be
+        # slower.
         columns = [
             [
                 replace(check, address=check.address or address, way=_fitting(way, address))
@@ -96,7 +97,7 @@ def _servers(
 
 
 def _with_headers(server: RealServerSpec, marked: set[tuple[Address, int]]) -> RealServerSpec:
-    """Return *server*; its checks of other ports send a header if these are *marked*."""
+    """Return *server*, with a header for checks of other ports whose target is in *marked*."""
     checks = (
         replace(check, proxy_header=(check.address, check.port) in marked)
         if check.proxy_header is None

@@ -22,7 +22,7 @@ class LoadOptions(Struct, frozen=True, kw_only=True):
     as_keepalived: bool = False
     """The daemon runs under the name keepalived."""
     umask: int | None = None
-    """Replaces the file's, as with keepalived's ``-u``."""
+    """Overrides the file's ``umask``, as with keepalived's ``-u``."""
     only: RoleName | None = None
     """Serve only this part of the configuration, as with keepalived's ``-P`` and ``-C``."""
     namespace: str = ""
@@ -30,7 +30,7 @@ class LoadOptions(Struct, frozen=True, kw_only=True):
     snmp: bool = False
     """Serve all MIBs, as with keepalived's ``-x``."""
     snmp_socket: str = ""
-    """Replaces the file's, as with keepalived's ``-A``."""
+    """Overrides the file's ``snmp_socket``, as with keepalived's ``-A``."""
     no_bfd: bool = False
     """Run no BFD session, as with keepalived's ``-B``."""
 

@@ -23,7 +23,7 @@ class Need(NamedTuple):
     users: frozenset[str]
     """Virtual servers; single real servers where only some of a virtual server need them."""
     servers: frozenset[Address]
-    """The programs belong at the devices that lead to these."""
+    """The programs are attached to the devices that lead to these servers."""
 
 
 _WAY: Final = attrgetter("way")

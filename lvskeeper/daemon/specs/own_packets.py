@@ -1,4 +1,4 @@
-"""The packets that the daemon exchanges with its peers, for the times when a table is full."""
+"""The packets that the daemon exchanges with its peers, to protect when a kernel table is full."""
 
 from typing import NamedTuple
 

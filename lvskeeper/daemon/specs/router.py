@@ -101,9 +101,9 @@ class InstanceConfig(Struct, frozen=True):
 
     @property
     def other_links(self) -> dict[str, str]:
-        """Other devices than its own that it needs for addresses and routes, each with its link.
+        """The other devices that its addresses and routes need, each with the link to monitor.
 
-        The carrier of a virtual device comes from the interface below it.
+        For a virtual device that is the interface below it, which supplies its carrier.
         """
         own = {"", self.spec.key.interface, self.vmac.name if self.vmac else ""}
         below = {vmac.name: lower for lower, vmac in self.address_vmacs}
@@ -140,7 +140,7 @@ class TrackedFile(Struct, frozen=True):
     initial: int | None = None
     """``init_file``: what to write if the file does not exist."""
     overwrite: bool = False
-    """Write it even if the file exists."""
+    """Write *initial* even if the file exists."""
 
 
 @final
@@ -200,7 +200,7 @@ class RouterSpec(Struct, frozen=True):
     """Report adverts for VRIDs that are not configured here (``log_unknown_vrids``)."""
     fifos: tuple[Fifo, ...] = ()
     notify_timeout: float = NOTIFY_TIMEOUT
-    """0 for no limit."""
+    """Seconds that a notify script may run; 0 for no limit."""
     script_security: bool = False
     """``enable_script_security``: root runs no script that another user could change."""
     mail: MailSpec = field(default_factory=MailSpec)
@@ -211,4 +211,4 @@ class RouterSpec(Struct, frozen=True):
     """``state_sync``: seconds after a take-over during which packets without connection wait."""
     needs_connections: bool = False
     needs_orders: bool = False
-    """What a backup must have from its master before it preempts."""
+    """Whether a backup needs its master's connections, and its orders, before it preempts."""

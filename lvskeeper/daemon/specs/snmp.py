@@ -1,4 +1,4 @@
-"""What the SNMP process needs besides the specs of director and router. Times are in seconds."""
+"""What the SNMP process needs besides the specs of the other roles. Times are in seconds."""
 
 from typing import Final, final
 
