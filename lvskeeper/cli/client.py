@@ -56,7 +56,8 @@ class Client:
     def snapshot(self, virtual_server: str | None = None) -> Snapshot:
         """Return the state of the daemon; its problems name the roles that did not answer.
 
-        With *virtual_server*, it may lack all others, and the kernel's data.
+        With *virtual_server*, the snapshot may omit the other virtual servers and the kernel's
+        data.
         """
         query = ""
         if virtual_server is not None:
@@ -64,8 +65,8 @@ class Client:
             query = f"?virtual_server={escaped}"
         status, body = self.exchange("GET", f"/snapshot{query}")
         if status == 400 and query:
-            return self.snapshot()  # the daemon runs since before an upgrade
-        # With problems, the status differs, but the snapshot is there.
+            return self.snapshot()  # an older daemon does not know the query
+        # If a role has a problem, the status is not 200, but the body is still a snapshot.
         if status == 200 or b'"daemon"' in body[:64]:
             return _decode(body, Snapshot)
         raise problem_of(body)

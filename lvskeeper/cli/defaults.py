@@ -1,4 +1,4 @@
-"""Places of the packaged service, the defaults of the command line."""
+"""The paths of the packaged service, which are the defaults of the command line."""
 
 import argparse
 from pathlib import Path
@@ -7,12 +7,12 @@ from typing import Final
 DEFAULT_FILE: Final = Path("/etc/lvskeeper/lvskeeper.conf")
 DEFAULT_RUN_DIR: Final = Path("/run/lvskeeper")
 FURTHER_RUN_DIR: Final = "/run/lvskeeper-keepalived-{}"
-"""Of a daemon under the name keepalived with an unusual pid file."""
+"""Template for the runtime directory of a daemon named keepalived with a non-default pid file."""
 DEFAULT_STATE_DIR: Final = Path("/var/lib/lvskeeper")
 
 
 def add_state_dir(parser: argparse.ArgumentParser) -> None:
-    """Declare the directory of what survives a reboot."""
+    """Declare the option for the state directory, whose files survive a reboot."""
     parser.add_argument(
         "--state-dir", type=Path, metavar="DIR",
         help="directory that keeps orders, events and recordings over a reboot (default: "
@@ -21,7 +21,7 @@ def add_state_dir(parser: argparse.ArgumentParser) -> None:
 
 
 def state_dir_of(args: argparse.Namespace) -> Path | None:
-    """Return the state directory; a second daemon must not write into the one of the first."""
+    """Return the state directory; by default, each runtime directory has its own."""
     given: Path | None = args.state_dir
     return given or default_state_dir(args.named_run_dir)
 

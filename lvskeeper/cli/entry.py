@@ -37,7 +37,7 @@ def _run() -> int:
         if called == "ipvsadm":
             return ipvs_tool.main(called, words)
         return ipvs_tool.main("lvskeeper ipvs", words[1:])
-    # keepalived has no commands, so `keepalived run` is lvskeeper's
+    # keepalived has no subcommands, so `keepalived run` means `lvskeeper run`.
     if called in {"keepalived", "genhash"} and (not words or words[0].startswith("-")):
         _ignore_requests()
         _import_msgspec()

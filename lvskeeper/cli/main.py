@@ -98,19 +98,19 @@ def build_parser(only: str | None = None) -> argparse.ArgumentParser:
 
 
 def main(arguments: Sequence[str] | None = None, **settings: object) -> int:
-    """Run the command line and return its exit status; *settings* are those without an option."""
+    """Run the command line and return its exit status; *settings* are values without an option."""
     _open_closed_streams()
     if isinstance(sys.stdout, io.TextIOWrapper):
-        # A terminal that cannot show a character gets an escape in its place
+        # Escape the characters that the terminal cannot show.
         sys.stdout.reconfigure(errors="backslashreplace")
     arguments = _checked(sys.argv[1:] if arguments is None else list(arguments))
     named = next((word for word in arguments if word in COMMANDS), "")
-    # A word before the command is wrong, and the error lists all commands.
+    # A word before the command is an error whose message lists all commands, so build them all.
     parser = build_parser(only=named if named in {"", arguments[0]} else None)
     args, unknown = parser.parse_known_args(arguments)
     vars(args).update(settings)
     if "--all" in arguments and "all" not in args and getattr(args, "allow_empty", False):
-        unknown.append("--all")  # argparse takes it for --allow-empty, which may remove everything
+        unknown.append("--all")  # argparse reads it as --allow-empty, which may remove everything
     if unknown:
         args.refuse(f"unknown arguments: {' '.join(unknown)}")
     try:
@@ -164,7 +164,7 @@ def _report(command: str, error: Exception) -> ExitStatus:
 
 
 def _checked(arguments: list[str]) -> list[str]:
-    """Return the arguments with ``help`` as an option; end if they do not begin with a command."""
+    """Return the arguments with ``help`` turned into ``--help``; exit on an unknown command."""
     if not arguments:
         build_parser(only="").print_help(sys.stderr)
         raise SystemExit(ExitStatus.CONFIG)
@@ -176,7 +176,7 @@ def _checked(arguments: list[str]) -> list[str]:
 
 
 def _refuse_command(name: str) -> NoReturn:
-    """End as argparse does, and name the closest commands."""
+    """Exit as argparse does, and suggest the closest commands."""
     import difflib
 
     find = difflib.get_close_matches

@@ -14,7 +14,7 @@ _DAYS: Final = {"today": 0, "yesterday": 1}
 def moment(text: str, now: float, after: float | None = None) -> float:
     """Return the seconds since 1970 that *text* means in local time; raise ``ValueError``.
 
-    A time without a day is the last such time; with *after*, the first one after that.
+    A time without a day means its latest occurrence; with *after*, its first occurrence from then.
     """
     day, _, clock = text.strip().lower().partition(" ")
     if day in _DAYS:

@@ -114,8 +114,8 @@ def carry_out(
 ) -> int:
     """Ask the daemon for *action*, once for each of *servers*; print the result.
 
-    Returns the exit status. Raises :class:`OperatorError` for the first server that it refuses; the
-    ones before it are done and printed.
+    Returns the exit status. Raises :class:`OperatorError` for the first server that the daemon
+    refuses; the orders for earlier servers stay in force and are printed.
     """
     client = Client(args.run_dir)
     text = args.output == "text"
@@ -183,7 +183,7 @@ def _say_where(client: Client, answer: OverridesView, *, quiet: bool) -> int:
 
 
 def _has_vrrp(client: Client) -> bool:
-    with contextlib.suppress(OperatorError):  # the order is given, whatever happens now
+    with contextlib.suppress(OperatorError):  # the order already holds, so do not fail now
         roles = client.get("/snapshot?roles=false", Snapshot).daemon.roles
         return any(role.name == "router" and role.needed for role in roles)
     return False
@@ -287,7 +287,7 @@ def wait(client: Client, given: Sequence[OrderView], *, quiet: bool = False) -> 
 def wait_for_nodes(client: Client, given: Sequence[OrderView], *, quiet: bool = False) -> int:
     """Wait until the other nodes have drained *given* too; return the exit status.
 
-    A node that does not report these very orders has :data:`RESTART_TIMEOUT` to do so.
+    A node that does not yet report exactly these orders gets :data:`RESTART_TIMEOUT` to do so.
     """
     subjects = {(order.virtual_server, order.real_server) for order in given}
     shown: dict[str, str] = {}

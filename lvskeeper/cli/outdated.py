@@ -13,7 +13,7 @@ MAX_NAMED: Final = 3
 
 
 def outdated(client: Client, snapshot: Snapshot) -> Iterator[tuple[str, str]]:
-    """Yield each difference, with the command that ends it."""
+    """Yield each difference, with the command that resolves it."""
     from lvskeeper.daemon.compile.read_files import changed_files
 
     if (version := snapshot.daemon.version) != __version__:

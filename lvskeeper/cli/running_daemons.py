@@ -1,4 +1,4 @@
-"""Finds the daemons that run under the name keepalived, for the commands beside them."""
+"""Finds the daemons that run under the name keepalived, so that commands can reach them."""
 
 import contextlib
 import os
@@ -8,7 +8,7 @@ from lvskeeper.cli.defaults import DEFAULT_RUN_DIR, FURTHER_RUN_DIR
 
 
 def usual_run_dir() -> Path:
-    """Return the runtime directory of the usual daemon, or else of the only other one."""
+    """Return the default runtime directory, or that of the only other daemon if it runs alone."""
     others = further_daemons()
     if len(others) != 1 or _command_line(DEFAULT_RUN_DIR):
         return DEFAULT_RUN_DIR

@@ -16,9 +16,10 @@ _READING: Final = ("config_id", "compat", "off", "allow_empty")
 
 
 def host_for(args: argparse.Namespace) -> "LocalHost":
-    """Return this machine for ``args.file``, and set ``args.installation`` to what reads that file.
+    """Return the host against which to check ``args.file``, and set ``args.installation``.
 
-    Without a file, *args* get the file of what runs here, and its options that say how to read it.
+    That is the installation that reads the file. If *args* name no file, they get the file of the
+    installation in use, and its options for reading the file.
     """
     from lvskeeper.cli.what_runs import parse_options, under_keepalived_s_name, what_runs
     from lvskeeper.daemon.compile.local_host import LocalHost
@@ -43,7 +44,7 @@ def host_for(args: argparse.Namespace) -> "LocalHost":
     elif file.parent == found.file.parent:
         host.files = ServiceFiles(service, str(args.file))
     elif service.state.in_use:
-        # Otherwise the file is probably for a daemon that root starts in another way.
+        # If the service is not in use, the file is probably for a daemon that root starts directly.
         host.files = ServiceFiles(service, str(args.file), moves=True)
     host.for_service = isinstance(host.files, ServiceFiles)
     return host

@@ -1,4 +1,4 @@
-"""The signals of the daemon, by keepalived's words for them; the numbers are the same."""
+"""The daemon's signals, by keepalived's names for them; keepalived uses the same numbers."""
 
 import signal
 

@@ -28,17 +28,17 @@ TITLES: Final = {
 SHORT: Final = 30
 """Screens with fewer lines show less above and below the table."""
 KINDS: Final = {"vrrp": "instance", "bfd": "bfd", "vs": "vs", "rs": "rs"}
-"""Tables whose lines can be explained, and what ``explain`` calls these."""
+"""Tables whose rows can be explained, each with its kind in ``lvskeeper explain``."""
 MAX_ROWS: Final = 500
 """Lines of a table; problems come first."""
 EVENTS: Final = 200
 """Events that are kept on the screen."""
 IMPORTANT: Final = frozenset({"notice", "warning", "error"})
-"""Their levels."""
+"""The levels of the events that are shown."""
 NARROW: Final = 120
 """On screens with fewer columns, the reason stands next to the state."""
 MIN_REASON_WIDTH: Final = 15
-"""Columns that a reason has at least, even if they are not all on the screen."""
+"""Minimum width of a reason in columns, even if it then extends beyond the screen."""
 HELP: Final = """\
 1 to 8       choose a table
 up, down     choose a line; what fails comes first
@@ -56,10 +56,10 @@ _STYLES: Final = {
 
 
 class Daemon(Protocol):
-    """Who answers: a client of the control socket."""
+    """The source of the data: a client of the control socket."""
 
     def snapshot(self) -> Snapshot:
-        """Return how the daemon is; raise :class:`OperatorError`."""
+        """Return the state of the daemon; raise :class:`OperatorError`."""
 
     def get(self, path: str, kind: type[EventsView]) -> EventsView:
         """Return what is at *path*; raise :class:`OperatorError`."""
@@ -92,7 +92,7 @@ class ExplainScreen(ModalScreen[None]):
 
 @final
 class TopApp(App[None]):
-    """Looks every *period* seconds."""
+    """The application, which polls the daemon every *period* seconds."""
 
     TITLE = "lvskeeper top"
 
@@ -138,17 +138,17 @@ class TopApp(App[None]):
         yield Footer()
 
     def on_mount(self) -> None:
-        """Begin to look."""
+        """Start polling."""
         self.set_interval(self._period, self.poll)
         self.poll()
 
     def on_tabbed_content_tab_activated(self) -> None:
-        """Fill the table that is seen now."""
+        """Fill the table that has become visible."""
         self._fill()
 
     @work(thread=True, exclusive=True)
     def poll(self) -> None:
-        """Ask the daemon, beside the screen."""
+        """Query the daemon in a worker thread, so that the screen stays responsive."""
         try:
             snapshot = self._daemon.snapshot()
             pid, last = self._last
@@ -162,7 +162,7 @@ class TopApp(App[None]):
             self.call_from_thread(self.show, snapshot, view)
 
     def show(self, snapshot: Snapshot, view: EventsView) -> None:
-        """Show what was answered."""
+        """Show a new snapshot and the new events."""
         if self._answered is None:
             self.action_choose(_first_table(snapshot))
         self._snapshot, self._answered = snapshot, time.monotonic()
@@ -183,7 +183,7 @@ class TopApp(App[None]):
         return f"{snapshot.daemon.host}: {summary(snapshot)}{''.join(problems)}"
 
     def forget(self, why: str) -> None:
-        """Show that nothing is known."""
+        """Clear the tables, and show why the daemon does not answer."""
         ago = ""
         if self._answered is not None:
             ago = f"; it last answered {time.monotonic() - self._answered:.0f} s ago"
@@ -219,7 +219,7 @@ class TopApp(App[None]):
         return self.query_one(f"#table-{part}", DataTable)
 
     def _fill(self) -> None:
-        """Fill the table that is seen; the cursor stays on its line."""
+        """Fill the visible table; the cursor stays on its row."""
         if self._snapshot is None:
             return
         part = self.query_one(TabbedContent).active
@@ -234,7 +234,7 @@ class TopApp(App[None]):
             table.clear(columns=True).add_columns(*head)
         table.clear()
         rows = self._rows[part] = sorted(section.rows, key=_is_healthy)[:MAX_ROWS]
-        # The name of a check repeats the server, for which there is no room.
+        # To save room, drop the server's address from the name of a check.
         lines = [[row[column].replace(f" {row[0]}:", ":") for column in order] for row in rows]
         if narrow:
             _wrap_reasons(head, lines, self.size.width - table.styles.scrollbar_size_vertical)

@@ -1,7 +1,7 @@
 """Finds out what runs lvskeeper on this machine: which unit, as which user, with which files.
 
 It is either ``lvskeeper.service``, or a daemon under the name keepalived, usually in
-``keepalived.service``. Commands and the scripts of the packages all ask here.
+``keepalived.service``. All commands and package scripts use this module to find out.
 """
 
 import argparse
@@ -35,7 +35,7 @@ class Installation(NamedTuple):
 
     @property
     def as_keepalived(self) -> bool:
-        """Whether it has the name keepalived, and so keepalived's rules."""
+        """Whether it runs under the name keepalived, and so follows keepalived's rules."""
         return self.keepalived_options is not None
 
     @property
@@ -48,7 +48,7 @@ class Installation(NamedTuple):
         """Whether its unit runs lvskeeper, or has tried to."""
         if self.service is None or self.service.state.active == "inactive":
             return False
-        # After a switch that policy-rc.d has put off, keepalived itself still runs there.
+        # If policy-rc.d has postponed the switch, the real keepalived still runs in the unit.
         return not self.as_keepalived or self.runs_in_unit or not self.service.state.main_pid
 
     @property
@@ -58,14 +58,17 @@ class Installation(NamedTuple):
 
     @property
     def speaks_for(self) -> str:
-        """A sentence for the output of a command that judges a file; empty without a unit."""
+        """A sentence that names the unit and user for which a file was checked; empty if none."""
         if self.service is None:
             return ""
         return f"judged for {self.service.unit}, which runs as {self.service.user}"
 
 
 def what_runs(file: Path | None = None, run_dir: Path | None = None) -> Installation:
-    """Return what has the folder of *file*, or else what runs in *run_dir* or at the next boot."""
+    """Return the installation whose configuration is in the folder of *file*.
+
+    If there is none, return the installation that runs in *run_dir*, or will at the next boot.
+    """
     run_dir = run_dir or usual_run_dir()
     own = _own_service()
     runs = keepalived_words(run_dir) is not None
@@ -84,7 +87,7 @@ def under_keepalived_s_name(run_dir: Path | None = None) -> Installation:
     from lvskeeper.cli.as_keepalived.options import file_of, parse, passed, reading
 
     run_dir, service = run_dir or usual_run_dir(), units.read_keepalived()
-    if service is not None and run_dir == DEFAULT_RUN_DIR:  # its file may name another pid file
+    if service is not None and run_dir == DEFAULT_RUN_DIR:  # its configuration may set a pid file
         of_unit = (path for path in further_daemons() if daemon_pid(path) == service.state.main_pid)
         run_dir = next(of_unit, run_dir)
     words, pid, folder = keepalived_words(run_dir), daemon_pid(run_dir), Path("/")
@@ -118,7 +121,7 @@ def _own_service() -> Installation:
 
 
 def _rank(installation: Installation) -> tuple[bool, bool, bool]:
-    """Order by how surely it is the one in use; Debian enables keepalived also without a file."""
+    """Rank by how likely *installation* is in use; Debian enables keepalived even with no file."""
     if installation.service is None:
         return False, False, False
     state = installation.service.state

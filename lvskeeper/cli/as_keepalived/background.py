@@ -9,7 +9,7 @@ _READY: Final = "\0"
 
 @final
 class Background:
-    """Forks. In the first process, :meth:`wait` follows; the child goes on as the daemon."""
+    """Forks. The parent then calls :meth:`wait`; the child continues as the daemon."""
 
     def __init__(self) -> None:
         self._reader, writer = os.pipe()
@@ -21,7 +21,7 @@ class Background:
         os.close(self._reader)
         os.setsid()
         os.chdir("/")
-        # Before any role is forked: callers read these streams to their end.
+        # Redirect before any role is forked, because callers read these streams until EOF.
         null = os.open(os.devnull, os.O_RDWR)
         for stream in range(3):
             os.dup2(null, stream)
@@ -29,7 +29,7 @@ class Background:
         os.register_at_fork(after_in_child=self._close)
 
     def wait(self) -> int:
-        """Return 0 when the daemon serves. If it ends first, show why, and return its status."""
+        """Return 0 once the daemon serves. If it exits first, print why and return its status."""
         with os.fdopen(self._reader, errors="replace") as pipe:
             text = pipe.read()
         if text.endswith(_READY):
@@ -39,7 +39,7 @@ class Background:
         return status if status >= 0 else 128 - status
 
     def ready(self) -> None:
-        """Let the first process end."""
+        """Report a successful start to the parent, which then exits."""
         self._pipe.write(_READY)
         self._close()
 
@@ -48,4 +48,4 @@ class Background:
         try:
             self._pipe.close()
         except OSError:
-            return  # the caller has ended the first process
+            return  # the caller has killed the parent

@@ -12,7 +12,7 @@ from lvskeeper.core.health.spec import CheckKind, CheckSpec, HttpVersion, Source
 from lvskeeper.probes.run_once import run_checks
 
 _NO_DIGEST: Final = "-"
-"""No page has it, so the check itself names the digest that it would accept."""
+"""A digest that matches no page, so that the check's failure reports the real digest."""
 
 
 def main(words: Sequence[str]) -> int:

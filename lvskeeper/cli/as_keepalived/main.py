@@ -15,15 +15,15 @@ FEATURES: Final = (
     "NFTABLES LVS REGEX VRRP VRRP_AUTH VRRP_VMAC JSON BFD SNMP_VRRP SNMP_CHECKER SNMP_RFCV2 "
     "SNMP_RFCV3 SYSTEMD_NOTIFY"
 )
-"""In keepalived's words; callers look for them in ``--version``."""
+"""Feature names in keepalived's spelling; callers search ``--version`` for them."""
 TEST_FAILED: Final = 5
 """keepalived's exit status for a file that ``-t`` refuses."""
 NO_FILE: Final = 6
-"""keepalived's exit status for a start without a file that it can read."""
+"""keepalived's exit status when it cannot read its file at the start."""
 
 
 def main(called: str, words: Sequence[str]) -> int:
-    """Do what the program *called* does with *words*; return the exit status."""
+    """Run as the program named *called* with the arguments *words*; return the exit status."""
     if called == "genhash" or words[:1] in (["-T"], ["--genhash"]):
         from lvskeeper.cli.as_keepalived import genhash
 
@@ -88,7 +88,7 @@ def _start(given: Given, file: Path) -> int:
         *(f"--{name}={path}" for name, path in pids.items()),
     ]  # fmt: skip
     if "dont-fork" in given:
-        # Under systemd, the journal would have each line twice.
+        # Under systemd, logging to syslog too would put each line into the journal twice.
         logged = "no-syslog" not in given and Path("/dev/log").exists()
         return _lvskeeper(words, console="log-console" in given or not logged, umask=mask)
     background = Background()

@@ -17,13 +17,13 @@ Given: TypeAlias = dict[str, str]
 
 @final
 class Option(NamedTuple):
-    """An option. A *value* in brackets counts only in the same word, as in ``-tLOG``."""
+    """An option. If *value* is in brackets, it is optional and must be attached: ``-tLOG``."""
 
     letter: str
     value: str
     help: str
     passed: bool = False
-    """Whether ``lvskeeper run`` has it, with the same meaning."""
+    """Whether ``lvskeeper run`` has this option with the same meaning."""
 
 
 OPTIONS: Final = {
@@ -88,7 +88,7 @@ def parse(words: Iterable[str]) -> Given:
         wanted = OPTIONS[name].value
         if not wanted and has_value:
             raise _refusal(f"--{name} takes no value")
-        if not wanted and value:  # -nld
+        if not wanted and value:  # bundled short options, such as -nld
             left.insert(0, f"-{value}")
             value = ""
         elif wanted[:1].isalpha() and not (value or has_value):

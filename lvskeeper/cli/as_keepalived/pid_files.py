@@ -1,4 +1,4 @@
-"""Where keepalived has its pid files. Callers identify a daemon by them."""
+"""The paths of keepalived's pid files, by which callers identify a daemon."""
 
 import contextlib
 import json
@@ -28,7 +28,7 @@ def pid_files(given: Given, file: Path) -> dict[str, Path]:
     """Return the pid files of the daemon for *file*, by their options."""
     chosen = {name: Path(given[name]).absolute() for name in _STEMS if name in given}
     if "pid" in chosen and chosen["pid"].resolve() != USUAL:
-        return chosen  # the usual files of the roles belong to the usual daemon
+        return chosen  # the roles' default pid files belong to the default daemon
     found = _read_keywords(file, given.get("config-id"))
     namespace = given.get("namespace") or found.get("net_namespace", "")
     folder = RUN / "keepalived" / namespace if found or namespace else RUN
@@ -42,7 +42,7 @@ def make_folders(pid_file: Path, *, keeps_state: bool) -> Path:
     With *keeps_state* it gets a state directory, if the package has made one for the usual daemon.
     """
     run_dir = _run_dir_of(pid_file)
-    # The start reports a folder that it needs and cannot make.
+    # Ignore errors here: the daemon reports at its start if it cannot create a needed folder.
     if pid_file.is_relative_to(RUN / "keepalived"):
         with contextlib.suppress(OSError):
             make_folder(pid_file.parent)
@@ -62,7 +62,7 @@ def _run_dir_of(pid_file: Path) -> Path:
 
 
 def is_running(pid_file: Path) -> bool:
-    """Return whether *pid_file* names another living keepalived, be it the real one."""
+    """Return whether *pid_file* names another live process called keepalived, real or not."""
     try:
         pid = int(pid_file.read_bytes())
         state = Path(f"/proc/{pid}/stat").read_bytes()
@@ -72,9 +72,9 @@ def is_running(pid_file: Path) -> bool:
 
 
 def _read_keywords(file: Path, config_id: str | None) -> dict[str, str]:
-    """Return the values of those :data:`_KEYWORDS` that *file* has.
+    """Return the values that *file* gives to :data:`_KEYWORDS`.
 
-    A child reads it, so that the daemon's processes do not keep the parser.
+    A child process parses the file, so that the parser stays out of the daemon's memory.
     """
     reader, writer = os.pipe()
     if not (child := os.fork()):

@@ -31,7 +31,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="the file is for another machine: do not check interfaces, scripts and file "
         "permissions here",
     )  # fmt: skip
-    # For `keepalived --what-differs`, which the package asks before it switches
+    # `keepalived --what-differs` sets this; the package runs that command before it switches.
     parser.set_defaults(switching=False)
     parser.add_argument(
         "-o", "--output", "--format", dest="format", choices=("text", "json", "github"),
@@ -41,7 +41,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def add_file(parser: argparse.ArgumentParser, what: str) -> None:
-    """Declare the configuration file, which is *what*."""
+    """Declare the argument FILE, with *what* as its help text."""
     parser.add_argument(
         "file", metavar="FILE", nargs="?", help=f"{what} (default: {DEFAULT})",
     )  # fmt: skip
@@ -49,7 +49,7 @@ def add_file(parser: argparse.ArgumentParser, what: str) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Check the file and print the findings; return the exit status (0, 1 or 2)."""
-    # Nothing here lives long enough to be collected, and imports alone set it off many times.
+    # The command is too short to need garbage collection, which imports alone trigger many times.
     gc.disable()
     try:
         return _check(args)
@@ -60,7 +60,7 @@ def run(args: argparse.Namespace) -> int:
 def _check(args: argparse.Namespace) -> int:
     # Do not look for plugins of pydantic in all installed packages, unless the user wants that.
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
-    # Imported late: they cost as much as all the rest of a command.
+    # Imported late, because these imports take as long as the whole rest of a command.
     from lvskeeper.config.every_node import load_for_every_node
     from lvskeeper.config.load import load
     from lvskeeper.daemon.compile.local_host import compile_regex
@@ -83,8 +83,8 @@ def _check(args: argparse.Namespace) -> int:
     loaded = load_for_every_node(
         read, own, elsewhere=args.elsewhere and args.config_id is None, off=args.off
     )
-    # The interpreter must neither walk the whole model nor take it apart on its way out, so a cycle
-    # that is never collected refers to it.
+    # Keep the model in a frozen reference cycle, so that the interpreter neither traverses nor
+    # frees it at exit.
     kept: list[object] = [loaded]
     kept.append(kept)
     gc.freeze()
@@ -145,7 +145,7 @@ def _print_text(path: str, loaded: "Loaded", *, github: bool) -> None:
             if count or name != "vrrp_instances"
         ]
         out.append(f"{path}: ok: {', '.join(parts)}, {warnings}")
-    # A terminal that cannot show a character of the file gets an escape in its place.
+    # Escape the characters of the file that the terminal cannot show.
     encoding = sys.stdout.encoding or "utf-8"
     print("\n".join(out).encode(encoding, "backslashreplace").decode(encoding))
 

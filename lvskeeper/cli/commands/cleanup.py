@@ -70,7 +70,7 @@ def _sweep(run_dir: Path, namespace: str) -> list[str]:
         if namespace:
             enter_namespace(namespace)
     except OperatorError:
-        return []  # it is gone, with all that was in it
+        return []  # the namespace is gone, and its leftovers with it
     if another_daemon_runs():
         return []
     found = find_leftovers()

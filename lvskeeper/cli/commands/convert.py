@@ -78,7 +78,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _form(args: argparse.Namespace, form_of: Callable[[str], str]) -> str:
-    """Return the form to write; raise ``OperatorError`` if the output's name says otherwise."""
+    """Return the output format; raise ``OperatorError`` if the output's name contradicts it."""
     own = form_of(args.file)
     by_name = form_of(args.output) if args.output else None
     form: str = args.to or by_name or ("keepalived" if own == "yaml" else "yaml")

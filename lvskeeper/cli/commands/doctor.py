@@ -134,7 +134,7 @@ def _needs(
     diagnostics = list(zip(loaded.codes, (*loaded.errors, *loaded.warnings), strict=True))
     errors = diagnostics[: len(loaded.errors)]
     if loaded.errors:
-        loaded = read()  # the checks below find what is missing here
+        loaded = read()  # without the host: later checks find what this machine lacks
     if loaded.errors:
         sys.stderr.write(loaded.report)
         return None
@@ -155,7 +155,7 @@ def _needs(
     here = director if namespaces.ipvs is None else DirectorSpec()
     needs = Needs() if empty and namespaces.ipvs is None else needs_of(here, router, bfd)
     apart = [] if namespaces.ipvs is None else [(needs_of(director, None), namespaces.ipvs)]
-    # These have a finding of their own.
+    # Problems of tracked scripts have their own finding, so omit the warnings that repeat them.
     tracked = (script for part, _ in ((needs, None), *apart) for script in part.scripts)
     service = host.service
     of_service = {service.command_problem(script.argv) for script in tracked} if service else set()

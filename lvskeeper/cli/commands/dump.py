@@ -48,7 +48,7 @@ def _list(args: argparse.Namespace) -> int:
 
     paths = {path.name: path for path in recordings(args.run_dir)}
     if folder := state_dir_of(args):
-        # The group of the control socket may read the runtime directory only.
+        # Members of the control socket's group may read the runtime directory, but not this one.
         with contextlib.suppress(PermissionError):
             paths |= {path.name: path for path in recordings(folder)}
     rows = []

@@ -82,7 +82,7 @@ def _read_last(
     view = _read(client, last=count)
     found = _wanted(view.entries, args)
     if len(found) < count and view.entries and view.entries[0].number > 1:
-        # Others took their places: look through all that is kept.
+        # Some of the last events do not match, so search all events that the daemon keeps.
         view, kept = _read_all(client)
         found = _wanted(kept, args)
     return view, found[max(0, len(found) - count) :]
@@ -170,7 +170,7 @@ def _follow(client: Client, view: "EventsView", args: argparse.Namespace) -> Non
         _print(_wanted(view.entries, args), args)
         last = view.last
         if not view.entries and time.monotonic() - requested_at < POLL_INTERVAL:
-            time.sleep(POLL_INTERVAL)  # too many wait already
+            time.sleep(POLL_INTERVAL)  # the daemon did not wait: it has too many waiting clients
 
 
 def _read(client: Client, **fields: float) -> "EventsView":
@@ -189,7 +189,7 @@ def _wanted(entries: "Iterable[Entry]", args: argparse.Namespace) -> "list[Entry
 
 
 def _is_about(entry: "Entry", name: str) -> bool:
-    """Return whether a field has *name* as a whole: 192.0.2.1 is not in 192.0.2.10."""
+    """Return whether a field contains the whole *name*: 192.0.2.1 does not match 192.0.2.10."""
     # A port may follow an IPv4 address, but after a colon and a digit an IPv6 address goes on.
     more = r"[\w-]|[.:]\w" if ":" in name else r"[\w-]|\.\w"
     pattern = rf"(?<![\w.:-]){re.escape(name)}(?!{more})"

@@ -102,7 +102,7 @@ def explanations(snapshot: "Snapshot", kind: str, name: str, now: float) -> "Ite
     if kind in _ROLES or director is None:
         return
     delay = now - director.taken
-    # What has a problem comes first.
+    # Explain servers with a problem first.
     if kind == "vs":
         for virtual in sorted(director.virtual_servers, key=_wellness):
             if name in names_of(virtual.name, virtual.services, virtual.addresses):

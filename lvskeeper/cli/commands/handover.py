@@ -17,7 +17,7 @@ POLL_INTERVAL: Final = 1.0
 """Seconds between two requests for the progress."""
 
 IDLE_TIMEOUT: Final = 5.0
-"""Seconds without a packet of a client or to one after which no client uses this director."""
+"""Seconds without a packet from or to a client, after which this director counts as idle."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -75,7 +75,7 @@ def run(args: argparse.Namespace) -> int:
 def _wait(
     client: Client, now: HandoverProgressView, limit: float, *, text: bool
 ) -> tuple[bool, HandoverProgressView]:
-    """Wait until nothing was forwarded for :data:`IDLE_TIMEOUT`; return whether that came true."""
+    """Wait until nothing is forwarded for :data:`IDLE_TIMEOUT`; return False after *limit*."""
     began = quiet_since = now.taken
     shown = -1
     while now.addresses or now.taken - quiet_since < IDLE_TIMEOUT:

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from lvskeeper.observe.views.router import InstanceView
 
     Specs: TypeAlias = tuple[DirectorSpec, RouterSpec | None, Namespaces, BfdSpec | None]
-    """What a file says to the roles, and its network namespaces."""
+    """The specs that a file gives to the roles, and its network namespaces."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -113,10 +113,10 @@ def run(args: argparse.Namespace) -> int:
 def _load(
     file: str, args: argparse.Namespace, host: "LocalHost | None", refusals: list[str]
 ) -> "Specs | None":
-    """Return the specs of *file* for the roles; ``None`` if it is refused, with its errors printed.
+    """Return the roles' specs for *file*; if it is refused, print its errors and return ``None``.
 
-    With *host* the file is held against this machine: *refusals* get why a reload would refuse what
-    a start takes.
+    With *host*, also check the file against this machine. Errors from that check fail a reload but
+    not a start, and are appended to *refusals*.
     """
     import msgspec
 
@@ -163,7 +163,7 @@ def _failures(args: argparse.Namespace) -> list[str]:
         return peer_notes(nodes[0].config)
     new = Rehearsal(nodes, args.off)
     if args.against is not None:
-        # A peer with the same file gets the change too.
+        # A peer that uses the same file also ran the old version before the change.
         paths = [args.against if path == args.file else path for path in paths]
         old = nodes_of(read_nodes(paths, [node.name for node in nodes], compat=bool(args.compat)))
         if len(old) == len(nodes):

@@ -1,4 +1,4 @@
-"""``lvskeeper rehearse``: play each single failure of a pair before it happens."""
+"""``lvskeeper rehearse``: simulate each single failure of a pair before it happens."""
 
 import argparse
 import gc

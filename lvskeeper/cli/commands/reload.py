@@ -104,7 +104,7 @@ def _print(view: ReloadView, *, refused: bool, waits: bool) -> None:
 
 
 def _print_blocking(client: Client) -> None:
-    """Print the firewall rules that stop clients, whatever the reload has changed."""
+    """Print the firewall rules that block clients, even if the reload did not cause that."""
     with contextlib.suppress(OperatorError):
         director = client.snapshot().director
         if director:

@@ -45,7 +45,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def restart(installation: "Installation", program: str) -> None:
-    """Let *program* restart the unit if this version accepts the file; raise ``OperatorError``."""
+    """Restart the unit with *program* if this version accepts the file; raise ``OperatorError``."""
     from lvskeeper.cli.main import main as lvskeeper
     from lvskeeper.daemon.compile.service import read_state
 
@@ -68,7 +68,7 @@ def restart(installation: "Installation", program: str) -> None:
 
 @contextlib.contextmanager
 def keeping_services(installation: "Installation") -> Iterator[None]:
-    """Let a stop within the block leave the services in the kernel."""
+    """Make a daemon that stops within the ``with`` block leave its services in the kernel."""
     from lvskeeper.daemon.runtime.runtime_dir import set_keep_mark, take_keep_mark
     from lvskeeper.daemon.runtime.spare_dir import dir_in_use
 

@@ -61,10 +61,10 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _state_dir(args: argparse.Namespace) -> Path | None:
-    """Return the state directory; the default one is used only if it can be."""
+    """Return the state directory; skip the default one if the daemon cannot access it."""
     folder = state_dir_of(args)
     if folder is not None and folder.is_dir():
-        # A disk that has become read-only still has the stored orders
+        # Accept a disk that has become read-only, because it still has the stored orders.
         needed = os.R_OK if is_read_only(folder) else os.W_OK
         if os.access(folder, needed | os.X_OK):
             return folder
@@ -80,7 +80,7 @@ def _state_dir(args: argparse.Namespace) -> Path | None:
 def _serve(args: argparse.Namespace, writer: int, log_error: OperatorError | None) -> int:
     from lvskeeper.daemon.runtime.gc_pause import GC
 
-    with GC.paused():  # modules stay
+    with GC.paused():  # imports create little garbage
         import lvskeeper.daemon.specs.director  # noqa: F401 - all children need it, and share it so
         from lvskeeper.daemon.ipc.packets import packet_pair
         from lvskeeper.daemon.runtime.fork import name_roles
@@ -95,11 +95,11 @@ def _serve(args: argparse.Namespace, writer: int, log_error: OperatorError | Non
         name_roles("keepalived")
     settings = _log_settings(args, writer)
     state_dir = None if args.dry_run else _state_dir(args)
-    # Each role inherits its ends whenever it starts, so no restart cuts the connections.
+    # A role inherits its socket ends at each start, so the connections survive its restarts.
     bfd_pairs = {name: packet_pair() for name in (RoleName.DIRECTOR, RoleName.ROUTER)}
 
     def director(sock: socket.socket) -> int:
-        with GC.paused():  # modules stay
+        with GC.paused():  # imports create little garbage
             from lvskeeper.daemon.director.role import director_main
 
         return _play("director", settings, args.checkers_pid, lambda log: director_main(
@@ -136,7 +136,7 @@ def _serve(args: argparse.Namespace, writer: int, log_error: OperatorError | Non
         namespace=args.namespace,
         snmp=args.snmp,
         snmp_socket=args.snmp_agent_socket,
-        no_bfd=args.no_bfd or args.dry_run,  # a daemon beside it may use the ports
+        no_bfd=args.no_bfd or args.dry_run,  # a real daemon may hold the BFD ports
     )
     log = Log("supervisor", settings)
     if log_error is not None:
@@ -181,7 +181,7 @@ def _play(
     from lvskeeper.observe.logs.setup import Log
 
     log = Log(role, settings)
-    with contextlib.suppress(OperatorError):  # no reason not to serve
+    with contextlib.suppress(OperatorError):  # serve even without a pid file
         write_pid_file(pid_file)
     try:
         return work(log)

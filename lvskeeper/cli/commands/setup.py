@@ -1,4 +1,4 @@
-"""``lvskeeper setup``: give an installation by pip or pipx the service of the packages."""
+"""``lvskeeper setup``: install the packages' service for an installation by pip or pipx."""
 
 import argparse
 import os
@@ -25,7 +25,7 @@ _EDITABLE: Final = {
     "lvskeeper.default": Path("/etc/default/lvskeeper"),
     "lvskeeper.logrotate": Path("/etc/logrotate.d/lvskeeper"),
 }
-"""They are written only once, and never removed."""
+"""Files that the operator may edit: they are written only once, and never removed."""
 _ELSEWHERE: Final = "Install it as root with PIPX_HOME=/opt/pipx and umask 022; see the README."
 
 
@@ -88,7 +88,7 @@ def _install(files: dict[str, Path]) -> None:
     command = Path(sysconfig.get_path("scripts"), "lvskeeper")
     for path in (command, Path(sys.executable), _PACKAGE / "__init__.py"):
         _require_usable(path)
-    # An editable installation has no copy of its own.
+    # An editable installation has no copy of the systemd files, so use the repository's.
     source = next(
         filter(Path.is_dir, (_PACKAGE / "systemd", _PACKAGE.parent / "packaging/systemd"))
     )
@@ -116,7 +116,8 @@ def _require_usable(path: Path) -> None:
     from lvskeeper.daemon.compile.service import HIDDEN, Service
     from lvskeeper.kernel.system.weak_place import weak_place
 
-    # The service's user does not exist yet, and the loader has another one each time.
+    # Check as an arbitrary user: the service's user does not exist yet, and the loader gets a
+    # different user each time.
     anybody = Service("daemon", hidden=sum(HIDDEN.values(), ()))
     if not path.exists():
         why = "it does not exist"

@@ -1,4 +1,4 @@
-"""``lvskeeper toa``. Its code is apart, because the package lvskeeper-toa ships it alone."""
+"""``lvskeeper toa``. Its code is separate, because the package lvskeeper-toa ships only that."""
 
 from lvskeeper.cli.toa import add_arguments, run
 

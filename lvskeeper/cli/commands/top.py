@@ -32,7 +32,7 @@ def run(args: argparse.Namespace) -> int:
     try:
         from lvskeeper.cli.top_app import TopApp
     except ModuleNotFoundError as error:
-        if (error.name or "").partition(".")[0] not in {"textual", "rich"}:  # it brings rich
+        if (error.name or "").partition(".")[0] not in {"textual", "rich"}:  # textual needs rich
             raise
         raise OperatorError(
             "textual is not installed",

@@ -157,7 +157,7 @@ def _synthetic(
 
 
 def _snapshot(args: argparse.Namespace) -> "Snapshot | None":
-    """Return the state of the daemon; ``None`` if none runs and the command can do without."""
+    """Return the daemon's state; ``None`` if no daemon runs and the command does not need one."""
     try:
         return Client(args.run_dir).snapshot()
     except OperatorError:
@@ -201,13 +201,13 @@ def _endpoint(text: str) -> tuple[Address, int] | None:
 
 
 def _enter_namespace(snapshot: "Snapshot | None") -> None:
-    """Change to the network namespace of the director, which may have one of its own."""
+    """Enter the network namespace of the IPVS process, which may have one of its own."""
     from lvskeeper.kernel.system.namespace import join_process
 
     if snapshot:
         for role in snapshot.daemon.roles:
             if role.name == "director" and role.pid is not None:
-                with contextlib.suppress(OSError):  # without the privilege, the sources report it
+                with contextlib.suppress(OSError):  # the trace sources report a missing privilege
                     join_process(role.pid)
 
 

@@ -27,7 +27,7 @@ class Takes(Enum):
 RUNNING: Final = {
     Takes.VIRTUAL_SERVER: "vs", Takes.REAL_SERVER: "rs", Takes.INSTANCE: "instance",
 }  # fmt: skip
-"""Their names in ``lvskeeper status --names`` and ``lvskeeper explain``."""
+"""The names of these kinds in ``lvskeeper status --names`` and ``lvskeeper explain``."""
 
 _BY_METAVAR: Final = {
     "FILE": Takes.FILE, "PATH": Takes.FILE, "SOCKET": Takes.FILE, "LOG": Takes.FILE,

@@ -98,7 +98,7 @@ def _bash_value(argument: Argument) -> str:
         Takes.FOLDER: "_lvskeeper_files -d",
         Takes.WORD: f"COMPREPLY=($(compgen -W '{' '.join(argument.words)}' -- \"$cur\"))",
         Takes.CODE: 'COMPREPLY=($(compgen -W "$codes" -- "$cur"))',
-        # Hundreds of codes would hide the kinds, so they come after their first letter.
+        # Hundreds of codes would hide the kinds, so offer codes only once a letter is typed.
         Takes.TOPIC: f'COMPREPLY=($(compgen -W "{_TOPICS} ${{cur:+$codes}}" -- "$cur"))',
     }.get(argument.takes, ":")
 
@@ -199,7 +199,7 @@ def fish(root: Command) -> str:
             lines.append(f"complete -c lvskeeper -n {when} {names}{value} -d {text}")
         if not subcommand.commands:
             for argument in subcommand.positionals:
-                # Without an option's name -x and -r say nothing.
+                # fish's -x and -r apply only to options, not to positional arguments.
                 value = _fish_value(argument).removeprefix(" -r").removeprefix(" -x")
                 if value:
                     lines.append(f"complete -c lvskeeper -n {when}{value}")

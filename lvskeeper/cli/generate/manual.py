@@ -8,14 +8,14 @@ from typing import Final
 from lvskeeper.cli.generate.arguments import Argument, Command, Takes
 
 DATE: Final = "2026-11-27"
-"""Day of the pages' last change of form; what they say follows the program."""
+"""The date of the last change to the pages' layout; their content follows the program."""
 
 _WIDTH: Final = 76
 _SPECIAL: Final = {"\\": "\\e", "-": "\\-", "~": "\\(ti", "^": "\\(ha", "'": "\\(aq", "`": "\\(ga"}
 _LINK: Final = re.compile(r"\[([^\]]+)\]\([^)]+\)")
 _PAGE: Final = re.compile(r"(?<![\w/])(?=docs/[\w-]+\.)")
 INSTALLED: Final = "/usr/share/doc/lvskeeper"
-"""Where the packages have what the repository has below its root (packaging/docs.sh)."""
+"""The folder into which packages install the repository's documents (packaging/docs.sh)."""
 _STRESS: Final = re.compile(r"(?<!\w)\*(?=\w)([^*\x01\x02]+)\*(?!\w)")
 _CODE: Final = re.compile(r"`([^`]+)`")
 _STATUS: Final = re.compile(r"  (\d+) +(.*)")
@@ -179,7 +179,7 @@ def _statuses(epilog: str) -> Iterator[str]:
 
 
 def _plain(text: str) -> str:
-    """Return *text* with nothing in it that roff takes for a request or another character."""
+    """Escape *text*, so that roff reads no part of it as a request or as another character."""
     return "".join(_SPECIAL.get(char, char) for char in text)
 
 

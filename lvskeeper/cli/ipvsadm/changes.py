@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from lvskeeper.cli.ipvsadm.fullnat import StockFullnat
 
 UNREADABLE: Final = 1
-"""Exit status of a list that the kernel refuses."""
+"""Exit status if the kernel refuses a listing."""
 
 RUN_DIR: Final = "/run/lvskeeper"
 """The packaged daemon's runtime directory, :data:`lvskeeper.cli.defaults.DEFAULT_RUN_DIR`."""
@@ -76,7 +76,7 @@ class Changes:
         return self._stock
 
     def _split(self, requests: Sequence[Request]) -> list[tuple[Request, int]]:
-        """Carry out *requests* on a stock kernel: each part where it belongs."""
+        """Carry out *requests* on a stock kernel, split between IPVS and nftables."""
         added, translated = [], set()
         for request in requests:
             if request.forward == FULLNAT:
@@ -108,7 +108,7 @@ class Changes:
         return refused
 
     def keep_settings(self, request: Request) -> None:
-        """Add the present settings that *request* does not name, as ipvsadm of FULLNAT kernels."""
+        """Fill in the current settings that *request* omits, as ipvsadm of FULLNAT kernels does."""
         try:
             present = self._kernel.service(request)
         except NetlinkError as error:

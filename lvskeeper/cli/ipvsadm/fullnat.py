@@ -26,7 +26,7 @@ _ANOTHER: Final = (
 
 @final
 class StockFullnat:
-    """The table of nftables that translates for services of IPVS."""
+    """The nftables table that translates addresses for IPVS services."""
 
     def __init__(self) -> None:
         self._nft: Final = Nft()
@@ -45,7 +45,7 @@ class StockFullnat:
 
     @property
     def used(self) -> bool:
-        """Whether there is anything that a change of services may concern."""
+        """Whether the table exists and this tool may edit it, so that changes must update it."""
         return self._content is not None and self._translation.editable
 
     def local_addresses(self, key: Key) -> tuple[Address, ...]:

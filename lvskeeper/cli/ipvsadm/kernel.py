@@ -1,7 +1,7 @@
 """Talks to the kernel for ``lvskeeper ipvs``.
 
-:class:`~lvskeeper.kernel.ipvs.client.IpvsClient` does the same for the daemon. Its import takes
-longer than a whole command may, so this uses only the transport below it.
+:class:`~lvskeeper.kernel.ipvs.client.IpvsClient` does this for the daemon, but importing it takes
+longer than a whole command may. So this module uses only the client's transport.
 """
 
 import errno
@@ -111,7 +111,7 @@ class Kernel:
                 yield number, request, message
 
     def _send(self, batch: Sequence[tuple[int, Request, bytes]]) -> list[tuple[Request, int]]:
-        # A stopped sync daemon may leave its command without an answer, so another one follows
+        # A command that stops a sync daemon may get no answer, so end with a no-op that gets one.
         last = self._channel.sequence()
         data = b"".join([message for _, _, message in batch])
         failed = self._channel.batch(data + encode.keep_timeouts(self._family, last), last)

@@ -9,7 +9,7 @@ from lvskeeper.core.ipvsadm.request import SCTP, TCP, UDP
 _PROTOCOLS: Final = {TCP: "tcp", UDP: "udp", SCTP: "sctp"}
 
 _OCTETS: Final = tuple(map(str, range(256)))
-"""The text of each byte: inet_ntoa(3) takes twice as long as a look-up of four."""
+"""The decimal text of each byte; four look-ups take half as long as inet_ntoa(3)."""
 
 
 def numeric(address: bytes, port: int, _protocol: int = 0) -> str:
@@ -80,7 +80,7 @@ def _resolve(name: str) -> bytes | None:
     if not name:
         return None
     try:
-        # As bytes, because Python would load its tables of Unicode for a text
+        # Pass bytes, because for a str Python would load its Unicode tables.
         encoded: Any = name.encode("utf-8", "surrogateescape")
         return socket.inet_aton(socket.gethostbyname(encoded))
     except OSError:

@@ -32,7 +32,7 @@ INTERRUPTED: Final = 130
 """Exit status after Ctrl-C."""
 
 VERSION: Final = "ipvsadm v1.31 2019/12/24 (compiled with popt and IPVS v1.2.1)"
-"""Scripts read the version; this one has the same options."""
+"""Scripts parse the version; ipvsadm of this version has the same options as this tool."""
 
 _SHARED: Final = frozenset(COMMANDS) - {"start-daemon", "stop-daemon"}
 """Commands of a restored file that are sent together."""
@@ -118,8 +118,8 @@ class Tool:
     def _restore(self, lines: Iterable[str]) -> int:
         """Run each line as a command line; return 255 if the kernel refused any.
 
-        Changes are sent together. A line that is refused itself ends the command, after the lines
-        before it were carried out.
+        Changes are sent in batches. A line that this tool itself refuses ends the command, after
+        the lines before it were carried out.
         """
         self._open_kernel()
         status = 0

@@ -1,4 +1,4 @@
-"""Puts lvskeeper in the place of keepalived in keepalived.service, and keepalived back."""
+"""Replaces keepalived by lvskeeper in keepalived.service, and reverses that."""
 
 import os
 import subprocess
@@ -15,7 +15,7 @@ from lvskeeper.kernel.system.safe_paths import held, make_folder
 
 POLICY: Final = Path("/usr/sbin/policy-rc.d")
 MARK: Final = Path("/run/lvskeeper-is-keepalived.service")
-"""It exists while lvskeeper runs in keepalived.service; lvskeeper.service then does not start."""
+"""Exists while lvskeeper runs in keepalived.service, and keeps lvskeeper.service from starting."""
 
 
 def examine_switch() -> None:
@@ -43,19 +43,20 @@ def switch(kind: str) -> None:
     if found.service is None:
         print("lvskeeper: each running keepalived becomes lvskeeper at its next start")
     elif found.runs_in_unit:
-        make_folder(MARK)  # it may have started with the settings of an earlier package
+        make_folder(MARK)  # the daemon may have started with an earlier package's settings
     elif kind == "first" and found.service.state.active != "inactive" and _may_restart():
         if pid := found.service.state.main_pid:
             end_keepalived(pid)
-        # deb-systemd-invoke would not start a unit that is disabled, now that it has ended.
+        # keepalived has exited, and deb-systemd-invoke would not start a stopped, disabled unit.
         control_unit("systemctl", "restart", KEEPALIVED_UNIT)
 
 
 def take_folders() -> None:
-    """Give the usual folders to root, unless lvskeeper.service uses them."""
+    """Make root the owner of the default folders; refuse while lvskeeper.service runs."""
     _refuse_second_unit()
     for folder, mode in ((DEFAULT_RUN_DIR, 0o755), (DEFAULT_STATE_DIR, 0o750)):
-        # The daemon reports a folder that it cannot use. systemd gives them back.
+        # Ignore errors: the daemon reports a folder that it cannot use. systemd restores the owner
+        # when lvskeeper.service starts.
         with suppress(OSError):
             make_folder(folder, mode)
             with held(folder.resolve()) as place:
@@ -80,7 +81,7 @@ def examine_way_back() -> None:
 
 
 def go_back() -> None:
-    """Replace the running lvskeeper by keepalived, which finds only the IPVS table."""
+    """Replace the running lvskeeper by keepalived, and leave only the IPVS table in the kernel."""
     from lvskeeper.cli.main import main as lvskeeper
 
     found, own = under_keepalived_s_name(), read_state(UNIT)
@@ -92,7 +93,7 @@ def go_back() -> None:
     if restarts and not _may_restart():
         return
     if found.runs_in_unit:
-        # It removes the addresses and settings of lines that were just deleted from the file.
+        # The reload removes the addresses and settings of lines just deleted from the file.
         lvskeeper(["reload", f"--run-dir={found.run_dir}"])
     with keeping_services(found):
         control_unit("systemctl", "stop", KEEPALIVED_UNIT)
@@ -125,7 +126,7 @@ def _refuse_second_unit() -> None:
 
 
 def _may_restart() -> bool:
-    """Return whether policy-rc.d allows a restart. Debian's helper cannot be asked beforehand."""
+    """Return whether policy-rc.d allows a restart; Debian's helper has no way to ask in advance."""
     if os.access(POLICY, os.X_OK):
         answer = subprocess.run([POLICY, KEEPALIVED_UNIT, "restart"], check=False)  # noqa: S603 - fixed words
         if answer.returncode == 101:

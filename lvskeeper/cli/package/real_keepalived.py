@@ -1,4 +1,4 @@
-"""Asks keepalived's own program about a file, and ends its processes."""
+"""Checks a file with the real keepalived, and stops its processes."""
 
 import os
 import re
@@ -26,13 +26,16 @@ _UNKNOWN: Final = (
     r"((?:Unknown keyword '[A-Za-z]|unknown \[|Invalid lvs_scheduler"
     rf"|invalid number '{IMPAIRED}').*)"
 )
-"""Its other complaints are about files that it serves well, such as those with long passwords."""
+"""keepalived's messages about skipped lines.
+
+Its other warnings, such as about long passwords, concern files that it serves correctly.
+"""
 _VRRP_PROTOCOLS: Final = (":0070", ":0033")
 """How /proc/net/raw writes VRRP and AH."""
 
 
 def skipped_lines(installation: Installation) -> list[str]:
-    """Return keepalived's complaints about the lines that it would skip, and lvskeeper uses."""
+    """Return keepalived's messages about lines that it would skip but lvskeeper uses."""
     given, file = parse_options(installation.options), str(installation.file)
     config_id = given.config_id if given else None
     done = subprocess.run(  # noqa: S603 - the unit's words
@@ -54,11 +57,11 @@ def skipped_lines(installation: Installation) -> list[str]:
 
 
 def end_keepalived(pid: int) -> None:
-    """End the keepalived *pid*, and leave its IPVS table, which an orderly stop would empty.
+    """Kill the keepalived *pid*, so that its IPVS table stays; a clean stop would empty it.
 
-    Only its VRRP process ends in order, and hands the addresses to the peer.
+    Only the VRRP process stops cleanly, so that it hands the addresses to the peer.
     """
-    os.kill(pid, signal.SIGSTOP)  # or it would start that process again
+    os.kill(pid, signal.SIGSTOP)  # otherwise it would respawn its children
     try:
         for file in Path(f"/proc/{pid}/task").glob("*/children"):
             for child in map(int, file.read_text().split()):

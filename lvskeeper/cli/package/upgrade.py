@@ -1,4 +1,4 @@
-"""Replaces the running daemon after its package has got another version."""
+"""Replaces the running daemon after its package is upgraded or downgraded."""
 
 import os
 import subprocess
@@ -25,7 +25,7 @@ def upgrade(program: str) -> None:
 
 
 def downgrade() -> None:
-    """Let the older version read the file, whose own scripts would restart without a look at it.
+    """Test the file with the older version, whose package scripts would restart without a test.
 
     Both versions are unpacked at this moment.
     """
