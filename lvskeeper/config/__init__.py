@@ -1,1 +1,1 @@
-"""The configuration: text or YAML to directives to a checked model, spans kept all the way."""
+"""Turns text or YAML into directives, then into a validated model, and keeps source positions."""

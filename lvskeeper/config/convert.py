@@ -97,7 +97,7 @@ def verify(
     if compat and read is not None:
         from lvskeeper.config.builder.compat_repair import mend
 
-        # Without errors, duplicate names are still in the model.
+        # mend() runs only on files with errors, so a model may still have duplicate names.
         read, config = mend(read), mend(config)
     if read != config:
         first = again.errors[0] if again.errors else "the models differ"

@@ -1,7 +1,7 @@
-"""Load the file of a cluster for each of its nodes, and compare what they get.
+"""Load the file of a cluster for each of its nodes, and compare the results.
 
-Each node reads only its own values. So nothing but this comparison finds a local address that two
-nodes have: replies to one of them would reach the other, which does not know the connection.
+Each node reads only its own values, so only this comparison finds a local address that two nodes
+share. Replies for one node would then reach the other, which does not know the connection.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -71,7 +71,7 @@ def _errors_elsewhere(own: Loaded, every: Mapping[str, Loaded]) -> Iterator[Diag
 def _shared_addresses(every: Mapping[str, Loaded]) -> Iterator[Diagnostic]:
     """Yield an error for each entry with a local address that another node has, too.
 
-    An address that VRRP moves between them is on one of them at a time.
+    Addresses that VRRP moves are exempt, because only one node has them at a time.
     """
     moving = {
         name: loaded.config.moving_addresses for name, loaded in every.items() if loaded.config
@@ -100,7 +100,7 @@ def _shared_addresses(every: Mapping[str, Loaded]) -> Iterator[Diagnostic]:
 
 
 def _different_servers(every: Mapping[str, Loaded]) -> Iterator[Diagnostic]:
-    """Yield a warning for each virtual server whose hash leads elsewhere on another node."""
+    """Yield a warning for each virtual server whose hash picks other servers on another node."""
     first: dict[object, tuple[str, object]] = {}
     reported: set[object] = set()
     for name, loaded in every.items():

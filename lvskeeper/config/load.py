@@ -219,9 +219,9 @@ def _fails(diagnostics: Sequence[Diagnostic]) -> bool:
 
 
 def _whole(config: Config, built: Built, host: Host | None, path: str) -> list[Diagnostic]:
-    """Check whether a valid *config* is empty, and what of it cannot work on *host*.
+    """Report if a valid *config* is empty, and which of its parts cannot work on *host*.
 
-    Without a *path*, it may be empty.
+    Without a *path*, an empty configuration is allowed.
     """
     if config.empty and path:
         return [_empty(path)]
@@ -235,7 +235,7 @@ def _apply_rules(path: str, built: Built, tree: Tree, host: Host | None) -> list
     found = []
     if host is not None and (wrong := lint_namespace(built, path, tree.directives, host)):
         found.append(wrong)
-        host = None  # it would answer for another namespace
+        host = None  # its answers would describe the wrong namespace
     found += lint(built, host)
     if host is not None:
         found += lint_host(built, tree.directives, host)

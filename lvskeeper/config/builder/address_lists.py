@@ -32,7 +32,7 @@ from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.core.access.spec import Network, Networks
 
 MAX_ERRORS: Final = 10
-"""Reported for one file."""
+"""Maximum number of errors that are reported for one file."""
 
 _JOIN: Final = "Join networks. A range counts as all the networks that it consists of."
 _NUMERIC: Final = re.compile(r"\d+\.|[0-9A-Fa-f]*:")
@@ -47,7 +47,8 @@ def read_lists(
 ) -> tuple[dict[str, Networks], tuple[str, ...]]:
     """Return the lists that the virtual servers name; *blocks* are the groups of the file.
 
-    When the daemon is *starting*, a list whose file has errors is empty; their names come second.
+    When the daemon is *starting*, a list whose file has errors is empty. The second result has the
+    names of these lists.
     """
     unread: list[str] = []
     doubts: list[Diagnostic] = []
@@ -64,7 +65,7 @@ def read_lists(
             continue
         name, before = list_name(line.words), len(reader.diagnostics)
         if names_file(line.words):
-            reader.idle = starting  # then its errors are only warnings
+            reader.idle = starting  # at the start, errors in the file are only warnings
             lists[name], warnings = _file(reader, line, line.words[2])
             doubts += warnings
         else:
@@ -80,7 +81,7 @@ def read_lists(
             message = f"'{kind}' {name} is ignored, because no virtual server uses it"
             hint = f"Write `{kind.partition('_')[0]} {name}` in a virtual server, or remove it."
             reader.warn(Code.NOTED, unused[0], 0, message, hint)
-            reader.idle = True  # its errors are only warnings
+            reader.idle = True  # errors in an unused group are only warnings
             _group(reader, unused)
             reader.idle = False
     reader.diagnostics += doubts
@@ -88,7 +89,7 @@ def read_lists(
 
 
 def _of_dpvs(line: Directive) -> bool:
-    """Return whether DPVS has the line; it ignores one with an unknown or empty group."""
+    """Return whether *line* has a keyword of DPVS, which ignores an unknown or empty group."""
     return line.words[0] in DPVS_NAMES
 
 

@@ -27,10 +27,10 @@ def any_regex(_pattern: str, _options: tuple[str, ...]) -> None:
 
 
 def _least(keyword: Keyword, words: Sequence[str]) -> int:
-    """Return how many words keepalived needs at least: it ignores those after them."""
+    """Return the number of words that keepalived requires; it ignores invalid words after them."""
     if keyword.bare:
         return 1
-    # Without its wrong user, a script would run as root. `script` has no user, only arguments.
+    # Never drop an invalid user: the script would run as root. `script` takes only arguments.
     return len(words) if "USER" in keyword.args else max(2, keyword.min_words)
 
 
@@ -163,7 +163,7 @@ class BlockReader(FindingCollector):
             try:
                 read = keyword.entries(entry.words)
             except BadValueError as bad:
-                # keepalived tracks nothing by a line that has something else for `weight`.
+                # keepalived ignores a whole track entry that has another word in place of `weight`.
                 least = 2 if keyword.name.startswith("track_") else 1
                 left = self.left(entry, keyword.entries, bad, least=least, name=keyword.name)
                 if not left:

@@ -106,7 +106,7 @@ class Builder(BlockReader):
     ) -> None:
         super().__init__(files, compile_regex, lenient=lenient)
         self.known = known
-        """Virtual servers that need not be read again; ``None`` if there is no other load."""
+        """Virtual servers that need not be read again; ``None`` if loads are not cached."""
         self.good: dict[Directive, Words] = {}
         """The words of the virtual servers without a finding."""
         self.broken: list[Refusal] = []
@@ -114,7 +114,7 @@ class Builder(BlockReader):
         self.blocks: dict[Directive | None, ServerSettings] = {}
         """Blocks of real servers without a finding."""
         self.words: dict[Directive, Words] = {}
-        """Words in blocks that others are like."""
+        """Cached words of the blocks that later blocks duplicate (:attr:`Directive.like`)."""
 
     def root(self, directives: Sequence[Directive], *, starting: bool) -> dict[str, object]:
         """Read the top level of the file."""

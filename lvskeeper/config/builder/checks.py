@@ -58,7 +58,7 @@ def _http(
     """Read the URLs; *before* is the number of errors before the check."""
     kind = directive.words[0]
     urls = [url for child in blocks if (url := _url(builder, child)) is not None]
-    # keepalived accepts it for a single URL, too.
+    # keepalived also accepts tls_compliant inside a single URL.
     compliant = {url.pop("tls_compliant", False) for url in urls}
     if True in compliant and kind == "SSL_GET":
         values["tls_compliant"] = True
@@ -76,7 +76,7 @@ def _http(
 def _host(
     builder: "BlockReader", directive: Directive, check: dict[str, object]
 ) -> dict[str, object]:
-    """Read a ``host``; what it has for the whole *check* goes there, as in keepalived."""
+    """Read a ``host``; as in keepalived, move its settings for the whole check into *check*."""
     values: dict[str, object] = {}
     builder.block("host", directive.children or (), values)
     for keyword in OF_THE_CHECK:

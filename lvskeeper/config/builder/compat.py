@@ -107,7 +107,7 @@ def relax(found: Sequence[Diagnostic]) -> list[Diagnostic]:
 
 
 def for_switch(found: Sequence[Diagnostic]) -> list[Diagnostic]:
-    """Return the diagnostics, with errors for what a switch from keepalived must not lose."""
+    """Return the diagnostics, with the warnings that block a switch from keepalived as errors."""
     return [
         replace(
             diagnostic,

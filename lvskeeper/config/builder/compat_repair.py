@@ -13,7 +13,7 @@ _Connected = TypeVar("_Connected", bound=Connected)
 
 
 def mend(config: Config) -> Config:
-    """Remove what keepalived ignores, and set what it sets."""
+    """Remove the parts that keepalived ignores, and set the values that keepalived would set."""
     groups = {group.name: group.members for group in config.virtual_server_groups}
     vrrp = config.vrrp
     if vrrp is not None:
@@ -41,7 +41,7 @@ def _served(server: VirtualServer, groups: Mapping[str, tuple[GroupMember, ...]]
 
 
 def _checked(server: RealServer) -> RealServer:
-    """Return *server* without an impossible threshold, and local addresses that cannot connect."""
+    """Return *server* without an lthreshold above uthreshold, or a bindto of the wrong family."""
 
     def fitting(check: _Connected, outer: Address) -> _Connected:
         source = check.bindto

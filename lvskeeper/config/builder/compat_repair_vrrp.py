@@ -66,7 +66,7 @@ def mend_vrrp(vrrp: VrrpConfig) -> VrrpConfig:
 
 
 def _own_devices(instances: list[VrrpInstance]) -> list[VrrpInstance]:
-    """Return *instances*; a virtual device with an impossible name or address gets another one."""
+    """Return *instances*, with defaults for virtual devices' taken names and multicast MACs."""
     made: list[VrrpInstance] = []
     names = {instance.interface for instance in instances}
     for instance in instances:
@@ -93,7 +93,7 @@ def _instance(instance: VrrpInstance, settings: VrrpGlobals) -> VrrpInstance:
     return instance.model_copy(
         update={
             "advert_int": interval,
-            "unicast_peer": others or instance.unicast_peer,  # without any it would be multicast
+            "unicast_peer": others or instance.unicast_peer,  # no peers would mean multicast
             "virtual_ipaddress": tuple(dict.fromkeys(instance.virtual_ipaddress)),
             "virtual_ipaddress_excluded": tuple(dict.fromkeys(instance.virtual_ipaddress_excluded)),
         }

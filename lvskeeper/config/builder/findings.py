@@ -104,7 +104,7 @@ class FindingCollector:
     def left(
         self, directive: Directive, read: Reader, bad: BadValueError, *, least: int, name: str = ""
     ) -> tuple[object, ...]:
-        """Report an invalid value; return the value that is used instead, if any, in a tuple.
+        """Report an invalid value; return a tuple that holds its replacement, or an empty one.
 
         The first *least* words are required. *name* is the keyword of an entry.
         """
@@ -162,9 +162,9 @@ class FindingCollector:
         self.warn(Code.IGNORED_WORD, directive, 1, message, hint)
 
     def twice(self, directive: Directive, keyword: Keyword) -> bool:
-        """Report a duplicate keyword; return whether the first one is used.
+        """Report a duplicate keyword; return whether the first occurrence is used.
 
-        As in keepalived, this applies only to commands.
+        As in keepalived, the first one wins for commands, and the last one for all other keywords.
         """
         first = keyword.read is readers.command
         which = "the first" if first else "the last"
@@ -224,7 +224,7 @@ class FindingCollector:
         known = homes(name)
         if known:
             where = f"'{block}'" if block else "the top level"
-            # Rather the blocks around this one than all that have such a keyword.
+            # Suggest blocks that enclose this one, rather than every block that allows the keyword.
             near = [home for home in known if block in NESTED.get(home, ())] or known[:3]
             homes_named = " or ".join(f"'{home}'" if home else "the top level" for home in near)
             message = f"'{name}' is not allowed in {where}"
@@ -257,7 +257,7 @@ class FindingCollector:
         """Report a missing block, or a block that the keyword does not support."""
         if keyword.block:
             message = f"'{directive}' needs a block"
-            # keepalived makes a check without a block.
+            # keepalived does not just log this for a check: it creates the check without a block.
             lost = False if keyword.name in CHECKS else None
             self.error(Code.NO_BLOCK, directive, 0, message, "Write { } after it.", logged=lost)
         else:

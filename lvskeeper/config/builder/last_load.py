@@ -16,11 +16,11 @@ Words: TypeAlias = tuple[object, ...]
 
 @final
 class LastLoad(Struct):
-    """What a load leaves for the next one."""
+    """The results that a load caches for the next load."""
 
     servers: dict[Words, VirtualServer] = {}
     """Virtual servers that were read without a finding, by the words of their blocks."""
     approved: dict[int, VirtualServer] = {}
-    """Virtual servers in which the rules of the lint found nothing, by their identity."""
+    """Virtual servers without lint findings, by their ``id()``."""
     context: object = None
     """What these rules depend on besides the virtual server."""

@@ -33,7 +33,7 @@ _EXACT: Final = frozenset(
 """Keywords that keepalived ignores if a number has more characters after it."""
 
 _NOTES: Final = ("//", "/*", ";")
-"""What begins a comment in other languages."""
+"""Comment markers of other languages."""
 
 _NUMBER: Final = pattern(r"\+?(-?\d+)(?:[^\d.:].*|\.\d+|)", re.ASCII | re.DOTALL)
 _RANGE: Final = pattern(r"([0-9a-fA-F.:]+)-.*", re.DOTALL)
@@ -43,7 +43,7 @@ _PREFIX: Final = pattern(r"([0-9a-fA-F.:]+)/(\d*).*", re.ASCII | re.DOTALL)
 def salvage(
     read: Reader, words: Sequence[str], bad: BadValueError, *, least: int, value: int = 1
 ) -> tuple[object, list[str], bool]:
-    """Return the value of the valid part of *words*, this part, and whether the rest is harmless.
+    """Return the value of the valid part of *words*, that part, and whether the rest is harmless.
 
     *bad* is the first error; the first *least* words are required, and *value* is the index of the
     value. Raises :class:`BadValueError` if no valid value remains.
@@ -100,9 +100,9 @@ def is_needed(directive: Directive) -> bool:
 
 
 def keeps_part(directive: Directive, block: str) -> bool:
-    """Return whether keepalived uses something in a wrong block within *block*.
+    """Return whether keepalived uses any content of an invalid block within *block*.
 
-    It ignores only the line and the braces, and reads the content as a part of *block*.
+    keepalived ignores only the first line and the braces, and reads the content as part of *block*.
     """
     return any(
         (child.words[0] in _SERVING and child.words[0] in BLOCKS[block]) or keeps_part(child, block)

@@ -26,7 +26,7 @@ _WORD: Final = re.compile(
 )
 """A word that may be a keyword, with what stands between it and its value."""
 _DEFINITION: Final = re.compile(r"(?:^|[\s{}\"$])([A-Za-z_][\w ]*)(=\s*(?=\S))?")
-"""``$NAME=``, also without its ``$``. It also takes other words, or it would try each again."""
+"""``$NAME=``, with or without ``$``. It also consumes words without ``=``, to avoid rescans."""
 _YAML_ENTRY: Final = re.compile(r"""[^\w#:]*([A-Za-z_][\w-]*)\W*:(?:[\s"']|$)""")
 """A line with a key at its beginning."""
 _YAML_KEY: Final = re.compile(r"""[^#:]*?([A-Za-z_][\w-]*)\W*:(?:[\s"']|$)""")
@@ -41,12 +41,12 @@ _KEY: Final = re.compile(r"/\S*\s*$|\d{1,3}\s+(?:file:\S*\s*$)?")
 _PROGRAM: Final = re.compile(r"""[\s\[]*(?P<quote>["']?)[^\w\s/"'-]*[\w./+@~:-]*[^\w\s"'-]*""")
 _PATH: Final = re.compile(r"""(?:^|(?<=[\s"'\[]))(?=/\w+/\w)""")
 _USER: Final = re.compile(r"(?:\s+:?[A-Za-z_][\w.-]*){0,2}\s*(?:[#!{].*)?$")
-"""What may follow a program that is no argument: who runs it, a comment."""
+"""Text after a program that is not an argument: its user and group, or a comment."""
 _MADE: Final = r"\$\{\w+\}|\{\{[\w .-]*\}\}"
 """The placeholder of a template."""
 _TEMPLATE: Final = re.compile(r"(?:\$\{|\{\{\s*)\Z")
 _OPERATOR: Final = re.compile(rf"(?<!\S)[<>&|;]+(?!\S)|;(?=\"|$)|{_MADE}")
-"""What is no secret in any text."""
+"""Shell operators and template placeholders, which are never secret."""
 _ARGUMENT: Final = re.compile(
     r"""(?<![^\s"'])(?:\d?[<>&|]+\d?|master|backup|fault|stop|\d+(?:\.\d+){3}(?:/\d+)?"""
     r"""|(?<=[;|&] )/[\w./-]+|[\d<>&]*/(?:dev|etc|proc|run|s?bin|sys|usr|var)/[\w./@*?-]+)"""
@@ -64,7 +64,7 @@ _LETTER: Final = re.compile(r"\w")
 _SHELL: Final = re.compile(r"""\s*(?:[\w/]*/)?(?:ba|da)?sh\s+-c\s+['"]?""")
 _PIECE: Final = re.compile(r"""[^\s"',\[\]{}*`]+""")
 _QUOTED: Final = re.compile(r"`\"/bin/sh -c '.+'\"`|'[^`]+?'(?=[\s:,;.?)]|$)")
-"""What a message or hint has from the file."""
+"""The parts of a message or hint that quote the file."""
 
 MIN_WORD: Final = 5
 """Minimum length of a word to hide outside quotes, where messages have words of their own."""
@@ -151,10 +151,10 @@ def _pieces(shown: str) -> frozenset[str]:
 
 
 def _without(text: str, shown: str, words: Iterable[str], instead: str) -> str:
-    """Return a message of a line that is *shown* in part, without the hidden *words*.
+    """Return the message *text* without the hidden *words*; *shown* is the censored line.
 
-    What it has from the file stands in quotes, and is kept where the line shows it, too.
-    Where quotes in the file hide their end, return *instead*.
+    Messages put text from the file in quotes; such text stays only if *shown* has it too. If quotes
+    in the file make the end of a quotation unclear, return *instead*.
     """
     known = _pieces(shown)
 
@@ -192,7 +192,7 @@ def _hide(line: str, source: Source, index: int) -> tuple[str, set[str]]:
 def _find(line: str, source: Source, index: int) -> tuple[int, int, _Secret]:
     """Return the start and end of the secret in a line; they are equal if there is none.
 
-    Return also whether it has only arguments.
+    The third value says whether the secret consists only of command arguments.
     """
     if _goes_on(line, source, index):
         return 0, len(line), _Secret.VALUE

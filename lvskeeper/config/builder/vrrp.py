@@ -31,7 +31,7 @@ _TRACKED: Final = ("track_interface", "track_script", "track_file", "track_proce
 
 @final
 class VrrpBuilder:
-    """Builds the blocks. The builder that it belongs to reads the keywords."""
+    """Builds these blocks; the parent builder reads their keywords."""
 
     def __init__(self, builder: "BlockReader", files: "Files") -> None:
         self.builder = builder

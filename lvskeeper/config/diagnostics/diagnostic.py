@@ -39,7 +39,7 @@ class Diagnostic(Struct, frozen=True):
     logged: bool | None = None
     """Whether keepalived logs this error and continues; None: its code decides."""
     ignored: bool = False
-    """Whether it ignores the line, entry or block at the place of the error."""
+    """Whether keepalived ignores the line, entry or block at the place of the error."""
     blocks_switch: bool = False
     """Whether a check, a tracker or a notification may work with keepalived, but not here."""
 

@@ -32,7 +32,7 @@ class Files(Protocol):
         ...
 
     def weakness(self, path: str) -> str:
-        """Return how others than root can change *path*, or nothing; raise ``OSError``."""
+        """Return how a non-root user can change *path*, or an empty text; raise ``OSError``."""
         ...
 
     def check_include(self, path: str) -> None:

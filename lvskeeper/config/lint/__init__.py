@@ -1,1 +1,1 @@
-"""What a configuration says and cannot mean."""
+"""Lint rules that find contradictions and likely mistakes in a configuration."""

@@ -71,7 +71,7 @@ def _names(words: Sequence[str], name: str) -> bool:
 
 
 def _covered(site: Site, denied: Networks, spared: list[Networks], host: Host | None) -> str:
-    """Return which own network *denied* covers; a single address is no network."""
+    """Return a message if *denied* covers a local network; single addresses do not count."""
     for address, longest, what in _own(site, host):
         network = denied.around(address, longest)
         if network and not any(networks.around(address, longest) for networks in spared):

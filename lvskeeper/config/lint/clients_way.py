@@ -26,7 +26,7 @@ def lint_clients_way(sites: Sequence[Site]) -> Iterator[Diagnostic]:
 
 
 def _obstacle(site: Site) -> str:
-    """Return why no check of *site* can take the way of clients, or an empty text."""
+    """Return why no check of *site* can connect to the VIP as clients do, or an empty text."""
     if not any(member.address for member in site.members):
         return "a fwmark has no address"
     settings = [

@@ -62,7 +62,7 @@ def _same_nodes(built: Built, cluster: Cluster) -> Iterator[Diagnostic]:
 
 
 def _incomplete(built: Built, cluster: Cluster) -> Iterator[Diagnostic]:
-    """Find what the nodes lack to ask one another, if the file has some of it."""
+    """Find missing settings for queries between nodes, if the file has some of these settings."""
     lacking = [name for name in _NEEDED if not getattr(cluster, name)]
     addressed = [node.address is not None for node in cluster.nodes]
     if (len(lacking) == len(_NEEDED) and not any(addressed)) or not cluster.nodes:

@@ -39,9 +39,9 @@ class Site(Struct, frozen=True):
 
     @property
     def different(self) -> Sequence[Placed]:
-        """Real servers such that the others differ from one of them in nothing but the address.
+        """One real server for each group of servers that differ only in their address.
 
-        If a rule for a single real server finds nothing here, it finds nothing at all.
+        If a rule for a single real server finds nothing in these, it finds nothing in the others.
         """
         return [*_different(zip(self.server.real_servers, self.real, strict=True))]
 
@@ -93,7 +93,7 @@ def _different(servers: Iterable[Placed]) -> Iterator[Placed]:
     last = None
     for real, at in servers:
         address = real.address
-        # A rule finds loopback addresses: those that begin with 127, and ::1.
+        # Include the first byte, or all of ::1, because a rule looks for loopback addresses.
         kind = real.settings, real.port, len(address), address[0] or address
         if kind == last:
             continue  # the usual case

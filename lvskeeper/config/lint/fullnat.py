@@ -157,7 +157,7 @@ class _Lint:
         return place_of(self.built.origin.globals, names[0], word=0)
 
     def promises(self, site: Site) -> Iterator[Diagnostic]:
-        """Check the TCP options that ``syn_proxy`` promises to clients."""
+        """Check the TCP options that ``syn_proxy`` offers to clients."""
         if not site.server.syn_proxy:
             return
         mss, scale, stamp, sack = (self.used(site, name) for name in _OPTIONS)

@@ -1,4 +1,4 @@
-"""What the rules may ask of the machine that will use a file."""
+"""The interface through which lint rules query the machine that will use a file."""
 
 from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple, Protocol
@@ -31,19 +31,20 @@ class Host(Protocol):
 
     @property
     def for_user(self) -> bool:
-        """Whether a user asks, and not the daemon for its log."""
+        """Whether the findings are for a user's command, and not for the daemon's log."""
         ...
 
     def enter_namespace(self, name: str) -> None:
-        """Look at the network namespace *name* from now on; empty: at the present one.
+        """Query the network namespace *name* from now on; empty means the current namespace.
 
         Raises :class:`~lvskeeper.errors.OperatorError` if that is impossible.
         """
         ...
 
     def add_ipvs_namespace(self, name: str | None) -> None:
-        """Look for IPVS in *name*; empty: where the first process is, ``None``: where it looks now.
+        """Look for IPVS in the network namespace *name*.
 
+        Empty means the namespace of PID 1, and ``None`` the namespace that is queried already.
         Raises :class:`~lvskeeper.errors.OperatorError` if that is impossible.
         """
         ...
@@ -83,7 +84,7 @@ class Host(Protocol):
         ...
 
     def has_group(self, name: str) -> bool:
-        """Return whether there is a group *name*, or that cannot be found out."""
+        """Return whether the group *name* exists; True also if the look-up gets no answer."""
         ...
 
     def file_problem(self, path: str, *, secret: bool) -> tuple[str, str, str] | None:

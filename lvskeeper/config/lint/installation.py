@@ -1,4 +1,4 @@
-"""Rules for what a file needs besides itself on this machine: eBPF programs and certificates."""
+"""Rules for other files that a configuration needs here: eBPF programs and certificates."""
 
 from collections.abc import Iterator, Sequence
 from typing import Final

@@ -100,7 +100,7 @@ def lint_host(built: Built, directives: Sequence[Directive], host: Host) -> Iter
         if dynamic:
             yield warning(Code.NO_DEVICE, at, message, hint)
         else:
-            # keepalived exits because of others.
+            # keepalived only logs a missing interface of global_defs; for others it exits.
             logged = (name, at) in minor
             yield error(Code.NO_DEVICE, at, message, hint, logged=logged)
     if vrrp is not None:

@@ -12,7 +12,7 @@ from lvskeeper.config.keywords.table import BLOCKS
 from lvskeeper.config.syntax.directive import Directive
 
 _ON_ANOTHER_LINE: Final = {"NO_INTERFACE": "interface", "NO_VRID": "virtual_router_id"}
-"""Keywords whose absence breaks a rule; they may stand behind another keyword."""
+"""Required keywords, by the code of their rule; one may be misplaced on another keyword's line."""
 _Path = Sequence[str | int]
 
 

@@ -17,7 +17,7 @@ from lvskeeper.keepalived_rules import SCRIPT_USER
 
 @final
 class _Result(Enum):
-    """What follows if a script cannot start, the worst first."""
+    """The consequences if a script cannot start, the worst first."""
 
     FAULT = "each instance that tracks it enters FAULT, on every director with this file"
     IMPAIRED = "each instance that tracks it is impaired"
@@ -79,7 +79,7 @@ def _unstartable(script: Script, problem: Unstartable, result: _Result) -> Diagn
     span, message = script.at.span(1), f"{problem.reason}, so {result.value}"
     if result is _Result.FAULT:
         return error(Code.SCRIPT, span, message, problem.hint)
-    # keepalived goes on without a check that it cannot start, but here the check still counts.
+    # keepalived drops a check that it cannot start, but lvskeeper still counts its result.
     unused = script.at.words[0] == "script" or problem.missing
     differs = result is not _Result.NOT_RUN or not unused
     return warning(Code.SCRIPT, span, message, problem.hint, blocks_switch=differs)

@@ -55,7 +55,7 @@ def routed_link(built: Built, host: Host) -> Iterator[Diagnostic]:
 
 
 def _crossing_tunnels(built: Built) -> Iterator[Diagnostic]:
-    """Find tunnels beside which the kernel does not run IPVS's sync daemon."""
+    """Find tunnels to the other address family, which make the kernel refuse the sync daemon."""
     config, vrrp = built.config, built.config.vrrp
     if config.state_sync is None and not (
         vrrp is not None and (vrrp.globals.lvs_sync_daemon or vrrp.synced_instance)
@@ -108,7 +108,7 @@ def _pools(built: Built) -> Iterator[Diagnostic]:
     """Find used pools with addresses that do not move to the peer with a VRRP instance."""
     config, origin = built.config, built.origin
     moving = config.moving_addresses
-    # With announce, several nodes are active, and each keeps its own.
+    # With announce, several nodes are active, and each keeps its own local addresses.
     used = {server.laddr_group_name for server in config.virtual_servers if not server.announce}
     for pool, at in zip(config.local_address_groups, origin.local_address_groups, strict=True):
         staying = _staying(pool, moving) if pool.name in used and at not in origin.invalid else None

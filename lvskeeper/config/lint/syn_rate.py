@@ -10,7 +10,7 @@ SYN_SENT_TIMEOUT: Final = 120
 
 
 def entries_for(rate: int) -> int:
-    """Return the size of conntrack's table that *rate* forged SYNs a second fill to one half."""
+    """Return the conntrack table size that *rate* forged SYNs per second would fill halfway."""
     return 2 * rate * SYN_SENT_TIMEOUT
 
 

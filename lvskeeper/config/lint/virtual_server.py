@@ -72,7 +72,7 @@ def _scheduling(site: Site) -> Iterator[Diagnostic]:
         message = f"ops works only with UDP, not with {server.protocol}"
         yield warning(Code.OPS_PROTOCOL, site.span("ops", word=0), message)
     elif server.ops and "NAT" in site.kinds:
-        # One-way traffic works, and is what most use ops for.
+        # Only a warning: one-way traffic works, and is the usual purpose of ops.
         message = "with ops, NAT does not translate the replies of real servers"
         yield warning(Code.OPS_NAT, site.span("ops", word=0), message)
 
@@ -97,7 +97,7 @@ def _persistence(site: Site) -> Iterator[Diagnostic]:
 
 
 def _ignored_port(site: Site) -> Iterator[Diagnostic]:
-    """Find ports that ``ip_vs_sched_persist`` does not use: its service must have one, too."""
+    """Find real server ports that ``ip_vs_sched_persist`` ignores, as the service has no port."""
     server = site.server
     if not server.persistent or all(member.port for member in site.members):
         return

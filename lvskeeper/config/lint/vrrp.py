@@ -224,7 +224,7 @@ def _member_weights(group: SyncGroup, origin: VrrpOrigin, vrrp: VrrpConfig) -> I
 
 
 def _without_weight(block: str, name: str, weight: int) -> str:
-    """Return how an entry with a *weight* counts, as :func:`.tracking.without_weights` does."""
+    """Describe the effect of an entry with a *weight* after :func:`.tracking.without_weights`."""
     if block == "track_file" and weight == FILE_WEIGHT:
         return f"any number but 0 in '{name}' causes FAULT"
     return f"'{name}' is ignored"

@@ -74,7 +74,7 @@ def _state(instance: VrrpInstance) -> str:
 
 
 def _flapping(vrrp: VrrpConfig, origin: VrrpOrigin) -> Iterator[Diagnostic]:
-    """Find scripts whose single result may move the addresses, without any delay."""
+    """Find scripts for which a single result can move the addresses at once."""
     defaults = {script.name: script.weight for script in vrrp.scripts}
     unweighted = {
         name
@@ -91,7 +91,7 @@ def _flapping(vrrp: VrrpConfig, origin: VrrpOrigin) -> Iterator[Diagnostic]:
                     eager[entry.name] = is_fault or eager.get(entry.name, False)
     for script, at in zip(vrrp.scripts, origin.of("scripts"), strict=True):
         if script.name in eager and script.fall == 1 and script.rise == 1:
-            # What a weight does depends on the peer's priority.
+            # Whether a weight moves the addresses depends on the peer's priority.
             moves = "moves" if eager[script.name] else "may move"
             message = (
                 f"one failure of '{script.name}' {moves} the addresses to the peer, and one "
@@ -105,7 +105,7 @@ def _flapping(vrrp: VrrpConfig, origin: VrrpOrigin) -> Iterator[Diagnostic]:
 
 
 def _cut_weights(site: VrrpSite, vrrp: VrrpConfig) -> Iterator[Diagnostic]:
-    """Find weights that could raise the priority above the maximum, so that routers are equal."""
+    """Find weights that could push the priority past the maximum, where routers would tie."""
     instance = site.instance
     if site.resolved.priority == OWNER:
         return

@@ -62,7 +62,7 @@ def entries_of(at: Directive, block: str) -> Iterator[Directive]:
 
 def _needed(site: VrrpSite) -> Iterator[Diagnostic]:
     instance = site.instance
-    # It may have excluded VIPs; with vrrp_strict, a rule of its own reports this.
+    # Excluded VIPs are enough here. With vrrp_strict, a separate rule reports a missing VIP.
     if not instance.held and not instance.no_virtual_ipaddress and not site.resolved.strict:
         message = f"the instance '{instance.name}' has no VIP"
         hint = "Add virtual_ipaddress, or no_virtual_ipaddress if this is intended."

@@ -1,4 +1,4 @@
-"""Rules for ``vrrp_strict``, with which keepalived refuses or ignores what the RFC lacks."""
+"""Rules for ``vrrp_strict``, with which keepalived refuses or ignores features outside the RFC."""
 
 from collections.abc import Iterator
 from typing import Final

@@ -1,8 +1,8 @@
 """The base class of the model, and values that several of its parts use.
 
-What a file without VRRP may have is a struct of msgspec, which is quick to import and to build. The
-blocks of VRRP, BFD and tracking have many rules between their fields; they are models of pydantic
-(:mod:`lvskeeper.config.model.block`), which only files with such a block import.
+Everything that a file without VRRP can contain is a msgspec struct, which is quick to import and to
+build. The blocks of VRRP, BFD and tracking have many rules between their fields; they are pydantic
+models (:mod:`lvskeeper.config.model.block`), so only files with such a block import pydantic.
 """
 
 from typing import final
@@ -13,7 +13,7 @@ from lvskeeper.keepalived_rules import KeepalivedRules
 
 
 class Model(Struct, frozen=True, forbid_unknown_fields=True):
-    """Base of the structs. ``msgspec.convert`` makes them of the values that were read."""
+    """Base of the structs. ``msgspec.convert`` builds them from the values that were read."""
 
 
 @final
@@ -35,7 +35,7 @@ class ScriptUser(Model, frozen=True):
 
 @final
 class ScriptDefaults(Model, frozen=True):
-    """What all scripts of a file have, unless they name a user."""
+    """The defaults for all scripts of a file; a script may name its own user."""
 
     user: str = ""
     group: str = ""

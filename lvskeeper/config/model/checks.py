@@ -47,7 +47,7 @@ class TcpCheck(Connected, frozen=True):
 
     kind: ClassVar = "TCP_CHECK"
     send: str = ""
-    """Hexadecimal digits, like the next one."""
+    """Hexadecimal digits, as is :attr:`expect`."""
     expect: str = ""
     regex: str | None = None
     regex_options: tuple[str, ...] = ()
@@ -150,7 +150,7 @@ class DnsCheck(Connected, frozen=True):
 
 @final
 class SmtpHost(Connected, frozen=True):
-    """``host`` of an ``SMTP_CHECK``, which has the other times."""
+    """``host`` of an ``SMTP_CHECK``; its times other than the timeout belong to the check."""
 
 
 @final
@@ -165,7 +165,7 @@ class SmtpCheck(Connected, frozen=True):
 
     @property
     def endpoints(self) -> tuple[Connected, ...]:
-        """What it connects to: its hosts, and itself if it has no host or any of these settings."""
+        """Its hosts, plus the check itself if it has no hosts or its own connection settings."""
         own = (
             self.connect_ip, self.connect_port, self.connect_timeout, self.bindto, self.bind_port,
             self.bind_if, self.fwmark,
@@ -233,7 +233,7 @@ CHECKS: Final[dict[str, type[AnyCheck]]] = {model.kind: model for model in get_a
 
 
 def takes_clients_way(check: AnyCheck, ports: Collection[int]) -> bool:
-    """Return whether *check* can take the way of clients who use *ports*; 0 means all ports."""
+    """Return whether *check* can connect to the VIP like clients of *ports*; 0 means all ports."""
     if not isinstance(check, Connected) or (isinstance(check, SmtpCheck) and check.hosts):
         return False
     if isinstance(check, AgentCheck) or check.connect_ip is not None or check.fwmark is not None:

@@ -315,7 +315,7 @@ class VirtualServer(Protection, frozen=True, dict=True):
 
 
 WEIGHING: Final = frozenset({"wrr", "wlc", "sed", "nq"})
-"""Schedulers that give a server its part by weight, and may change it without moving clients."""
+"""Schedulers that share load by weight, and allow a weight to change without moving clients."""
 KEEP_ADDRESS: Final = frozenset({"DR", "TUN"})
 """The methods with which packets reach real servers at the virtual address."""
 

@@ -23,9 +23,9 @@ class Broken(NamedTuple):
     word: int = 1
     """Index of the wrong word in the line."""
     logged: bool | None = None
-    """As in a diagnostic."""
+    """See :attr:`Diagnostic.logged`."""
     ignored: bool = False
-    """As in a diagnostic."""
+    """See :attr:`Diagnostic.ignored`."""
     harmless: bool = False
     """Whether a warning is enough, because ``compat_repair`` corrects the model."""
 

@@ -206,7 +206,7 @@ class VrrpInstance(_Tracking, Ruled):
     def family(self) -> int:
         """4 or 6, from ``native_ipv6``, a source address, the first VIP or the first peer.
 
-        ``native_ipv6`` or a source address is wrong if no VIP has its family, and does not count.
+        ``native_ipv6`` or a source address is ignored as a mistake if no VIP has its family.
         """
         held = [entry.address for entry in self.virtual_ipaddress]
         if self.native_ipv6 and (not held or 16 in map(len, held)):

@@ -53,7 +53,7 @@ def number_of(node: str, nodes: Mapping[str, str]) -> str:
     """Return the number of *node*; raise ``ValueError`` if no node is known yet."""
     if not nodes:
         raise ValueError("there is no cluster block with a node above it")
-    # For any other machine, check_node() reports it once, and not each use of the number.
+    # If this machine is no node, Parser.finish() reports that once, instead of at each use.
     return nodes.get(node) or next(iter(nodes.values()))
 
 

@@ -60,7 +60,7 @@ def read_command(
     if not words or line[ordinary[0].start] in "{$":
         return usual  # a placeholder of a template
     if keyword.text == REGEX:
-        # Its reader knows the escapes, but needs the whole pattern in one word.
+        # The regex reader handles the escapes itself, but needs the whole pattern in one word.
         whole = words[0].end <= ordinary[0].end
         return usual if whole else _reading(_pattern(words[0].text), words)
     return _choose(usual, words, valid=valid, as_keepalived=as_keepalived)
@@ -101,7 +101,7 @@ def _choose(usual: Reading, words: Sequence[Word], *, valid: bool, as_keepalived
 
 
 def _pattern(word: str) -> str:
-    """Return the word from which the reader of a regex makes *word* again."""
+    """Return *word* escaped, so that the regex reader turns it back into *word*."""
     return escape(_text(word), "'").replace('"', r"\042")
 
 
@@ -155,6 +155,6 @@ def write_command(command: str) -> str:
         return f'"{command}"'
     if not command.isprintable() or _split_again(command) != argv:
         command = join_command(argv)
-    # With a space in single quotes, the line is not valid as ordinary words.
+    # A space inside single quotes makes the lexer's reading invalid, so keepalived's is used.
     spaced = command if " " in command else f"{command} "
     return "'" + escape(spaced, "'\"#!") + "'"

@@ -22,14 +22,14 @@ class Directive(Struct, eq=False):
     start: int = 0
     """Column at which the directive starts, because a line can have several."""
     inner: "list[Directive] | None" = None
-    """Its block. Read it through :attr:`children`, which makes it if it is not made yet."""
+    """Its block. Read it through :attr:`children`, which parses a skipped block on demand."""
     marks: list[tuple[int, int, int]] | None = None
     """Line, column and length of each word. Only set where they cannot be computed from the line:
     for YAML, replaced definitions and some commands."""
     closed: int = 0
     """Line of the closing brace."""
     like: "Directive | None" = None
-    """An earlier block with equal lines, as long as this block is not made."""
+    """An earlier block with identical lines; set only until this block is parsed."""
 
     @property
     def children(self) -> "list[Directive] | None":
@@ -93,6 +93,6 @@ class Tree(Struct):
 
     @property
     def has_wrong_braces(self) -> bool:
-        """Whether a brace is missing or too many."""
+        """Whether a brace is missing or surplus."""
         codes = {Code.BRACE_MISSING, Code.BRACE_EXTRA, Code.BRACE_STRAY}
         return any(diagnostic.code in codes for diagnostic in self.diagnostics)

@@ -28,9 +28,9 @@ class HiddenBrace(NamedTuple):
 
 
 def unhide(tree: Tree, read: Callable[[dict[str, str]], Tree]) -> Tree:
-    """Return *tree*, or a better one if its wrong braces come from a comment, which it names.
+    """Return *tree*, or if a comment hides a brace, a repaired tree with an error that says so.
 
-    *read* reads the files again, with other texts for some of them.
+    *read* parses the files again, with replacement texts for some of them.
     """
     sources = (source for source in tree.sources if not source.is_yaml)
     found = (brace for source in sources for brace in hidden_braces(source))
@@ -49,7 +49,7 @@ def unhide(tree: Tree, read: Callable[[dict[str, str]], Tree]) -> Tree:
 def hidden_braces(source: Source) -> Iterator[HiddenBrace]:
     """Yield the braces of a file that its comments may hide by mistake.
 
-    Comments on lines of their own belong together, because they may hold a whole block.
+    Consecutive full-line comments are examined together, because they may hold a whole block.
     """
     run: list[Comment] = []
     for comment in comments_of(source):

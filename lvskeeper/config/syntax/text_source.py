@@ -153,7 +153,7 @@ class _TextReader:
         earlier, block = known
         end = start + len(block)
         if lines[start:end] != block:
-            del self.blocks[first]  # or a long block could be compared again and again
+            del self.blocks[first]  # otherwise a long block could be compared repeatedly
             return False
         directive.like, directive.closed = earlier, end
         match, size = _HEAD.fullmatch, len(block) + 1

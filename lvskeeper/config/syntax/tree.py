@@ -31,7 +31,7 @@ class Parser:
     """Reads a file and its includes into one tree."""
 
     def __init__(self, files: Files, surroundings: Surroundings, instead: dict[str, str]) -> None:
-        """Make it; *instead* has other texts for some files, by their paths."""
+        """Create the parser; *instead* has replacement texts for some files, by their paths."""
         self.files = files
         self.instead = instead
         self.tree = Tree(surroundings=surroundings)
@@ -163,7 +163,7 @@ def parse_file(path: str, files: Files, surroundings: Surroundings = NOWHERE) ->
             parser.finish()
         except LimitError as limit:
             parser.tree.diagnostics.append(limit.diagnostic)
-        # It refers to the parser, and would keep the tree for the garbage collector.
+        # Break the reference cycle, which would keep the tree alive until a garbage collection.
         del parser.expander
         return parser.tree
 

@@ -92,7 +92,7 @@ class _Writer:
                 self.skipped(directive, pad)  # the first command is used
                 continue
             if not keyword.block and not keyword.many and key in groups:
-                # The last one is used, at its position.
+                # The last occurrence is used, and is written at its own position.
                 (earlier,) = groups.pop(key)
                 self.remarks.before.setdefault(id(directive), [])[:0] = [
                     *self.remarks.before.get(id(earlier), ()),

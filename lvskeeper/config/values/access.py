@@ -34,7 +34,7 @@ def _dotted(number: int) -> str:
 MASKS: Final = {_dotted(2**32 - 2 ** (32 - length)): length for length in range(8, 33)} | {
     _dotted(2 ** (32 - length) - 1): length for length in range(8, 32)
 }
-"""Netmasks and Cisco's wildcard masks that no client has as its address, with their lengths."""
+"""Prefix lengths by netmask or Cisco wildcard mask, for masks that cannot be a client's address."""
 _NETMASKS: Final = {_dotted(2**32 - 2 ** (32 - length)): length for length in range(8)} | MASKS
 
 
@@ -59,9 +59,9 @@ def to_networks(word: str, index: int = 0) -> list[Network]:
 
 
 def _unmapped(address: bytes, length: int) -> Network:
-    """Return ``::ffff:192.0.2.1``, as servers log IPv4 clients, as IPv4.
+    """Convert an IPv4-mapped address (``::ffff:192.0.2.1``, common in server logs) to IPv4.
 
-    Lists of invalid IPv6 sources have all of ``::ffff:0:0/96``, and do not mean each IPv4 client.
+    All of ``::ffff:0:0/96`` stays IPv6: bogon lists contain it, and do not mean every IPv4 client.
     """
     if length > 96 and address.startswith(_MAPPED):
         return address[12:], length - 96

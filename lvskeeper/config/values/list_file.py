@@ -33,7 +33,7 @@ _PAIR: Final = re.compile(
 
 
 class TooManyEntriesError(Exception):
-    """A file exceeds :data:`MAX_ENTRIES`; the text follows the file's name."""
+    """A file exceeds :data:`MAX_ENTRIES`; callers put the file's name before the message."""
 
     def __init__(self) -> None:
         super().__init__(f"has more than {MAX_ENTRIES:,} networks, which is the maximum")
@@ -70,7 +70,7 @@ def invalid_entries(line: str) -> Iterator[tuple[re.Match[str], BadValueError]]:
 
 
 def doubtful_entries(text: str) -> Iterator[tuple[int, int, str, str]]:
-    """Yield start, end, message and hint for what a valid file may mean in another way."""
+    """Yield start, end, message and hint for valid entries that may not mean what was intended."""
     for comment in _COMMENT.finditer(text):
         if (hidden := _HIDDEN.match(text, comment.start())) and _packed(hidden[1]):
             message = f"{hidden[1]} is not in the list, because '{hidden[0][0]}' begins a comment"
@@ -96,7 +96,7 @@ def _may_be_range(first: bytes, last: bytes) -> bool:
 
 
 def other_format(text: str) -> tuple[str, str] | None:
-    """Return what an invalid file is instead of a list, and a hint with FILE for its path."""
+    """Return the format of a file that is no address list, and a hint with FILE for its path."""
     start = text[:8192].lstrip("\ufeff \t\r\n")
     if re.match(r"\{|\[\s*[\"{\[\]]", start):
         command = "jq -r '.. | strings' FILE | grep -Ex '[0-9a-fA-F]*[.:][0-9a-fA-F.:/]+'"

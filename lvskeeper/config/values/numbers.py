@@ -94,7 +94,7 @@ def to_address(word: str, index: int) -> Address:
         hint = _address_hint(word)
     bad = BadValueError(index, f"'{word}' is not an address", hint)
     head, _, length = word.partition("/")
-    # keepalived passes over a prefix length where it has no meaning.
+    # keepalived ignores a prefix length where it has no meaning.
     bad.harmless = length.isdecimal() and is_address(head)
     raise bad
 

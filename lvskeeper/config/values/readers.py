@@ -31,7 +31,7 @@ from lvskeeper.units import CONTROL, Address
 Reader: TypeAlias = value_type.Reader
 
 MAX_NAME: Final = 1024
-"""Bytes. A FIFO takes 4096 at once, and a name is not alone in its line."""
+"""Bytes. A name must fit with other text into the 4096 bytes of an atomic write to a FIFO."""
 TRUE: Final = frozenset({"true", "on", "yes"})
 FALSE: Final = frozenset({"false", "off", "no"})
 _PLACEHOLDER: Final = pattern(
@@ -107,7 +107,7 @@ def text(words: Sequence[str]) -> str:
 
 @typed(Kind.TEXT)
 def name(words: Sequence[str]) -> str:
-    """Read a name: it stands in lines of logs, FIFOs and mails."""
+    """Read a name that is safe to write into lines of logs, FIFOs and mails."""
     word = no_control(text(words), 1)
     if '"' in word:
         raise BadValueError(1, "a name cannot hold a double quote: lines of FIFOs quote names")
@@ -117,7 +117,7 @@ def name(words: Sequence[str]) -> str:
 
 
 def no_control(word: str, index: int) -> str:
-    """Return *word*, which may hold no control character: a line break would end such a line."""
+    """Return *word*; reject control characters, which could break a line of a log, FIFO or mail."""
     if found := CONTROL.search(word):
         message = f"a name cannot hold the control character U+{ord(found[0]):04X}"
         raise BadValueError(index, message)
@@ -538,7 +538,7 @@ def command(words: Sequence[str]) -> dict[str, object]:
     if not argv or not argv[0]:
         raise BadValueError(1, "the command is empty")
     if _REDIRECTION.match(words[1]):
-        argv = ("/bin/bash", "-c", words[1])  # /dev/tcp/HOST/PORT is a file to this shell alone
+        argv = ("/bin/bash", "-c", words[1])  # only bash understands /dev/tcp/HOST/PORT
         return {"argv": argv, **who_runs(words, 1)}
     values = {"argv": argv, **who_runs(words, 1)}
     if (syntax := find_shell_syntax(words[1])) is not None:

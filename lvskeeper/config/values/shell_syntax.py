@@ -1,7 +1,8 @@
-"""Find what only a shell understands in a command, because commands run without one.
+"""Find shell syntax in a command, because commands run without a shell.
 
 The program gets an operator such as ``;`` or ``>`` as an argument, as in keepalived. Some programs
-ignore it, so that all but a redirection works. Others fail, and a command behind it never runs.
+ignore the argument, so only a redirection is lost; others fail. A second command after the operator
+never runs.
 """
 
 import re
@@ -41,7 +42,7 @@ _TAIL: Final = re.compile(
 )
 """Redirections and the like behind the last argument: the program does its work without them."""
 _PATTERN: Final = re.compile(r"(?<!\S)(?:~/\S*|/[^\s*]*\*\S*)")
-"""Names of files that only a shell completes."""
+"""File names that only a shell expands: ``~/`` and ``*``."""
 _TO_FILE: Final = re.compile(r">[>|]?\s*(?!/dev/)[^\s<>&|;]")
 
 _PRINTS: Final = frozenset({"cat", "date", "echo", "hostname", "printf"})
@@ -61,7 +62,7 @@ class ShellSyntax(Struct, frozen=True):
     starts: bool
     """Whether the command begins with it, so that there is no program to run."""
     harmless: bool
-    """Whether only the output or a name depends on it, or it may be no operator at all."""
+    """Whether it affects only the output or a name, or may not be an operator at all."""
     fails: bool = False
     """Whether the program fails because of it."""
 

@@ -44,7 +44,7 @@ class ValueType(Struct, frozen=True):
 
 
 _TYPES: Final[WeakKeyDictionary[Reader, ValueType]] = WeakKeyDictionary()
-"""Weak, because some readers make another one for a single line."""
+"""Weak keys, because some readers create a temporary reader for a single line."""
 
 
 def typed(

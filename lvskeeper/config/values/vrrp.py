@@ -84,7 +84,7 @@ def weight(high: int) -> readers.Reader:
             return _weight(words, 1, high, ("reverse",))
         except BadValueError as bad:
             if re.match(_SIGNED, words[1]) and not bad.usable:
-                # keepalived adds it, and limits only the resulting priority.
+                # keepalived accepts any weight, and clamps only the resulting priority.
                 nearest = max(-high, min(high, int(words[1])))
                 bad.keep({"weight": nearest}, str(nearest))
             raise
