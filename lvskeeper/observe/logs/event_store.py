@@ -35,7 +35,7 @@ _DECODER: Final = msgspec.json.Decoder(Entry)
 def store_events(folder: Path, lines: bytes) -> None:
     """Append the events in *lines*, and copy the recordings that they announce.
 
-    What the disk refuses is lost; the log still has it.
+    If a write fails, the event is missing here but is still in the log.
     """
     with contextlib.suppress(OSError):
         _append(folder, lines)

@@ -27,7 +27,7 @@ MAX_KEPT: Final = 1 << 20
 
 MODE: Final = 0o640
 DISK_ERRORS: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EIO})
-"""Errors that are no mistake in the options, and may end."""
+"""Errors of the disk: they may be temporary, and do not mean that the options are wrong."""
 
 
 @final
@@ -35,7 +35,7 @@ class LogFile:
     """A file to append to, which is reopened after it was renamed or deleted."""
 
     def __init__(self, path: Path) -> None:
-        """Open *path*; raise :class:`OperatorError` if that fails on a sound disk."""
+        """Open *path*; raise :class:`OperatorError` on any error but :data:`DISK_ERRORS`."""
         self.open_error: OperatorError | None = None
         """Why it could not be opened at first; each write tries again."""
         self._path = path
@@ -111,7 +111,7 @@ def start_writer(file: LogFile, on_start: Callable[[], None] = lambda: None) -> 
 
 
 def await_writer(pid: int, timeout: float = 2.0) -> None:
-    """Wait until the process of :func:`start_writer` has written all; kill it if it hangs."""
+    """Wait until the process of :func:`start_writer` has finished; kill it if it hangs."""
     descriptor = open_exit_descriptor(pid)
     try:
         if not select.select([descriptor], [], [], timeout)[0]:

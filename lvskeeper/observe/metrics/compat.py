@@ -42,7 +42,7 @@ def _up(facts: Facts) -> Iterable[Sample]:
 
 def _states(facts: Facts, *, excluded: bool) -> Iterable[Sample]:
     for instance in _instances(facts):
-        # The exporter takes them from keepalived's dump, which has the prefix length
+        # The exporter takes addresses from keepalived's dump, which includes the prefix length.
         left_out = frozenset(instance.excluded)
         # A daemon that has not been restarted since an upgrade may name no interfaces.
         places = zip_longest(instance.networks, instance.interfaces, fillvalue=instance.interface)

@@ -30,7 +30,7 @@ class Alert(Struct, frozen=True):
 ALERTS: Final = (
     Alert(
         "LvskeeperGone",
-        # A target that answered within the last day is a director; its job may have any name.
+        # Any target that exported lvskeeper_info in the last day counts, whatever its job's name.
         'absent(lvskeeper_info) or up{job=~".*lvskeeper.*"} == 0 or '
         "(up == 0 and on (job, instance) max_over_time(lvskeeper_info[1d]))", "1m",
         "critical", "lvskeeper does not respond to Prometheus.",

@@ -8,7 +8,6 @@ from lvskeeper.observe.metrics.metric import Facts, Kind, Metric, Sample
 from lvskeeper.observe.status.kernel_state import placed_addresses
 from lvskeeper.observe.views.router import InstanceView
 
-# Not "instance": that is Prometheus's own label of what is scraped.
 STATES: Final = tuple(state.value for state in State)
 
 
@@ -90,6 +89,7 @@ def _addresses(facts: Facts) -> Iterable[Sample]:
             yield (instance.name, address, device), float(bool(device))
 
 
+# The label is not "instance", because Prometheus uses that label for the scraped target.
 _I: Final = ("vrrp_instance",)
 
 

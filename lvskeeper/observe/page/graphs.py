@@ -1,4 +1,4 @@
-"""Small graphs of a series, and the same in words."""
+"""Small graphs of a series, and their descriptions in words."""
 
 from collections.abc import Callable, Sequence
 from math import isnan
@@ -9,7 +9,7 @@ from lvskeeper.observe.page.markup import tag
 
 HEIGHT: Final = 30
 STEADY: Final = 4
-"""Slots before a drop that show what was normal."""
+"""Number of slots before a drop that define the normal value."""
 DROP: Final = 0.5
 """A value below this share of the normal one is a drop."""
 MIN_TRAFFIC: Final = 1000.0
@@ -52,9 +52,9 @@ def last_drop(values: Sequence[float]) -> Drop | None:
 def graph(
     title: str, values: Sequence[float], now: float | None, unit: str, times: Sequence[str]
 ) -> Element:
-    """Return the graph of *values* from 0 to their peak, below the value of *now*.
+    """Return the graph of *values*, scaled from 0 to their peak, with *now* as its heading.
 
-    The labels *times* are spread evenly from its first to its last value.
+    The labels *times* are spread evenly from the first value to the last.
     """
     top = max(value for value in (*values, now or 0.0) if not isnan(value))
     peak = f"peak {number(top, unit)}"
@@ -64,7 +64,7 @@ def graph(
         aria_label=f"{title}, {peak}",
     )  # fmt: skip
     shown = tag("b", "unknown" if now is None else number(now, unit))
-    word = None if "B" in unit else f" {title}"  # that unit says enough
+    word = None if "B" in unit else f" {title}"  # bytes per second need no label
     axis = tag("small", *(tag("time", moment) for moment in times), kind="axis")
     return tag("span", tag("span", shown, word), picture, tag("small", peak), axis, kind="graph")
 

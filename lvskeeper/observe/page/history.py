@@ -11,7 +11,7 @@ MAX_SERVICES: Final = 5000
 
 @final
 class Span(NamedTuple):
-    """A time in *slots* of *step* seconds."""
+    """A period of *slots* intervals of *step* seconds each."""
 
     name: str
     step: float
@@ -97,7 +97,7 @@ class History:
         self._read = 0.0
 
     def add(self, readings: Mapping[str, Reading], now: float) -> None:
-        """Take the counters of all services by their names; others are forgotten."""
+        """Record the counters of all services by name, and forget services that are missing."""
         self._rings = {name: rings for name, rings in self._rings.items() if name in readings}
         for name, new in readings.items():
             old = self._readings.get(name)

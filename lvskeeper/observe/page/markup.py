@@ -1,4 +1,4 @@
-"""Build HTML from elements, so that no name of a configuration can become markup."""
+"""Build HTML from elements, so that names from a configuration cannot inject markup."""
 
 from collections.abc import Iterable, Sequence
 from typing import Final, TypeAlias
@@ -35,7 +35,7 @@ def document(root: Element) -> bytes:
 
 
 def state(text: str) -> Element:
-    """Return a state in its color; the word alone says the same."""
+    """Return a state in its color; the word is clear without the color, too."""
     if text in _GOOD | _CALM:
         return tag("span", text, kind=f"state {'good' if text in _GOOD else 'calm'}")
     return tag("span", text, kind=f"state {'bad' if text.startswith(_BAD) else 'warn'}")

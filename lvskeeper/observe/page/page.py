@@ -17,7 +17,7 @@ from lvskeeper.observe.views.snapshot import Snapshot
 REFRESH_INTERVAL: Final = 15
 """Seconds after which a browser without scripts loads the page again."""
 BAD_COUNTERS: Final = frozenset({"MISSING", "NO CONNTRACK"})
-"""They count clients whose address did not reach the real server."""
+"""Counters of clients whose address did not reach the real server."""
 
 
 def render_page(snapshot: Snapshot, history: History, choice: Choice) -> bytes:

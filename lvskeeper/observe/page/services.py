@@ -19,7 +19,7 @@ from lvskeeper.observe.views.snapshot import DaemonView
 MAX_SHOWN: Final = 50
 """Virtual servers on the page, and real servers of each; the filter finds the others."""
 FEW: Final = 12
-"""So many real servers are shown without a click."""
+"""Number of real servers up to which they are shown without a click."""
 
 _HEAD: Final = ("real server", "state", "for", "weight", "by", "open", "new", "in", "out", "why")
 
@@ -129,7 +129,7 @@ def _drop(values: list[float], daemon: DaemonView, span: Span) -> Element | None
     drop = last_drop(values)
     if drop is None:
         return None
-    # A slot has the traffic of the time before its sample.
+    # A slot holds the traffic of the interval that ends at its sample.
     ago = (len(values) - drop.slot) * span.step
     text = (
         f"traffic dropped at {_clock(daemon.time - ago)} from {number(drop.before, 'B/s')} to "

@@ -31,7 +31,7 @@ class KernelState(Struct, frozen=True):
     devices: Mapping[str, str] | None = None
     """Interfaces by address, for virtual servers; addresses of other machines are absent."""
     vrrp_devices: Mapping[str, str] | None = None
-    """The same for VRRP instances: IPVS may have a network namespace of its own."""
+    """Interfaces by address, for VRRP instances; separate, as IPVS may have its own namespace."""
     traffic: Traffic | None = None
     dummy_devices: frozenset[str] = frozenset()
     """The interfaces of VRRP's namespace that are connected to no network."""

@@ -1,4 +1,4 @@
-"""What a role does not have as asked: the lines that ``status`` marks with PROBLEM."""
+"""What a role has failed to set up: the lines that ``status`` marks with PROBLEM."""
 
 from typing import TypeAlias, assert_never
 

@@ -47,7 +47,7 @@ class Served(msgspec.Struct, frozen=True):
 
 @final
 class ServedView(msgspec.Struct, frozen=True):
-    """What a role serves, and what the kernel refuses to it."""
+    """What a role serves, and which of its changes the kernel refuses."""
 
     served: tuple[Served, ...] = ()
     refused: tuple[str, ...] = ()
@@ -102,12 +102,12 @@ def _why_not_master(instance: InstanceView) -> str:
 
 
 def time_to_decide(before: Sequence[Served], after: Sequence[Served], waited: float) -> float:
-    """Return the seconds to wait after a reload, of which *waited* have passed until *after*."""
+    """Return how long after a reload all states are final; *after* is *waited* seconds past it."""
     was = {served.name: served for served in before}
     longest = 0.0
     for served in after:
         old = was.get(served.name)
-        # With a lower priority than before, it may lose an election now.
+        # An instance whose priority has dropped may now lose an election.
         contested = old is not None and old.here and served.here and served.priority < old.priority
         undecided = not served.decided and (old is None or old.decided or old.state != served.state)
         if contested or undecided:

@@ -80,7 +80,7 @@ def node_text(node: NodeSummary) -> str:
 
 
 def difference_lines(cluster: ClusterSummary) -> Iterator[str]:
-    """Yield where files and orders differ now; only a file that differs for long is a problem."""
+    """Yield current differences of files and orders; files are a problem only if that persists."""
     reported = any(not difference.servers for difference in cluster.differences)
     if not reported and len({node.configuration for node in cluster.nodes}) > 1:
         files = ", ".join(f"{node.configuration} on {node.name}" for node in cluster.nodes)

@@ -8,8 +8,8 @@ def names_of(
 ) -> frozenset[str]:
     """Return the names that mean the virtual server *name*.
 
-    That is its name in status, each of its services (``tcp 192.0.2.1:80``), both also without
-    their first word, and each of its addresses.
+    These are its name in status and its services (``tcp 192.0.2.1:80``), each with or without the
+    first word, and its addresses.
     """
     full = {name, *services}
     short = {candidate.partition(" ")[2] for candidate in full} - {""}
@@ -17,5 +17,5 @@ def names_of(
 
 
 def first_unknown(wanted: Iterable[str], known: Collection[frozenset[str]]) -> str:
-    """Return the first of *wanted* that is a name in none of *known*; empty if there is none."""
+    """Return the first name in *wanted* that no set in *known* contains; empty if there is none."""
     return next((name for name in wanted if not any(name in names for names in known)), "")

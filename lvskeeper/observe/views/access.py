@@ -48,4 +48,4 @@ class DenyResult(Struct, frozen=True):
     nodes: dict[str, str] = {}
     """The other nodes, each with the reason why it lacks the order; empty if it has it."""
     not_stored: str = ""
-    """Why the orders, which hold, could not be stored."""
+    """Why the orders could not be stored; they are in force regardless."""

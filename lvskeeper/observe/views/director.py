@@ -19,7 +19,7 @@ STALE_TIMEOUT: Final = 5.0
 
 @final
 class ProblemView(Struct, frozen=True):
-    """Something that lvskeeper asked of the kernel, and that is not in place; it tries again."""
+    """Something that lvskeeper has failed to set up in the kernel, and keeps retrying."""
 
     text: str
     """What is missing, and why."""
@@ -27,13 +27,13 @@ class ProblemView(Struct, frozen=True):
     part: str = ""
     """The VRRP instance, virtual address or local-address group that lacks it; empty: any."""
     of_file: bool = False
-    """Whether a file is the trouble, and not the kernel."""
+    """Whether a file causes the problem, rather than the kernel."""
     keyword: str = ""
     """The keyword that does not work, although the kernel has refused nothing."""
 
     @property
     def heading(self) -> str:
-        """The words before it in a list of problems."""
+        """The prefix of this problem in a list of problems."""
         if self.keyword:
             return f"{self.keyword}:"
         return "files:" if self.of_file else "the kernel refuses:"
@@ -66,7 +66,7 @@ class OverrideView(Struct, frozen=True):
     """User who requested it."""
     reason: str
     drained_age: float | None = None
-    """Seconds since its last connection has ended, if this director process has seen that."""
+    """Seconds since its last connection ended, if the current IPVS process saw that."""
 
     @property
     def state_age(self) -> float | None:
@@ -98,7 +98,7 @@ class OverridesView(Struct, frozen=True):
     nodes: dict[str, str] = {}
     """With ``share_orders``, by name of each other node: why it lacks the order, or nothing."""
     not_stored: str = ""
-    """Why the orders, which hold, could not be stored."""
+    """Why the orders could not be stored; they are in force regardless."""
     until_reboot: bool = False
     """Whether the daemon has no state directory, so that a reboot ends the orders."""
 
@@ -138,7 +138,7 @@ class CheckView(Struct, frozen=True, gc=False):
     remedy: str = ""
     """What corrects the cause, and on which machine."""
     said: dict[str, float] = {}
-    """The words of an agent that hold, each with the seconds since it first said it."""
+    """The agent's words that are in effect, each with the seconds since the agent first sent it."""
     phase: str = ""
     """The step at which the last probe failed; a value of :class:`Phase`."""
     reason: str = ""
@@ -203,7 +203,7 @@ class ServerView(Struct, frozen=True, gc=False):
     reset_after: float | None = None
     """Seconds after its failure at which its clients are reset (``on_server_down``)."""
     refused_client: float | None = None
-    """Seconds since a client that it refused started its checks; ``None`` if none did."""
+    """Seconds since it refused a client and so triggered its checks; ``None`` if it never did."""
 
     @property
     def failing(self) -> Iterator[CheckView]:
@@ -416,27 +416,27 @@ class IpvsProcessView(Struct, frozen=True):
     toa: dict[str, int] | None = None
     """Counters of TOA; None if no virtual server uses it, or it does not work."""
     proxy_headers: dict[str, int] | None = None
-    """The same for ``proxy_protocol``."""
+    """Counters of ``proxy_protocol``; None as for :attr:`toa`."""
     fast_path: dict[str, int] | None = None
-    """The same for ``fast_path``."""
+    """Counters of ``fast_path``; None as for :attr:`toa`."""
     repairs: int = 0
     """Repairs of the IPVS table since the role started."""
     reset_clients: int = 0
     """Connections that ``on_server_down`` has ended since the role started."""
     refusal_checks: int = 0
-    """How often refused clients have started the checks of a server since then."""
+    """How often a refused client has triggered a server's checks since the role started."""
     probes: tuple[ProbesView, ...] = ()
     state_sync: StateSyncView | None = None
     """``None`` if it is not configured."""
     handover: HandoverView | None = None
-    """Present while ``lvskeeper handover`` keeps all announced addresses away."""
+    """Present while ``lvskeeper handover`` has withdrawn all announced addresses."""
     blocking: tuple[BlockingRule, ...] = ()
     """Rules of firewalls on this machine that stop all clients of a service."""
     refusals: tuple[ProblemView, ...] = ()
-    """What the IPVS process lacks besides :attr:`VirtualView.refused`."""
+    """What the IPVS process has failed to set up, besides :attr:`VirtualView.refused`."""
     access: AccessView | None = None
     """``None`` without access rules and orders of ``lvskeeper deny``."""
     programs: dict[str, tuple[str, ...]] | None = None
-    """By keyword: the virtual and real servers for which its eBPF programs are at the devices."""
+    """By keyword: the virtual and real servers for which its eBPF programs are attached."""
     checks_late: float = 0.0
     """Seconds by which checks start too late, because there are too many; otherwise 0."""

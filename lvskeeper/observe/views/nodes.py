@@ -34,12 +34,12 @@ class SharedOrder(msgspec.Struct, frozen=True):
 
     @property
     def subject(self) -> tuple[str, str]:
-        """Both names."""
+        """The names of the virtual server and the real server."""
         return self.virtual_server, self.real_server
 
     @property
     def stamp(self) -> tuple[float, str]:
-        """The same in all copies of an order; greater in a later one."""
+        """A key that is equal in all copies of an order, and greater for a later order."""
         return self.given, self.node
 
 
@@ -53,12 +53,15 @@ class DirectorHealth(msgspec.Struct, frozen=True):
     denials: tuple[Denial, ...] = ()
     """The orders of ``lvskeeper deny`` that it knows, also ended ones."""
     orders: tuple[SharedOrder, ...] | None = None
-    """The same for ``drain``, ``weight`` and ``disable``; ``None`` from an older version."""
+    """Its ``drain``, ``weight`` and ``disable`` orders, also ended ones.
+
+    ``None`` if the node runs an older version.
+    """
     shares: bool = False
     """Whether its file has ``share_orders``."""
 
     def has(self, subject: tuple[str, str]) -> bool:
-        """Return whether its file has the *subject* of an order; it reports no other orders."""
+        """Return whether the node's file has *subject*; a node reports orders only for these."""
         virtual, server = subject
         service = self.virtual_servers.get(virtual)
         return service is not None and (not server or server in service.servers)
@@ -76,7 +79,7 @@ class NodeView(msgspec.Struct, frozen=True):
     """Seconds since a configuration was last applied."""
     director: DirectorHealth | None
     problem: str = ""
-    """Why the director did not respond."""
+    """Why the IPVS process did not respond."""
 
 
 @final
@@ -110,7 +113,7 @@ class NodeSummary(msgspec.Struct, frozen=True):
     version: str
     configuration: str
     orders: int | None
-    """How many are in force; ``None`` if it does not say."""
+    """Number of orders in force; ``None`` if the node does not report them."""
 
 
 @final
@@ -147,7 +150,7 @@ class ClusterView(msgspec.Struct, frozen=True):
 
     @property
     def directors(self) -> dict[str, DirectorHealth]:
-        """What the nodes whose director has answered report, by their names."""
+        """The reports of the nodes whose IPVS process has answered, by node name."""
         return {
             node.name: node.view.director for node in self.nodes if node.view and node.view.director
         }

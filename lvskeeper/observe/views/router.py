@@ -145,7 +145,7 @@ class InstanceView(Struct, frozen=True):
     up_seconds: float | None = None
     """Seconds since it left INIT or FAULT; ``None`` in these states."""
     restrained: str = ""
-    """Why a backup leaves the addresses to a master that serves, although it is its turn."""
+    """Why a backup that would win the election leaves the addresses to a working master."""
 
 
 @final
@@ -167,7 +167,7 @@ class RouterView(Struct, frozen=True):
     groups: tuple[GroupView, ...] = ()
     director_silent: bool = False
     refusals: tuple[ProblemView, ...] = ()
-    """What the kernel refuses to the router."""
+    """The router's changes that the kernel refuses."""
 
 
 @final

@@ -16,7 +16,7 @@ API_VERSION: Final = 1
 """Version in the paths of the control socket; it increases when a field changes its meaning."""
 
 DEATH_TIMEOUT: Final = 300.0
-"""Seconds for which the death of a role counts."""
+"""Seconds for which an unexpected exit of a role counts as recent."""
 
 SOCKET_NAME: Final = "control.sock"
 """File name of the control socket in the runtime directory."""
@@ -218,7 +218,7 @@ class Snapshot(msgspec.Struct, frozen=True):
 
     @property
     def refusals(self) -> tuple[ProblemView, ...]:
-        """What the kernel refuses to IPVS process and router, besides changes of the IPVS table."""
+        """What the IPVS process and the router failed to set up, except in the IPVS table."""
         director = self.director.refusals if self.director else ()
         return director + (self.router.refusals if self.router else ())
 
