@@ -1,6 +1,6 @@
 """Attach eBPF programs to both sides of devices (clsact); others may have programs there, too.
 
-Programs stay at a device after the end of the process, and a later one replaces them in one step.
+Programs stay attached after this process exits, and the next process replaces them atomically.
 """
 
 import errno
@@ -25,7 +25,7 @@ T = TypeVar("T")
 
 
 def attach(hook: Hook, programs: Sequence[int], devices: Iterable[int]) -> tuple[str, ...]:
-    """Attach the *programs* for received and for sent packets, in place of earlier ones at *hook*.
+    """Attach the ingress and egress *programs* to *devices*, replacing earlier ones at *hook*.
 
     Returns the names of the devices that cannot have them, because they are not Ethernet devices.
     Raises :class:`OperatorError`.
@@ -56,7 +56,7 @@ def attached_devices(hook: Hook) -> frozenset[int]:
 
 
 def own_hooks() -> dict[Hook, set[int]]:
-    """Return the places of this daemon's programs, of any version, each with its devices.
+    """Return the hooks of this daemon's programs, of any version, each with its devices.
 
     Raises :class:`OperatorError`.
     """
@@ -98,7 +98,7 @@ def require_room(devices: Collection[int]) -> None:
 
 
 def one_sided_devices() -> list[int]:
-    """Return the devices with the qdisc ``ingress``; both programs would get received packets."""
+    """Return the devices with the qdisc ``ingress``, which has no side for egress programs."""
     with RouteClient() as client:
         return client.devices_with("ingress")
 
@@ -119,7 +119,7 @@ async def _attach(route: Any, hook: Hook, programs: Sequence[int], device: int) 
         (link,) = await route.link("get", index=device)
     except pyroute2().NetlinkError as error:
         if error.code == errno.ENODEV:
-            return ""  # it was deleted, with its routes
+            return ""  # the device was deleted, with its routes
         raise
     if link["ifi_type"] not in _ETHERNET:
         return str(link.get_attr("IFLA_IFNAME"))

@@ -18,8 +18,8 @@ from lvskeeper.units import mapped_address
 MAX_SERVERS: Final = 65_536
 """Real servers of all services together."""
 LEARNING_DELAY: Final = 0.02
-"""Seconds after a change in which no flow is learnt: packets from before it are still under way,
-and the programs' clock is coarse."""
+"""Seconds after a change in which no flow is learnt, because packets from before the change are
+still in flight and the programs' clock is coarse."""
 
 _PERMIT: Final = struct.Struct("=QQ16s")
 _FTP_PORTS: Final = Path("/sys/module/ip_vs_ftp/parameters/ports")
@@ -31,7 +31,7 @@ _MAC_SIZE: Final = 6
 
 @final
 class FastPathPrograms(ProgramSet):
-    """They forward packets only during a :meth:`permit`."""
+    """The programs forward packets only for the time that :meth:`permit` grants."""
 
     OBJECT = FAST_PATH
     MAPS: ClassVar = {
@@ -49,7 +49,7 @@ class FastPathPrograms(ProgramSet):
         self.invalidate()
 
     def fill(self, services: Iterable[ServiceKey], slots: Mapping[Server, int]) -> None:
-        """Set all *services*, and the *places* where the servers with a fast path are counted."""
+        """Set all *services*, and the counter *slots* of the servers that have a fast path."""
         self._maps["services"].replace(dict.fromkeys(map(_service, services), 1))
         self._maps["servers"].replace({
             _service(key) + mapped_address(address) + port.to_bytes(2) + bytes(2): slot
@@ -74,18 +74,19 @@ class FastPathPrograms(ProgramSet):
         self._maps["permits"].set(bytes(4), _PERMIT.pack(*times, self._ftp_ports))
 
     def begin_counting(self, slot: int) -> None:
-        """Count from 0 at *place*."""
+        """Reset the counters in *slot* to 0."""
         self._maps["traffic"].reset(slot)
 
     def counts(self, slot: int) -> Counts:
-        """Return what was forwarded for the servers at *place* since :meth:`begin_counting`."""
+        """Return what was forwarded for the servers in *slot* since :meth:`begin_counting`."""
         return Counts(*self._maps["traffic"].totals(slot))
 
 
 def devices_with_addresses() -> dict[int, str]:
-    """Return the names of the devices for the programs. Raises :class:`OperatorError`.
+    """Return the devices to attach to, as names by index. Raises :class:`OperatorError`.
 
-    These are VLANs, bonds, bridges and VMACs, and not the devices below them.
+    With VLANs, bonds, bridges and VMACs, the device that has the address counts, and not the device
+    below it.
     """
     with RouteClient() as client:
         addressed = {address.index for address in client.addresses() if address.scope == _GLOBAL}

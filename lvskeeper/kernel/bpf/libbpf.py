@@ -28,10 +28,10 @@ _XDP: Final = 37
 _TCX_INGRESS, _TCX_EGRESS = 46, 47
 _XDP_GENERIC, _XDP_DRIVER = 2, 4
 _LINK_OPTIONS: Final = struct.Struct("NI4x")
-"""The begin of ``struct bpf_link_create_opts``: its size, and the flags."""
+"""The start of ``struct bpf_link_create_opts``: its size, and the flags."""
 
 _MAP_INFO: Final = struct.Struct("=4xIII8x16s")
-"""The begin of ``struct bpf_map_info``: number, sizes of key and value, and name."""
+"""The start of ``struct bpf_map_info``: id, sizes of key and value, and name."""
 
 _ENUM: Final = 6
 """``BTF_KIND_ENUM``"""
@@ -112,7 +112,7 @@ class Table:
             self.set(key, value.to_bytes(self._value_size, "little"))
 
     def set(self, key: bytes, value: bytes) -> None:
-        """Add or replace an element. Raises :class:`OperatorError`, for example if it is full."""
+        """Add or replace an element. Raises :class:`OperatorError`, as when the map is full."""
         assert (len(key), len(value)) == (self._key_size, self._value_size)
         if _library().bpf_map_update_elem(self._fd, key, value, 0):
             raise _failure("the kernel refuses an element of an eBPF map")
@@ -136,7 +136,7 @@ class Table:
             yield key
 
     def reset(self, index: int) -> None:
-        """Add the counters *index* to a per-CPU map, or set them to 0."""
+        """Set the counters in element *index* of a per-CPU map to 0, creating it if needed."""
         zeros = bytes(self._value_size * _library().libbpf_num_possible_cpus())
         if _library().bpf_map_update_elem(self._fd, index.to_bytes(4, "little"), zeros, 0):
             raise _failure("the kernel refuses an element of an eBPF map")
@@ -176,11 +176,11 @@ class Programs:
         *,
         folder: Path | None = None,
     ) -> None:
-        """Load *name*. The maps *pinned* are shared with an earlier load through folder *pins*.
+        """Load the object *name*; reuse the maps *pinned* that an earlier load left in *pins*.
 
-        *constants* are the values of its ``const volatile`` variables. *inherited* has the name and
-        number of a map of earlier programs; it is used again if it still exists. *folder* has the
-        objects of another version.
+        *constants* are the values of the object's ``const volatile`` variables. *inherited* is the
+        name and id of a map of earlier programs, which is reused if it still exists. *folder* holds
+        the object files of another version.
         """
         path = require_installed(name, folder)
         library = _library()
@@ -267,7 +267,7 @@ class Programs:
             yield name(library).decode(), os.dup(fd(library))
 
     def close(self) -> None:
-        """Free the object. Programs at devices and cgroups, and pinned maps, stay in the kernel."""
+        """Free the object. Pinned maps, and programs on devices and cgroups, stay loaded."""
         while self._links:
             _library().bpf_link__destroy(self._links.pop())
         if self._object:
@@ -307,14 +307,14 @@ class Ring:
 
 @final
 class Descriptors:
-    """Loaded maps and programs by their names; it owns the descriptors, also for its tables."""
+    """Loaded maps and programs by name; owns their descriptors, which its tables share."""
 
     def __init__(self, maps: dict[str, int], programs: dict[str, int]) -> None:
         self.maps: Final = maps
         self.programs: Final = programs
 
     def table(self, name: str, key_size: int, value_size: int) -> Table:
-        """Return the map *name*. Raises :class:`OperatorError`, and has then closed everything."""
+        """Return the map *name*. On failure, close everything and raise :class:`OperatorError`."""
         try:
             info = _map_info(self.maps[name]) if name in self.maps else None
         except OperatorError as error:
@@ -331,11 +331,11 @@ class Descriptors:
         return Table(self.maps[name], key_size, value_size)
 
     def number(self, name: str) -> int:
-        """Return the kernel's number of a map; see *inherited* of :class:`Programs`."""
+        """Return the kernel's id of a map; see *inherited* of :class:`Programs`."""
         return _map_info(self.maps[name]).number
 
     def close(self) -> None:
-        """Close all descriptors. Programs at devices work on, with their maps."""
+        """Close all descriptors. Programs attached to devices keep running, with their maps."""
         for descriptors in (self.maps, self.programs):
             while descriptors:
                 os.close(descriptors.popitem()[1])
@@ -430,7 +430,7 @@ def _libc() -> ctypes.CDLL:
 
 
 def _note(level: int, form: bytes, arguments: int) -> int:
-    """Keep a warning, instead of libbpf's writing to standard error."""
+    """Record a warning that libbpf would otherwise write to standard error."""
     if level == 0 and len(_lines) < _MAX_LOG_LINES:
         line = ctypes.create_string_buffer(_LINE)
         _libc().vsnprintf(line, ctypes.c_size_t(_LINE), form, ctypes.c_void_p(arguments))

@@ -1,7 +1,7 @@
-"""Gets eBPF programs for the daemon, also if it has no right to load any.
+"""Loads eBPF programs for the daemon, even if the daemon lacks the privilege to load them.
 
-Such a daemon sends a keyword to the loader, a short-lived process with that right. The loader loads
-the object of the keyword, and returns the descriptors of its programs and maps. It reads no
+Such a daemon sends a keyword to the loader, a short-lived privileged process. The loader loads the
+object of the keyword, and returns the descriptors of its programs and maps. It reads no
 configuration, and accepts no path and no code. ``lvskeeper-bpf.socket`` starts this module for each
 connection, with the socket as standard input.
 """
@@ -42,7 +42,7 @@ _CONNTRACK: Final = Path("/proc/sys/net/netfilter")
 def obtain(wanted: BpfObject, run_dir: Path | None = None, inherited: int = 0) -> Descriptors:
     """Return new programs and maps. Raises :class:`OperatorError`.
 
-    *inherited* is the number of the map that they take over, if it still exists.
+    *inherited* is the id of a map that the new programs reuse, if it still exists.
     """
     if wanted.conntrack:
         _require_conntrack()
@@ -119,7 +119,7 @@ def _require_daemon(connection: socket.socket) -> None:
     """Refuse scripts: they have the daemon's user, but not its capabilities."""
     found = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
     process = _CREDENTIALS.unpack(found)[0]
-    # Everybody has all capabilities in a user namespace of their own.
+    # Any user can gain all capabilities in a new user namespace.
     if "NET_ADMIN" not in effective(process) or _user_map(process) != _user_map("self"):
         raise OperatorError(
             "the loader of eBPF programs serves only processes with CAP_NET_ADMIN",
@@ -129,7 +129,7 @@ def _require_daemon(connection: socket.socket) -> None:
 
 
 def _user_map(process: int | str) -> bytes:
-    """Return the users of *process*; two user namespaces differ in them unless root made both."""
+    """Return the uid map of *process*; user namespaces differ in it unless root made both."""
     try:
         return Path(f"/proc/{process}/uid_map").read_bytes()
     except FileNotFoundError:

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 
 class Hook(NamedTuple):
-    """The place of one pair of programs at a device."""
+    """The name and priority of the tc filters that hold a pair of programs on a device."""
 
     name: str
     priority: int
@@ -17,19 +17,19 @@ class BpfObject(NamedTuple):
     """One object file, with programs and maps."""
 
     keyword: str
-    """The keyword that needs them."""
+    """The configuration keyword that needs the object."""
     name: str
     """The source is ``bpf/NAME.bpf.c``."""
     hook: Hook | None
     """``None`` for XDP."""
     built_in: bool = False
-    """Whether a FULLNAT kernel does their work itself, or has no use for them."""
+    """Whether a FULLNAT kernel does the work of the programs itself, or has no use for them."""
     conntrack: bool = True
-    """Whether they call functions of the module nf_conntrack."""
+    """Whether the programs call functions of the module nf_conntrack."""
     inherits: str = ""
-    """A map that they take over from the programs of an earlier director."""
+    """The name of a map that the programs take over from an earlier IPVS process."""
     optional: bool = False
-    """Whether the keyword also works without them."""
+    """Whether the keyword also works without the programs."""
 
 
 TOA: Final = BpfObject("toa", "toa_director", Hook("lvskeeper_toa", 4711), built_in=True)
@@ -42,6 +42,6 @@ PROXY_PROTOCOL: Final = BpfObject(
 FAST_PATH: Final = BpfObject(
     "fast_path", "fast_path", Hook("lvskeeper_fast_path", 0xFFFF), built_in=True
 )
-"""It has the last place, because later filters would not see the packets that it forwards."""
+"""Its filter runs last, because later filters would not see the packets that it forwards."""
 SYN_COOKIES: Final = BpfObject("syn_proxy", "syn_cookies", None, built_in=True, optional=True)
 OBJECTS: Final = (TOA, VIP_CHECK, PROXY_PROTOCOL, FAST_PATH, SYN_COOKIES)

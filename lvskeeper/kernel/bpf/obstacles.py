@@ -1,4 +1,4 @@
-"""Where the programs belong, and what may keep packets from them there."""
+"""Finds the devices that need eBPF programs, and the filters that may intercept their packets."""
 
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final, NamedTuple
@@ -17,11 +17,11 @@ BRIDGE_FILTERS: Final = {
     4: "net/bridge/bridge-nf-call-iptables",
     16: "net/bridge/bridge-nf-call-ip6tables",
 }
-"""By the length of an address."""
+"""The sysctls that pass bridged packets to netfilter, by address length."""
 
 
 class Obstacle(NamedTuple):
-    """A filter or program that sees packets first. If it decides about one, no later one does."""
+    """A filter or program that sees packets first; its verdict hides a packet from later ones."""
 
     device: int
     side: int
@@ -30,7 +30,7 @@ class Obstacle(NamedTuple):
 
 
 def bridges_filter() -> set[int]:
-    """Return the lengths of addresses whose NAT a bridge undoes before its programs see a reply."""
+    """Return the address lengths for which a bridge undoes NAT before its programs see a reply."""
     return {size for size, name in BRIDGE_FILTERS.items() if read_number(name) == 1}
 
 
@@ -41,7 +41,8 @@ def devices_toward(servers: Iterable[Address]) -> dict[Address, frozenset[int]]:
         found = {address: client.all_ways_out(address) for address in servers}
         if not (found and sizes):
             return found
-        # Such a port, as of a guest with a bandwidth limit, need not lead to a server
+        # Skip bridge ports with the qdisc `ingress`: they cannot take programs, and may not lead to
+        # a server at all (the port of a guest with a bandwidth limit, for example).
         unfit = client.devices_with("ingress")
         links = [link for link in client.links() if link.index not in unfit]
     with_ports = {
@@ -55,7 +56,7 @@ def devices_toward(servers: Iterable[Address]) -> dict[Address, frozenset[int]]:
 
 
 def receiving_devices() -> frozenset[int]:
-    """Return the Ethernet devices where packets for this machine arrive, and programs have room."""
+    """Return the Ethernet devices that receive this machine's packets and can take programs."""
     with RouteClient() as client:
         found = {present.index for present in client.addresses() if not present.scope}
         found -= {LOOPBACK, *client.devices_with("ingress")}
@@ -63,7 +64,7 @@ def receiving_devices() -> frozenset[int]:
             link.index
             for link in client.links()
             if link.index in found and len(link.mac) == MAC_SIZE
-            # VRRP may have hundreds, and the device below sees their packets first
+            # VRRP may create hundreds of VMACs, and the device below sees their packets first
             if not (link.kind in {"macvlan", "ipvlan"} and link.lower in found)
         )
 

@@ -1,6 +1,6 @@
 """The client's packets, as eBPF programs at three tracepoints see them; see ``trace.bpf.c``.
 
-The programs leave the kernel with this process, however it ends.
+The kernel unloads the programs when this process ends, even if it is killed.
 """
 
 import contextlib
@@ -103,7 +103,7 @@ def _plain(address: bytes) -> Address:
 
 @functools.cache
 def _function(location: int) -> str:
-    """Return the kernel's function at *location*; empty without the right to see addresses."""
+    """Return the kernel function at *location*; empty without the right to read addresses."""
     below = [(at, name) for at, name in _symbols() if 0 < at <= location]
     return max(below)[1] if below else ""
 

@@ -17,13 +17,13 @@ from typing import Final
 from lvskeeper.kernel.bpf.loader import OWN_SOCKET, answer
 
 POLL_INTERVAL: Final = 2.0
-"""Seconds between two looks at the socket's file."""
+"""Seconds between two checks that the socket file is still in place."""
 
 
 def listen(path: Path, user: int) -> socket.socket:
     """Return a socket at *path* that only *user* and root can use."""
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-    # As the user, who owns the folder and could lead root elsewhere by a link.
+    # Bind as the user, who owns the folder and could redirect root with a symlink.
     os.seteuid(user)
     mask = os.umask(0o177)
     try:
@@ -37,7 +37,7 @@ def listen(path: Path, user: int) -> socket.socket:
 
 
 def serve(listener: socket.socket, path: Path, own: os.stat_result) -> None:
-    """Answer requests while the file at *path* is *own*."""
+    """Answer requests until *path* is no longer the socket file that *own* describes."""
     listener.settimeout(POLL_INTERVAL)
     with contextlib.suppress(FileNotFoundError):
         while os.path.samestat(own, path.lstat()):
@@ -53,7 +53,7 @@ def main() -> None:
     if os.fork() == 0:
         os.setsid()
         os.chdir("/")
-        for stream in range(3):  # the caller may wait for their end
+        for stream in range(3):  # the caller may wait for EOF on these streams
             os.dup2(os.open(os.devnull, os.O_RDWR), stream)
         serve(listener, path, own)
 

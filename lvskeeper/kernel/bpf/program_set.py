@@ -1,7 +1,7 @@
 """The loaded programs and maps of one eBPF object.
 
-The programs hold their maps, and devices hold the programs. So those at a hook work on after the
-end of the process, and the next IPVS process replaces them in one step.
+The programs hold their maps, and devices hold the programs. So attached programs keep running after
+this process exits, and the next IPVS process replaces them atomically.
 """
 
 import contextlib
@@ -28,7 +28,7 @@ class ProgramSet:
     """The programs for received and for sent packets."""
 
     def __init__(self, run_dir: Path | None = None) -> None:
-        """*run_dir* keeps the number of the map that the next programs take over."""
+        """Load the object; a file in *run_dir* keeps the id of the map that successors reuse."""
         inherits = self.OBJECT.inherits
         note = run_dir / inherits if run_dir and inherits else None
         self._loaded = obtain(self.OBJECT, run_dir, _read_number(note) if note else 0)
@@ -45,7 +45,7 @@ class ProgramSet:
         return attach(hook, [self._loaded.programs[name] for name in self.SIDES], devices)
 
     def attach_where_possible(self, devices: Iterable[int], hook: Hook | None = None) -> set[int]:
-        """Attach the programs to *devices* that need not have them; return those that took them."""
+        """Attach the programs to *devices*, ignoring failures; return where it succeeded."""
         done = set()
         for device in devices:
             with contextlib.suppress(OperatorError):
@@ -58,7 +58,7 @@ class ProgramSet:
         return {name: self._maps["counters"].total(at) for at, name in enumerate(self.COUNTERS)}
 
     def close(self) -> None:
-        """Close the file descriptors. Programs at a hook work on."""
+        """Close the file descriptors. Attached programs keep running."""
         self._loaded.close()
 
 

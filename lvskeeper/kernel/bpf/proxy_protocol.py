@@ -11,7 +11,7 @@ from lvskeeper.units import mapped_address
 
 @final
 class ProxyPrograms(ProgramSet):
-    """They take over the handshakes in progress from the programs of an earlier director."""
+    """The programs take over the handshakes in progress from an earlier IPVS process."""
 
     OBJECT = PROXY_PROTOCOL
     MAPS: ClassVar = {"servers": (20, 4)}

@@ -19,7 +19,7 @@ from lvskeeper.units import mapped_address
 
 MAX_SERVICES: Final = 4096
 BUDGET_INTERVAL: Final = 2**27 / 1e9
-"""Seconds for which the program's budget counts."""
+"""Seconds. Length of the interval to which the program's budget of SYNs applies."""
 
 _OFFER: Final = Struct("=HBBB3xII8x")
 _MAC_SIZE: Final = 6
@@ -30,12 +30,12 @@ class Answer(NamedTuple):
 
     options: SynProxy
     passing: int
-    """SYNs a second that it leaves to nftables."""
+    """SYNs per second that the program leaves to nftables."""
 
 
 @final
 class XdpCookies(ProgramSet):
-    """The program leaves the devices when this process ends, and nftables then answers alone."""
+    """The XDP program; it is detached when this process ends, and nftables then answers alone."""
 
     OBJECT = SYN_COOKIES
     MAPS: ClassVar = {"services": (20, _OFFER.size), "macs": (4, _MAC_SIZE), "answered": (4, 8)}
@@ -54,7 +54,7 @@ class XdpCookies(ProgramSet):
         return frozenset(self._links)
 
     def answer(self, services: Mapping[ServiceKey, Answer], others: Collection[ServiceKey]) -> None:
-        """Answer for *services* only; *others* may have a port at an address with all ports."""
+        """Answer SYNs for *services*; exempt *others*, which an all-ports service may overlap."""
         wanted = {_key(key): bytes(_OFFER.size) for key in others}
         for key, (options, passing) in services.items():
             if key not in self._counters and len(self._counters) < MAX_SERVICES:
@@ -73,7 +73,7 @@ class XdpCookies(ProgramSet):
             del self._written[name]
 
     def attach(self, device: Link, *, driver: bool) -> None:
-        """Answer frames to the MAC of *device*; with *driver* in its driver, if that can."""
+        """Answer frames to the MAC of *device*; with *driver*, try native XDP before generic."""
         self._maps["macs"].set(device.index.to_bytes(4, "little"), device.mac)
         program = self._loaded.programs["answer_syns"]
         if driver and device.index not in self._links:

@@ -24,7 +24,7 @@ COUNTERS: Final = ("read", "missing", "untrusted", "malformed")
 
 _MAPS: Final = ("clients", "trusted", "counters")
 _PROGRAMS: Final = ("peer4", "peer6", "remember")
-"""Connections are only remembered once both families are answered."""
+"""`remember` comes last, so that it records no connection before both `peer` programs run."""
 _PREFIX_SIZE: Final = 20
 _MAPPED: Final = 0xFFFF << 32
 _IPV4_BITS: Final = 32
@@ -80,7 +80,7 @@ def status(pins: Path = PINS) -> ServerState | None:
 def disable(pins: Path = PINS) -> bool:
     """Detach the programs; return whether there were any. Raises :class:`OperatorError`."""
     try:
-        found = sorted(pins.iterdir(), reverse=True)  # `remember` goes before the answers
+        found = sorted(pins.iterdir(), reverse=True)  # detach `remember` before the `peer` programs
         for pin in found:
             pin.unlink()
         pins.rmdir()

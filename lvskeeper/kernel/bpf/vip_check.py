@@ -16,10 +16,10 @@ from lvskeeper.units import Address, mapped_address
 ONCE_HOOK: Final = Hook("lvskeeper_doctor", 4713)
 
 MARK: Final = 0x4C560000
-"""Mark of the first way. The bits 14 and 15, which Kubernetes uses, are never set."""
+"""Base of the marks of forwarding paths. Bits 14 and 15, which Kubernetes uses, are never set."""
 MAX_WAYS: Final = 0x3FFF
 ONCE_MARK: Final = MARK + 0x3000
-"""Mark of the first way of a check that a command makes beside a daemon."""
+"""First mark for the one-off checks of ``lvskeeper doctor``, which may run beside a daemon."""
 
 _ENDINGS_SIZE: Final = 512
 _PROTOCOLS: Final = {Tunnel.IPIP: (4, 41), Tunnel.GRE: (47, 47), Tunnel.GUE: (17, 17)}
@@ -31,9 +31,9 @@ def give_marks(
     before: Mapping[ForwardingPath, int] = MappingProxyType({}),
     first: int = MARK + 1,
 ) -> dict[ForwardingPath, int]:
-    """Return a mark for each of *ways*, from *first* on; those that had one *before* keep it.
+    """Return a mark for each path in *ways*, counting from *first*; paths in *before* keep theirs.
 
-    Ways for which none is left get none.
+    When the marks run out, the remaining paths are left out.
     """
     ways = tuple(ways)
     marks = {way: before[way] for way in ways if way in before}
@@ -43,7 +43,7 @@ def give_marks(
 
 @final
 class VipCheckPrograms(ProgramSet):
-    """The programs that send marked packets the way of clients."""
+    """The programs that send marked packets along the forwarding path of client traffic."""
 
     OBJECT = VIP_CHECK
     MAPS: ClassVar = {
@@ -54,7 +54,7 @@ class VipCheckPrograms(ProgramSet):
     }
 
     def fill(self, marks: Mapping[ForwardingPath, int]) -> None:
-        """Change the maps to *marks*; ways that stay are never missing."""
+        """Update the maps to *marks*; a path that stays is never missing during the update."""
         ways = {mark.to_bytes(4, "little"): _encode(way) for way, mark in marks.items()}
         addresses = {mapped_address(way.address): bytes(4) for way in marks}
         self._maps["endings"].set(bytes(4), _endings(addresses))
@@ -82,7 +82,7 @@ def _encode(way: ForwardingPath) -> bytes:
 
 
 def _endings(addresses: Iterable[bytes]) -> bytes:
-    """Return the bits of the last 12 bits of *addresses*."""
+    """Return a bitmap with one bit set for each of *addresses*, indexed by its last 12 bits."""
     bits = 0
     for address in addresses:
         bits |= 1 << (int.from_bytes(address[-2:], "big") & 8 * _ENDINGS_SIZE - 1)

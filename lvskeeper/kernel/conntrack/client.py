@@ -181,12 +181,12 @@ class ConntrackClient:
     def mark_ended(self) -> Iterator[None]:
         """Let a new SYN replace each ended TCP connection with destination NAT.
 
-        The kernel does that only if it has seen who closed the connection. This walks the whole
-        table, and yields after each entry, so that the caller can give up.
+        The kernel allows that only if it has seen which side closed the connection. This method
+        walks the whole table, and yields after each entry, so that the caller can give up.
         """
         wanted = DESTINATION_NAT.to_bytes(4)
         only = attribute(ENTRY_STATUS, wanted) + attribute(STATUS_MASK, wanted)
-        flags = attribute(TCP_FLAGS_ORIGINAL, bytes((CLOSE_INIT, CLOSE_INIT)))  # and their mask
+        flags = attribute(TCP_FLAGS_ORIGINAL, bytes((CLOSE_INIT, CLOSE_INIT)))  # flags and mask
         change = attribute(PROTOCOL_INFO | NESTED, attribute(INFO_TCP | NESTED, flags))
         try:
             for family in Family:

@@ -59,7 +59,7 @@ _WALKS: Final = frozenset({Request.SEND_BULK, Request.FLUSH_OWN, Request.RESYNC}
 
 @final
 class Conntrackd:
-    """The conntrackd whose control socket is *path*; it may not run."""
+    """A client for the control socket *path* of a conntrackd, which may not be running."""
 
     def __init__(self, path: Path) -> None:
         self.path: Final = path
@@ -108,9 +108,9 @@ class Conntrackd:
 def start(config: Path, log: Path) -> int:
     """Start conntrackd with the file *config*, in its own session; return its process id.
 
-    It ends with the thread that started it, however that ends. Left alone, it would report expired
-    connections of a kernel that no longer serves, and the peer would delete connections that live
-    on there.
+    The kernel stops conntrackd when the calling thread ends, for whatever reason. An orphaned
+    conntrackd would report the expiry of connections on a director that no longer serves, and the
+    peer would delete connections that it still carries.
 
     The caller reaps it with :func:`ended`. Its output goes to *log*, which is emptied first and may
     be truncated at any time. Raises :class:`OperatorError` if the program is missing.
@@ -124,7 +124,7 @@ def start(config: Path, log: Path) -> int:
         )
     flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_APPEND
     arguments = [program, "-C", str(config)]
-    if not takes_path(str(config)):  # then the file has paths from its own directory on
+    if not takes_path(str(config)):  # then the file uses paths relative to its own directory
         arguments = [find_program("env") or "env", f"--chdir={config.parent}", *arguments]
     if (wrapper := find_program(WRAPPER)) is not None:
         arguments = [wrapper, "--pdeathsig", "TERM", *arguments]
@@ -151,7 +151,7 @@ def ended(process: int) -> bool:
 def lower_priority(process: int) -> None:
     """Take *process* out of the real-time class that conntrackd always chooses.
 
-    There it would delay adverts on a busy machine. If the kernel refuses, it stays as it is.
+    In that class it would delay adverts on a busy machine. A refusal by the kernel is ignored.
     """
     with contextlib.suppress(OSError):
         os.sched_setscheduler(process, os.SCHED_OTHER, os.sched_param(0))

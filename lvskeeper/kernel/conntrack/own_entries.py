@@ -1,4 +1,4 @@
-"""Gives the daemon's own flows entries that a full table of connection tracking does not evict.
+"""Keeps the conntrack entries of the daemon's own flows from eviction when the table is full.
 
 The kernel evicts only entries that are not *assured*, and the entry of a one-way flow never is.
 An assured entry without a reply still has the state ``new``, so firewalls see no difference.
@@ -38,7 +38,7 @@ def tuple_of(kind: int, flow: Flow) -> bytes:
 
 @final
 class OwnEntries:
-    """Its methods raise :class:`OperatorError` and ``NetlinkLostError``."""
+    """Creates and protects entries. Raises :class:`OperatorError` and ``NetlinkLostError``."""
 
     def __init__(self) -> None:
         self._channel: Final = NetlinkChannel(open_netfilter_socket)
@@ -58,16 +58,17 @@ class OwnEntries:
             return self._create(flow, b"")
         status = int.from_bytes(attributes(data, start + FIRST, end)[ct.ENTRY_STATUS])
         if not status & _ASSURED:
-            # If it has changed meanwhile, the kernel refuses, and the next call tries again.
+            # If the status has changed meanwhile, the kernel refuses, and the next call retries.
             body = original + attribute(ct.ENTRY_STATUS, (status | _ASSURED).to_bytes(4))
             sequence = self._channel.sequence()
             self._channel.batch(request(ct.CT_NEW, NLM_F_ACK, sequence, family, body), sequence)
         return True
 
     def replace_other(self, flow: Flow, spared: frozenset[Flow]) -> bool:
-        """Delete an entry, and create that of *flow* in the same call; return whether it exists.
+        """Evict an entry and create one for *flow* in one send; return whether *flow* has one.
 
-        Among the first entries of the table, it takes that which would end first.
+        The victim is the entry that expires first in the first datagram of the dump, except for the
+        flows in *spared*.
         """
         sequence = self._channel.sequence()
         dump = self._channel.stream(request(ct.CT_GET, NLM_F_DUMP, sequence), sequence)
@@ -94,7 +95,7 @@ class OwnEntries:
         body += LASTING + attribute(ct.ENTRY_TIMEOUT, FIRST_TIMEOUT.to_bytes(4))
         sequence, family = self._channel.sequence(), Family.of(flow.source)
         message = request(ct.CT_NEW, NLM_F_ACK | NLM_F_CREATE, sequence, family, body)
-        # EEXIST and EBUSY: a packet of the flow was faster
+        # EEXIST and EBUSY mean that a packet of the flow has created the entry first.
         return self._channel.batch(before + message, sequence).get(sequence, 0) in {
             0,
             errno.EEXIST,

@@ -1,4 +1,4 @@
-"""An entry of connection tracking that no packet has; if it is gone, the table was flushed."""
+"""A conntrack entry that no packet matches; if it disappears, the table was flushed."""
 
 import errno
 from typing import Final, final
@@ -13,7 +13,7 @@ from lvskeeper.netlink import NLM_F_ACK, NLM_F_CREATE, attribute
 from lvskeeper.units import parse_address
 
 ENTRY_TIMEOUT: Final = 3600
-"""Seconds that it outlives the last check."""
+"""Seconds for which the entry outlives the last call of :meth:`Sentinel.was_flushed`."""
 
 _LOOPBACK: Final = parse_address("127.0.0.1")
 _FLOW: Final = Flow(_LOOPBACK, _LOOPBACK, Protocol.UDP, (0, 3780))

@@ -1,4 +1,4 @@
-"""How full the table of connection tracking is. The sysctls say it without loading the module."""
+"""Reads how full the conntrack table is from sysctls, which does not load the module."""
 
 from typing import Final
 

@@ -54,7 +54,7 @@ from lvskeeper.units import Address
 Dump: TypeAlias = tuple[bytes, ...]
 """The datagrams with the destinations of a service."""
 DUMP_SEQUENCE: Final = 1 << 31
-"""The sequence number of all these dumps and no other request, so equal dumps have equal bytes."""
+"""All destination dumps, and no other request, use this number, so equal dumps have equal bytes."""
 
 BATCH: Final = 1_000
 """Requests per send; the kernel handles them all before the send returns."""
@@ -89,7 +89,7 @@ class Failure(Struct, frozen=True):
 
     @property
     def message(self) -> str:
-        """All of it in one line."""
+        """The operation and the reason in one line."""
         return f"cannot {self.operation}: {self.reason}"
 
 
@@ -239,7 +239,7 @@ class IpvsClient:
     def find(self, keys: Iterable[ServiceKey]) -> dict[ServiceKey, Service]:
         """Return the services of *keys* that exist; looks up each one.
 
-        A dump may lack some: Linux 7.2 does not report that it resized its table during the dump.
+        A dump may miss services: Linux 7.2 does not report a resize of its table during the dump.
         """
         found = {}
         rest = iter(keys)
@@ -276,7 +276,7 @@ class IpvsClient:
         return read_timeouts(*self._call("timeouts", Encoder.timeouts))
 
     def set_timeouts(self, timeouts: Timeouts) -> None:
-        """Set the connection timeouts; 0 keeps one."""
+        """Set the connection timeouts; a value of 0 leaves that timeout unchanged."""
         self._command(
             "set timeouts", lambda encoder, sequence: encoder.set_timeouts(timeouts, sequence)
         )

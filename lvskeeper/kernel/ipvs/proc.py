@@ -25,8 +25,8 @@ PER_CPU: Final = Path("/proc/thread-self/net/ip_vs_stats_percpu")
 """The only counters that also advance while `run_estimation` is 0."""
 CONNECTIONS: Final = Path("/proc/thread-self/net/ip_vs_conn")
 LISTING_TIMEOUT: Final = 1.0
-"""Seconds for one search in that file. Before Linux 6.14 the kernel's time grows with the square of
-the lines: 35,000 take a second, and 140,000 a minute."""
+"""Seconds. Time limit of one search in ``ip_vs_conn``. Before Linux 6.14 the kernel's time grows
+with the square of the number of lines: 35,000 take a second, and 140,000 a minute."""
 
 
 @final
@@ -60,7 +60,7 @@ class Totals(Struct, frozen=True):
 
 @final
 class IpvsTraffic(Struct, frozen=True):
-    """The content of both files."""
+    """The content of ``ip_vs`` and ``ip_vs_stats``."""
 
     backends: tuple[Backend, ...]
     totals: Totals
@@ -135,7 +135,7 @@ def _written(end: DestKey) -> str:
 
 
 def read_traffic() -> IpvsTraffic | None:
-    """Return the content of both files, None if ip_vs is not loaded."""
+    """Return the content of ``ip_vs`` and ``ip_vs_stats``, None if ip_vs is not loaded."""
     try:
         table = TABLE.read_text(encoding="ascii").splitlines()
         stats = STATS.read_text(encoding="ascii").splitlines()

@@ -1,4 +1,4 @@
-"""A socket at the multicast group and port of IPVS's sync daemon, beside the kernel's."""
+"""A socket that shares the multicast group and port of the kernel's IPVS sync daemon."""
 
 import contextlib
 import socket
@@ -13,9 +13,9 @@ from lvskeeper.kernel.system.sockets import attach_filter
 from lvskeeper.units import format_address
 
 MAX_MESSAGES: Final = 256
-"""Messages of one read."""
+"""Maximum number of messages per read."""
 SEND_INTERVAL: Final = 0.001
-"""Seconds between two of many messages: the peer's kernel drops what its thread cannot take."""
+"""Seconds between messages of a bulk send: the peer's kernel drops them if its thread lags."""
 
 _UDP_HEADER: Final = 8
 _LOAD_WORD, _JUMP_IF_EQUAL, _RETURN = 0x20, 0x15, 0x06
@@ -34,7 +34,7 @@ def target_of(daemon: SyncDaemon) -> tuple[str, int]:
 
 @final
 class SyncSocket:
-    """Sends as *daemon* does, and receives only beats. Raises ``OSError``."""
+    """Sends to the group of *daemon*; receives only :class:`Beat` messages. Raises ``OSError``."""
 
     def __init__(self, daemon: SyncDaemon) -> None:
         group, index = daemon.group or GROUP, socket.if_nametoindex(daemon.interface)

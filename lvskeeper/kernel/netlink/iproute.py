@@ -33,6 +33,7 @@ def with_route(work: Callable[[Any], Awaitable[T]], failure: str, deadline: floa
         reason = str(error) or "the kernel does not answer"
         raise OperatorError(f"{failure}: {reason}", status=ExitStatus.KERNEL) from error
     finally:
-        # pyroute2 leaves cycles. A reload pauses the collector, and then freezes what exists.
+        # pyroute2 leaves reference cycles. A reload pauses the garbage collector and then freezes
+        # all objects, so the cycles would never be freed.
         if not gc.isenabled():
             gc.collect(0)

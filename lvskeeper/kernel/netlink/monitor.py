@@ -13,7 +13,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.netlink.channel import DATAGRAM
 
 MAX_DATAGRAMS: Final = 256
-"""Most datagrams of one read, unless the caller chooses another number."""
+"""Default limit of datagrams per read."""
 DISCARDED: Final = 1 << 16
 """Most datagrams discarded at once after an overrun; a socket's buffer holds fewer."""
 
@@ -73,8 +73,8 @@ class Monitor(ABC, Generic[Item]):
     def drain(self, limit: int = MAX_DATAGRAMS) -> list[Item | Overrun]:
         """Return what up to *limit* datagrams report, without blocking.
 
-        After a loss, everything that waits is out of date: it is discarded, and one
-        :class:`Overrun` is returned.
+        After a loss, all queued messages are out of date, so this discards them and returns one
+        :class:`Overrun`.
         """
         news: list[Item | Overrun] = []
         for _ in range(limit):

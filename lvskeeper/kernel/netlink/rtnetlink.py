@@ -74,7 +74,7 @@ from lvskeeper.netlink import HEADER, NLM_F_DUMP, NLM_F_REQUEST, attribute, mess
 from lvskeeper.units import Address
 
 DUMPS: Final = 4
-"""Attempts to read a dump that changes disturb."""
+"""Attempts to read a dump that concurrent changes keep interrupting."""
 CONDEMNED: Final = 0x6C76736B
 """Group of the devices that are about to be deleted; an arbitrary number, unlikely elsewhere."""
 
@@ -135,7 +135,7 @@ class RouteClient:
     def __init__(self, factory: SocketFactory = open_route_socket) -> None:
         self._channel: Final = NetlinkChannel(factory)
         self._unknown: frozenset[Extra] | None = None
-        """What this kernel does not know; ``None`` until it refuses a change as invalid."""
+        """The attributes that this kernel lacks; ``None`` until a change fails with EINVAL."""
 
     def close(self) -> None:
         """Close the socket; the next call opens a new one."""
@@ -153,7 +153,7 @@ class RouteClient:
         return self._dump(_RTM_GETLINK, payload, RTM_NEWLINK, decode_link)
 
     def index_of(self, name: str) -> int:
-        """Return :func:`index_of`, also while this process can open no further socket."""
+        """Return :func:`index_of`, even when this process cannot open another socket."""
         if (index := index_of(name)) or len(encoded := os.fsencode(name)) >= _NAME_SIZE:
             return index
         sequence = self._channel.sequence()
@@ -168,8 +168,8 @@ class RouteClient:
     def addresses(self) -> tuple[PresentAddress, ...]:
         """Return all addresses of both families."""
         found: list[PresentAddress] = []
-        # Request one family at a time: in a list of both, the kernel does not mark every
-        # disturbance by a change.
+        # Request one family at a time: in a dump of both, the kernel does not always flag that a
+        # change interrupted it.
         for family in (AF_INET, AF_INET6):
             payload = IFADDR.pack(family, 0, 0, 0, 0)
             found += self._dump(_RTM_GETADDR, payload, RTM_NEWADDR, decode_address)
@@ -323,11 +323,11 @@ class RouteClient:
         )
 
     def _add_beside_others(self, route: Route) -> int:
-        """Add a route whose place is taken; return the error number, 0 if the route exists.
+        """Add a route that conflicts with another; return the errno, or 0 if it now exists.
 
-        An IPv6 route may merge with another route of lvskeeper. If another program's route has the
-        place, lvskeeper's route gets a smaller metric and so precedes it, as with IPv4. A
-        configured metric stays.
+        An IPv6 route may merge with another route of lvskeeper. If the conflicting route belongs to
+        another program, lvskeeper's route gets a smaller metric and so precedes it, as with IPv4. A
+        configured metric is never changed.
         """
         if len(route.destination) == 4:
             return 0
@@ -357,7 +357,8 @@ class RouteClient:
         if self._unknown is None and errno.EINVAL in refused.values():
             self._unknown = frozenset(filter(self._is_unknown, Extra))
             if self._unknown:
-                # All of them again: a route may have failed because its source address did.
+                # Retry all refused changes: a route may have failed only because its source address
+                # was refused.
                 positions = sorted(refused)
                 again = self._send([changes[position] for position in positions])
                 return {positions[position]: number for position, number in again.items()}

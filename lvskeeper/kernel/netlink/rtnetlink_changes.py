@@ -35,7 +35,7 @@ class DeleteAddress(Struct, frozen=True):
 
     held: HeldAddress
     index: int = 0
-    """Of its device, whatever name that has by now; with 0, the name in *held* counts."""
+    """Index of the device, which survives a rename; with 0, the name in *held* is used."""
 
     def __str__(self) -> str:
         return f"delete address {self.held}"
@@ -182,7 +182,7 @@ def device_of(change: Change) -> str:
         case AddMacvlan() | AddIpvlan():
             return change.lower
         case AddRule() | DeleteRule() | DeleteLink() | SetLink() | SetGroup() | DeleteGroup():
-            return ""  # the kernel finds the interface by its name, if the request has one
+            return ""  # these requests name the interface, if they need one
     assert_never(change)
 
 

@@ -297,7 +297,7 @@ def route_interface(data: bytes, start: int, end: int) -> int:
 
 
 def route_gateway(data: bytes, start: int, end: int) -> Address:
-    """Return the gateway in the route message at *start*; it is empty on a link."""
+    """Return the gateway in the route message at *start*; empty for an on-link destination."""
     return Address(attributes(data, start + HEADER_SIZE + RTMSG.size, end).get(RTA_GATEWAY, b""))
 
 

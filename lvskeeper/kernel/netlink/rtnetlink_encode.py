@@ -70,7 +70,7 @@ def _number(kind: int, value: int) -> bytes:
 
 @final
 class Extra(Enum):
-    """Attributes that requests can go without, each in a request that changes nothing.
+    """Optional attributes, each with a harmless request that tests whether the kernel knows it.
 
     Kernels before 3.10 refuse every request with an attribute that they do not know.
     """
@@ -100,7 +100,7 @@ def encode(
     """Return the request for *change*; *index* is the index of its ``device_of``, or 0."""
     match change:
         case AddAddress():
-            # A new one must not exist, so that the kernel reports whether it did.
+            # With `new`, NLM_F_EXCL makes the kernel report an address that already exists.
             kind, flags = RTM_NEWADDR, NLM_F_CREATE | (NLM_F_EXCL if change.new else NLM_F_REPLACE)
             payload = _address(change.held, index, change.lifetime, without)
         case DeleteAddress():

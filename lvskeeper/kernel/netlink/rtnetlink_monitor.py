@@ -125,7 +125,7 @@ class RouteMonitor(Monitor[_Change]):
 
 @final
 class PathMonitor(Monitor[None]):
-    """Receives all changes that may give a packet another way, and decodes none of them."""
+    """Receives all changes that may reroute a packet, without decoding them."""
 
     def __init__(self, groups: Collection[int] = (*WAYS, _NEIGHBOURS)) -> None:
         super().__init__("routes and neighbours", NETLINK_ROUTE, groups, lambda _: None)

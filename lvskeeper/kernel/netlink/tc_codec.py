@@ -27,7 +27,7 @@ class Filter(NamedTuple):
     priority: int
     kind: str
     name: str
-    """Of an eBPF program."""
+    """Name of the eBPF program; empty for other kinds of filters."""
 
 
 def decode_qdisc(data: bytes, start: int, end: int) -> tuple[int, str]:

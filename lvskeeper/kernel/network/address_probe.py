@@ -23,7 +23,7 @@ Reader: TypeAlias = Callable[[bytes], Iterator[tuple[Address, bytes]]]
 
 MAC_SIZE: Final = 6
 MAX_MESSAGES: Final = 1000
-"""Messages among which :class:`AddressProbe` looks for its answer."""
+"""Maximum number of messages that :class:`AddressProbe` reads in search of its answer."""
 SIOCGIFHWADDR: Final = 0x8927
 """``linux/sockios.h``"""
 _ETH_P_ARP: Final = 0x0806
@@ -73,7 +73,7 @@ def find_holders(
 
 @final
 class AddressProbe:
-    """One question for an address that this machine does not have. Raises ``OSError``."""
+    """One ARP or ND request for an address that this machine lacks. Raises ``OSError``."""
 
     def __init__(self, device: str, address: Address) -> None:
         self._address = address

@@ -35,7 +35,7 @@ TIMEOUT: Final = 10.0
 RETRY_DELAY: Final = 0.02
 """Seconds. Pause before a list is requested again because a change disturbed it."""
 ANNOUNCED_AT_ONCE: Final = 200
-"""Addresses. More frames could overflow the queue of an interface."""
+"""Addresses per burst of announcements. More frames could overflow the queue of an interface."""
 
 _NLM_F_DUMP_INTR: Final = 0x10
 _RTMGRP_LINK: Final = 0x1
@@ -111,8 +111,8 @@ async def read_network() -> Network:
     async def read(route: Any) -> Network:
         _check_every_message(route)
         links = await _links(route)
-        # Request one family at a time: in a list of both, the kernel does not mark every
-        # disturbance by a change.
+        # Request one family at a time: in a dump of both, the kernel does not always flag that a
+        # change interrupted it.
         found = [
             _address(message)
             for family in (socket.AF_INET, socket.AF_INET6)
@@ -126,7 +126,8 @@ async def read_network() -> Network:
 async def add_addresses(places: Iterable[PlacedAddress]) -> AddressOutcome:
     """Add each address to its device as /32 or /128, and announce it to the neighbours there.
 
-    A neighbour may still know the address from another machine. Raises :class:`OperatorError`.
+    A neighbour may still have another machine's MAC cached for the address. Raises
+    :class:`OperatorError`.
     """
     outcome = await _change("add", places)
     await asyncio.to_thread(_announce, outcome.changed)

@@ -26,7 +26,7 @@ _ETH_P_IPV6: Final = 0x86DD
 _IPV6_SIZE: Final = 40
 _LOAD_BYTE, _LOAD_HALF, _LOAD_HALF_INDEXED = 0x30, 0x28, 0x48
 _INDEX_HEADER, _EQUAL, _RETURN = 0xB1, 0x15, 0x06
-"""Instructions of classic BPF; the third last one sets the index to the length of the header."""
+"""Instructions of classic BPF; ``_INDEX_HEADER`` loads the IP header's length into the index."""
 
 Arrivals = dict[tuple[Address, int], bool]
 """Source and port of the packets, and whether they passed the firewall."""
@@ -112,7 +112,7 @@ def _read(sock: socket.socket, family: int, *, header: bool = True) -> set[tuple
             source = parse_address(sender[0].partition("%")[0])
             protocol, start = socket.IPPROTO_UDP, 0
         port = int.from_bytes(data[start + 2 : start + 4])
-        # Other packets may have come before the filter.
+        # Other packets may have arrived before the filter was attached.
         if protocol == socket.IPPROTO_UDP and port in _PORTS:
             found.add((source, port))
     return found

@@ -33,7 +33,7 @@ RECEIVE_BUFFER: Final = 1 << 20
 MAX_PACKET_SIZE: Final = 64
 """Bytes read of a packet; the rest of a longer one can only be authentication data."""
 KNOWN: Final = 4096
-"""Decoded packets that are kept: a neighbour repeats the same one."""
+"""Size of the cache of decoded packets, which pays because a neighbour repeats its packet."""
 PORT_ATTEMPTS: Final = 16
 """How many source ports are tried."""
 
@@ -217,7 +217,7 @@ class Sender:
         try:
             self._socket.send(data)
         except ConnectionRefusedError:
-            # That was the answer to an earlier packet, and this one was not sent.
+            # The ICMP error refers to an earlier packet, but it kept this one from being sent.
             with contextlib.suppress(ConnectionRefusedError):
                 self._socket.send(data)
         except OSError as error:

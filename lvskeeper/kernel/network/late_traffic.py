@@ -1,7 +1,8 @@
 """Lets this machine serve a virtual address that it no longer has on a device.
 
-A routing daemon withdraws an address when it leaves its device, but routers send packets to it for
-some seconds more. A local route delivers them to IPVS. Without it they would return to the router.
+A routing daemon withdraws an address when the address leaves its device, but routers keep sending
+packets to it for some seconds. A local route delivers these packets to IPVS. Without that route
+they would go back to the router.
 """
 
 from collections.abc import Iterable

@@ -54,7 +54,7 @@ class Neighbour(NamedTuple):
 
     @property
     def solicited(self) -> "Neighbour":
-        """The group at which IPv6 asks for its MAC address; that needs an entry, too."""
+        """The solicited-node group of this address; IPv6 needs an entry for it, too."""
         return Neighbour(Address(_SOLICITED_NODES + self.address[13:]), self.device)
 
 
@@ -62,7 +62,7 @@ def overflows() -> dict[int, int]:
     """Return how often each table was full, by the length of its addresses, as far as known."""
     found = {}
     for size, family in _FAMILIES.items():
-        # The table comes first; closing the socket spares a message for each device.
+        # The table's own message comes first; closing the socket skips the per-device messages.
         with (
             contextlib.suppress(OperatorError, NetlinkError, NetlinkLostError),
             contextlib.closing(NetlinkChannel(open_route_socket)) as channel,
@@ -79,7 +79,7 @@ def overflows() -> dict[int, int]:
 
 @final
 class NeighbourTable:
-    """Single entries; that needs Linux 5.0. Raises :class:`OperatorError` without a socket."""
+    """Reserves single entries (Linux 5.0). Raises :class:`OperatorError` without a socket."""
 
     def __init__(self) -> None:
         self._channel: Final = NetlinkChannel(open_route_socket)
@@ -96,7 +96,7 @@ class NeighbourTable:
         return not needs_group or self._read(neighbour.solicited) is not None
 
     def reserve(self, neighbour: Neighbour) -> bool:
-        """Give *neighbour* an entry outside the limit; return False if it has one, or gets none.
+        """Exempt the entry of *neighbour* from the limit; return False if needless or refused.
 
         The kernel never evicts an external entry, but resolves it like any other.
         """

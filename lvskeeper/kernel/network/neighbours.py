@@ -90,8 +90,8 @@ class NeighbourAnnouncer:
             )
         if kind != _ARPHRD_ETHER:
             raise NoNeighboursError(name)
-        # Stays open, so that it refers to this interface in this namespace, whatever the names
-        # become.
+        # The file stays open, so that it refers to this interface in this namespace even after a
+        # rename.
         path = Path("/proc/sys/net/ipv6/conf", name, "forwarding")
         with contextlib.suppress(FileNotFoundError):  # a kernel without IPv6
             self._forwarding = os.open(path, os.O_RDONLY | os.O_CLOEXEC)

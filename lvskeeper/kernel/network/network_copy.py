@@ -39,7 +39,8 @@ def refused_in_copy(
     found: list[Refusal] = []
 
     def work() -> None:
-        # Without the privilege, or on a kernel without veth, the daemon finds out later
+        # Without the privilege, or without veth, skip the trial: the daemon reports refusals when
+        # it makes the changes.
         with contextlib.suppress(OSError, OperatorError, NetlinkError):
             with RouteClient() as client:
                 links, addresses = client.links(), client.addresses()

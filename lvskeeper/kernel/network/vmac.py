@@ -26,7 +26,7 @@ _ALL: Final = "net/ipv4/conf/all/rp_filter"
 _PINNING: Final = ("net/ipv4/vs/fast_response_xmit", "net/ipv4/vs/fast_response_xmit_inside")
 """With these, FULLNAT kernels keep the device of a connection until the connection ends."""
 _SHARED: Final = "*"
-"""Holder of the sysctls that all devices share; no interface has that name."""
+"""The holder name for sysctls that all devices share; no interface has that name."""
 _SILENT_LOSS: Final = "the kernel may drop adverts that arrive on it"
 _WRONG_MAC: Final = "neighbours may learn another MAC for its addresses"
 _LOST_TOO: Final = "removing the first address of a network also removes the others"
@@ -44,7 +44,7 @@ class Outcome(Struct, frozen=True):
     """Devices that already existed as configured; what is on them stays."""
     refusals: tuple[Refusal, ...] = ()
     findings: tuple[Finding, ...] = ()
-    """Their sysctls with wrong values, and every sysctl changed for other interfaces."""
+    """The devices' own sysctls with wrong values, and every sysctl changed for other interfaces."""
 
 
 @final
@@ -144,8 +144,8 @@ class Vmacs:
     def _reverse_path(self) -> list[Requirement]:
         """Return sysctls that switch off ``all.rp_filter`` and keep the effect on other interfaces.
 
-        The kernel uses the greater of it and the interface's own value. So no device could be
-        without the filter while ``all.rp_filter`` is on.
+        The kernel uses the greater of ``all.rp_filter`` and the interface's own value, so no device
+        can turn the filter off while ``all.rp_filter`` is on.
         """
         try:
             value = int((self._root / _ALL).read_text(encoding="ascii"))
@@ -183,7 +183,7 @@ class Vmacs:
 def _below(device: Device) -> list[Requirement]:
     lower = device.lower
     if isinstance(device, AddIpvlan):
-        # The answer to a request from a virtual address would go to the ipvlan
+        # The reply to an ARP request from a virtual address would go to the ipvlan.
         lost = "packets from virtual and local addresses find no neighbours"
         return [Requirement(f"net/ipv4/conf/{lower}/arp_announce", 2, lost)]
     return [
@@ -204,7 +204,8 @@ def _kind(device: Device) -> str:
 def _switching_on(device: Device, below: Link | None) -> SetLink:
     """Return the change that switches *device* on, with the VRF and the MTU of *below*.
 
-    A macvlan's MTU shrinks with that one, but does not grow again; an ipvlan's follows it.
+    A macvlan's MTU shrinks with the MTU of *below*, but does not grow back. An ipvlan's MTU follows
+    in both directions.
     """
     if below is None:
         return SetLink(device.name, up=True)
@@ -216,7 +217,7 @@ def is_like(link: Link | None, device: Device, below: Link | None) -> bool:
     """Return whether *link* is what the kernel makes of *device* on the interface *below*."""
     if link is None or below is None or link.kind != _kind(device):
         return False
-    # On a device of its own kind, the kernel attaches it to the interface below that one.
+    # If *below* is of the same kind, the kernel attaches the device to the parent of *below*.
     if link.lower != (below.lower if below.kind == link.kind else below.index):
         return False
     return isinstance(device, AddIpvlan) or link.mac == device.mac

@@ -31,7 +31,7 @@ DRAIN: Final = 1024
 RECEIVE_BUFFER: Final = 1 << 20
 """Bytes. The kernel counts about 800 for an advert, and doubles the requested size."""
 MAX_PACKET_SIZE: Final = 8192
-"""Bytes. Most that is read of a packet; the longest advert has 4,088 and a trailer."""
+"""Bytes. Read limit per packet; the longest advert has 4,088 bytes and a trailer."""
 KNOWN: Final = 1024
 """Size of the caches: addresses with their text or ancillary data, and decoded packets."""
 
@@ -364,8 +364,8 @@ class Sender(_Socket):
                 ancillary = _ancillary6(source, ttl)
                 self._socket.sendmsg((message,), ancillary, 0, (there, 0, 0, self._index))
             else:
-                # This takes a third less time than ancillary data, and there are thousands of
-                # adverts a second. Kernels before 3.13 also refuse a TTL in ancillary data.
+                # Socket options take a third less time than ancillary data, and there are thousands
+                # of adverts a second. Kernels before 3.13 also refuse a TTL in ancillary data.
                 if ttl != self._ttl:
                     self._socket.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, ttl)
                     self._socket.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, ttl)

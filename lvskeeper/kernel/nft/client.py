@@ -128,10 +128,9 @@ class Nft:
     async def read(self, time_limit: float | None = None) -> Content | None:
         """Return the content of lvskeeper's table, ``None`` if there is no such table.
 
-        nft starts again after every transaction during its work, by any program. So a big table
-        cannot be listed while transactions come without a pause. No other call waits for the
-        listing. It raises ``OperatorError`` after *time_limit* seconds, by default the time
-        limit of a transaction.
+        nft restarts the listing whenever any program commits a transaction, so it cannot list a big
+        table during a steady stream of transactions. No other call waits for the listing. Raises
+        ``OperatorError`` after *time_limit* seconds, by default the time limit of a transaction.
         """
         # Request numbers only: marks may have names on this machine, and to name a protocol nft
         # opens /etc/protocols once per element.
@@ -277,7 +276,7 @@ class Generation:
         return bool(self.table_handle(name))
 
     def table_handle(self, name: str) -> int:
-        """Return a number that each new table *name* changes (Linux 4.16); 0 without the table."""
+        """Return the handle of table *name*, new with each creation (Linux 4.16); 0 if absent."""
         try:
             found = self._query(GET_TABLE, INET, attribute(TABLE_NAME, name.encode() + b"\0"))
         except FileNotFoundError:

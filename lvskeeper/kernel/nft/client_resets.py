@@ -1,4 +1,4 @@
-"""Sends the packets that make idle clients of failed servers answer."""
+"""Sends packets that provoke a reply from idle clients of failed servers, so they can be reset."""
 
 import contextlib
 import socket
@@ -10,9 +10,9 @@ from lvskeeper.core.fullnat.client_resets import MARK, nudges
 from lvskeeper.core.ipvs.types import DestKey
 
 GROUP: Final = 100
-"""Clients that are asked at a time."""
+"""Number of clients that are nudged in one burst."""
 GROUP_INTERVAL: Final = 0.01
-"""Seconds between two groups."""
+"""Seconds between two bursts."""
 
 _IPV6_HDRINCL: Final = 36
 

@@ -1,4 +1,4 @@
-"""Reads the sets in which the rules of SYN cookies note floods and count SYNs."""
+"""Reads the nftables sets in which the SYN cookie rules record floods and count SYNs."""
 
 import contextlib
 import os
@@ -14,7 +14,7 @@ from lvskeeper.units import Address
 
 
 def read_floods(*, sent: bool = False) -> Floods:
-    """Return the floods, with *sent* also who got cookies lately. Raises :class:`OperatorError`."""
+    """Return the floods, with *sent* also the recent cookies. Raises :class:`OperatorError`."""
     with TableReader(numbered(TABLE)) as table:
         return Floods(
             flooded=_seconds_left(table, "syn_flood"),
@@ -31,7 +31,7 @@ def read_answered() -> dict[ServiceKey, int]:
 
 def _devices(table: TableReader) -> Iterator[int]:
     for element in table.elements(SYN_DEVICES):
-        with contextlib.suppress(OSError):  # it is gone
+        with contextlib.suppress(OSError):  # the interface is gone
             yield socket.if_nametoindex(os.fsdecode(element.key.partition(b"\0")[0]))
 
 

@@ -25,7 +25,7 @@ from lvskeeper.netlink import NLM_F_DUMP, CodecError, attribute, walk
 
 _GET_CHAIN, _GET_RULE, _GET_SET, _GET_ELEMENTS, _GET_OBJECT = 4, 7, 10, 13, 19
 _NAME: Final = 2
-"""Of a set, of an object, and of the chain of a rule."""
+"""The name attribute of a set, of an object, and of the chain of a rule."""
 _TABLE_OWNER: Final = 7
 _CHAIN_NAME, _ELEMENTS, _OBJECT_DATA = 3, 3, 4
 _KEY, _EXPIRATION, _EXPRESSION = 1, 5, 7
@@ -84,7 +84,8 @@ class TableReader:
     def fingerprint(self, sets: Iterable[str] = ()) -> tuple[object, ...]:
         """Return a value that changes with the table, its chains, its rules and these *sets*.
 
-        A loaded copy has another one, because of its handles. Rules must have no counters.
+        A reloaded copy of the table has new handles, and so another fingerprint. The rules must
+        have no counters.
         """
         parts = (part for kind in (GET_TABLE, _GET_CHAIN, _GET_RULE) for part in self._dump(kind))
         return (*parts, *({element.key for element in self.elements(name)} for name in sets))
@@ -123,7 +124,7 @@ class TableReader:
 
 
 def lasting_tables() -> list[str]:
-    """Return the tables that do not end with a process. Raises :class:`OperatorError`."""
+    """Return the inet tables that no process owns. Raises :class:`OperatorError`."""
     with contextlib.closing(NetlinkChannel(open_netfilter_socket)) as channel:
         try:
             sequence = channel.sequence()

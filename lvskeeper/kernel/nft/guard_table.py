@@ -5,8 +5,9 @@ Connections stay translated as long as any nat chain with a conntrack expression
 packet passes. A netlink socket owns the table (Linux 5.12), so ``flush ruleset`` skips it.
 
 The kernel would refuse a whole saved ruleset that names an owned table. So the name ends with a
-blank: nft lists it without quotes, and reads it back as another table, which ends with that nft.
-nft cannot write such a name, so the messages are made here, with the numbers of ``nf_tables.h``.
+space: nft lists the name without quotes, and so reads it back as a different table, which
+disappears when that nft process exits. nft cannot write such a name, so this module builds the
+netlink messages itself, with the numbers of ``nf_tables.h``.
 """
 
 import errno
@@ -112,7 +113,7 @@ def _message(kind: int, body: bytes) -> bytes:
 
 
 def _numbers(*values: int) -> bytes:
-    """Return the attributes 1, 2 and so on."""
+    """Return *values* as attributes of the types 1, 2 and so on."""
     return b"".join(attribute(kind, value.to_bytes(4)) for kind, value in enumerate(values, 1))
 
 

@@ -25,7 +25,7 @@ class Context:
     and refusals).
 
     Raises :class:`OperatorError`: UNSUPPORTED if *library* is missing or not libnftables, KERNEL if
-    the kernel refuses the socket, or it would get a descriptor at which the library aborts.
+    the kernel refuses the socket, or if its descriptor would be so high that the library aborts.
     """
 
     def __init__(self, library: str = LIBRARY) -> None:
@@ -42,7 +42,7 @@ class Context:
         self._library.nft_ctx_buffer_error(context)
 
     def run(self, text: str) -> str:
-        """Execute *text* as one transaction, all or nothing, without the interpreter's lock.
+        """Execute *text* as one transaction, all or nothing, with the GIL released.
 
         Returns the library's error text, empty on success.
         """

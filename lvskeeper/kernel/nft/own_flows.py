@@ -1,7 +1,7 @@
-"""The table that notes the daemon's own packets before connection tracking can drop them.
+"""The table that records the daemon's own flows before conntrack can drop their packets.
 
-It also lets single flows pass untracked. Some firewalls refuse such packets, so that is only for
-flows that get no entry.
+The table can also let single flows pass untracked. Some firewalls refuse untracked packets, so only
+flows that get no conntrack entry are treated that way.
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -17,7 +17,7 @@ from lvskeeper.units import Address, format_address
 
 TABLE: Final = "lvskeeper_own"
 UNTRACKED_TIMEOUT: Final = 60
-"""Seconds. So a table that a killed daemon has left does no lasting harm."""
+"""Seconds. Untracked flows expire, so that a table left by a killed daemon does no lasting harm."""
 
 _FAMILIES: Final = {4: ("ip", "ipv4_addr", "ttl"), 16: ("ip6", "ipv6_addr", "hoplimit")}
 _NOTING: Final = "size 8192; flags dynamic,timeout; timeout 3s;"
@@ -72,7 +72,7 @@ def read_flows(table: TableReader) -> Iterator[Flow]:
 
 
 def read_next_hops(table: TableReader) -> Iterator[Neighbour]:
-    """Yield where the packets of the last seconds went. Raises :class:`OperatorError`."""
+    """Yield the next hops of the last few seconds. Raises :class:`OperatorError`."""
     for size in _FAMILIES:
         for element in table.elements(f"hops{size}"):
             yield Neighbour(*unpack(f"={size}si", element.key))

@@ -20,8 +20,8 @@ GROUP: Final = 0x4C53
 MAX_REPORTS: Final = 64
 """Most reports of one read."""
 MAX_SINGLE_ADDRESSES: Final = 1000
-"""nft loads addresses slowly. More than these are matched without their last byte, so their
-neighbours are reported, too."""
+"""nft loads addresses slowly. Above this number, addresses are matched without their last byte, so
+adjacent addresses are reported, too."""
 
 _PACKET, _CONFIG = 4 << 8, 4 << 8 | 1
 """``NFNL_SUBSYS_ULOG`` with ``NFULNL_MSG_PACKET`` and ``NFULNL_MSG_CONFIG``."""

@@ -65,10 +65,11 @@ class RejectFilter:
             self._context = None
 
     def _wait_for_packets(self) -> None:
-        """Wait until no packet is left that found no scheduler: its error must meet the filter.
+        """Wait for packets in flight that found no scheduler, so the filter drops their errors.
 
-        The kernel removes the hooks of a closed socket's tables at once, and only then waits for
-        the packets that it is handling. So an empty table is closed before the filter.
+        When a socket closes, the kernel removes the hooks of its tables at once, and only then
+        waits for the packets in flight. So this method first closes the socket of an empty table,
+        which forces that wait while the filter is still in place.
         """
         with contextlib.suppress(OperatorError):  # the filter must go in any case
             context = Context(self._library)

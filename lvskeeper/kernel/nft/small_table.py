@@ -15,7 +15,7 @@ from lvskeeper.kernel.nft.libnftables import Context
 from lvskeeper.kernel_names import numbered
 
 Text: TypeAlias = str | Callable[[], str]
-"""A table, or what makes a long one when it is needed."""
+"""The text of a table, or a function that builds a long text on demand."""
 
 
 @final
@@ -33,7 +33,8 @@ class SmallTable:
     def write(self, text: Text, edit: str | None = None) -> None:
         """Replace the table by *text*; an empty one removes it.
 
-        If the table is as it was written, the commands in *edit* are enough to get there.
+        If the table is unchanged since the last write, run only the commands in *edit*, which must
+        have the same result.
         """
         with self._lock:
             if edit is not None and self._is_intact() and not (edit and self._run(edit)):
@@ -58,7 +59,8 @@ class SmallTable:
         if text == self._text and self._is_intact():
             return
         commands = removal(self._name) + (text if isinstance(text, str) else text())
-        # The library would keep 2 MB, and more after a long text. It is for the frequent edits.
+        # Prefer the program: the library would keep 2 MB, and more after a long text, so it is
+        # reserved for the frequent edits.
         if not tried_by_program(commands) and (errors := self._run(commands)):
             message = f"nftables cannot {self._purpose}: {errors.strip().splitlines()[0]}"
             raise OperatorError(message, status=ExitStatus.KERNEL)

@@ -53,7 +53,7 @@ class HoldSwitch:
 
 
 def transaction(seconds: float) -> list[bytes]:
-    """Return the messages; they delete an existing element first, because it keeps its timeout."""
+    """Return the messages; they delete and re-add each element, as an add keeps the old timeout."""
     keys = [attribute(KEY | NESTED, attribute(VALUE, bytes((family,)))) for family in FAMILIES]
     timeout = attribute(TIMEOUT, round(seconds * 1000).to_bytes(8, "big"))
     lasting = [key + timeout for key in keys]

@@ -34,7 +34,7 @@ _LINK_LOCAL: Final = 0xFE80
 _LINK_LOCAL_MASK: Final = 0xFFC0
 _DISCOVERY: Final = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept"
 _ANSWERS: Final = "tcp flags & (syn | ack) != syn accept"
-"""The kernel answers clients of `syn_proxy` from the address. A socket cannot: it gets no SYN."""
+"""Lets the kernel answer `syn_proxy` clients from a blocked address; sockets get no SYN there."""
 _ERRORS: Final = (
     "icmp type { destination-unreachable, time-exceeded } accept",
     "icmpv6 type { destination-unreachable, packet-too-big, time-exceeded } accept",
@@ -59,7 +59,7 @@ class VipFirewall:
         self._known = 0
         """Generation of the ruleset that contains the table as it was written here."""
         self._written: tuple[object, ...] = ()
-        """Its fingerprint, if that is known."""
+        """The fingerprint of the table as it was written, if known."""
 
     async def set(
         self, *, blocked: Collection[HeldAddress] = (), vmacs: Collection[str] = (), name: str = ""
@@ -86,7 +86,7 @@ class VipFirewall:
             if not self._text or self._nft is None or self._nft.generation() == self._known:
                 return False
             generation = self._nft.generation()
-            # Otherwise two daemons would answer each other's transactions for ever
+            # Leave an intact table alone, or two daemons would trigger each other's rewrites.
             if self._written and _fingerprint(self._table) == self._written:
                 self._known = generation
                 return False
@@ -138,7 +138,7 @@ def _fingerprint(name: str) -> tuple[object, ...]:
 
 def _open(run: RunProgram | None) -> Nft:
     try:
-        # No library: the router must survive a crash of it.
+        # Do not use libnftables: a crash in the library would kill the router.
         return Nft(library=None, run=run)
     except OperatorError as error:
         if error.status is not ExitStatus.UNSUPPORTED:

@@ -13,7 +13,7 @@ from lvskeeper.kernel.nft.monitor import Commit, NftMonitor
 REMEMBERED: Final = 32
 """Number of transactions whose authors are remembered."""
 NAMED: Final = 3
-"""Most authors that are named."""
+"""Maximum number of authors that :meth:`RulesetWatch.makers` names."""
 UNKNOWN: Final = "unknown"
 
 

@@ -1,4 +1,4 @@
-"""Look up users and groups with a time limit, and try what a user may do with files."""
+"""Look up users and groups with a time limit, and test file access with a user's IDs."""
 
 import contextlib
 import os
@@ -44,7 +44,7 @@ def run_lookup(lookup: Callable[[], T]) -> T:
 
 @contextlib.contextmanager
 def acting_as(account: Account | None) -> Iterator[bool]:
-    """Run the block with the IDs of *account*; yield whether it could, as only root can."""
+    """Run the block with the IDs of *account*; yield whether that worked, which needs root."""
     if account is None or os.geteuid() != 0:
         yield False
         return

@@ -46,7 +46,7 @@ def _check_folders(pattern: str) -> None:
 
 @final
 class LocalFiles:
-    """Files of this machine; with *copies* they are copies for another, so modes mean nothing."""
+    """Reads local files; with *copies* they belong to another machine, so modes are not checked."""
 
     def __init__(self, *, copies: bool = False) -> None:
         self._copies: Final = copies

@@ -1,4 +1,4 @@
-"""Counters of the kernel that show what other programs have tried; 0 where they cannot be read."""
+"""Kernel counters of connection attempts and OOM kills; 0 where they cannot be read."""
 
 import contextlib
 from pathlib import Path
@@ -6,7 +6,7 @@ from threading import get_native_id
 
 
 def first_packets() -> int:
-    """Return the TCP connections that this network namespace has begun, plus unsent datagrams."""
+    """Return the outgoing TCP connection attempts of this namespace, plus its discarded packets."""
     folder = f"/proc/self/task/{get_native_id()}/net"
     lines = [line.split() for line in _read(f"{folder}/snmp").splitlines()]
     numbers = {

@@ -8,7 +8,7 @@ from typing import Final
 MAX_SELECTABLE: Final = 1024
 """``FD_SETSIZE``."""
 FIRST_RESERVED: Final = 896
-"""Sockets of which there may be thousands leave the descriptors from here to the limit free."""
+"""Descriptors from here to ``FD_SETSIZE`` are reserved; see :func:`out_of_reserve`."""
 _MARGIN: Final = 32
 """Descriptors that other threads may open meanwhile."""
 
@@ -19,7 +19,7 @@ def out_of_reserve(sock: socket.SocketType) -> socket.SocketType:
         return sock
     try:
         number = fcntl.fcntl(sock, fcntl.F_DUPFD_CLOEXEC, MAX_SELECTABLE)
-    except OSError:  # the process may have no higher one
+    except OSError:  # the limit on open files may allow no higher descriptor
         return sock
     copy = socket.SocketType(sock.family, sock.type | socket.SOCK_NONBLOCK, sock.proto, number)
     sock.close()

@@ -14,8 +14,8 @@ _LARGE: Final = 256 * 1024
 def return_large_blocks() -> None:
     """Give the memory of large blocks back to the system as soon as they are free.
 
-    That is glibc's behaviour only until the first large block is freed. Later ones are parts of the
-    heap, which keeps their pages: a configuration of 10,000 real servers left 17 MB there.
+    By default glibc does so only until the first large block is freed. It then takes large blocks
+    from the heap, which keeps their pages: a configuration of 10,000 real servers left 17 MB there.
     """
     _set(_M_MMAP_THRESHOLD, _LARGE)
 
@@ -24,7 +24,8 @@ def share_one_heap() -> None:
     """Let all new threads use the heap of the main thread.
 
     Otherwise each thread keeps the memory of its largest job, so a pool grows until every thread
-    has had that job. The router must not call this: its real-time thread would wait for others.
+    has had that job. The router must not call this: its real-time thread would wait for other
+    threads to release the heap.
     """
     _set(_M_ARENA_MAX, 1)
 

@@ -10,7 +10,7 @@ from typing import Final, Self, final
 import msgspec
 
 READ_SIZE: Final = 16384
-"""Bytes. Events per read: at least 60, at most 1,024 events."""
+"""Bytes per read, which is room for 60 to 1,024 events."""
 
 _HEAD: Final = Struct("@iIII")
 """``struct inotify_event`` without its name."""
@@ -70,7 +70,7 @@ class Inotify:
         return self._descriptor
 
     def watch(self, directory: str) -> int:
-        """Return the number of the watch of *directory*; the same for the same directory.
+        """Watch *directory* and return the watch number, which repeated calls do not change.
 
         Raises ``OSError`` if it is missing, not a directory or not readable, or if there are too
         many watches (ENOSPC).

@@ -1,7 +1,7 @@
 """Changes the network namespace of a process, for ``net_namespace`` and ``net_namespace_ipvs``.
 
-A namespace belongs to a thread, and to all that it starts afterwards. An open socket stays where it
-was opened.
+A namespace belongs to a thread, and to the threads and processes that it starts afterwards. An open
+socket stays in the namespace where it was opened.
 """
 
 import contextlib
@@ -76,9 +76,9 @@ def join_process(process: int) -> None:
 
 @contextlib.contextmanager
 def inside_ipvs_namespace(name: str | None) -> Iterator[bool]:
-    """Let this thread work in the namespace *name* of IPVS; ``None``: in the present one.
+    """Run the block in the IPVS namespace *name*; with ``None``, stay in the current namespace.
 
-    Yield whether that is another one. Raises as :func:`enter_namespace` does.
+    Yield whether the thread changed its namespace. Raises as :func:`enter_namespace` does.
     """
     if name is None:
         yield False
@@ -112,7 +112,7 @@ _outside: contextlib.AbstractContextManager[None] = contextlib.nullcontext()
 
 
 def choose_ipvs_namespace(name: str | None) -> bool:
-    """Let processes that are forked from now on work with IPVS in *name*; ``None``: where they are.
+    """Choose the namespace *name* for IPVS in processes forked later; ``None`` keeps this one.
 
     Return whether that is another namespace than the present one. Raises as
     :func:`enter_namespace` does.
@@ -131,8 +131,8 @@ def ipvs_namespace() -> str | None:
 def separate_ipvs() -> None:
     """Enter the namespace of IPVS for good, if the parent process has chosen one.
 
-    Health checks and scripts use the present one through :func:`outside_ipvs`. Call it before the
-    process starts a thread. Raises as :func:`enter_namespace` does.
+    Health checks and scripts return to the original namespace through :func:`outside_ipvs`. Call
+    this function before the process starts a thread. Raises as :func:`enter_namespace` does.
     """
     global _outside  # noqa: PLW0603 - like the namespace, it belongs to the whole process
     if _ipvs is not None:

@@ -18,7 +18,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.sockets import Instruction, attach_filter, set_receive_buffer
 
 MAX_COMMAND: Final = 4096
-"""Bytes. Most that is read of a command line."""
+"""Bytes. Read limit for a command line."""
 NAME_SIZE: Final = 15
 """Bytes. Length of a process's short name (TASK_COMM_LEN without the final zero)."""
 BUFFER: Final = 4 << 20

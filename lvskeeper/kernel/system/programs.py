@@ -1,8 +1,8 @@
 """Starts system programs such as nft, without a fork and without blocking the event loop.
 
-Python's own functions hold the interpreter's lock until the new process runs its program. On a busy
-machine that takes tens of milliseconds and blocks the event loop, whatever thread calls them. Here
-the C library starts the program, without the lock.
+Python's own functions hold the GIL until the new process runs its program. On a busy machine that
+takes tens of milliseconds and blocks the event loop, whichever thread calls them. Here the C
+library starts the program with the GIL released.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ _SET_SESSION: Final = 0x80
 _IGNORED: Final = (signal.SIGPIPE, signal.SIGXFSZ)
 """Signals that Python ignores; without a reset the program would ignore them, too."""
 _ROOM: Final = 1024
-"""Bytes. More than the largest of the C library's structures needs, which has 336."""
+"""Bytes. Buffer size for the C library's opaque structures, the largest of which has 336."""
 
 
 def find_program(name: str) -> str | None:

@@ -1,9 +1,9 @@
 """Lets root create, change and remove files without following the links of other users.
 
-A user who can write to a folder can put a link there, and so lead root to any file. These functions
-walk a path one name at a time, refuse each link that does not belong to root, and keep the last
-folder open, so that no later change of the path has an effect. For other users than root they are
-plain file operations. All raise ``OSError``.
+A user who can write to a folder can put a link there, and so redirect root to any file. These
+functions walk a path one name at a time, refuse each link that does not belong to root, and keep
+the last folder open, so that no later change of the path has an effect. For users other than root
+they are plain file operations. All raise ``OSError``.
 """
 
 import contextlib
@@ -34,7 +34,7 @@ def located(path: Path | str) -> Iterator[Path]:
 
 @contextlib.contextmanager
 def held(path: Path | str) -> Iterator[Path]:
-    """Yield a path to the very folder or socket at *path*, which must be no link.
+    """Yield a path that stays bound to the folder or socket at *path*, which must not be a link.
 
     It is for ``chmod`` and ``chown``, and for the files in such a folder.
     """
@@ -58,8 +58,9 @@ def held(path: Path | str) -> Iterator[Path]:
 def open_file(path: Path | str, flags: int, mode: int = 0o644, *, follow: bool = False) -> int:
     """Open *path* like ``os.open``.
 
-    With *follow*, its last name may be a link of root. That is for paths that the administrator
-    chooses. The daemon's own folders change their owner with the unit, and their links with them.
+    With *follow*, the last component may be a link that root owns. Use that only for paths that the
+    administrator chooses: the daemon's own folders, and the links in them, change their owner when
+    the unit's user changes.
     """
     flags |= os.O_CLOEXEC
     if os.geteuid() != 0:
@@ -68,7 +69,7 @@ def open_file(path: Path | str, flags: int, mode: int = 0o644, *, follow: bool =
         if _is_of_kernel(folder):
             return os.open(entry, flags, mode)
         with contextlib.suppress(FileNotFoundError):
-            _refuse_link(entry.lstat(), folder, path)  # for the message
+            _refuse_link(entry.lstat(), folder, path)  # only for a clearer error message
         number = os.open(entry, flags & ~os.O_TRUNC | os.O_NOFOLLOW, mode)
     try:
         found = os.fstat(number)
@@ -136,7 +137,7 @@ def _walk(path: Path, *, follow: bool) -> Iterator[tuple[Path, os.stat_result]]:
 
 
 def _target(folder: int, component: Path, name: str) -> str:
-    """Return where *name* leads in *folder*, which is at *place*; empty if it is no link."""
+    """Return the target of the link *name* in *folder*, whose path is *component*; else empty."""
     try:
         found = os.lstat(name, dir_fd=folder)
     except FileNotFoundError:
@@ -146,7 +147,7 @@ def _target(folder: int, component: Path, name: str) -> str:
     target = os.readlink(name, dir_fd=folder)
     again = os.lstat(name, dir_fd=folder)
     is_same = (found.st_ino, found.st_ctime_ns) == (again.st_ino, again.st_ctime_ns)
-    # In a user namespace, the machine's root has another number.
+    # In a user namespace, the host's root has another uid: that of the owner of "/".
     if not is_same or found.st_uid not in {0, os.lstat("/").st_uid}:
         raise _refusal(
             f"{component / name} is a link of {user_name(found.st_uid)}", component / name

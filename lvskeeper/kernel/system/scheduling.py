@@ -16,7 +16,7 @@ _MCL_CURRENT: Final = 1
 _MCL_FUTURE: Final = 2
 """``MCL_*`` of ``sys/mman.h``."""
 _LIBRARY: Final = ctypes.CDLL(None, use_errno=True)
-"""Opened once: each handle is a cycle of objects, and a reload freezes these for ever."""
+"""Opened once: each handle is a reference cycle, which a reload's ``gc.freeze`` would leak."""
 
 
 @final
@@ -65,8 +65,8 @@ def ahead_of_children() -> Iterator[int]:
 
     Starting a child blocks until it runs its program. In the normal class the child would wait for
     CPU time on a busy machine: 1 ms becomes 20 to 600. Yields the real-time priority for the child,
-    0 for none. It is lower than this thread's, so that this thread continues as soon as it can.
-    Call :func:`leave_real_time` right after that.
+    0 for none. That priority is lower than this thread's, so that this thread continues as soon as
+    it can. Call :func:`leave_real_time` right after starting the child.
     """
     kind = os.sched_getscheduler(0)
     if kind & ~os.SCHED_RESET_ON_FORK != os.SCHED_RR:
@@ -101,7 +101,7 @@ def drop_oom_protection() -> None:
 
 
 def _limit(rttime: int) -> None:
-    # Skip the call if there is no limit yet: undoing it would need a privilege.
+    # Change only the soft limit: raising the hard limit again would need a privilege.
     soft, hard = resource.getrlimit(resource.RLIMIT_RTTIME)
     wanted = rttime or hard
     if soft != wanted:

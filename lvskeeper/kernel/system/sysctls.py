@@ -132,7 +132,7 @@ def required_for_fullnat(
     used = set(families)
     if not used:
         return ()
-    # Conntrack does not see the client's SYN. With 0 it calls the ACK invalid.
+    # Conntrack does not see the client's SYN, so with `tcp_loose` 0 it marks the ACK as invalid.
     refused = "firewalls drop the clients of `syn_proxy`, whose connections look invalid"
     loose = (Requirement(LOOSE, 1, refused),) if cookies else ()
     return (CONNTRACK, *loose, *required_for_replies(used))
@@ -178,8 +178,9 @@ SYNCED: Final = (
 def required_for_missed_packets(idle: int) -> tuple[Requirement, ...]:
     """Return what conntrack requires if it sees only some packets of a connection.
 
-    The last packet that it sees may be data, or close the window. It then keeps the connection for
-    300 s only, which must not be less than the *idle* seconds that IPVS allows.
+    The last packet that conntrack sees may carry data, or close the window. Conntrack then applies
+    a timeout of only 300 s by default, which must not be less than the *idle* seconds that IPVS
+    allows.
     """
     off = "`fast_path` stays off, because"
     broken = f"{off} conntrack would take packets for invalid"
@@ -264,7 +265,7 @@ def read_number(name: str, root: Path = ROOT) -> int | None:
 
 @contextlib.contextmanager
 def switched_on(name: str, root: Path = ROOT) -> Iterator[None]:
-    """Let the sysctl *name* be 1 meanwhile. Raises :class:`OperatorError`."""
+    """Set the sysctl *name* to 1 during the block. Raises :class:`OperatorError`."""
     finding = _ensure_one(Requirement(name, 1, ""), True, root)
     if not finding.ok:
         raise OperatorError(

@@ -63,7 +63,7 @@ def _weakness(component: str, found: os.stat_result, trusted: int) -> str:
 
 
 def _has_acl(component: str) -> bool:
-    """Return whether *place* has an access list; the group bits then cover all its entries."""
+    """Return whether *component* has an ACL; the group bits then cover all its entries."""
     try:
         return bool(os.getxattr(component, _ACL))
     except OSError:

@@ -1,1 +1,1 @@
-"""Keeps a command working that copies of the unit file of version 0.1.0 have."""
+"""Keeps working a command that copies of the 0.1.0 unit file still call."""

@@ -1,6 +1,6 @@
 """The client's entries in the tables of IPVS and conntrack.
 
-``ip_vs_conn_seq_show`` in the kernel's ip_vs_conn.c defines the format of the first.
+``ip_vs_conn_seq_show`` in the kernel's ip_vs_conn.c defines the format of the IPVS entries.
 """
 
 import contextlib

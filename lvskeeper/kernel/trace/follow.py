@@ -11,7 +11,7 @@ from lvskeeper.core.trace.steps import Machine, Step
 from lvskeeper.kernel.trace.tracer import Tracer
 
 POLL_INTERVAL: Final = 0.25
-"""Seconds between two looks at the connections."""
+"""Seconds between two polls of the connections."""
 PROGRESS_INTERVAL: Final = 5.0
 """Seconds between two reports of progress."""
 
@@ -60,7 +60,7 @@ def follow(
     if len(explained) < count:
         machine = tracer.complete(connections)
         rest = [connection for connection in connections if id(connection) not in explained]
-        # Connections that were open before are worth a look only if there is no other.
+        # Connections that were open before the trace are explained only if there are no others.
         complete = [connection for connection in rest if connection.complete] or (
             [] if explained else rest
         )

@@ -1,4 +1,4 @@
-"""What nft lists of the ruleset; only asked for when a rule has stopped a client."""
+"""Lists parts of the ruleset with nft, to explain which rule has stopped a client."""
 
 import json
 import re

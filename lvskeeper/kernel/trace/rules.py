@@ -1,7 +1,8 @@
 """What the rules of nftables, and so the rules of iptables-nft, do with the client's packets.
 
-A table of this process marks them, and the kernel reports each rule that decides about a marked
-packet. The kernel removes the table when this process ends, however it ends (``flags owner``).
+A table owned by this process marks these packets, and the kernel reports each rule that decides
+about a marked packet. The kernel removes the table when this process ends, even if it is killed
+(``flags owner``).
 """
 
 import os
@@ -41,7 +42,7 @@ _BUFFER: Final = 4 << 20
 _BUFFER_FORCE: Final = 33
 """``SO_RCVBUFFORCE``, which exceeds the limit of ``net.core.rmem_max``."""
 _LIMIT: Final = "limit rate 100/second burst 200 packets"
-"""A packet costs some 20 messages."""
+"""Limits the marked packets, because each causes some 20 trace messages."""
 _CONNTRACK: Final = Path("/proc/sys/net/netfilter/nf_conntrack_count")
 
 
@@ -64,7 +65,7 @@ class Report(Struct, frozen=True):
 
 @final
 class Headers(Struct, frozen=True):
-    """The ends of a packet."""
+    """The endpoints, protocol, flags and sizes of a packet."""
 
     source: Endpoint
     target: Endpoint
@@ -88,9 +89,9 @@ def ruleset(table: str, client: Address) -> str:
 
 
 def reply_rules(table: str, client: Address) -> str:
-    """Return the chain that marks replies to a local address, as FULLNAT has them.
+    """Return the chain that marks replies addressed to a LIP, as in FULLNAT.
 
-    It would switch conntrack on, so it must only be added where conntrack is in use.
+    The chain would switch conntrack on, so add it only where conntrack is already in use.
     """
     family, address = ("ip" if len(client) == 4 else "ip6"), format_address(client)
     chain = f"inet {table} replies"
@@ -204,7 +205,7 @@ class RuleReader:
     def _step(self, report: Report, headers: Headers) -> Iterator[Step]:
         place = Place.SENT if report.chain == "last" else Place.RECEIVED
         if place is Place.RECEIVED and self._headers.get(report.packet) == headers:
-            return  # seen in the chain before
+            return  # an earlier chain has reported this packet
         device = report.device_out if place is Place.SENT else report.device_in
         yield Step(
             report.at,
@@ -245,7 +246,7 @@ def _is_drop(kind: int, found: dict[int, bytes]) -> bool:
 
 
 def read_headers(network: bytes, transport: bytes) -> Headers | None:
-    """Return the ends of a packet with these headers; ``None`` if it has none."""
+    """Parse the network and transport headers of a packet; ``None`` without an IP header."""
     if len(network) >= 20 and network[0] >> 4 == 4:
         protocol, source, target = network[9], network[12:16], network[16:20]
         length = int.from_bytes(network[2:4], "big")

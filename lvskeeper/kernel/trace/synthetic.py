@@ -58,9 +58,9 @@ _RESET: Final = b"\1\0\0\0\0\0\0\0"
 class SyntheticClient:
     """A client with *address* that connects to *service* once, as if *interface* received it.
 
-    Without an *interface*, it is the one with the route to the address. As a context manager, it
-    removes its link and its namespace. Raises :class:`OperatorError` if a host uses the address, or
-    if there is no such interface.
+    *interface* defaults to the interface with the route to *address*. As a context manager, the
+    client removes its link and its namespace on exit. Raises :class:`OperatorError` if a host uses
+    the address, or if there is no such interface.
     """
 
     def __init__(self, address: Address, service: Endpoint, interface: str = "") -> None:
@@ -152,7 +152,7 @@ class SyntheticClient:
         )
 
     async def _make_route(self, route: Any, own: int, peer: str, interface: int) -> None:
-        """Lead replies to the client."""
+        """Route replies to the client."""
         bits = len(self._address) * 8
         await route.neigh(
             "add", dst=self._text, lladdr=peer, ifindex=own, state=_PERMANENT, family=self._family
@@ -203,7 +203,7 @@ def _with_route(work: Callable[[Any], Awaitable[Result]]) -> Result:
 
 
 def _new_namespace() -> int:
-    """Enter a new network namespace; return its descriptor, which keeps it."""
+    """Enter a new network namespace; return a descriptor that keeps it alive."""
     if ctypes.CDLL(None, use_errno=True).unshare(_NEW_NETWORK):
         number = ctypes.get_errno()
         raise OperatorError(

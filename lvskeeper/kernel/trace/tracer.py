@@ -1,4 +1,4 @@
-"""Opens the sources of a trace, and goes on with those that this machine allows."""
+"""Opens the sources of a trace, and continues without any that this machine does not allow."""
 
 import contextlib
 import select
