@@ -1,7 +1,7 @@
-"""The shell around the BFD sessions: packets in, effects out, and one timer.
+"""The I/O layer of the BFD sessions: feeds them packets, applies their effects, runs one timer.
 
 With few sessions each packet wakes the process. A wake-up costs as much as ten packets, so with
-many sessions it looks for packets and timers at fixed times instead.
+many sessions the process polls packets and timers in fixed rounds instead.
 """
 
 import asyncio
@@ -39,9 +39,9 @@ STALL_DELAY: Final = 0.005
 LATE_REPORT_INTERVAL: Final = 60.0
 """Seconds between two reports that this process runs late."""
 ROUNDS: Final = 10
-"""How often in the shortest interval a busy process looks for packets."""
+"""Polling rounds of a busy process per shortest session interval."""
 WORTH: Final = 1
-"""With fewer packets in a round, it is cheaper to wake up for each packet."""
+"""Packets per round below which waking up for each packet is cheaper than polling."""
 
 SocketKey: TypeAlias = tuple[int, bool, int]
 """Family, whether there may be several hops, and the index of a VRF or 0."""
@@ -91,7 +91,7 @@ class BfdDriver:
         }
 
     def request(self, sessions: VrrpSessions) -> None:
-        """Run *sessions* for VRRP instead of those before."""
+        """Replace the sessions for VRRP with *sessions*."""
         self.vrrp.requested = sessions
         self._replace()
         for watch in sessions.watches:
@@ -109,7 +109,7 @@ class BfdDriver:
                 self._report(_master_changed(watch, session))
 
     def drop_vrrp(self) -> None:
-        """End the sessions for VRRP without a word: to the neighbours this router has failed."""
+        """Drop the VRRP sessions silently, so that the neighbours see this router as failed."""
         self.vrrp.requested = VrrpSessions()
         kept = {spec.name for spec in self._specs()}
         for name in self.node.sessions.keys() - kept:
@@ -266,7 +266,7 @@ class BfdDriver:
         self._arm(now)
 
     def _arm(self, now: float) -> None:
-        """Set the timer; a timer that is too early stays, and is set again when it fires."""
+        """Set the timer; an earlier timer is kept, and re-armed when it fires."""
         due = now + self._round if self._round else self.node.wake_at()
         if self._timer is not None:
             if due >= self._due:
@@ -311,8 +311,8 @@ class BfdDriver:
     def _on_unsent(self, key: int, error: OperatorError) -> None:
         """Log the first failure of a session, and replace a socket that may be out of date.
 
-        After a mere drop, the source port must stay (RFC 5881, 4): a full conntrack table gets
-        an entry for that port.
+        If the packet was only dropped, the source port must not change (RFC 5881, 4): while the
+        conntrack table is full, lvskeeper creates an entry for that very port.
         """
         if key not in self._unsent:
             name = self.node.by_key[key].spec.name

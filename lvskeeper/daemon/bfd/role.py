@@ -1,7 +1,7 @@
-"""The bfd role: runs BFD sessions and reports their changes to the router and the director.
+"""The bfd role: runs BFD sessions and reports their changes to the router and the IPVS process.
 
-Sessions go on while the other roles are busy or being restarted. When the supervisor sends a stop
-or is gone, the neighbours learn that the sessions end in order.
+Sessions continue while the other roles are busy or being restarted. When the supervisor sends a
+stop or is gone, the role shuts the sessions down gracefully, so the neighbours see no failure.
 """
 
 import asyncio
@@ -42,7 +42,7 @@ class BfdRole:
     def __init__(
         self, channel: Channel, ends: Mapping[RoleName, socket.socket], emit: Emit
     ) -> None:
-        """Make it; *ends* are its ends of the connections to the router and the director."""
+        """Set up the role; *ends* are its sockets to the router and the IPVS process."""
         self._channel: Final = channel
         self._loop: Final = asyncio.get_running_loop()
         self._driver: Final = BfdDriver(emit, self._report)
@@ -96,7 +96,7 @@ class BfdRole:
     def _apply(self, spec: BfdSpec) -> None:
         self._schedule(spec.scheduling)
         self._driver.configure(spec.sessions)
-        # The sessions stay, and a collection could delay packets.
+        # Freeze the long-lived session objects, so that garbage collection does not delay packets.
         gc.collect()
         gc.freeze()
 
@@ -162,7 +162,8 @@ class BfdRole:
         except ProcessLookupError:
             self._driver.drop_vrrp()
         except (AttributeError, OSError):
-            # Before Linux 5.3 only a parent can wait for a process: missing adverts show it then.
+            # Before Linux 5.3 only a parent can wait for a process. Backups then notice a dead
+            # router by its missing adverts.
             return
         else:
             self._loop.add_reader(self._router_exit, self._on_router_exit)

@@ -41,7 +41,7 @@ class VrrpSessionTable:
         return None
 
     def forget(self, name: str) -> bool:
-        """Forget a neighbour that watched this machine; return whether it did."""
+        """Forget a neighbour that watched this machine; return whether it was known."""
         return self._watchers.pop(name, None) is not None
 
     def specs(self, configured: Collection[Address]) -> Iterator[SessionSpec]:

@@ -1,4 +1,4 @@
-"""The status of all nodes of a cluster: answers the others, and asks them."""
+"""The status of all nodes of a cluster: serves this node's state, and queries the other nodes."""
 
 import asyncio
 import contextlib
@@ -42,14 +42,14 @@ from lvskeeper.observe.views.nodes import (
 )
 
 OWN_STATE_TIMEOUT: Final = 4.0
-"""Seconds. Time limit for the state of this node; that for its director is shorter."""
+"""Seconds. Time limit for the state of this node; the limit for its IPVS process is shorter."""
 REPORT_CACHE_TIMEOUT: Final = 1.0
 """Seconds. How long other nodes get the same report, so that many of them cost no more than one."""
 COMPARE_INTERVAL: Final = 10.0
-"""Seconds between two questions to all nodes, and until the next attempt to listen."""
+"""Seconds between two comparisons of all nodes, and between two attempts to open the listener."""
 EARLY_COMPARE_INTERVAL: Final = 0.5
-"""The same in the first period, until all have answered: this node may soon be master, and needs
-the orders that it has missed by then."""
+"""Seconds between comparisons during the first ``COMPARE_INTERVAL``, until all nodes have answered.
+This node may soon be master, and by then it needs the orders that it has missed."""
 
 Query: TypeAlias = Callable[[Question, float, str], Awaitable[Response]]
 Complain: TypeAlias = Callable[[str, str], Awaitable[None]]
@@ -62,7 +62,7 @@ class Cluster:
     """This node among the others of *spec*."""
 
     def __init__(self, spec: ClusterSpec, query: Query, complain: Complain, send: Send) -> None:
-        """Make it; *query*, *complain* and *send* talk to the supervisor."""
+        """*query*, *complain* and *send* talk to the supervisor."""
         self._spec = spec
         self._query = query
         self._complain = complain
@@ -74,7 +74,7 @@ class Cluster:
         self._soon = asyncio.Event()
         """Set if orders have changed, so that the next comparison must not wait."""
         self._complete = False
-        """Whether the directors of all nodes have ever answered together."""
+        """Whether the IPVS processes of all nodes have ever answered in the same comparison."""
         self._credentials = NodeCredentials(spec)
         self._client = NodeClient(spec, self._credentials)
         self._report: asyncio.Task[bytes] | None = None
@@ -141,7 +141,7 @@ class Cluster:
 
     async def spread(self) -> dict[str, str]:
         """Make the other nodes fetch the orders of this one; return their problems."""
-        self._report = None  # it lacks the latest order
+        self._report = None  # the cached report lacks the latest order
         others = [node for node in self._spec.nodes if node.name != self._spec.own]
         problems = await asyncio.gather(*map(self._client.make_fetch, others))
         return {node.name: problem for node, problem in zip(others, problems, strict=True)}
@@ -180,7 +180,7 @@ class Cluster:
             raise RequestError(reply.problem.code, reply.problem.message, reply.problem.hint)
 
     async def _catch_up(self, view: ClusterView) -> bool:
-        """Adopt the orders that this node has missed; return whether it has another node's."""
+        """Adopt the orders that this node has missed; return whether it is in sync with a peer."""
         directors = view.directors
         if (own := directors.get(view.own)) is None:
             return False

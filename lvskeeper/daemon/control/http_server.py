@@ -46,7 +46,8 @@ class _Connection(asyncio.Protocol):
     def __init__(self, handler: web.RequestHandler, timers: Timers) -> None:
         self._handler = handler
         self._timers = timers
-        # The handler's own methods, to save a call for each packet; mypy forbids to replace methods
+        # Bind the handler's methods directly, to save a call per packet; mypy forbids replacing
+        # methods, hence the ignores.
         self.data_received = handler.data_received  # type: ignore[method-assign]
         self.eof_received = handler.eof_received  # type: ignore[method-assign]
         self.pause_writing = handler.pause_writing  # type: ignore[method-assign]
@@ -64,7 +65,7 @@ class _Connection(asyncio.Protocol):
 
 @final
 class _TerseHandler(web.RequestHandler):
-    """Gives other machines no reason for an error, and no versions: they may have no token."""
+    """Hides error details and versions from remote clients, which may be unauthenticated."""
 
     def handle_error(
         self,
@@ -198,7 +199,7 @@ async def _accept(listener: socket.socket, connection: Factory) -> None:
 
 
 async def _shake_hands(sock: socket.socket, connection: Factory, tls: ssl.SSLContext) -> None:
-    """Make the TLS connection; a client that fails to do so is not worth a message."""
+    """Do the TLS handshake; a client's failure to complete it is not logged."""
     loop = asyncio.get_running_loop()
     with contextlib.suppress(OSError):
         await loop.connect_accepted_socket(

@@ -86,7 +86,7 @@ class KernelReader:
 def _devices(addresses: Iterable[str]) -> tuple[dict[str, str] | None, frozenset[str]]:
     """Return the devices that have *addresses*, and the names of all dummy devices.
 
-    The first is ``None`` if the kernel does not answer.
+    The devices are ``None`` if the kernel does not answer.
     """
     loopback = index_of("lo")
     found: dict[str, str] = {}

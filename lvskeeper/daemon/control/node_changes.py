@@ -22,7 +22,7 @@ SHOWN: Final = 3
 
 
 def reports_of(view: ClusterView) -> dict[str, NodeReport]:
-    """Return what the nodes that answered have and see."""
+    """Return the configuration and the real servers' health of each node that answered."""
     found = {}
     for node in view.nodes:
         if node.view is not None and node.view.director is not None:

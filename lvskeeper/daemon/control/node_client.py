@@ -19,10 +19,10 @@ from lvskeeper.probes.tls import describe_tls_error
 ANSWER_TIMEOUT: Final = 3.0
 """Seconds. Time limit for the answer of a node."""
 LATE_REQUEST_TIMEOUT: Final = 10.0
-"""Seconds for which a late request goes on, so that the next one finds its connection. With full
-conntrack tables, each of the two nodes drops one SYN."""
+"""Seconds for which a slow request keeps running, so that the next request can reuse its
+connection. With full conntrack tables, each of the two nodes drops one SYN."""
 MAX_ANSWER: Final = 16 * 1024 * 1024
-"""Bytes. An answer about 100,000 real servers has a quarter."""
+"""Bytes. Size limit of an answer; 100,000 real servers need a quarter of it."""
 
 
 @final

@@ -93,7 +93,7 @@ def read_credentials(spec: ClusterSpec) -> Credentials:
 
 
 def expiry_problem(credentials: Credentials, certificate: str) -> str:
-    """Return that the own certificate has expired, or an empty text."""
+    """Return a message if this node's certificate has expired, or else an empty text."""
     if credentials.expires is None or credentials.expires > time.time():
         return ""
     day = time.strftime("%Y-%m-%d", time.gmtime(credentials.expires))

@@ -1,7 +1,7 @@
 """The HTTPS listener for the other nodes of a cluster.
 
-It accepts no data. A node can only ask this one to fetch its state, and must then show its
-certificate.
+The listener accepts no data. A node can only ask this node to fetch the caller's state, and must
+present its certificate during that fetch.
 """
 
 import hmac
@@ -26,7 +26,7 @@ BACKLOG: Final = 32
 Report: TypeAlias = Callable[[], Awaitable[bytes]]
 """Returns what this node reports about itself, as JSON."""
 Fetch: TypeAlias = Callable[[str], Awaitable[None]]
-"""Adopts the orders of the node with a name; raises :class:`RequestError`."""
+"""Adopts the orders of the named node; raises :class:`RequestError`."""
 
 
 def open_listener(spec: ClusterSpec) -> socket.socket:

@@ -1,9 +1,9 @@
 """The control socket: HTTP and JSON for operators and their programs, in a separate process.
 
 The process stores only the samples for the graphs of the status page. It forwards each request to
-the supervisor and returns the response; only to a snapshot it adds the kernel's data. So a slow or
-hostile client delays no other process, and no response is older than its request. aiohttp is
-imported at the first connection, so that an unused API costs nothing.
+the supervisor and returns the response, adding the kernel's data to snapshots. So a slow or hostile
+client delays no other process, and no response is older than its request. aiohttp is imported at
+the first connection, so that an unused API costs nothing.
 """
 
 import asyncio
@@ -71,7 +71,7 @@ class ControlServer:
         web: socket.socket | None = None,
         listener: socket.socket | None = None,
     ) -> None:
-        """Make it; *web* is the listening socket of the status page, if configured.
+        """*web* is the listening socket of the status page, if configured.
 
         *listener* is the control socket, if the supervisor has opened it already.
         """
@@ -141,7 +141,7 @@ class ControlServer:
         await self._send_problem(f"control socket {self._path}: {reason}", hint)
 
     async def _join_cluster(self, spec: "ClusterSpec | None") -> None:
-        """Work as a node of the cluster *spec* from now on; ``None``: of none."""
+        """Work as a node of the cluster *spec* from now on; with ``None``, leave the cluster."""
         if self._in_cluster is not None:
             self._in_cluster.cancel()
             await asyncio.wait({self._in_cluster})
@@ -215,7 +215,7 @@ class ControlServer:
 
             self._kernel = KernelReader(self._run_dir)
         cluster = self._cluster.summary() if self._cluster is not None else None
-        with GC.paused():  # collections would double the time for a big table
+        with GC.paused():  # garbage collection would double the time for a big table
             return await self._kernel.complete(reply.body, cluster)
 
     async def _serve(self, listener: socket.socket) -> None:

@@ -37,7 +37,8 @@ def _read(run_dir: Path) -> tuple[dict[str, Reading] | None, float]:
     try:
         client.open()
         for key in client.services():
-            # Not the sum of its servers: a server gets its old counters back when it returns.
+            # Use the service's own counters, not the sum over its servers: a server gets its old
+            # counters back when it returns, so the sum would jump.
             stats = with_tallies(client.stats(key), tallies)
             active, own = (
                 sum(server_stats.active for server_stats in stats.destinations),

@@ -103,7 +103,7 @@ class Pages:
         if unknown := [name for name in names if name not in SUITES]:
             return _answer(400, f"unknown names '{unknown[0]}'; use keepalived or node\n".encode())
         suites = (Suite.OWN, *(SUITES[name] for name in names))
-        with GC.paused():  # collections would double the time for a big table
+        with GC.paused():  # garbage collection would double the time for a big table
             try:
                 snapshot = await self._snapshot()
             except RequestError as error:

@@ -1,7 +1,7 @@
-"""Messages between the bfd role and the roles that act on its sessions: router and director.
+"""Messages between the bfd role and the roles that use its sessions: router and IPVS process.
 
-They do not pass the supervisor, so that a busy supervisor delays none of them. Each message has the
-complete state of its object, and a process that starts gets all of them again.
+The messages bypass the supervisor, so that a busy supervisor delays none of them. Each message has
+the complete state of its object, and a process that starts gets all of them again.
 """
 
 from enum import StrEnum
@@ -20,8 +20,8 @@ class SessionStatus(StrEnum):
     DOWN = "down"
     """The neighbour, or the path to it, has failed."""
     ADMIN_DOWN = "admin_down"
-    """The neighbour ended the session in order, which is no failure (RFC 5882, section 3.2). As in
-    keepalived, trackers and checks stay as they are."""
+    """The neighbour shut the session down on purpose, which is no failure (RFC 5882, section 3.2).
+    As in keepalived, trackers and checks stay as they are."""
 
 
 @final
@@ -50,8 +50,8 @@ class MasterChanged(msgspec.Struct, frozen=True, tag=True):
     master: Address
     status: SessionStatus
     silent: bool
-    """No packet came from the master. False with DOWN: it took the session down itself, so it is
-    alive."""
+    """Whether the master's packets stopped arriving. If this is false while the status is DOWN, the
+    master took the session down itself, so it is alive."""
     reason: str
     since: float
     """Time of the change, on the monotonic clock."""

@@ -32,7 +32,7 @@ class BfdClient:
         self._socket.send(Started, msgspec.json.encode(Started(os.getpid())))
 
     def request(self, sessions: VrrpSessions) -> None:
-        """Request *sessions* in place of those before; do nothing if they are the same."""
+        """Replace the requested sessions with *sessions*; do nothing if they are unchanged."""
         if sessions != self._sessions:
             self._sessions = sessions
             self._send()

@@ -24,7 +24,7 @@ DUMP_MODE: Final = 0o640
 """An exporter in the daemon's group may read the dumps."""
 
 MAX_OFFERED: Final = 256 * 1024
-"""Bytes that may wait in the channel when a message is offered that may also be lost."""
+"""Bytes. If more is waiting in the channel, :meth:`Channel.offer` refuses a message."""
 
 PIECE: Final = 256 * 1024
 """Bytes that are written in one turn of the event loop; a status may have many megabytes."""
@@ -41,14 +41,14 @@ class Apply(msgspec.Struct, frozen=True, tag=True):
     generation: int
     spec: msgspec.Raw
     reload: bool = False
-    """An operator asks for it, so the role may refuse it. A start or a rollback must go on."""
+    """Whether an operator requested it. The role may refuse that, but not a start or rollback."""
 
 
 @final
 class Stop(msgspec.Struct, frozen=True, tag=True):
     """Supervisor to a role: end. With *remove*, first remove what lvskeeper has in the kernel.
 
-    ``lvs_keep_on_stop`` keeps it even then.
+    With ``lvs_keep_on_stop``, the kernel's state is kept despite *remove*.
     """
 
     remove: bool
@@ -60,7 +60,7 @@ class DirectorHeartbeat(msgspec.Struct, frozen=True, tag=True):
 
     shortage: str = ""
     has_connections: bool = False
-    """Both as in its :class:`Heartbeat`."""
+    """This field and ``shortage`` are copied from the IPVS process's :class:`Heartbeat`."""
     orders_at: float | None = None
     """As in the last ``OrdersCompared``."""
 
@@ -108,7 +108,7 @@ class Heartbeat(msgspec.Struct, frozen=True, tag=True):
     """A role to the supervisor, once a second: its event loop runs."""
 
     rounds: int = 0
-    """Finished checks of the kernel's state. An event loop may run and do nothing."""
+    """Completed checks of the kernel's state. An event loop may run without making progress."""
     good: int = 0
     """Real servers that are up; instances that are MASTER."""
     total: int = 0
@@ -202,7 +202,7 @@ class Loaded(msgspec.Struct, frozen=True, tag=True):
     control: AccessRules = AccessRules()
     """Who may use the control socket."""
     stop_delay: float = 0.0
-    """Seconds that the daemon serves on after it has withdrawn its addresses; 0 if it announces
+    """Seconds that the daemon keeps serving after it has withdrawn its addresses; 0 if it announces
     none."""
     scripts: LifetimeScripts = LifetimeScripts()
     namespaces: Namespaces = Namespaces()
@@ -216,7 +216,7 @@ class Loaded(msgspec.Struct, frozen=True, tag=True):
     """The encoded ``FilesView``."""
     own_packets: tuple[OwnPackets, ...] = ()
     sync_packets: tuple[OwnPackets, ...] = ()
-    """What must pass while a table of the kernel is full; the second in the namespace of IPVS."""
+    """What must pass while a kernel table is full; ``sync_packets`` is for the IPVS namespace."""
 
 
 ToDirector: TypeAlias = Apply | Stop | SyncRole | CheckServices | Report | Request
@@ -271,7 +271,7 @@ class Channel:
                     self._writer.write(piece)
                     await self._writer.drain()
             except asyncio.CancelledError:
-                self._writer.write(data)  # or the other end could not read the next message
+                self._writer.write(data)  # finish the message to keep the stream in sync
                 raise
 
     def offer(self, message: msgspec.Struct) -> bool:

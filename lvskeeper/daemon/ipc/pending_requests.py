@@ -15,7 +15,7 @@ class PendingRequests:
     """Sends requests and passes each response to the caller that waits for it."""
 
     def __init__(self, channel: Channel, peer: str) -> None:
-        """Send on *channel*; errors call the other side *peer*."""
+        """Send on *channel*; *peer* names the other side in error messages."""
         self._channel = channel
         self._peer = peer
         self._waiting: dict[int, asyncio.Future[Response]] = {}

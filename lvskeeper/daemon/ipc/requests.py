@@ -30,7 +30,7 @@ class GetSnapshot(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=T
     virtual_server: str | None = None
     """Of the IPVS process, only the virtual servers of this name, and those that are blocked.
 
-    That costs the same with any table. Nothing is read from the kernel.
+    The cost then does not depend on the size of the table, and nothing is read from the kernel.
     """
 
 
@@ -104,7 +104,7 @@ class MergeDenials(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=
 
 @final
 class MergeOverrides(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
-    """IPVS process: the same for the overrides of other nodes."""
+    """IPVS process: adopt each override of another node that is later than the known one."""
 
     orders: tuple[SharedOrder, ...]
 
@@ -131,7 +131,7 @@ class Reload(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
     wait: bool = True
     """Respond when the reload is applied and verified, or refused; False responds at once."""
     allow_empty: bool = False
-    """Accept a file without the virtual servers, or anything else, that runs now."""
+    """Accept a file that has no virtual servers left, or that serves nothing at all."""
 
 
 @final

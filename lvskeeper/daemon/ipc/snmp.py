@@ -18,7 +18,7 @@ FORWARDED: Final = frozenset(
 
 @final
 class Specs(Struct, frozen=True, tag=True):
-    """To the process: the configuration in force, encoded as in ``Loaded``."""
+    """To the SNMP process: the configuration in force, encoded as in ``Loaded``."""
 
     snmp: Raw
     director: Raw
@@ -27,7 +27,7 @@ class Specs(Struct, frozen=True, tag=True):
 
 @final
 class Events(Struct, frozen=True, tag=True):
-    """To the process: events of :data:`FORWARDED`."""
+    """To the SNMP process: events of :data:`FORWARDED`."""
 
     entries: list[Entry]
 
@@ -41,7 +41,7 @@ class GetView(Struct, frozen=True, tag=True):
 
 @final
 class View(Struct, frozen=True, tag=True):
-    """To the process: the state of *role*, after its earlier events; ``null`` if unknown."""
+    """To the SNMP process: the state of *role*, after its earlier events; ``null`` if unknown."""
 
     role: RoleName
     body: Raw

@@ -85,7 +85,7 @@ class FifoWriter:
         return None if result.code == 0 else result.error or result.output
 
     async def owned(self) -> None:
-        """Wait for the change of the owner, with a time limit: a reader cannot open it before."""
+        """Wait, with a time limit, for the chown; until then a reader cannot open the pipe."""
         if self._owning is not None:
             await asyncio.wait({self._owning}, timeout=REPORT_DELAY)
 

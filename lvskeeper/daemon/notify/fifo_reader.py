@@ -43,8 +43,8 @@ class FifoReader:
     ) -> None:
         """Start *script* with *path* as its last argument.
 
-        Before that, wait until the reader *after* has ended and until *owned* returns, when the
-        pipe has its owner.
+        First wait until the previous reader *after* has ended, and until *owned* returns, which
+        means that the pipe has its configured owner.
         """
         self.script: Final = script
         self._path = path

@@ -33,7 +33,7 @@ class Fifos:
         *,
         reader_pause: float = FIRST_RESTART_DELAY,
     ) -> None:
-        """Make it without pipes; *runner* runs their readers.
+        """Start without pipes; *runner* will run their readers.
 
         *reader_pause* is the pause in seconds before a reader is restarted.
         """
@@ -65,7 +65,7 @@ class Fifos:
     def write(self, subject: Hashable, line: bytes, *, passing: bool = False) -> None:
         """Write *line* to all pipes; see :meth:`FifoWriter.write`."""
         for pipe in [pipe for pipe in self._pipes.values() if not pipe.writer.there()]:
-            # Another role that made it has ended, or a user removed it.
+            # The pipe is gone: the role that created it has ended, or a user removed it.
             self._put(pipe.spec)
         for pipe in self._pipes.values():
             pipe.writer.write(subject, line, passing=passing)

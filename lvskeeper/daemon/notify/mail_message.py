@@ -40,7 +40,7 @@ def compose(
     sender: MailAddress, recipients: Iterable[MailAddress], subject: str, body: str, host: str
 ) -> "EmailMessage":
     """Return a mail with all headers; *host* is the name of this machine."""
-    # Only the process that sends a mail needs them
+    # Imported here, because only the process that sends a mail needs these modules.
     from email.header import Header
     from email.headerregistry import Address
     from email.message import EmailMessage

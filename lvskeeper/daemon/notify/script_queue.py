@@ -1,8 +1,8 @@
 """Runs the scripts of events: in order for each subject, without a shell.
 
 The scripts of one subject (a real server, a VRRP instance) run one after the other, so that *down*
-never overtakes *up*. Under the name keepalived, a script waits only for a moment, and then runs
-beside the earlier ones.
+never overtakes *up*. When the daemon runs under the name keepalived, a script waits only briefly,
+and then runs in parallel with the earlier ones.
 
 The script host runs them (:mod:`lvskeeper.daemon.scripts.runner`). If this process dies they go on
 to their time limit, because no other process would run them again. Each has its own session; at the
@@ -26,7 +26,7 @@ from lvskeeper.daemon.specs.common import NOTIFY_TIMEOUT, Script
 MAX_WAITING: Final = 16
 """Events that wait for one subject. If one more comes, only the latest state is kept."""
 ORDER_TIMEOUT: Final = 0.3
-"""Seconds that a script waits for earlier ones of its subject under the name keepalived."""
+"""Seconds that a script waits for earlier ones of its subject when running as keepalived."""
 REPORT_DELAY: Final = 0.5
 """Seconds after which a script that waits for an earlier one of its subject is reported."""
 DROPPED: Final = "dropped at stop"
@@ -107,7 +107,7 @@ class ScriptQueue:
         on_waiting: Callable[[str, Script, Script], None] = lambda *_: None,
         limit: int = 0,
     ) -> None:
-        """Make it. With a *limit*, that many subjects run at a time, and as many urgent ones."""
+        """With a *limit*, at most that many normal and that many urgent subjects run at once."""
         self._on_done = on_done
         self._on_waiting = on_waiting
         self._runner = runner
@@ -201,7 +201,7 @@ class ScriptQueue:
         while state.waiting:
             requested_at = loop.time()
             async with self._slots[state.urgent]:
-                # Taken only now, because later events may have replaced it while it waited.
+                # Take the event only now: later events may have replaced it during the wait.
                 event = state.waiting.popleft()
                 due = event.submitted + loop.time() - requested_at + ORDER_TIMEOUT
                 while event.scripts and not self._stop.is_set():
@@ -210,7 +210,7 @@ class ScriptQueue:
         del self._subjects[subject]
 
     async def _start_next(self, subject: str, state: _Subject, event: _Event, due: float) -> None:
-        """Start the next script of *event*, and wait for its end; with its rules, until *due*."""
+        """Start the next script of *event* and await it; as keepalived, wait only until *due*."""
         loop = asyncio.get_running_loop()
         script, *event.scripts = event.scripts
         run = loop.create_task(self._run(subject, script, event.facts, event.skipped))

@@ -8,7 +8,7 @@ from lvskeeper.kernel.network.neighbour_table import overflows
 
 CONNTRACK, NEIGHBOURS = "conntrack", "neighbours"
 OVERLOAD_END_DELAY: Final = 30.0
-"""Seconds for which a table must have had room: an overload comes in waves."""
+"""Seconds for which a table still counts as full, because an overload comes in waves."""
 
 
 @final

@@ -1,7 +1,8 @@
-"""Secures entries of connection tracking and of neighbours for the packets to and from peers.
+"""Reserves conntrack and neighbour entries for the packets to and from peers.
 
-It runs only while a table is full, so in normal times the kernel has no trace of it. An nftables
-table notes the flows, also those whose packets are then dropped, and their next packets pass.
+This process runs only while a table is full, so it normally leaves no trace in the kernel. An
+nftables table records the flows, even if their packets are then dropped. The process reserves
+entries for these flows, so that their next packets pass.
 """
 
 import contextlib
@@ -33,14 +34,17 @@ POLL_INTERVAL: Final = 0.1
 RECHECK_INTERVAL: Final = 1.0
 """Seconds between two checks of the table, and between two attempts for an untracked flow."""
 TRIES: Final = 3
-"""Entries that one flow may replace at a time, because a client may be faster to take the room."""
+"""Evictions per attempt for one flow, because a client may take the freed slot first."""
 MAX_REPLACED: Final = 60
-"""In a minute, so that forged packets cannot make it cut many connections."""
+"""Evictions per minute, so that forged packets cannot make this process cut many connections."""
 
 
 @final
 class Reservations:
-    """Its methods raise :class:`OperatorError`, ``NetlinkError`` and ``NetlinkLostError``."""
+    """Holds the reserved entries.
+
+    Its methods raise :class:`OperatorError`, ``NetlinkError`` and ``NetlinkLostError``.
+    """
 
     def __init__(self, packets: Collection[OwnPackets]) -> None:
         self._packets = packets
@@ -56,7 +60,7 @@ class Reservations:
         self._reserved: set[Neighbour] = set()
 
     def turn(self, tables: Collection[str], now: float) -> None:
-        """Secure what the flows of the last seconds need of the full *tables*."""
+        """Reserve the entries that recent flows need in the full *tables*."""
         untracked = self._secure_flows(now) if CONNTRACK in tables else frozenset()
         is_old = bool(untracked) and now - self._written_at > own_flows.UNTRACKED_TIMEOUT / 3
         if untracked != self._untracked or is_old or not self._text:
@@ -83,7 +87,7 @@ class Reservations:
         self._table.write("")
 
     def _secure_flows(self, now: float) -> frozenset[Flow]:
-        """Return the flows that get no entry."""
+        """Reserve a conntrack entry for each recent flow; return the flows that get none."""
         flows = frozenset(map(self._original, own_flows.read_flows(self._reader)))
         self._checked = {flow: self._checked.get(flow, -inf) for flow in flows}
         untracked = set(self._untracked & flows)
@@ -102,7 +106,7 @@ class Reservations:
 
     def _make_room(self, flow: Flow, own: frozenset[Flow], now: float) -> bool:
         for _ in range(TRIES):
-            # Above a lowered limit, one entry less makes no room
+            # If the limit was lowered below the number of entries, one eviction makes no room.
             if now - self._replaced[0] < 60 or entries() > entry_limit() + 1:
                 return False
             self._replaced.append(now)

@@ -74,8 +74,8 @@ def plan(
 ) -> list[Change]:
     """Return what a daemon with *spec* would do to this kernel, in the order of the daemon.
 
-    Without *health*, derive it from the current table, as a starting daemon does. *working* is from
-    the daemon that runs.
+    Without *health*, derive it from the current table, as a starting daemon does. *working* lists
+    the users of the eBPF programs, as the running daemon reports them.
     """
     owned = StateFile(run_dir).load()
     book = OverrideFile(run_dir, state_dir).load()

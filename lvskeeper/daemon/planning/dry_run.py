@@ -91,8 +91,8 @@ POLL_INTERVAL: Final = 2.0
 """Seconds between two checks of the kernel while no health check changes anything."""
 
 REPORT_DELAY: Final = 10.0
-"""Seconds until a difference is reported that other programs have caused. Two daemons check at
-different times, and one soon finds out what the other has changed."""
+"""Seconds before a difference caused by another program is reported. The real daemon checks at
+other times than the dry run, so short-lived differences between the two are normal."""
 
 POLL_SHARE: Final = 0.1
 """Share of one core that the checks of the kernel may use; a big table is checked less often."""

@@ -19,7 +19,7 @@ def program_changes(
 ) -> Iterator[Change]:
     """Yield what a daemon with *spec* would change; *present* are the virtual servers in IPVS.
 
-    Without *working*, the kernel only shows which programs are at a device, and not for what.
+    Without *working*, the kernel shows only which programs are attached, not who uses them.
     """
     needs = needed_programs(spec, native=native)
     attached = own_hooks() if working is None else {}

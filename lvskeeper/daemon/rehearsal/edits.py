@@ -1,4 +1,4 @@
-"""Changes of the files that may correct a mistake. A hint names one only after it was played."""
+"""Edits of the files that may correct a mistake. A hint suggests one only after simulating it."""
 
 from collections.abc import Callable, Collection, Iterator
 from typing import Final, NamedTuple, TypeAlias, TypeVar, final
@@ -20,7 +20,7 @@ GROUP: Final = "together"
 
 @final
 class Edit(NamedTuple):
-    """An instruction, and the same as a function of each node's settings."""
+    """An instruction for the operator, and a function that applies it to a node's settings."""
 
     text: str
     change: Change
@@ -76,7 +76,7 @@ def copied(source: Member, target: Member, block: str) -> Edit:
 
 
 def added_peer(member: Member, peer: Member) -> Iterator[Edit]:
-    """Yield the edit that adds a unicast peer, if its file names its address."""
+    """Yield the edit that adds *peer* as a unicast peer, if *peer* has a configured address."""
     if address := peer.config.spec.source:
         text = f"Add {format_address(address)} to the unicast_peer of {member.node}"
         peers = (*(model_of(member).unicast_peer or ()), Peer(address=address))

@@ -12,7 +12,7 @@ from lvskeeper.daemon.rehearsal.node import Member, Node, status_of
 from lvskeeper.daemon.rehearsal.simulation import Simulation
 
 RESTART_DELAY: Final = 0.1
-"""Seconds from the death of the VRRP process until the next one resigns for it."""
+"""Seconds from the death of the VRRP process until its successor sends priority 0 for it."""
 
 
 @final
@@ -22,7 +22,7 @@ class Kind(Enum):
     TRACK = "{track} {name} fails on {node}"
     SERVICE = "{node} cannot reach the real servers of {name}"
     SERVERS = "{node} cannot reach the real servers"
-    """Of virtual servers that no instance tracks."""
+    """The real servers of virtual servers that no instance tracks."""
     LINK = "{name} of {node} loses its link"
     POWER = "{node} loses power"
     STOP = "lvskeeper is stopped on {node}"
@@ -49,7 +49,7 @@ class Failure(NamedTuple):
         return len(self.nodes) == 1
 
     def track_of(self, member: Member) -> Track | None:
-        """Return the entry with which *member* tracks the thing, if it does."""
+        """Return the entry with which *member* tracks the failing object, if it does."""
         what = self.track, self.name
         return next(
             (track for track in member.tracks if (track.id.kind, track.id.name) == what), None
@@ -147,14 +147,14 @@ def repair(failure: Failure, part: Partition, simulation: Simulation) -> None:
 
 
 def has_reporting_peer(failure: Failure, part: Partition) -> bool:
-    """Return whether another node reports the virtual server that fails; only then it counts."""
+    """Return whether another node tracks the failing virtual server; if not, nothing reacts."""
     return any(
         member.node not in failure.nodes and failure.track_of(member) for member in part.members
     )
 
 
 def _notices(failure: Failure, part: Partition) -> list[tuple[float, Node, Track]]:
-    """Return after how many seconds which node notices the failure of a tracked object."""
+    """Return each node that notices the failure of a tracked object, with the delay in seconds."""
     if failure.kind is Kind.SERVICE and not has_reporting_peer(failure, part):
         return []
     found = {

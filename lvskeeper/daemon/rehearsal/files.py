@@ -25,10 +25,11 @@ def load_nodes(
     read: Callable[[str, str], Loaded],
     first: str | None = None,
 ) -> list[NodeFile]:
-    """Return what each node reads; *read* loads a path for a node; for "", this machine.
+    """Return what each node reads; *read* loads a path for a node name, "" being this machine.
 
-    Each of several *paths* is one node. A single one has the nodes of its cluster, or of its
-    conditions, or only one. *ids* replace these names, and *first* the name of the first file.
+    With several *paths*, each describes one node. A single path describes the nodes of its cluster,
+    or the nodes that its conditions name, or else only one node. *ids* replace these names, and
+    *first* replaces the name of the first file's node.
     """
     if len(paths) > 1:
         names = [*(ids or _names(paths))]

@@ -1,7 +1,7 @@
 """Find out from the files which instances belong together.
 
-No file says which interfaces of two nodes are in one network. A common virtual address shows it;
-without one, a common VRID does, and without that, a common name.
+No file says which interfaces of two nodes are in the same network. This module infers that from a
+shared virtual address, else from a shared VRID, else from equal interface names.
 """
 
 from collections import defaultdict
@@ -56,12 +56,12 @@ class WayBack(NamedTuple):
 
 @final
 class Partition(NamedTuple):
-    """Instances that have no effect on any others."""
+    """A group of instances that is independent of all other instances."""
 
     members: tuple[Member, ...]
     sets: tuple[AddressSet, ...]
     routers: dict[Member, list[Member]]
-    """The instances of each one's virtual router: with its VRID, in its network."""
+    """For each instance, all instances of its virtual router: same VRID, same network."""
     ways_back: tuple[WayBack, ...]
 
     @property
@@ -72,7 +72,7 @@ class Partition(NamedTuple):
 
 @final
 class _Classes(Generic[Item]):
-    """Items in classes that can be merged."""
+    """Equivalence classes of items that can be merged (union-find)."""
 
     def __init__(self, items: Iterable[Item]) -> None:
         self.of = {item: [item] for item in items}
@@ -141,7 +141,7 @@ def _by(members: Iterable[Member], key: Callable[[Member], Hashable]) -> list[li
 def _routers(
     members: list[Member], sharing: Iterable[Iterable[Member]]
 ) -> dict[Member, list[Member]]:
-    """Return the virtual router of each instance; those in *sharing* have a common address."""
+    """Return the virtual router of each instance; each group in *sharing* shares an address."""
     place = {member: (member.node, member.config.spec.key.interface) for member in members}
     networks = _Classes(place.values())
     same_vrid = _by(members, lambda member: member.config.spec.key[1:])

@@ -55,7 +55,7 @@ class _Cause(NamedTuple):
 
 
 def mistakes_of(played: SimulationResult) -> Iterator[Mistake]:
-    """Yield what is wrong while nothing fails; if nothing is, what the failures have shown."""
+    """Yield the mistakes without a failure, then those after each failure if the nodes agree."""
     always = [
         mistake
         for address_set in played.part.sets
@@ -161,7 +161,7 @@ def _refused(sender: Member, receiver: Member, refusal: Reject) -> _Cause:
         f"{receiver.node} refuses the adverts of {sender.node} ({refusal.kind}: {refusal.detail})"
     )
     if block := _BLOCKS.get(refusal.kind):
-        # A node without a password gets the one of the other node.
+        # Copy the block from the node that has one to the other node.
         has = getattr(edits.model_of(sender), block)
         source, target = (sender, receiver) if has else (receiver, sender)
         return _Cause(target, block, text, (edits.copied(source, target, block),))

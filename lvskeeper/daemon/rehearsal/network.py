@@ -54,7 +54,7 @@ class Network:
         return found
 
     def _give_source(self, member: Member, partners: list[Member]) -> None:
-        """Choose the source: the configured one, else where the peers send to, else any."""
+        """Choose the source: the configured one, else the address that peers list, else any."""
         config = member.config
         source = config.spec.source or next(self._listed(member, partners), NO_ADDRESS)
         if not source:

@@ -63,7 +63,7 @@ class Node:
         return found
 
     def notice_time(self, track: TrackId) -> float:
-        """Return the most seconds from a failure of *track* until the instances know of it."""
+        """Return the longest delay, in seconds, until the instances notice a failure of *track*."""
         return self._notice_times.get((track.kind, track.name), 0.0)
 
     @cached_property
@@ -127,8 +127,9 @@ def members_of(node: Node) -> Iterator[Member]:
 def status_of(track: Track, *, failed: bool) -> Status:
     """Return the status of *track* while all is well, or after its failure.
 
-    The failure is the result that lowers the priority. A file has the number 0 or 1; with a weight
-    of 1 or -1 it is meant for any number, so it gets the strongest one.
+    A failure is the result that lowers the priority. A tracked file contains 0 or 1, except with a
+    weight of 1 or -1: such a file is meant for any number, so it gets the number with the largest
+    effect.
     """
     if track.id.kind is not TrackKind.FILE:
         return Status(well=failed == track.reverse)
@@ -146,7 +147,7 @@ def takes_any_number(track: Track) -> bool:
 
 
 def _down_times(virtual: VirtualServerSpec) -> Iterator[float]:
-    """Yield the most seconds until each real server counts as down if its packets get lost."""
+    """Yield the longest time, in seconds, until each unreachable real server counts as down."""
     for server in virtual.real_servers:
         yield min(
             (

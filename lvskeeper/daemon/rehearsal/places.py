@@ -58,7 +58,7 @@ def span_of(wanted: Place) -> Span:
 
 
 def _weight(member: Member, track: TrackId, origin: VrrpOrigin) -> Span | None:
-    """Return the weight in the entry for *track*, or else in its definition, or else the entry."""
+    """Locate the weight in the entry for *track*, else in its definition, else the entry itself."""
     blocks: list[tuple[object, Directive]] = [
         (model_of(member), origin.of("instances")[member.position])
     ]

@@ -21,13 +21,13 @@ class Outcome(NamedTuple):
     addresses: AddressSet
     before: tuple[Member, ...]
     holders: tuple[Member, ...]
-    """Who had them in the end, where clients can reach them."""
+    """The instances that had the addresses just before the repair, and that clients could reach."""
     after: tuple[Member, ...]
-    """The same after the repair."""
+    """The reachable instances that had the addresses after the repair."""
     outage: float
     """Seconds in which clients got no answer; infinite if that lasted until the repair."""
     outage_after: float
-    """The same after the repair."""
+    """Seconds in which clients got no answer after the repair."""
     priorities: dict[Member, int]
     """The priorities of the running instances before the repair."""
     story: list[tuple[Member, Entry]]
@@ -138,9 +138,9 @@ class SimulationResult:
 
 
 def _start_orders(part: Partition) -> Iterator[tuple[Node, ...]]:
-    """Yield the nodes with each one as the first, because a master may stay master.
+    """Yield one start order per node, with that node first, because a master may stay master.
 
-    The node with the highest priority begins.
+    The first order starts with the node of the highest priority.
     """
     members = sorted(part.members, key=lambda member: -member.config.spec.priority)
     nodes = [*dict.fromkeys(member.node for member in members)]
@@ -156,7 +156,10 @@ def _story(addresses: AddressSet, log: dict[Member, list[Entry]]) -> list[tuple[
 def _outage(
     story: list[tuple[Member, Entry]], able: Collection[Member], held: Collection[Member], at: float
 ) -> float:
-    """Return the seconds from *at* in which none of *able* had the addresses; *held* had them."""
+    """Return the seconds after *at* in which none of *able* had the addresses.
+
+    *held* are the instances that had them at *at*.
+    """
     serving, total = {member for member in able if member in held}, 0.0
     for member, entry in story:
         if not serving:

@@ -78,7 +78,7 @@ class Rehearsal:
         return notes
 
     def _causes(self) -> list[list[tuple[SimulationResult, Mistake]]]:
-        """Return the mistakes; those with one code at one place together."""
+        """Return the mistakes, grouped by their code and their place in the files."""
         found: dict[object, list[tuple[SimulationResult, Mistake]]] = {}
         for played in self._played:
             for mistake in mistakes_of(played):

@@ -53,7 +53,7 @@ def summary(rehearsal: Rehearsal) -> str:
 
 
 def table(rehearsal: Rehearsal) -> Iterator[str]:
-    """Yield the lines of one table for each normal state, and for sets that differ in it."""
+    """Yield one table per normal state and address set; sets with equal results share a table."""
     rows: dict[tuple[AddressSet, str], list[_Row]] = {}
     for outcome in rehearsal.outcomes:
         after = names(outcome.after)
@@ -128,7 +128,7 @@ def _outages(rehearsal: Rehearsal) -> dict[tuple[str, str], float]:
     """Return the longest outage of each address after each failure, from any normal state."""
     found: dict[tuple[str, str], float] = {}
     for outcome in rehearsal.outcomes:
-        # The same check on all nodes stops the service in any case.
+        # A check that fails on all nodes stops the service in any case, so skip it.
         if outcome.failure.single:
             for address in outcome.addresses.addresses:
                 key = str(outcome.failure), format_address(address)

@@ -1,6 +1,6 @@
 """The routers of one part with a simulated clock, links and kernel. Packets take no time.
 
-While all routers only repeat their adverts, the clock skips ahead. So every failure meets them just
+While all routers only repeat their adverts, the clock skips ahead. So every failure happens just
 after an advert, which is the worst moment.
 """
 
@@ -93,7 +93,7 @@ class Simulation:
     # -- what happens to nodes
 
     def start(self, node: Node) -> None:
-        """Start the router of *node*, with all that it tracks in order."""
+        """Start the router of *node*, with all its tracked objects healthy."""
         members = self._members[node].values()
         specs = [self._network.configs[member].spec for member in members]
         groups = {
@@ -115,7 +115,7 @@ class Simulation:
         self._input(node, router.start(self._now))
 
     def stop(self, node: Node) -> None:
-        """Stop the router of *node* in order."""
+        """Stop the router of *node* gracefully."""
         self._input(node, self.routers.pop(node).stop(self._now))
 
     def kill(self, node: Node) -> None:

@@ -44,7 +44,7 @@ def _demands(member: Member) -> Iterator[tuple[str, str]]:
 def _fitting(own: int, tracks: tuple[Track, ...], failing: Track) -> range | None:
     """Return the peer's priorities with which *failing* moves addresses in both directions.
 
-    Return ``None`` if its failure is a fault, which always does, or changes nothing.
+    Return ``None`` if the failure changes nothing, or is a fault, which always moves them.
     """
     well = {track.id: status_of(track, failed=False) for track in tracks}
     failed = well | {failing.id: status_of(failing, failed=True)}

@@ -1,8 +1,8 @@
 """Gives each daemon in a network namespace its number; see :mod:`lvskeeper.kernel_names`.
 
-A daemon holds an abstract unix socket with its number: such names are unique in a network
-namespace, and end with their process. Its runtime directory keeps the number for the next start,
-which adopts the tables.
+A daemon binds an abstract unix socket that is named after its number. Such names are unique in a
+network namespace, and disappear with their process. The runtime directory keeps the number, so that
+the next start can adopt the tables.
 """
 
 import contextlib
@@ -15,7 +15,7 @@ from lvskeeper.kernel.system.safe_paths import located
 from lvskeeper.kernel_names import choose_number
 
 LINK: Final = "daemon_number"
-"""A symbolic link to the number, because that needs no free space. Number 1 has none."""
+"""A symlink whose target is the number, which works on a full disk. Daemon 1 has no link."""
 FURTHER: Final = range(2, 1000)
 
 

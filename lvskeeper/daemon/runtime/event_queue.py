@@ -10,7 +10,7 @@ from lvskeeper.observe.logs.render import Emit
 EVENTS_A_TURN: Final = 8
 """Events logged in one turn of the loop: about a millisecond."""
 MAX_EVENTS: Final = 4096
-"""Events that may wait; of more, the oldest is dropped."""
+"""Maximum number of queued events; beyond it, the oldest is dropped."""
 
 
 @final

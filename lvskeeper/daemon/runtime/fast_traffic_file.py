@@ -1,4 +1,7 @@
-"""``fast_path.json``: the IPVS process writes it; all that show IPVS's counters add its figures."""
+"""``fast_path.json``: the fast path's traffic, which readers add to the counters of IPVS.
+
+The IPVS process writes the file.
+"""
 
 import time
 from collections.abc import Mapping
@@ -16,7 +19,7 @@ from lvskeeper.kernel.system.safe_paths import remove
 
 FILE: Final = "fast_path.json"
 RATES_TIMEOUT: Final = 30.0
-"""Seconds. While there is traffic, a living IPVS process writes the file more often."""
+"""Seconds until the rates count as 0. With traffic, a live IPVS process writes more often."""
 
 
 @final

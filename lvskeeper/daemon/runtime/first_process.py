@@ -1,4 +1,4 @@
-"""The work of a container's first process: it collects orphans, and passes signals on.
+"""The work of PID 1 in a container: it reaps orphans and forwards signals.
 
 The daemon cannot do that itself, because it would take the exit statuses of its own children from
 the code that waits for them.
@@ -17,7 +17,7 @@ _FROM_TERMINAL: Final = frozenset({signal.SIGINT, signal.SIGQUIT, signal.SIGWINC
 
 
 def fork_daemon() -> None:
-    """Return in a new process. This one ends with it, and with its exit status."""
+    """Fork, and return in the child. The parent exits when the child does, with the same status."""
     signals = signal.valid_signals()
     before = signal.pthread_sigmask(signal.SIG_BLOCK, signals)
     if daemon := os.fork():

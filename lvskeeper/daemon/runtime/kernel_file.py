@@ -28,7 +28,7 @@ class KernelFile(Generic[S]):
         self._kind = kind
 
     def load(self, ignored: type[OSError] = OSError) -> S | None:
-        """Return the content; ``None`` if it is damaged or of another kernel, or for *ignored*."""
+        """Return the content; ``None`` if damaged, of another kernel, or on an *ignored* error."""
         try:
             saved = msgspec.json.decode(self.path.read_bytes(), type=self._kind)
         except (ignored, msgspec.DecodeError):
@@ -36,6 +36,6 @@ class KernelFile(Generic[S]):
         return saved if saved.kernel == this_kernel() else None
 
     def save(self, **fields: object) -> None:
-        """Write the *fields* and ``kernel``, completely or not. Raises :class:`OperatorError`."""
+        """Write the *fields* and ``kernel`` atomically. Raises :class:`OperatorError`."""
         fields["kernel"] = this_kernel()
         save_state(self.path, msgspec.json.encode(self._kind(**fields)))

@@ -4,7 +4,7 @@ import resource
 from typing import Final
 
 MAX_FILES: Final = 65_536
-"""An instance with a VMAC needs five, and a BFD session one. The usual limit is 1,024."""
+"""An instance with a VMAC needs five descriptors, a BFD session one. The usual limit is 1,024."""
 FIRST_LIMIT: Final = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 """The soft limit with which the daemon was started."""
 

@@ -22,7 +22,7 @@ class ReportedProblems(Generic[Report]):
         return (report for known in self._known.values() for report in known.values())
 
     def update(self, owner: Hashable, problems: Mapping[Any, Report]) -> list[Report]:
-        """Return the new ones of *problems*, which are all that *owner* has now.
+        """Set the current *problems* of *owner*; return the reports of the new ones.
 
         A problem that is gone is forgotten, so that it is reported again when it returns. Only the
         keys are compared: a key that contains the reason reports each new reason.

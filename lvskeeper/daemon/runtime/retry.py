@@ -26,7 +26,7 @@ class Retrying:
         return self._problems.current
 
     async def guarded(self, what: Hashable, work: Callable[[], Awaitable[object]]) -> bool:
-        """Do *work* and return whether it succeeded; report a failure once until *what* works."""
+        """Do *work*; return whether it succeeded. Report repeated failures of *what* only once."""
         try:
             await work()
         except (OperatorError, OSError) as error:

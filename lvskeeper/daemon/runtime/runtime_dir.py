@@ -36,7 +36,7 @@ KEEP_MARK: Final = "keep"
 
 
 NAMESPACE_FILE: Final = "net_namespace"
-"""File in the runtime directory: the network namespaces of what the state files list."""
+"""File in the runtime directory: the network namespaces that the state files refer to."""
 
 
 def read_namespaces(run_dir: Path) -> Namespaces:
@@ -108,7 +108,7 @@ def write_pid_file(path: Path | None) -> None:
             file.write(f"{os.getpid()}\n")
     except OSError as error:
         if error.errno == errno.ENOSPC:
-            return  # no reason not to serve
+            return  # a full disk must not prevent the start
         raise OperatorError(
             f"pid file {path}: {error.strerror}",
             status=ExitStatus.PERMISSION,

@@ -1,4 +1,4 @@
-"""Writes files completely or not at all, among them the state files of the runtime directory."""
+"""Writes files atomically, among them the state files of the runtime directory."""
 
 import contextlib
 import os

@@ -1,6 +1,6 @@
-"""A folder in /dev/shm that stands in for a runtime directory which is read-only at the start.
+"""A folder in /dev/shm that replaces a runtime directory which is read-only at the start.
 
-It then has the current state files, so all commands use it while it exists.
+The spare folder then has the current state files, so all commands use it while it exists.
 """
 
 import contextlib
@@ -25,7 +25,7 @@ def dir_in_use(run_dir: Path) -> Path:
     spare = _spare_of(run_dir)
     with contextlib.suppress(OSError):
         found = spare.lstat()
-        # Any user could have made it
+        # Any user can create a folder in /dev/shm, so check the owner and the mode.
         trusted = found.st_uid in {0, os.geteuid()} or found.st_uid == run_dir.stat().st_uid
         if trusted and stat.S_ISDIR(found.st_mode) and not found.st_mode & 0o022:
             return spare
@@ -39,7 +39,7 @@ def dir_for_start(run_dir: Path) -> Path:
 
         from lvskeeper.daemon.runtime.runtime_dir import is_taken
 
-        with contextlib.suppress(OSError):  # it exists, or the start reports the directory
+        with contextlib.suppress(OSError):  # the spare exists, or the start reports the error
             if not is_taken(run_dir):
                 _spare_of(run_dir).mkdir(mode=0o755)
                 for file in run_dir.iterdir():

@@ -7,9 +7,9 @@ from typing import Final, final
 YIELD_INTERVAL: Final = 0.005
 """Seconds of work until other tasks get their turn."""
 MAX_YIELD_INTERVAL: Final = 0.05
-"""Seconds. While other tasks are slow, a slice lasts as long as they did, up to this."""
+"""Seconds. Longest slice: after slow tasks, the next slice lasts as long as they did."""
 WAKE_INTERVAL: Final = 0.1
-"""Seconds. Regular work begins at multiples of this: a wake-up costs more than most of it."""
+"""Seconds. Periodic work starts at multiples of this: a wake-up costs more than most such work."""
 
 
 def in_step(pause: float, now: float) -> float:

@@ -52,7 +52,7 @@ _OF_SYSTEMD: Final = re.compile(
     r"|EXIT_(CODE|STATUS)|MEMORY_PRESSURE_(WATCH|WRITE)"
     r"|(RUNTIME|STATE|CACHE|LOGS|CONFIGURATION|CREDENTIALS)_DIRECTORY"
 )
-"""The variables with which systemd speaks to the service itself (systemd.exec(5))."""
+"""The variables that systemd sets for the service itself, not for scripts (systemd.exec(5))."""
 
 F = TypeVar("F", bound="asyncio.Future[Any]")
 """A future of any type, because only its end matters."""
@@ -74,8 +74,8 @@ def identity(user: str, group: str, *, all_groups: bool = True) -> Identity:
     """Return the IDs of *user* and *group*, with *all_groups* also the user's other groups.
 
     Empty names change nothing. If this process cannot become root, a script for root runs as the
-    process's own user. That is enough for most scripts, and the others report what they were
-    refused. Raises ``LookupError``. It may block while a directory service does not answer.
+    process's own user. That is enough for most scripts, and the others report a permission error
+    themselves. Raises ``LookupError``. It may block while a directory service does not answer.
     """
     if not user and not group:
         drops_groups = not all_groups and {*os.getgroups()} - {os.getegid()} and os.geteuid() == 0
@@ -150,8 +150,8 @@ def explain(error: OSError | ValueError | LookupError) -> str:
 async def first_of(*awaited: F, limit: float | None) -> None:
     """Wait until the first of *awaited* is done, *limit* seconds at most.
 
-    If the whole machine was stalled, the others had no time to finish either. They then get the
-    lost time once more.
+    If the whole machine was stalled, the awaited work had no time to finish either, so the wait is
+    extended once by the lost time.
     """
     first = asyncio.FIRST_COMPLETED
     if limit is None:
@@ -168,7 +168,8 @@ async def first_of(*awaited: F, limit: float | None) -> None:
 def _lift(descriptor: int) -> int:
     """Move *descriptor* above :data:`OPEN_FILES` if it is close to that limit.
 
-    While a child starts, the limit holds for this process too, and it needs free numbers below it.
+    While a child starts, that limit applies to this process too, which then needs free descriptors
+    below it.
     """
     if descriptor >= OPEN_FILES // 8:
         with contextlib.suppress(OSError):  # the hard limit is no higher
@@ -220,7 +221,7 @@ class ChildProcess:
 
     def _on_end(self) -> None:
         if self.kill_rest:
-            # Before it is reaped, because until then no other process can get its ID.
+            # Kill the group before reaping the child, while no other process can reuse its ID.
             signal_group(self.pid, signal.SIGKILL)
         self._loop.remove_reader(self._descriptor)
         os.close(self._descriptor)
@@ -257,7 +258,7 @@ def start_child(
     program inherits. With *tied* the kernel sends it SIGTERM when this process ends for any reason.
     With *rules* it starts as under keepalived, in the folder of this process.
     """
-    # Not in the script's own path: the program must be the one whose owner was checked
+    # Ignore the script's own PATH: the program must be the one whose owner was checked.
     program = find_script(argv[0])
     if program is None:
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))
@@ -279,14 +280,15 @@ def start_child(
             user=who.user,
             group=who.group,
             extra_groups=who.extra_groups,
-            # It runs after the change of user, which would undo it. It is one call into libc.
+            # preexec_fn runs after the change of user, which would clear the parent-death signal.
+            # It makes only one call into libc.
             preexec_fn=_tie if tied else None,  # noqa: PLW1509 - see above
         )
     return ChildProcess(process.pid, process.wait)
 
 
 def _without_links(program: str) -> str:
-    """Return the real path of *program*, but with its own name if a link of that name is there too.
+    """Return the real path of *program*; keep its name if the real folder has an alias of it.
 
     keepalived does so, because programs such as busybox act according to their name.
     """

@@ -50,7 +50,7 @@ LOOKUP_TIMEOUT: Final = 5.0
 """Seconds to wait for a lookup. It must be less than the time after which the role gives up this
 process and with it all other scripts."""
 REPEATED_LOOKUP_TIMEOUT: Final = 0.2
-"""Seconds to wait if an earlier answer is known, because a script's own time limit may be short."""
+"""Seconds to wait for a lookup with a cached answer, because a script's time limit may be short."""
 NICE: Final = -10
 """Nice value of this process, so that scripts start in time on a busy machine."""
 EXAMINING: Final = frozenset({"KILL", "NET_RAW"})
@@ -228,7 +228,7 @@ class _Host:
             child.kill_rest = True
             child.signal(what)
         elif task := self._runs.get(number):
-            task.cancel()  # it still waits for the lookup of its user
+            task.cancel()  # the run is still waiting for the lookup of its user
 
     async def _run(self, run: Run) -> None:
         start = self._loop.time()
@@ -332,7 +332,7 @@ class _Host:
 
 
 def _why_unstarted(error: OSError | ValueError | LookupError, program: str) -> str:
-    """Return the reason for *error*. The kernel's own would call a file missing that exists."""
+    """Return the reason for *error*; the kernel may call a file missing although it exists."""
     if isinstance(error, OSError) and error.errno in {errno.ENOENT, errno.ENOEXEC}:
         from lvskeeper.daemon.scripts.startable import file_problem
 

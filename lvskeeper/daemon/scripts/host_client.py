@@ -51,8 +51,8 @@ ANSWER_TIMEOUT: Final = 10.0
 FIRST_RESTART_DELAY: Final = 1.0
 MAX_RESTART_DELAY: Final = 10.0
 BACKOFF_RESET_DELAY: Final = 60.0
-"""Seconds. The first two limit the pause between two starts of a host; a host that ran for longer
-than the last one resets the pause."""
+"""Seconds. A host that ran for longer resets the restart delay, which otherwise grows from
+``FIRST_RESTART_DELAY`` to ``MAX_RESTART_DELAY``."""
 HOST_SOCKET: Final = 3
 """File descriptor of the socket in the host."""
 CLOSE_TIMEOUT: Final = 2.0
@@ -292,7 +292,7 @@ def _kill(runs: Iterable[_Run]) -> None:
 def _start_host() -> tuple[socket.socket, ChildProcess]:
     """Start a host; return this side's socket and the process. Raises ``OSError``."""
     own_end, host_end = packet_pair()
-    # -P: do not import modules from the working directory, except what this process does too.
+    # -P keeps the working directory off sys.path; PYTHONPATH passes on this process's own path.
     argv = (sys.executable, "-P", "-m", "lvskeeper.daemon.scripts.host_process", str(HOST_SOCKET))
     paths = os.pathsep.join(path for path in sys.path if path)
     # Without HOME Python looks up the user, and a directory service may hang.

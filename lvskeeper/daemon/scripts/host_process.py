@@ -1,6 +1,7 @@
 """The program of the script host: starts it without Python's ``ssl``.
 
-asyncio imports that module if it can. The host has no TLS, and needs an eighth less memory without.
+asyncio imports ``ssl`` if it can. The host uses no TLS, and needs an eighth less memory without
+that module.
 """
 
 import sys

@@ -72,7 +72,7 @@ class ScriptRunner:
     """Starts a script host with the first script, and keeps it until :meth:`close`."""
 
     def __init__(self, *, kill_delay: float = KILL_DELAY) -> None:
-        """Make it; *kill_delay* is the time from SIGTERM to SIGKILL, in seconds."""
+        """*kill_delay* is the time from SIGTERM to SIGKILL, in seconds."""
         self._host: Final = ScriptHostClient()
         self._kill_delay: Final = kill_delay
         self._closed = False

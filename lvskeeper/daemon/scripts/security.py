@@ -25,7 +25,10 @@ def weak_program(argv: Sequence[str]) -> str:
 
 
 def weak_command(argv: Sequence[str]) -> str:
-    """Also check the scripts among the arguments, as in ``sh FILE`` or ``timeout 3 FILE``."""
+    """Like :func:`weak_program`, but also check script arguments, as in ``timeout 3 FILE``.
+
+    An interpreter's files count as scripts, too, as in ``sh FILE``.
+    """
     interprets = any(_INTERPRETER.fullmatch(word.rpartition("/")[2]) for word in argv)
     files = (word for word in argv[1:] if word.startswith("/") and Path(word).is_file())
     scripts = (file for file in files if interprets or os.access(file, os.X_OK))

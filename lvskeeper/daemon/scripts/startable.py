@@ -14,7 +14,7 @@ from typing import BinaryIO, Final, TypeAlias
 from lvskeeper.errors import Unstartable
 
 MAX_INTERPRETERS: Final = 5
-"""How often the interpreter of a script may be a script again, as in the kernel."""
+"""Maximum depth of interpreters that are scripts themselves, as in the kernel."""
 HEAD_SIZE: Final = 256
 """Bytes at the beginning of a file that the kernel looks at."""
 OTHER_FORMATS: Final = Path("/proc/sys/fs/binfmt_misc")

@@ -1,6 +1,6 @@
 """The SNMP process: answers snmpd from the roles' views, and sends it traps.
 
-It has no event loop of asyncio: snmpd asks for each OID of a walk separately, and that loop would
+It uses no asyncio event loop: snmpd asks for each OID of a walk separately, and such a loop would
 double the cost. Nothing is read from the roles while no monitor asks.
 """
 
@@ -39,11 +39,11 @@ READ_SIZE: Final = 2**16
 VIEW_CACHE_TIMEOUT: Final = 1.0
 """Seconds for which a view is used, unless an event comes."""
 SHARE: Final = 0.05
-"""Largest share of the time for views, so a view of a big table is used for longer."""
+"""Largest share of time spent fetching views; the view of a big table is cached for longer."""
 BUSY_SHARE: Final = 0.2
-"""The same while events come."""
+"""Largest share of time spent fetching views while events arrive."""
 VIEW_TIMEOUT: Final = 3.0
-"""Seconds that a request waits for a view. After 6, snmpd ends the whole session."""
+"""Seconds that a request waits for a view. After 6 seconds, snmpd ends the whole session."""
 RETRY_DELAY: Final = 1.0
 """Seconds between two attempts to connect, or to get a view for traps."""
 LAST_TRAPS_TIMEOUT: Final = 1.0
@@ -53,13 +53,13 @@ LAST_TRAPS_TIMEOUT: Final = 1.0
 @final
 @dataclass
 class _Source:
-    """The times of a role's views."""
+    """The timing of the requests for one role's view."""
 
     requested_at: float | None = None
-    """When the view that has not come yet was asked for."""
+    """When the pending request was sent; ``None`` if none is pending."""
     expires: float = -inf
     retry: float = -inf
-    """When an event may cause the next one."""
+    """The earliest time at which an event may trigger another request."""
 
 
 @final
@@ -144,7 +144,7 @@ class Agent:
             yield None if late and role and not self._renew(role) else self._mibs.trees.get(oid)
 
     def _renew(self, role: RoleName) -> bool:
-        """Return whether a new view has come in time: an old MASTER must never be shown."""
+        """Fetch a new view; return whether it came in time. A stale MASTER must never be shown."""
         source = self._sources[role]
         self._request_view(role, time.monotonic())
         while source.requested_at is not None:

@@ -67,7 +67,7 @@ class Real(NamedTuple):
     up: bool
     counters: Counters = Counters()
     connections: tuple[int, ...] = (0, 0, 0)
-    """Active, inactive and persistent ones."""
+    """Active, inactive and persistent connections."""
 
 
 _Counted = TypeVar("_Counted", bound=Virtual | Real)
@@ -78,7 +78,7 @@ _RATES: Final = {
 
 
 def _traffic(_row: type[_Counted], conns: int, totals: int, wide: int) -> Columns[_Counted]:
-    """Return the columns of the kernel's counters; each number begins a run of them."""
+    """Return the columns of the kernel's counters; each argument numbers the first of a run."""
 
     def cell(kind: Callable[[int], Value | None], name: str) -> Callable[[_Counted], Value | None]:
         read = attrgetter(f"counters.{name}")
@@ -238,7 +238,7 @@ REALS: Final = Table[Real]("realServer", (*CHECK, 4, 1), _traffic(Real, 14, 18, 
     44: ("DelayBeforeRetry", lambda row: gauge(row.written.delay_before_retry)),
     45: ("Warmup", lambda row: gauge(row.written.warmup)),
     46: ("DelayLoop", lambda row: gauge(row.written.delay_loop)),
-    # keepalived's MIB file has these two the other way round than its program.
+    # keepalived's MIB file swaps these two columns, compared with what keepalived serves.
     47: ("SmtpAlert", lambda row: truth(row.spec.mail)),
     48: ("DelayBeforeRetryUsec", lambda row: gauge(row.written.delay_before_retry * _MICRO)),
     49: ("WarmupUsec", lambda row: gauge(row.written.warmup * _MICRO)),

@@ -32,7 +32,7 @@ ROUTER, DIRECTOR = RoleName.ROUTER, RoleName.DIRECTOR
 @final
 @dataclass
 class Changes:
-    """Those that are no traps yet, because these need a view of the role. They outlive a reload."""
+    """Changes that wait for a view of their role to become traps. They outlive a reload."""
 
     waiting: dict[RoleName, list[Change]] = field(default_factory=dict)
     won: dict[str, str] = field(default_factory=dict)
@@ -58,7 +58,7 @@ class Mibs:
         read_links: Callable[[], Links],
         read_traffic: Callable[[set[ServiceKey]], Traffic],
     ) -> None:
-        """Prepare it; the functions read the kernel, and may raise :class:`OperatorError`."""
+        """Decode *specs*; the functions read the kernel, and may raise :class:`OperatorError`."""
         snmp = self.spec = msgspec.json.decode(specs.snmp, type=SnmpSpec)
         self._router = msgspec.json.decode(specs.router, type=RouterSpec | None) or RouterSpec()
         self._director = read_director(specs.director) if snmp.checker else DirectorSpec()
@@ -73,13 +73,13 @@ class Mibs:
             (CHECK, DIRECTOR, snmp.checker),
         )
         self.subtrees: Final = {oid: role for oid, role, served in subtrees if served}
-        """In their order, each with the role whose view it shows."""
+        """The served subtrees in OID order, each with the role whose view it shows."""
         for role in changes.waiting.keys() - self.subtrees.values():
             del changes.waiting[role]
         self.bug = ""
         """The first value that could not be computed."""
         self.trees: Final = {GLOBAL.entry: self._tree([GLOBAL.filled({(0,): snmp})])}
-        """A role that does not answer has none."""
+        """The tree of each subtree; missing while its role does not answer."""
 
     def on_view(self, view: View) -> list[Trap]:
         """Renew the trees of the role; return the traps that have waited for that."""
@@ -99,7 +99,8 @@ class Mibs:
         elif self.spec.traps and role in self.subtrees.values():
             waits = role in self._changes.waiting
             self._changes.add(role, change)
-            # The trap of a new master has its own address, which may have come just now.
+            # A new master's trap contains its own address, which it may only just have got, so that
+            # trap waits for a new view.
             if not waits and change.new != "MASTER":
                 return self.release(role)
         return []

@@ -29,7 +29,7 @@ PREEMPTION: Final = "preemption"
 _REASONS: Final = {
     PREEMPTION: 1, Cause.PRIORITY_ZERO.value: 1, Cause.SILENCE.value: 3, Cause.NO_BFD.value: 3,
 }  # fmt: skip
-"""priority and masterNoResponse, as in keepalived; every other cause is 2."""
+"""The reasons priority (1) and masterNoResponse (3), as in keepalived; any other cause is 2."""
 
 _Kind: TypeAlias = Callable[[int], Value]
 _All: TypeAlias = Sequence[Instance]

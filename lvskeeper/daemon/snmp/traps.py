@@ -79,7 +79,7 @@ class ServerTraps:
     def __init__(
         self, snmp: SnmpSpec, virtuals: Iterable[Virtual], included: Sequence[Change]
     ) -> None:
-        """Begin before the changes that are *included* in the state of *virtuals*."""
+        """Start from the state before the *included* changes, which *virtuals* already reflect."""
         self._sender = GLOBAL.cells(snmp, 2, index=(0,))
         self._virtuals = {row.spec.name: row for row in virtuals}
         self._down = {

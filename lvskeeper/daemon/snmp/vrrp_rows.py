@@ -10,7 +10,7 @@ from lvskeeper.units import Address, parse_address
 
 @final
 class Links(NamedTuple):
-    """What the kernel has."""
+    """The kernel's interfaces and addresses."""
 
     indexes: Mapping[str, int]
     macs: Mapping[str, bytes]
@@ -20,7 +20,7 @@ class Links(NamedTuple):
 
 @final
 class Instance(NamedTuple):
-    """Its state and its settings."""
+    """The state and the settings of a VRRP instance."""
 
     view: InstanceView
     config: InstanceConfig

@@ -54,7 +54,7 @@ def _has_all(row: Instance) -> bool:
 
 
 def _interval(row: Instance) -> float:
-    """Return it in seconds for version 2, and in centiseconds for version 3."""
+    """Return the advert interval: in seconds for version 2, in centiseconds for version 3."""
     return round(row.config.spec.interval * (100 if row.view.version == 3 else 1))
 
 
@@ -81,7 +81,8 @@ INSTANCES: Final = Table[Instance]("vrrpInstance", (*VRRP, 3, 1), {
     3: ("VirtualRouterId", lambda row: gauge(row.view.vrid)),
     4: ("State", lambda row: integer(STATES[row.view.state])),
     5: ("InitialState", lambda row: integer(STATES[row.config.spec.start.value])),
-    # Monitors alert if it differs from the state, which in keepalived it does only for a moment.
+    # Monitors alert if WantedState differs from State. In keepalived the two differ only for a
+    # moment.
     6: ("WantedState", lambda row: integer(STATES[row.view.state])),
     7: ("BasePriority", lambda row: integer(row.view.base)),
     8: ("EffectivePriority", lambda row: integer(row.view.priority)),

@@ -29,7 +29,7 @@ class ScriptEnd(Struct, frozen=True):
 
 @final
 class ScriptTurned(Struct, frozen=True):
-    """A script now succeeds or fails, unlike before."""
+    """A script has changed from success to failure, or back."""
 
     name: str
     well: bool

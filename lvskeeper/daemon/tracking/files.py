@@ -104,7 +104,7 @@ class TrackedFiles:
     def check_now(self, name: str) -> None:
         """Check the file *name* now, for changes that inotify does not report.
 
-        It misses a directory further up that was replaced, and changes on some file systems.
+        inotify misses the replacement of a directory further up, and changes on some file systems.
         """
         track = self._tracks.get(name)
         if track is None:

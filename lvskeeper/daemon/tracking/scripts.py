@@ -28,9 +28,9 @@ from lvskeeper.daemon.tracking.events import (
 )
 
 MAX_RUNNING: Final = 32
-"""Scripts that run at the same time; further ones wait for a free place."""
+"""Scripts that run at the same time; further ones wait for a free slot."""
 MAX_QUEUE_TIMEOUT: Final = 0.5
-"""Seconds that a script waits for a free place, but never longer than its interval. Then it runs
+"""Seconds that a script waits for a free slot, but never longer than its interval. Then it runs
 anyway, so that hanging scripts do not delay it. Each script runs at most once at a time."""
 FIRST_RUN_INTERVAL: Final = 0.005
 """Seconds between first runs; less if the last would start after :data:`MAX_FIRST_RUN_DELAY`."""
@@ -52,7 +52,7 @@ class _Track(Struct):
     """The current run has a process."""
     began: float = 0.0
     turn_by: float = 0.0
-    """While it waits for a free place: the time at which it runs anyway."""
+    """While the script waits for a free slot: the time at which it runs anyway."""
     late: bool = False
     """The current run has timed out and was counted as a failure."""
     skipped: bool = False
@@ -78,7 +78,7 @@ class TrackedScripts:
         self._tracks: dict[str, _Track] = {}
         self._running: set[str] = set()
         self._turns: dict[str, _Track] = {}
-        """Scripts that wait for a free place, the first one first."""
+        """Scripts that wait for a free slot, oldest first."""
 
     async def replace(self, scripts: Sequence[TrackedScript]) -> None:
         """Track *scripts*: start new and changed ones, stop removed ones, keep the others.
@@ -151,7 +151,7 @@ class TrackedScripts:
         self._arm(track)
 
     def _wait(self, track: _Track) -> float:
-        """Return the seconds that *track* may have to wait for the host or a free place."""
+        """Return the seconds that *track* may have to wait for the host or a free slot."""
         if not self._host.ready:
             return HOST_START_TIMEOUT
         if len(self._running) >= MAX_RUNNING:
