@@ -189,7 +189,8 @@ class Daemon:
     def kill(self) -> None:
         """Kill all its processes with SIGKILL, so that none can clean up."""
         if self._process is not None and self._process.poll() is None:
-            # A running supervisor would restart the roles; without one the roles would end cleanly.
+            # Freeze the supervisor first: alive it would restart the roles, and if it died first
+            # they would clean up.
             self._process.send_signal(signal.SIGSTOP)
             for pid in reversed(self.pids):
                 with contextlib.suppress(ProcessLookupError):

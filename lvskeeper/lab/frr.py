@@ -56,7 +56,7 @@ class Frr:
 
     def __enter__(self) -> Self:
         need_frr()
-        # The user of FRR may not enter most folders of others.
+        # FRR's user cannot enter most folders of other users, so it gets its own.
         self._folder = Path(tempfile.mkdtemp(prefix="lvskeeper-frr-"))
         shutil.chown(self._folder, USER)
         try:
@@ -79,7 +79,7 @@ class Frr:
             raise RuntimeError(f"vtysh -f {self._config}: {done.stdout}{done.stderr}\n{self.log}")
 
     def kill(self) -> None:
-        """Kill all daemons, so that none can say goodbye to its neighbours."""
+        """Kill all daemons, so that none can notify its neighbours."""
         for child in reversed(self._running.values()):
             child.kill()
         for child in self._running.values():

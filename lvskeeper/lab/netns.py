@@ -24,7 +24,7 @@ FOLDER: Final = Path("/run/netns")
 NETWORK_VARIABLES: Final = ("http_proxy", "https_proxy", "all_proxy", "no_proxy")
 """Environment variables that a laboratory must not inherit, because it cannot reach a proxy."""
 NETLINK_TOOLS: Final = frozenset({"conntrack", "ip", "ipvsadm", "nft"})
-"""They need no mounts of their own. ``ip netns exec`` would take longer than they do."""
+"""These tools need no mount namespace, and ``ip netns exec`` would take longer than they do."""
 _numbers = itertools.count(1)
 
 Result = TypeVar("Result")

@@ -25,7 +25,7 @@ WEB, ECHO = 8080, 5353
 PRIORITIES: Final = {1: 150, 2: 100}
 FENCE_TIMEOUT: Final = 6.0
 DIRECTOR_TIMEOUT: Final = 5.0
-"""Seconds. Both must equal the values in the files of conf/pair."""
+"""Seconds. This and ``FENCE_TIMEOUT`` must equal the values in the files of conf/pair."""
 RATE: Final = 5.0
 """Requests per second, each on a new connection. More would slow down the daemons of an emulated
 machine."""
@@ -49,13 +49,13 @@ def skew(number: int) -> float:
 
 
 def bfd_down(number: int) -> float:
-    """Return how long it waits without BFD packets, with :data:`BFD`, before it takes over."""
+    """Return how long director *number* waits without BFD packets (:data:`BFD`) to take over."""
     interval, multiplier = BFD
     return interval * (multiplier + skew(number))
 
 
 def master_down(number: int) -> float:
-    """Return how long it waits without adverts before it takes over."""
+    """Return how long the director *number* waits without adverts before it takes over."""
     return 3.0 + skew(number)
 
 
@@ -81,7 +81,7 @@ class TakeOver:
 
     @property
     def took(self) -> float:
-        """Time from the last advert to the first one."""
+        """Time from the old master's last advert to the new master's first."""
         return self.first.at - self.last.at
 
     def log(self, daemon: Daemon) -> list[LoggedEvent]:

@@ -91,7 +91,7 @@ _SERVED: Final[Mapping[int, tuple[int, str]]] = {
     84: (DOWNLOAD, "  syn_proxy\n"),
     PERSISTENT: (WEB, "  persistence_timeout 600\n"),
     86: (UPLOAD, ""),
-    87: (UPLOAD, "  syn_proxy above 1/s\n"),  # some connections are ordinary
+    87: (UPLOAD, "  syn_proxy above 1/s\n"),  # below the rate, connections get no cookie
     88: (SPEAKER, "  syn_proxy\n"),
     89: (ECHO, ""),
 }

@@ -1,4 +1,4 @@
-"""Lets real servers in namespaces see the clients behind FULLNAT, and nothing else on the machine.
+"""Lets the laboratory's real servers see the clients behind FULLNAT, without affecting the host.
 
 The eBPF programs are attached to a cgroup of the laboratory, and pinned in its own file system.
 """
@@ -32,7 +32,7 @@ class Place:
 
     @contextlib.contextmanager
     def joined(self) -> Iterator[None]:
-        """Start processes and make sockets that belong to the cgroup."""
+        """Join the cgroup during the block, so that new processes and sockets belong to it."""
         own = own_cgroup()
         _join(self.cgroup)
         try:
@@ -43,7 +43,7 @@ class Place:
 
 @contextlib.contextmanager
 def toa_place(folder: Path) -> Iterator[Place]:
-    """Make the place in *folder*, and remove it with all that is pinned there.
+    """Create a cgroup, and a bpf file system in *folder*; remove both, with all pins, on exit.
 
     Raises :class:`OperatorError` if this machine does not allow it.
     """

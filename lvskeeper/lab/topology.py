@@ -82,7 +82,7 @@ class Plan:
     lips: bool = True
     """Add the LIPs to the directors' devices; if False, the tested program must do it."""
     vips: bool = True
-    """Add the VIPs to every director, and a route to them to the client; if False, see above."""
+    """Add the VIPs to every director and route the client to them; if False, a pair moves them."""
     forwarding: bool = True
     """Let the directors forward packets; if False, the tested program must do it."""
     guests: bool = False
@@ -152,7 +152,7 @@ class Laboratory:
     def cut(self, number: int, *devices: str, seen: bool = True) -> None:
         """Cut the director *number* off from both networks, or only at *devices*.
 
-        With *seen* its links go down.
+        With *seen* its links go down; otherwise they stay up, and the switch drops the traffic.
         """
         change = "down" if seen else "nomaster"
         chosen = [
@@ -180,7 +180,7 @@ class Laboratory:
             forwards = space in (self.router, self.edge) or (
                 self.plan.forwarding and space in self.directors
             )
-            # A new namespace may have the settings of the machine, which forwards beside Docker.
+            # A new namespace may inherit the host's settings, and a host with Docker forwards.
             forwarding = {name: str(int(forwards)) for name in FORWARDING}
             set_sysctls(space.name, QUICK | forwarding)
         run_ip(batch=self._links())
@@ -258,7 +258,7 @@ class Laboratory:
 
     def _director_setup(self, number: int) -> list[str]:
         front4, front6 = director_front(number)
-        # Without a preferred lifetime, the director's own connections do not use a LIP as source
+        # With `preferred_lft 0`, the director's own connections do not use an IPv6 LIP as source.
         lips4, lips6 = local_addresses(number) if self.plan.lips else ((), ())
         vips4, vips6 = (VIPS4, VIPS6) if self.plan.vips else ((), ())
         return [

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, Final, final
 
 NAMESPACES: Final = ("pid", "net", "mnt")
-"""Of the caller. The server gets them in this order, after the three streams."""
+"""The caller's namespaces. The server gets their descriptors in this order, after the streams."""
 INTERPRETER_VARIABLES: Final = ("LANG", "LC_", "LD_", "MALLOC_", "PYTHON", "TZ")
 """Prefixes of the variables that an interpreter reads only when it starts."""
 ANSWER_BYTES: Final = 32
@@ -78,7 +78,7 @@ def start(
 
 @final
 class _Fork(subprocess.Popen[str]):
-    """A process of the server. It is no child of the caller, so its status comes by the socket."""
+    """A process that the server forks; its status comes over the socket, as it is not a child."""
 
     def __init__(
         self, server: Path, order: Mapping[str, object], argv: Sequence[str], **streams: Any

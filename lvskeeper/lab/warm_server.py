@@ -1,7 +1,7 @@
 """``python -m lvskeeper.lab.warm_server MODULE ARGUMENT...`` runs MODULE with warm starts.
 
-It forks the server that :mod:`lvskeeper.lab.warm` asks, and runs MODULE as ``python -m`` does.
-The server is older than MODULE, so it has none of its handlers and hooks.
+It forks the server that :mod:`lvskeeper.lab.warm` asks, and runs MODULE as ``python -m`` does. The
+server is forked before MODULE runs, so it has none of MODULE's handlers and hooks.
 """
 
 import atexit
@@ -51,9 +51,9 @@ LOADED_WHEN_IDLE: Final = (
     "lab.clients.survivors",
     "doctor.needs",
 )
-"""A fork imports all other modules itself, which only takes longer."""
+"""Imported while the server is idle. A fork imports any other module itself, just more slowly."""
 IDLE_DELAY: Final = 2.0
-"""Seconds without a caller. An import makes the next caller wait."""
+"""Seconds without a caller before the server imports more, because an import delays callers."""
 ORDER_BYTES: Final = 1 << 20
 STREAMS: Final = 3
 
@@ -61,7 +61,8 @@ STREAMS: Final = 3
 @contextlib.contextmanager
 def serving() -> Iterator[None]:
     """Start programs warm in this block."""
-    # With more processors, the server imports while MODULE begins. With one, they share the work.
+    # With several CPUs, the server imports while MODULE starts. With one, import before the fork,
+    # so that the work is done only once.
     if len(os.sched_getaffinity(0)) == 1:
         _preload()
         for name in LOADED_WHEN_IDLE:
@@ -95,7 +96,7 @@ def _load(name: str) -> None:
         # pydantic would build its validators again in each fork
         for model in module.MODELS.values():
             model.model_rebuild()
-    # Collections in a fork would copy every page that has an object
+    # Otherwise garbage collection in a fork would copy every page that has an object.
     gc.freeze()
     gc.enable()
 
@@ -130,7 +131,7 @@ def _attend(caller: socket.socket) -> NoReturn:
         )
         order = json.loads(data)
         _inherit(order, descriptors)
-        # Only a child enters the namespace of process IDs
+        # setns() to a PID namespace affects only children, so fork once more.
         if (pid := os.fork()) == 0:
             signal.signal(signal.SIGINT, signal.default_int_handler)
             caller.send(b"%d" % os.getpid())

@@ -44,7 +44,7 @@ class Answer:
     peer: str
     """Address that the server saw."""
     own: bool
-    """That address, and the port, were the client's own. Only for TCP."""
+    """Whether the server saw the client's own address and port. Only for TCP."""
     ms: float
     error: str
 
@@ -132,7 +132,7 @@ async def _udp(url: SplitResult) -> dict[str, Any]:
 
 
 async def _one(url: SplitResult, timeout: float, port: int, pending: list[float]) -> None:  # noqa: ASYNC109 - part of the result
-    """Send a request from *port*, or any for 0. *pending* has the starts of the open requests."""
+    """Send a request from *port* (0: any). *pending* holds the start times of open requests."""
     started = time.monotonic()
     pending.append(started)
     page: dict[str, Any] = {}

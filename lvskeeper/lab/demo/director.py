@@ -34,13 +34,13 @@ from lvskeeper.units import format_count
 VIP: Final = VIPS4[0]
 LIPS: Final = tuple(f"10.0.0.{number}" for number in range(10, 14))
 RATE: Final = 10.0
-"""Requests per second, each on a new connection. More slow down an emulated machine's daemon."""
+"""Requests per second, each on a new connection. More would slow an emulated daemon down."""
 REQUEST_TIMEOUT: Final = 6.0
 """Seconds. Time limit of a request.
 
 While a daemon starts, it uses the whole CPU of an emulated machine. Requests took more than a
-second there, although their SYN was answered within a millisecond. In this time a lost SYN is sent
-again twice.
+second there, although their SYN was answered within a millisecond. The limit leaves time for two
+retransmissions of a lost SYN.
 """
 RELOAD_TIMEOUT: Final = 120.0
 """Seconds. Python's imports are slow under emulation."""
@@ -90,7 +90,7 @@ class Demonstration:
     """The steps with one director, in a laboratory with clients and servers."""
 
     def __init__(self, lab: Laboratory, folder: Path, stage: Stage, place: Place | None) -> None:
-        """*place* is where the real servers can learn who their clients are, if that works here."""
+        """*place* holds the cgroup and the pins for TOA; ``None`` if TOA does not work here."""
         self.lab = lab
         self.stage = stage
         self.place = place
@@ -172,7 +172,7 @@ class Demonstration:
         self.stage.say(f"   an answer: server {last.server} saw the client as {last.peer}")
 
     def _place(self) -> contextlib.AbstractContextManager[None]:
-        """Start real servers in this block."""
+        """Return the context in which to start real servers, so that they join TOA's cgroup."""
         return contextlib.nullcontext() if self.place is None else self.place.joined()
 
     def _toa(self, place: Place) -> None:
@@ -346,7 +346,7 @@ class Demonstration:
 
 @contextlib.contextmanager
 def _toa_place(folder: Path, stage: Stage) -> Iterator[Place | None]:
-    """Yield a place for the programs of TOA; ``None`` where they do not work, after saying why."""
+    """Yield the cgroup and pins for TOA; where TOA does not work, print why and yield ``None``."""
     with contextlib.ExitStack() as stack:
         place = None
         try:

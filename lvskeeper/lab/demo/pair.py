@@ -261,8 +261,8 @@ def _names(numbers: list[int]) -> str:
 def copy_files(folder: Path) -> None:
     """Copy conf/pair to *folder*, without its scripts and with slower checks.
 
-    No step shows them. On an emulated machine they take a large part of the CPU time, and a check
-    that times out there would take a healthy server down.
+    No step shows the scripts or the checks. On an emulated machine they take a large part of the
+    CPU time, and a check that times out there would take a healthy server down.
     """
     shutil.copytree(CONF, folder, dirs_exist_ok=True)
     common = folder / "common.conf"

@@ -74,7 +74,7 @@ class Survivors:
         return active
 
     def _write(self, *, synced: bool) -> None:
-        """Write both files. With a rate, SYN cookies would leave out slowly opened connections."""
+        """Write both files, without a `syn_proxy` rate: slowly opened connections would miss it."""
         self.site.write(synced=synced)
         for daemon in self.site.pair.daemons.values():
             daemon.file.write_text(re.sub(r"syn_proxy .*", "syn_proxy", daemon.file.read_text()))

@@ -23,13 +23,13 @@ EMULATED_OPTIONS: Final = (
     "init_on_alloc=0 norandmaps tsc=reliable no_timer_check nowatchdog cryptomgr.notests audit=0"
     " initcall_blacklist=ftrace_check_for_weak_functions"
 )
-"""They leave out self-tests and hardening, which take half of the boot and a fifth of each start
-of a program."""
+"""These options skip self-tests and hardening, which take half of the boot time and a fifth of each
+program's start."""
 IMAGE_OPTIONS: Final = (
     "transparent_hugepage=never cgroup_disable=memory psi=0 apparmor=0 hardened_usercopy=off"
     " randomize_kstack_offset=off rodata=off"
 )
-"""They save a tenth of the time of ``make test``'s VMs. All other VMs keep Debian's defaults."""
+"""These options save a tenth of the time of ``make test``'s VMs. Others keep Debian's defaults."""
 ROOT_TAG: Final = "lvskeeper.root"
 """9p mount tag of the host's root file system."""
 MIB: Final = 1 << 20
@@ -150,7 +150,8 @@ def _files(machine: Machine) -> list[str]:
             "-fsdev", "local,id=root,path=/,security_model=none,readonly=on,multidevs=remap",
             "-device", f"virtio-9p-pci,fsdev=root,mount_tag={ROOT_TAG}",
         ]  # fmt: skip
-    # The image is memory of the guest. It would wait for a disk, and its clock would leap meanwhile
+    # Map the image as guest memory. With a disk, the guest would wait for I/O, and its clock would
+    # jump meanwhile.
     size, path = machine.root_image.stat().st_size // MIB, _escaped(machine.root_image)
     return [
         "-m", f"{machine.memory_mib}M,maxmem={machine.memory_mib + size}M",
@@ -180,7 +181,7 @@ def _initramfs(machine: Machine, image: Path) -> bytes:
 
 
 def _unpacked(image: Path) -> Path:
-    """Return the cached result of :func:`boot.unpack_kernel`; *image* without a cache."""
+    """Return the cached result of :func:`boot.unpack_kernel`, or *image* if caching fails."""
     file = CACHE / f"{image.name}-{image.stat().st_mtime_ns}"
     with contextlib.suppress(OSError):  # the checkout may be read-only for this user
         if not file.exists():

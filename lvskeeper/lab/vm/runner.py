@@ -119,7 +119,8 @@ def _accelerators(machine: Machine) -> list[Accelerator]:
 def _run_in_vm(argv: list[str], machine: Machine) -> int:
     """Boot with KVM and with emulation at once, and run the command in the VM that is up first.
 
-    On some hosts /dev/kvm exists and does not work. No time limit separates that from a busy host.
+    On some hosts /dev/kvm exists but does not work, and no timeout can distinguish that from a busy
+    host.
     """
     if machine.root_image is not None and not machine.root_image.is_file():
         raise OperatorError(
