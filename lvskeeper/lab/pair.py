@@ -243,14 +243,14 @@ class Pair:
         assert isinstance(first, Advert)
         assert isinstance(announced, Announced)
         traffic.wait_for(
-            lambda packet: any(self.director_of(peer) == successor for peer in packet.peers),
+            lambda counts: any(self.director_of(peer) == successor for peer in counts.peers),
             since=mark,
         )
         answered = traffic.first(
             mark, lambda answer: self.director_of(answer.peer) == successor
         ).ended
         # Wait until pending requests have timed out and new ones succeed.
-        traffic.wait_for(lambda packet: packet.sent >= 1, since=time.monotonic() + traffic.timeout)
+        traffic.wait_for(lambda counts: counts.sent >= 1, since=time.monotonic() + traffic.timeout)
         before, after = traffic.longest_gap(mark)
         last = [
             advert

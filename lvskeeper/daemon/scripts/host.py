@@ -306,13 +306,13 @@ class _Host:
         known = self._known.get(name)
         if known is not None and self._loop.time() <= known[0]:
             return known[1]
-        if (started_at := self._lookups.get(name)) is None:
-            started_at = self._lookups[name] = self._loop.create_task(self._resolve_account(name))
+        if (lookup := self._lookups.get(name)) is None:
+            lookup = self._lookups[name] = self._loop.create_task(self._resolve_account(name))
             # Read the exception, so that asyncio does not log it if no run waits for it any more.
-            started_at.add_done_callback(lambda task: task.cancelled() or task.exception())
-        await first_of(started_at, limit=REPEATED_LOOKUP_TIMEOUT if known else LOOKUP_TIMEOUT)
-        if started_at.done():
-            return started_at.result()
+            lookup.add_done_callback(lambda task: task.cancelled() or task.exception())
+        await first_of(lookup, limit=REPEATED_LOOKUP_TIMEOUT if known else LOOKUP_TIMEOUT)
+        if lookup.done():
+            return lookup.result()
         if known is None:
             raise LookupError("the lookup of its user and group timed out")
         self._known[name] = self._loop.time() + ACCOUNT_CACHE_TIMEOUT, known[1]

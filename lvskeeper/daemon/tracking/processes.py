@@ -150,9 +150,9 @@ class TrackedProcesses:
         self._scanned = asyncio.get_running_loop().time()
         present = processes()
         self._queue.update(dict.fromkeys(present))
-        gone = set(present)
+        present_pids = set(present)
         for track in self._tracks.values():
-            track.pids &= gone
+            track.pids &= present_pids
         self._count()
         self._go_on()
 

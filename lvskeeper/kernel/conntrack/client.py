@@ -222,9 +222,9 @@ class ConntrackClient:
             ):
                 server, _, _ = ends_of(found.get(TUPLE_REPLY, b""), family)
                 if server.address == address:
-                    _, message, protocol = ends_of(found.get(TUPLE_ORIGINAL, b""), family)
+                    _, destination, protocol = ends_of(found.get(TUPLE_ORIGINAL, b""), family)
                     timeout = int.from_bytes(found.get(ENTRY_TIMEOUT, b""))
-                    yield Tracked(protocol, message, server, timeout)
+                    yield Tracked(protocol, destination, server, timeout)
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             _refuse("connections", error)
 
@@ -271,13 +271,13 @@ def _leads_to(
     """Return whether an entry belongs to *service* and its replies come from *server*."""
     if TUPLE_ORIGINAL not in found or TUPLE_REPLY not in found:
         return False
-    _, message, number = ends_of(found[TUPLE_ORIGINAL], family)
+    _, destination, number = ends_of(found[TUPLE_ORIGINAL], family)
     answering, _, _ = ends_of(found[TUPLE_REPLY], family)
     return (
         number == protocol
         and answering == server
-        and service.address in (NO_ADDRESS, message.address)
-        and service.port in (0, message.port)
+        and service.address in (NO_ADDRESS, destination.address)
+        and service.port in (0, destination.port)
     )
 
 
@@ -295,12 +295,12 @@ def _needs_translation(
 
     All UDP entries count: if a flow is older than its service, its entry names no server.
     """
-    _, message, number = ends_of(found.get(TUPLE_ORIGINAL, b""), family)
-    local = ends_of(found.get(TUPLE_REPLY, b""), family)[0] == message
+    _, destination, number = ends_of(found.get(TUPLE_ORIGINAL, b""), family)
+    local = ends_of(found.get(TUPLE_REPLY, b""), family)[0] == destination
     if number not in set(Protocol) or (local and number != Protocol.UDP):
         return False
     keys = (
-        ServiceKey(family, Protocol(number), message.address, port) for port in (message.port, 0)
+        ServiceKey(family, Protocol(number), destination.address, port) for port in (destination.port, 0)
     )
     return not services.isdisjoint(keys)
 

@@ -88,14 +88,14 @@ def clients_of(
 
     It reads for :data:`LISTING_TIMEOUT` at most.
     """
-    x1 = {
+    by_server = {
         (service.protocol, DestKey(service.address, service.port), server): (service, server)
         for service, server in wanted
     }
     found: dict[tuple[ServiceKey, DestKey], list[DestKey]] = {}
-    if x1:
+    if by_server:
         for protocol, client, virtual, server in open_connections(LISTING_TIMEOUT):
-            if (key := x1.get((protocol, virtual, server))) is not None:
+            if (key := by_server.get((protocol, virtual, server))) is not None:
                 found.setdefault(key, []).append(client)
     return found
 
