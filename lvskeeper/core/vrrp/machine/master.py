@@ -129,8 +129,9 @@ def on_timer(r: InstanceState, _event: ev.TimerFired, now: float) -> None:
 
 def repetition(r: InstanceState) -> fx.SendAdvert | None:
     """Return the advert just sent if later timers only need to repeat it, else ``None``."""
-    waits = r.faults or r.owner_since or r.watch.current or r.spec.timer_expired_backup
-    return None if waits or r.grouped or r.advertised != r.priority else r.own_advert
+    if r.faults or r.impaired or r.owner_since or r.watch.current or r.spec.timer_expired_backup:
+        return None
+    return None if r.grouped or r.advertised != r.priority else r.own_advert
 
 
 def _invite_takeover(r: InstanceState, now: float) -> None:

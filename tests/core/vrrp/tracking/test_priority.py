@@ -5,6 +5,7 @@ from math import inf
 import pytest
 from support.vrrp import KEY, LOW, START, advert, spec
 
+from lvskeeper.core.vrrp.machine.effects import SendAdvert
 from lvskeeper.core.vrrp.machine.router import Router
 from lvskeeper.core.vrrp.states import Fault, FaultKind, IllegalTransitionError, State
 from lvskeeper.core.vrrp.tracking.priority import (
@@ -132,6 +133,15 @@ def test_a_tracker_that_impairs_causes_no_fault():
     assert (instance.state, instance.priority, instance.blocking) == (State.MASTER, 1, frozenset())
     router.on_status(SCRIPT, HEALTHY, START + 10)
     assert (instance.state, instance.priority) == (State.MASTER, 100)
+
+
+def test_a_master_that_a_tracker_impairs_offers_its_role_again_and_again():
+    router = started(Track(SCRIPT, impairs=True), statuses={SCRIPT: FAILED})
+    offers = 0
+    while (now := router.deadline()) < START + 60:
+        adverts = (effect for effect in router.on_timer(now) if isinstance(effect, SendAdvert))
+        offers += sum(sent.priority == 0 for sent in adverts)
+    assert offers == 5
 
 
 def test_in_a_group_the_worse_result_of_a_failure_counts():
