@@ -262,9 +262,9 @@ class Programs:
             getattr(_library(), f"bpf_{function}")
             for function in (f"object__next_{kind}", f"{kind}__name", f"{kind}__fd")
         )
-        library = None
-        while library := following(self._object, library):
-            yield name(library).decode(), os.dup(fd(library))
+        member = None
+        while member := following(self._object, member):
+            yield name(member).decode(), os.dup(fd(member))
 
     def close(self) -> None:
         """Free the object. Pinned maps, and programs on devices and cgroups, stay loaded."""
