@@ -51,7 +51,7 @@ _STYLES: Final = {
     "MASTER": "green", "up": "green", "UP": "green", "ok": "green", "BACKUP": "cyan",
     "idle": "cyan",
     "FAULT": "bold red", "DOWN": "bold red", "exhausted": "bold red", "INIT": "yellow",
-    "WEAK": "yellow", "SORRY": "yellow", "nearly full": "yellow",
+    "WEAK": "yellow", "SUSPECT": "yellow", "SORRY": "yellow", "nearly full": "yellow",
 }  # fmt: skip
 
 
@@ -282,5 +282,6 @@ def _wrap_reasons(head: Sequence[str], lines: list[list[str]], width: int) -> No
 
 def _is_healthy(row: Sequence[str]) -> bool:
     return not any(
-        cell == "SILENT" or "red" in _STYLES.get(cell.partition(",")[0], "") for cell in row
+        cell in {"SILENT", "SUSPECT"} or "red" in _STYLES.get(cell.partition(",")[0], "")
+        for cell in row
     )

@@ -15,7 +15,11 @@ from typing import Final
 
 from lvskeeper.core.ipvs.dialect import Dialect, Traits
 from lvskeeper.core.ipvs.types import Family
-from lvskeeper.daemon.director.base.sysctls import required_by_fast_path, required_by_udp
+from lvskeeper.daemon.director.base.sysctls import (
+    required_by_fast_path,
+    required_by_redispatch,
+    required_by_udp,
+)
 from lvskeeper.doctor import linux_versions
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import OperatorError
@@ -213,6 +217,7 @@ def sysctls(needs: Needs, root: Path = ROOT) -> Iterator[Finding]:
     wanted += required_for_replies(needs.forwards - needs.fullnat)
     wanted += (CHECKSUMS,) if needs.checksums else ()
     wanted += required_by_fast_path(needs.director) if needs.director else ()
+    wanted += required_by_redispatch(needs.director) if needs.director and not needs.native else ()
     wanted += required_by_udp(needs.director) if needs.director and needs.fullnat else ()
     kept = wanted if needs.manages_sysctls else ()
     found = ensure(wanted, set_allowed=False, root=root)

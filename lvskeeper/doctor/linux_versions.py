@@ -92,6 +92,7 @@ FEATURES: Final = (
         "5.12",
         _server(lambda server: server.checks and server.forward in {Forward.NAT, Forward.FULLNAT}),
     ),
+    Feature("`redispatch`", "5.12", _service(lambda virtual: virtual.redispatch)),
     Feature(
         "SYN cookies for SSH, SMTP and FTP without a delay of 1 s",
         "5.18",

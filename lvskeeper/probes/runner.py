@@ -25,7 +25,7 @@ from lvskeeper.probes.exchange import exchange_steps
 from lvskeeper.probes.http import http_steps
 from lvskeeper.probes.regex_search import Searcher
 from lvskeeper.probes.smtp import smtp_steps
-from lvskeeper.probes.stream import Step, StreamFlow, TcpFlow, Tools
+from lvskeeper.probes.stream import HalfOpenFlow, Step, StreamFlow, TcpFlow, Tools
 from lvskeeper.probes.tls import Contexts
 
 MAX_PROBES: Final = 16_384
@@ -162,6 +162,8 @@ class ProbeRunner(Generic[Id]):
                 flow = self._stream(
                     probe_id, spec, exchange_steps(spec, spec.exchange or Exchange())
                 )
+            case CheckKind.TCP if spec.half_open:
+                flow = HalfOpenFlow(self._engine, probe_id, spec)
             case CheckKind.TCP:
                 flow = TcpFlow(self._engine, probe_id, spec)
             case CheckKind.HTTP | CheckKind.SSL:

@@ -62,6 +62,17 @@ def open_socket(
     return sock
 
 
+def open_half_open_socket(to: Address, source: Source) -> socket.SocketType:
+    """Return a TCP socket that delays the handshake's last ACK, and sends a reset when it closes.
+
+    The kernel sends that ACK after 200 ms, so close the socket as soon as it is connected.
+    """
+    sock = open_socket(to, source, socket.SOCK_STREAM)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 0)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
+    return sock
+
+
 def _prepare(sock: socket.SocketType, source: Source, family: int, kind: socket.SocketKind) -> None:
     if source.interface:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, source.interface.encode())

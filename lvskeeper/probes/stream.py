@@ -17,8 +17,8 @@ from lvskeeper.probes.errors import ProbeError, timeout_detail
 from lvskeeper.probes.protocol import ProbeProtocol
 from lvskeeper.probes.proxy_header import header_for
 from lvskeeper.probes.regex_search import Searcher
-from lvskeeper.probes.sockets import open_socket
-from lvskeeper.probes.tcp_options import read_offer
+from lvskeeper.probes.sockets import open_half_open_socket, open_socket
+from lvskeeper.probes.tcp_options import read_offer, read_round_trip
 from lvskeeper.probes.tls import Contexts, TlsProtocol
 from lvskeeper.units import Address
 
@@ -71,7 +71,7 @@ class ConnectedFlow(Flow):
     __slots__ = ()
 
     def _connect(self, to: Address, port: int, source: Source) -> None:
-        sock = self._sock = open_socket(to, source, socket.SOCK_STREAM)
+        sock = self._sock = self._open(to, source)
         code = sock.connect_ex((socket.inet_ntop(sock.family, to), port))
         if code not in _UNDER_WAY:
             raise OSError(code, "")
@@ -79,10 +79,42 @@ class ConnectedFlow(Flow):
         self._watch(sock, WRITE)
 
     @staticmethod
+    def _open(to: Address, source: Source) -> socket.SocketType:
+        return open_socket(to, source, socket.SOCK_STREAM)
+
+    @staticmethod
     def _raise_error(sock: socket.SocketType) -> None:
         """Raise ``OSError`` if the connection has failed."""
         if code := sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             raise OSError(code, "")
+
+
+@final
+class HalfOpenFlow(ConnectedFlow):
+    """Sends a SYN, and a reset after the SYN-ACK. Its duration is the kernel's round-trip time."""
+
+    __slots__ = ("_spec",)
+
+    def __init__(self, engine: Engine, key: Hashable, spec: CheckSpec) -> None:
+        super().__init__(engine, key)
+        self._spec = spec
+
+    @staticmethod
+    def _open(to: Address, source: Source) -> socket.SocketType:
+        return open_half_open_socket(to, source)
+
+    def _begin(self) -> None:
+        spec = self._spec
+        self._engine.limit(self, spec.connect_timeout)
+        self._connect(spec.address, spec.port, spec.source)
+
+    def ready(self, mask: int) -> None:
+        """Continue the probe; *mask* says what the socket is ready for."""
+        assert self._sock is not None
+        if mask & FAILED:
+            self._raise_error(self._sock)
+        self._started = monotonic() - read_round_trip(self._sock)
+        self.end(Phase.DONE)
 
 
 @final

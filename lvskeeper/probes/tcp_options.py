@@ -1,7 +1,8 @@
-"""Reads the TCP options that a real server offered, from a new connection to it."""
+"""Reads the TCP options that a real server offered, and its round trip, from a connection."""
 
 import socket
 import struct
+import sys
 from functools import lru_cache
 from typing import Final
 
@@ -10,6 +11,8 @@ from lvskeeper.core.health.spec import TcpOffer
 _INFO_SIZE: Final = 20
 """Bytes. Size of ``struct tcp_info`` (linux/tcp.h) up to and including ``tcpi_snd_mss``."""
 _OPTIONS, _WSCALES, _SND_MSS = 5, 6, 16
+_RTT: Final = 68
+"""Offset of ``tcpi_rtt``, in microseconds."""
 _TIMESTAMPS, _WSCALE = 1, 4
 """``TCPI_OPT_*``."""
 _TIMESTAMP_ROOM: Final = 12
@@ -23,6 +26,12 @@ def read_offer(sock: socket.SocketType) -> TcpOffer | None:
     except OSError:
         return None
     return _offer(info[_OPTIONS], info[_WSCALES], info[_SND_MSS:_INFO_SIZE])
+
+
+def read_round_trip(sock: socket.SocketType) -> float:
+    """Return the seconds that the handshake of *sock* took, as the kernel has measured them."""
+    info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _RTT + 4)
+    return int.from_bytes(info[_RTT:], sys.byteorder) / 1e6
 
 
 @lru_cache(maxsize=256)

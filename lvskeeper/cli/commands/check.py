@@ -163,9 +163,11 @@ def _counts(config: "Config") -> dict[str, int]:
 def _notes(loaded: "Loaded", config: "Config") -> list[str]:
     """Return the capacity of the pools in use, and advice that is no warning."""
     from lvskeeper.config.lint.checks import interval_advice
+    from lvskeeper.config.lint.redispatch import redispatch_advice
     from lvskeeper.config.lint.shared_ports import shared_port
 
-    notes = [*filter(None, (shared_port(config), interval_advice(config.served)))]
+    advice = shared_port(config), interval_advice(config.served), redispatch_advice(config)
+    notes = [*filter(None, advice)]
     if config.vrrp and config.vrrp.instances and not (loaded.nodes or loaded.ids):
         from lvskeeper.daemon.rehearsal.unknown_peer import peer_notes
 

@@ -370,6 +370,12 @@ _VIRTUAL: Final = (
         "`connect_port` or `fwmark` go to the server's own address, as without `check_vip`. A "
         "group is checked at its first 16 addresses.",
     ),
+    define.flag(
+        "redispatch",
+        "TCP without persistence: a client whose SYN is refused or not answered reaches another "
+        "real server with its next SYN. The server has weight 0 until it answers a probe, or its "
+        "checks take it down. Needs Linux 5.12. See docs/redispatch.md.",
+    ),
     define.value(
         "slow_start",
         "SECONDS",

@@ -78,11 +78,7 @@ def site_of(
     groups: dict[str, VirtualServerGroup],
 ) -> Site:
     """Collect what the rules need to know about *server*."""
-    members = (
-        groups[server.group].members
-        if server.group
-        else (GroupMember(address=server.address, port=server.port, fwmark=server.fwmark),)
-    )
+    members = server.members_in(groups)
     families = {family_of(server, member) for member in members}
     given = frozenset([child.words[0] for child in at.children or ()])
     return Site(server, at, real, members, server.methods, frozenset(families), given)

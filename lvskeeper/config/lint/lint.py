@@ -16,6 +16,7 @@ from lvskeeper.config.lint.global_defs import lint_globals
 from lvskeeper.config.lint.host import Host
 from lvskeeper.config.lint.model_rules import broken_rules
 from lvskeeper.config.lint.proxy_protocol import lint_proxy_protocol
+from lvskeeper.config.lint.redispatch import redispatch_rules
 from lvskeeper.config.lint.scripts import lint_scripts
 from lvskeeper.config.lint.state_sync import lint_state_sync
 from lvskeeper.config.lint.virtual_server import (
@@ -96,6 +97,7 @@ def _lint_site(
         yield from rule(site)
     yield from pool_rules(site, pools)
     yield from fast_path_rules(site)
+    yield from redispatch_rules(site)
     if not expires:
         yield from sticks(site)
     if not moves:

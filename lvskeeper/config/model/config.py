@@ -3,7 +3,7 @@
 :mod:`lvskeeper.daemon.compile.director` applies inherited values and defaults of checks.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, Final, Literal, final
 
@@ -241,6 +241,7 @@ class VirtualServer(Protection, frozen=True, dict=True):
     sorry_server_lvs_method: Forwarding | None = None
     check_vip: bool = False
     slow_start: float = 0.0
+    redispatch: bool = False
     on_server_down: float | Literal["keep"] = "keep"
     """Seconds until the clients of a failed server are reset."""
     ha_suspend: bool = False
@@ -260,6 +261,26 @@ class VirtualServer(Protection, frozen=True, dict=True):
     def sends_header(self, settings: ServerSettings) -> bool:
         """Return whether a real server with *settings* gets headers of the PROXY protocol."""
         return self.proxy_protocol if settings.proxy_protocol is None else settings.proxy_protocol
+
+    def members_in(self, groups: Mapping[str, VirtualServerGroup]) -> tuple[GroupMember, ...]:
+        """Return its address or fwmark, or the members of its group in *groups*."""
+        if self.group:
+            return groups[self.group].members
+        return (GroupMember(address=self.address, port=self.port, fwmark=self.fwmark),)
+
+    def redispatch_obstacle(self, members: Iterable[GroupMember]) -> str:
+        """Return why ``redispatch`` cannot work with these *members*; empty if it can."""
+        if self.protocol != "TCP":
+            return f"it needs TCP, not {self.protocol}"
+        if self.persistent:
+            return "with persistence, IPVS keeps a client on its server"
+        if not all(member.address and member.port for member in members):
+            return "it needs an address and a port, which a fwmark or port 0 lacks"
+        if sum(not real.backup for real in self.real_servers) < 2:
+            return "it needs two real servers"
+        if self.announce and "NAT" in self.methods:
+            return "with NAT and `announce`, answers may return through another director"
+        return ""
 
     def reset_after(self, settings: ServerSettings) -> float | None:
         """Return when the clients of a failed server with *settings* are reset, if ever."""

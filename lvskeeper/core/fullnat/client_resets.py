@@ -8,13 +8,12 @@ server's address, and answers one of them (RFC 9293, 3.10.7.4).
 
 from collections.abc import Collection, Iterable
 from collections.abc import Set as AbstractSet
-from struct import pack
 from typing import Final, NamedTuple
 
-from lvskeeper.checksum import internet_sum
+from lvskeeper.core.ipvs.segments import ACK, bare_segment
 from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Family, Forward, Protocol, ServiceKey
 from lvskeeper.kernel_names import numbered
-from lvskeeper.units import Address, format_address
+from lvskeeper.units import format_address
 
 TABLE: Final = "lvskeeper_resets"
 MARK: Final = 0x4C5300FF
@@ -22,8 +21,6 @@ MARK: Final = 0x4C5300FF
 
 _NUMBERS: Final = (0, 1 << 31)
 """Sequence numbers; one of them is outside every client's window."""
-_ACK: Final = 0x10
-_TCP: Final = 6
 
 
 class FailedServer(NamedTuple):
@@ -95,23 +92,4 @@ def resets_text(failed: Collection[FailedServer]) -> str:
 
 def nudges(source: DestKey, target: DestKey) -> tuple[bytes, ...]:
     """Return packets from the virtual server *source* that make the client *target* answer."""
-    return tuple(
-        _packet(source.address, target.address, _segment(source, target, number))
-        for number in _NUMBERS
-    )
-
-
-def _segment(source: DestKey, target: DestKey, number: int) -> bytes:
-    head = pack("!HHIIBB", source.port, target.port, number, 0, 5 << 4, _ACK)
-    size = len(head) + 6
-    pseudo = source.address + target.address + pack("!II", size, _TCP)
-    checksum = 0xFFFF - internet_sum(pseudo + head + bytes(6))
-    return head + pack("!HHH", 0, checksum, 0)
-
-
-def _packet(source: Address, target: Address, segment: bytes) -> bytes:
-    if len(source) == 16:
-        return pack("!IHBB", 6 << 28, len(segment), _TCP, 64) + source + target + segment
-    # The kernel sets the checksum, the length and the identification (raw(7)).
-    head = pack("!BBHHHBBH", 0x45, 0, 20 + len(segment), 0, 0x4000, 64, _TCP, 0)
-    return head + source + target + segment
+    return tuple(bare_segment(source, target, ACK, number) for number in _NUMBERS)

@@ -36,7 +36,7 @@ services, and fragments.
 STRAY, UNSERVED = "stray", "unserved"
 """Chains that drop packets without a connection, and all packets to ports without a service."""
 
-HOOK_PRIORITY: Final = INPUT_PRIORITY + 1
+HOOK_PRIORITY: Final = INPUT_PRIORITY + 2
 """After the SYN cookies.
 
 A client's ACK to a proxied service has no connection yet, so the check of its cookie must see it

@@ -33,7 +33,7 @@ SERVERS_COUNTER, CLIENTS_COUNTER = "held_servers", "held_clients"
 """Named counters: packets of real servers to LIPs, TCP segments of clients to VIPs."""
 
 HELD: Final = "held"
-HOOK_PRIORITY: Final = INPUT_PRIORITY + 2
+HOOK_PRIORITY: Final = INPUT_PRIORITY + 3
 """After the SYN cookies and the defences.
 
 The SYN cookies separate the ACK of a new client from stray ones, and drop the stray ones. IPVS

@@ -279,6 +279,8 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
     tls: Tls | None = None
     script: ScriptRun | None = None
     exchange: Exchange | None = None
+    half_open: bool = False
+    """TCP only: reset the connection after the server's SYN-ACK, so its program sees nothing."""
     agent: Agent | None = None
     udp: Udp | None = None
     dns: Dns | None = None

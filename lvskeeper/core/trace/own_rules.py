@@ -26,6 +26,8 @@ _REASONS: Final = (
      "sysctl -w net.netfilter.nf_conntrack_tcp_loose=1"),
     ("_resets ", "`on_server_down reset` disconnects the clients of a failed real server",
      "(let the client connect again; `lvskeeper status rs` shows why the server is down)"),
+    ("_handshakes ", "`redispatch` hides the first refusal of a real server from its client",
+     "(the client's next SYN reaches another server; `lvskeeper status rs` shows suspects)"),
     ("_vrrp", "`no_accept` or `vrrp_strict` closes all ports without a service",
      "(remove the keyword, or add a virtual server for this port)"),
 )  # fmt: skip

@@ -108,7 +108,7 @@ def compile_message(config: Config, last: LastCompilation | None = None) -> Dire
     Raises ``ValueError`` if two virtual servers would have the same name, because the name
     identifies their health state. Lint refuses the configurations that would cause this.
     """
-    groups = {group.name: group.members for group in config.virtual_server_groups}
+    groups = {group.name: group for group in config.virtual_server_groups}
     defs = config.global_defs
     files = {file.name: file for file in config.vrrp.files} if config.vrrp else {}
     settings = config.vrrp.globals if config.vrrp else VrrpGlobals()
@@ -127,7 +127,7 @@ def compile_message(config: Config, last: LastCompilation | None = None) -> Dire
         if key in known:
             last.specs[key] = known[key]
             continue
-        members = _members(server, groups)
+        members = server.members_in(groups)
         alike, addresses = _split(join_servers(server))
         if alike not in made:
             made[alike] = _virtual_server(alike, members, defs, common)
@@ -254,14 +254,6 @@ def _sync(vrrp: VrrpConfig) -> SyncSpec | None:
     return None
 
 
-def _members(
-    server: VirtualServer, groups: dict[str, tuple[GroupMember, ...]]
-) -> tuple[GroupMember, ...]:
-    if server.group:
-        return groups[server.group]
-    return (GroupMember(address=server.address, port=server.port, fwmark=server.fwmark),)
-
-
 def _pool(group: LocalAddressGroup) -> PoolSpec:
     addresses = {
         address: LocalAddressSpec(address, entry.device)
@@ -309,6 +301,7 @@ def _named(
         keys=keys,
         prefix=first(server.persistence_granularity, default=host),
         label=f"[{server.group}]:{position}" if server.group else service_label(keys[0]),
+        redispatch=server.redispatch and not server.redispatch_obstacle(members),
     )
 
 

@@ -29,7 +29,6 @@ from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile, nee
 from lvskeeper.daemon.director.base.steps import Steps
 from lvskeeper.daemon.director.base.sysctls import ManagedSysctls
 from lvskeeper.daemon.director.checks.agent_file import AgentFile
-from lvskeeper.daemon.director.checks.early_checks import EarlyChecks
 from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.director.leftovers import find_leftovers, remove_leftovers
 from lvskeeper.daemon.director.ownership import Ownership
@@ -37,6 +36,7 @@ from lvskeeper.daemon.director.programs.fast_path import FastPath
 from lvskeeper.daemon.director.programs.proxy_headers import ProxyHeaders
 from lvskeeper.daemon.director.programs.toa_programs import ToaPrograms
 from lvskeeper.daemon.director.programs.vip_checks import VipChecks
+from lvskeeper.daemon.director.redispatch.handshakes import Handshakes
 from lvskeeper.daemon.director.rules.firewalls import Firewalls
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.director.rules.server_tcp_options import ServerTcpOptions
@@ -98,6 +98,7 @@ class Reconciler:
         self.table: IpvsTable | None = None
         """None while nothing in the kernel is needed."""
         self._make_client = client
+        self._flushing = asyncio.Lock()
         self._adopted = False
         """Whether :attr:`spec` is a real configuration: not before the first one, or in a stop."""
         self._wanted_entries = 0
@@ -146,6 +147,7 @@ class Reconciler:
         self._fast_path = FastPath(self)
         self._cookies = ServiceCookies(self, self.nft_ruleset)
         self._client_resets = ClientResets(self, self.virtual_servers, self.open_table)
+        handshakes = Handshakes(self, self.virtual_servers, self.health, self.flush)
         self._ipvs_sync = IpvsSync(self)
         self.state_sync = ConntrackSync(
             self, self._ipvs_sync, held=self.nft_ruleset.held, spare_dir=state_dir
@@ -153,12 +155,12 @@ class Reconciler:
         self.components: Final[tuple[Component, ...]] = (
             self.access,
             ToaPrograms(self),
-            VipChecks(self, self.health.use_marks),
+            VipChecks(self, handshakes.use_marks),
             ProxyHeaders(self, self._blocked),
             self._fast_path,
             self._cookies,
             self._client_resets,
-            EarlyChecks(self, self.health.on_refusal),
+            handshakes,
             agents,
             LipUsageMonitor(self),
             self.handover,
@@ -399,19 +401,22 @@ class Reconciler:
             component.on_health(name, pool, effects)
 
     async def flush(self) -> None:
-        """Apply pending health changes to the kernel. Raises :class:`OperatorError`."""
-        if self.table is None:
-            return
-        changed, since = self.virtual_servers.take_changed()
-        if not changed:
-            return
-        try:
-            await self._flush(changed, since, self.table)
-        except (OperatorError, OSError):
-            # Queue the changes again, so that the steps after the table sync, such as SYN cookies,
-            # are retried too.
-            self.virtual_servers.return_changed(changed)
-            raise
+        """Apply pending health changes to the kernel. Raises :class:`OperatorError`.
+
+        Calls take turns, so when one returns, the kernel has all changes from before the call.
+        """
+        async with self._flushing:
+            if self.table is None:
+                return
+            changed, since = self.virtual_servers.take_changed()
+            if not changed:
+                return
+            try:
+                await self._flush(changed, since, self.table)
+            except (OperatorError, OSError):
+                # The steps after the table, such as SYN cookies, must be repeated, too.
+                self.virtual_servers.return_changed(changed)
+                raise
 
     async def _flush(
         self, changed: list[VirtualServerState], since: float, table: IpvsTable

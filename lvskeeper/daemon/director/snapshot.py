@@ -12,6 +12,7 @@ from lvskeeper.core.health.pool import Pool, Serving, Share
 from lvskeeper.core.health.slow_start import STEPS
 from lvskeeper.core.health.tally import ProbeTally
 from lvskeeper.core.ipvs.types import DestKey, Protocol, ServiceFlag
+from lvskeeper.core.redispatch.suspects import suspects_in
 from lvskeeper.daemon.director.base.desired_ipvs import server_key
 from lvskeeper.daemon.director.services.ipvs_table import EXPIRE_NODEST, IpvsTable
 from lvskeeper.daemon.director.services.overrides import Overrides
@@ -25,6 +26,7 @@ from lvskeeper.observe.views.director import (
     IpvsProcessView,
     ProbesView,
     ProblemView,
+    RedispatchView,
     ServerView,
     VirtualView,
     virtual_state,
@@ -234,6 +236,8 @@ def view_virtual(
     silent = table.replies.silent(spec) if table and table.replies else {}
     serving = _accepted(virtual, absent, now)
     steps = virtual.steps(now)
+    unresponsive = virtual.redispatch.unresponsive
+    suspects = suspects_in(pool.serving().servers, unresponsive) if unresponsive else frozenset()
     return VirtualView(
         name=spec.name,
         services=tuple(map(str, spec.keys)),
@@ -261,6 +265,7 @@ def view_virtual(
                 refused=absent.get(share.key, ""),
                 silent=silent.get(share.key, ""),
                 starting=10 * steps.get(share.key, STEPS),
+                suspect=share.key in suspects,
             )
             for server, share in zip(spec.real_servers, serving.servers, strict=True)
         ),
@@ -289,6 +294,7 @@ def _view_server(
     refused: str,
     silent: str,
     starting: int,
+    suspect: bool,
 ) -> ServerView:
     state = virtual.pool.servers[share.key]
     refusals = [checker.refused_at for checker in state.checkers if checker.refused_at is not None]
@@ -310,7 +316,22 @@ def _view_server(
         backup=server.backup,
         reset_after=server.reset_after,
         refused_client=max(0.0, now - max(refusals)) if refusals else None,
+        redispatch=_view_redispatch(virtual, share.key, now, suspect=suspect),
     )
+
+
+def _view_redispatch(
+    virtual: VirtualServerState, key: DestKey, now: float, *, suspect: bool
+) -> RedispatchView | None:
+    if not virtual.spec.redispatch:
+        return None
+    known = virtual.redispatch
+    if not virtual.pool.servers[key].up:
+        return RedispatchView(known.moved[key])
+    if (suspicion := known.unresponsive.get(key)) is None:
+        return RedispatchView(known.moved[key], unprobed=known.unprobed.get(key, ""))
+    lasts = max(0.0, now - suspicion.since)
+    return RedispatchView(known.moved[key], suspect, suspicion.reason, lasts)
 
 
 def _view_checks(checkers: Iterable[Checker], now: float) -> tuple[CheckView, ...]:

@@ -49,8 +49,6 @@ class Upkeep:
         self._reconciler = reconciler
         self._ruleset_watch = RulesetWatch()
         self._tables_checked = False
-        self._flushing = asyncio.Lock()
-        """Makes the steps of ``slow_start`` take turns with health changes, not slow them down."""
         self.rounds = 0
         """Number of completed table checks, for the watchdog."""
 
@@ -75,7 +73,7 @@ class Upkeep:
     def _jobs(self) -> Iterator[Job]:
         reconciler = self._reconciler
         ruleset, is_steady = reconciler.nft_ruleset, reconciler.is_steady
-        yield Job("health", self._apply_verdicts, wait=self._wait_for_health)
+        yield Job("health", reconciler.flush, wait=self._wait_for_health)
         yield Job(
             "table",
             self._check_table,
@@ -132,14 +130,10 @@ class Upkeep:
         await self._reconciler.flush_wanted.wait()
         self._reconciler.flush_wanted.clear()
 
-    async def _apply_verdicts(self) -> None:
-        async with self._flushing:
-            await self._reconciler.flush()
-
     async def _check_table(self) -> None:
         reconciler = self._reconciler
         try:
-            await self._apply_verdicts()
+            await reconciler.flush()
             # Skip the check during a reload: its gradual changes are not drift, and it verifies the
             # whole table itself.
             if reconciler.table is None or reconciler.changing.locked():
@@ -209,10 +203,9 @@ class Upkeep:
         reconciler = self._reconciler
         names = reconciler.virtual_servers.starting()
         for first in range(0, len(names), STEPS_AT_ONCE):
-            async with self._flushing:
-                now = asyncio.get_running_loop().time()
-                reconciler.virtual_servers.take_steps(names[first : first + STEPS_AT_ONCE], now)
-                await reconciler.flush()
+            now = asyncio.get_running_loop().time()
+            reconciler.virtual_servers.take_steps(names[first : first + STEPS_AT_ONCE], now)
+            await reconciler.flush()
             await asyncio.sleep(0)
 
     async def _remove_unused_lips(self) -> None:
@@ -232,5 +225,5 @@ class Upkeep:
             changed = await overrides.poll(reconciler.virtual_servers, reconciler.client, now)
             await reconciler.virtual_servers.reorder(changed)
             await reconciler.retrying.guarded("overrides", overrides.save)
-        await self._apply_verdicts()
+        await reconciler.flush()
         await overrides.finish_drains()

@@ -79,6 +79,7 @@ _VIRTUAL: Final[dict[str, Meaning]] = {
     "mail": ("smtp_alert", Effect.NOTHING),
     "suspends": ("ha_suspend", Effect.NOTHING),
     "announce": ("announce", Effect.NOTHING),
+    "redispatch": ("redispatch", Effect.NOTHING),
     "slow_start": ("slow_start", Effect.NOTHING),
     "access": ("access rules", Effect.IN_PLACE),
     "fast_path": ("fast_path", Effect.IN_PLACE),

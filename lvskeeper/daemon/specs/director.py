@@ -183,6 +183,8 @@ class VirtualServerSpec(Struct, frozen=True, omit_defaults=True):
     """Whether its scheduler must choose the same servers on all nodes of a cluster."""
     access: Access | None = None
     fast_path: bool = False
+    redispatch: bool = False
+    """Whether it has that keyword, and the keyword can work."""
 
     @property
     def addresses(self) -> tuple[Address, ...]:

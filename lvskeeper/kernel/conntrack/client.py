@@ -178,6 +178,27 @@ class ConntrackClient:
             _refuse("connections", error)
         return deleted
 
+    def forget_unanswered(self, client: DestKey, service: DestKey | None, server: DestKey) -> None:
+        """Delete the entry of a TCP connection if it leads to *server* and has had no reply.
+
+        Without *service*, it is found by its replies, which must have no source NAT.
+        """
+        family, sequence = Family.of(client.address), self._channel.sequence()
+        if service is None:
+            key = attribute(TUPLE_REPLY | NESTED, _tcp_tuple(server, client, family))
+        else:
+            key = attribute(TUPLE_ORIGINAL | NESTED, _tcp_tuple(client, service, family))
+        try:
+            parts = self._channel.call(request(CT_GET, 0, sequence, family, key), sequence)
+            for data, start, end in parts:
+                found = attributes(data, start + FIRST, end)
+                replied = int.from_bytes(found[ENTRY_STATUS]) & SEEN_REPLY
+                if not replied and ends_of(found[TUPLE_REPLY], family)[0] == server:
+                    self._change(CT_DELETE, identity_of(found), family)
+        except (NetlinkError, NetlinkLostError, CodecError) as error:
+            if not (isinstance(error, NetlinkError) and error.number == errno.ENOENT):
+                _refuse("connections", error)
+
     def mark_ended(self) -> Iterator[None]:
         """Let a new SYN replace each ended TCP connection with destination NAT.
 
@@ -300,7 +321,8 @@ def _needs_translation(
     if number not in set(Protocol) or (local and number != Protocol.UDP):
         return False
     keys = (
-        ServiceKey(family, Protocol(number), destination.address, port) for port in (destination.port, 0)
+        ServiceKey(family, Protocol(number), destination.address, port)
+        for port in (destination.port, 0)
     )
     return not services.isdisjoint(keys)
 
@@ -318,6 +340,15 @@ def ends_of(data: bytes, family: Family) -> tuple[DestKey, DestKey, int]:
 
     source = end(IP_SOURCE[family], SOURCE_PORT)
     return source, end(IP_DESTINATION[family], DESTINATION_PORT), number
+
+
+def _tcp_tuple(source: DestKey, target: DestKey, family: Family) -> bytes:
+    hosts = attribute(IP_SOURCE[family], source.address)
+    hosts += attribute(IP_DESTINATION[family], target.address)
+    ports = attribute(PROTOCOL_NUMBER, bytes((Protocol.TCP,)))
+    ports += attribute(SOURCE_PORT, source.port.to_bytes(2))
+    ports += attribute(DESTINATION_PORT, target.port.to_bytes(2))
+    return attribute(TUPLE_IP | NESTED, hosts) + attribute(TUPLE_PROTOCOL | NESTED, ports)
 
 
 def identity_of(found: Mapping[int, bytes]) -> bytes:

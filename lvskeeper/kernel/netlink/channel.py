@@ -10,7 +10,7 @@ import contextlib
 import errno
 import os
 import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from struct import Struct
 from typing import Final, Protocol, TypeAlias, final
 
@@ -177,12 +177,11 @@ class NetlinkChannel:
 
     def dump(self, request: bytes, sequence: int) -> list[Part]:
         """Return all messages of a dump; repeats and raises as :meth:`dump_datagrams` does."""
-        return [
-            (data, start, end)
-            for data in self.dump_datagrams(request, sequence)
-            for kind, number, start, end in messages(data)
-            if number == sequence and kind not in (NLMSG_DONE, NLMSG_ERROR)
-        ]
+        return list(_parts(self.dump_datagrams(request, sequence), sequence))
+
+    def stream_parts(self, request: bytes, sequence: int) -> Iterator[Part]:
+        """Yield the messages of a dump as they arrive; see :meth:`stream`."""
+        return _parts(self.stream(request, sequence), sequence)
 
     def dump_datagrams(self, request: bytes, sequence: int) -> list[bytes]:
         """Return the datagrams of a dump, with its end; repeat it once if it failed or was busy.
@@ -255,3 +254,10 @@ class NetlinkChannel:
         except OSError as error:
             self.close()
             raise NetlinkLostError(f"netlink receive: {error.strerror or error}") from error
+
+
+def _parts(datagrams: Iterable[bytes], sequence: int) -> Iterator[Part]:
+    for data in datagrams:
+        for kind, number, start, end in messages(data):
+            if number == sequence and kind not in (NLMSG_DONE, NLMSG_ERROR):
+                yield data, start, end

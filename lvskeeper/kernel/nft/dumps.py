@@ -7,6 +7,7 @@ import contextlib
 import errno
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from itertools import islice
 from typing import Final, NamedTuple, Self, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
@@ -66,6 +67,10 @@ class TableReader:
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close the socket; the next read opens a new one."""
         self._channel.close()
 
     def chains(self) -> frozenset[str]:
@@ -99,21 +104,29 @@ class TableReader:
             for nft_object in self._dump(_GET_OBJECT)
         }
 
-    def elements(self, name: str) -> list[Element]:
-        """Return the elements of the set *name*."""
-        parts = self._dump(_GET_ELEMENTS, attribute(_NAME, name.encode() + b"\0"))
-        return [
+    def elements(self, name: str, limit: int | None = None) -> list[Element]:
+        """Return the elements of the set *name*; with *limit*, stop the dump after so many."""
+        more = attribute(_NAME, name.encode() + b"\0")
+        parts = self._dump(_GET_ELEMENTS, more, streamed=limit is not None)
+        elements = (
             Element(attributes(found, start, end))
             for found in filter(None, (part.get(_ELEMENTS) for part in parts))
             for _, start, end in walk(found, 0, len(found))
-        ]
+        )
+        first = list(islice(elements, limit))
+        if len(first) == limit:
+            self._channel.close()  # discard the rest
+        return first
 
-    def _dump(self, kind: int, more: bytes = b"") -> Iterator[dict[int, bytes]]:
+    def _dump(
+        self, kind: int, more: bytes = b"", *, streamed: bool = False
+    ) -> Iterator[dict[int, bytes]]:
         table, sequence = self._name.encode() + b"\0", self._channel.sequence()
         body = attribute(TABLE_NAME, table) + more
         try:
             asking = request(NFTABLES << 8 | kind, NLM_F_DUMP, sequence, INET, body)
-            for data, start, end in self._channel.dump(asking, sequence):
+            read = self._channel.stream_parts if streamed else self._channel.dump
+            for data, start, end in read(asking, sequence):
                 found = attributes(data, start + FIRST, end)
                 if found.get(TABLE_NAME) == table:  # the kernel sends the chains of all tables
                     yield found

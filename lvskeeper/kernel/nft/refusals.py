@@ -5,23 +5,17 @@ this machine (NAT, FULLNAT), nftables reports it, at most once per second for ea
 """
 
 import socket
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from typing import Final, final
 
+from lvskeeper.core.redispatch.rules import report_group
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.nft.nfnetlink import FIRST, NETLINK_NETFILTER, attributes, request
-from lvskeeper.kernel_names import daemon_number, numbered
 from lvskeeper.netlink import attribute, messages
-from lvskeeper.units import Address, format_address
+from lvskeeper.units import Address
 
-TABLE: Final = "lvskeeper_refusals"
-GROUP: Final = 0x4C53
-"""Group of the first daemon's reports (``NFLOG``)."""
 MAX_REPORTS: Final = 64
 """Most reports of one read."""
-MAX_SINGLE_ADDRESSES: Final = 1000
-"""nft loads addresses slowly. Above this number, addresses are matched without their last byte, so
-adjacent addresses are reported, too."""
 
 _PACKET, _CONFIG = 4 << 8, 4 << 8 | 1
 """``NFNL_SUBSYS_ULOG`` with ``NFULNL_MSG_PACKET`` and ``NFULNL_MSG_CONFIG``."""
@@ -31,40 +25,6 @@ _BIND: Final = b"\1"
 _COPY_PACKET: Final = (64).to_bytes(4) + b"\2\0"
 """The first 64 bytes."""
 _IPV6_HEADER: Final = 40
-
-
-def _group() -> int:
-    return GROUP + daemon_number() - 1
-
-
-def table_text(servers: Collection[Address]) -> str:
-    """Return the table that reports refusals by *servers*."""
-    parts, jumps = [], []
-    for family, length in (("ip", 4), ("ip6", 16)):
-        kind = "ipv4_addr" if length == 4 else "ipv6_addr"
-        chosen, mask = [address for address in servers if len(address) == length], ""
-        if len(chosen) > MAX_SINGLE_ADDRESSES:
-            chosen = [Address(network + b"\0") for network in {address[:-1] for address in chosen}]
-            mask = " & " + format_address(Address(b"\xff" * (length - 1) + b"\0"))
-        found = ", ".join(map(format_address, sorted(chosen)))
-        elements = f" elements = {{ {found} }};" if found else ""
-        name = f"{length}"
-        jumps.append(f"\t\t{family} saddr{mask} @servers{name} jump from{name}\n")
-        parts.append(
-            f"\tset servers{name} {{ type {kind};{elements} }}\n"
-            f"\tset reported{name} {{ type {kind} . inet_service; size 65536; "
-            "flags dynamic,timeout; timeout 1s; }\n"
-            f"\tchain from{name} {{\n"
-            f"\t\t{family} saddr . tcp sport != @reported{name} "
-            f"add @reported{name} {{ {family} saddr . tcp sport }} "
-            f"log group {_group()} queue-threshold 1 snaplen 64\n\t}}\n"
-        )
-    return (
-        f"table inet {numbered(TABLE)} {{\n{''.join(parts)}"
-        "\tchain refused {\n\t\ttype filter hook forward priority 0; policy accept;\n"
-        "\t\ttcp flags & (rst | ack) != rst | ack accept\n\t\ttcp sequence != 0 accept\n"
-        f"{''.join(jumps)}\t}}\n}}\n"
-    )
 
 
 def read_refusals(data: bytes) -> list[tuple[Address, int]]:
@@ -97,7 +57,7 @@ class RefusalWatch:
             self._socket.bind((0, 0))
             for attribute_kind, value in ((_COMMAND, _BIND), (_MODE, _COPY_PACKET)):
                 body = attribute(attribute_kind, value)
-                self._socket.send(request(_CONFIG, 0, 1, 0, body, resource=_group()))
+                self._socket.send(request(_CONFIG, 0, 1, 0, body, resource=report_group()))
         except OSError as error:
             self.close()
             raise OperatorError(

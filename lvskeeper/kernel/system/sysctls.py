@@ -116,6 +116,10 @@ RESETS: Final = Requirement(
 )
 """Needed for ``on_server_down reset``."""
 
+RESCHEDULES: Final = Requirement(
+    "net/ipv4/vs/conn_reuse_mode", 1, "`redispatch` cannot move clients", at_least=True
+)
+
 TEMPLATES: Final = Requirement(
     "net/ipv4/vs/expire_quiescent_template",
     1,

@@ -10,6 +10,7 @@ from lvskeeper.observe.views.director import (
     CheckView,
     CookiesView,
     PoolView,
+    RedispatchView,
     ServerView,
     StateSyncView,
     TrafficView,
@@ -51,6 +52,19 @@ def _server(name: str, text: str, value: Callable[[ServerView], float]) -> Metri
 
     labels = ("virtual_server", "real_server")
     return Metric(f"lvskeeper_real_server_{name}", text, labels, read)
+
+
+def _of_redispatch(
+    name: str, text: str, value: Callable[[RedispatchView], float], kind: Kind = Kind.GAUGE
+) -> Metric:
+    def read(facts: Facts) -> Iterable[Sample]:
+        for virtual in _virtuals(facts):
+            for server in virtual.servers:
+                if server.redispatch is not None:
+                    yield (virtual.name, server.name), float(value(server.redispatch))
+
+    labels = ("virtual_server", "real_server")
+    return Metric(f"lvskeeper_real_server_{name}", text, labels, read, kind)
 
 
 def _traffic(name: str, text: str, values: Mapping[str, Callable[[TrafficView], int]]) -> Metric:
@@ -252,6 +266,17 @@ SERVICE_METRICS: Final = (
         "silent",
         "1 if clients of the real server get no reply although it is up, otherwise 0.",
         lambda server: bool(server.silent),
+    ),
+    _of_redispatch(
+        "suspect",
+        "1 if `redispatch` has set the weight of the real server to 0, otherwise 0.",
+        lambda view: view.suspect,
+    ),
+    _of_redispatch(
+        "moved_clients_total",
+        "New connections that `redispatch` has moved from the real server to another one.",
+        lambda view: view.moved,
+        Kind.COUNTER,
     ),
     _server("weight", "Weight in the kernel's IPVS table.", lambda server: server.weight),
     Metric(

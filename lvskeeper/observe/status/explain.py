@@ -19,6 +19,7 @@ from lvskeeper.observe.views.director import (
     CheckView,
     IpvsProcessView,
     ProblemView,
+    RedispatchView,
     ServerView,
     TrafficView,
     VirtualView,
@@ -268,6 +269,9 @@ def explain_server(server: ServerView, virtual: VirtualView, delay: float = 0.0)
         how = f"is absent: the kernel refuses to {server.refused}"
     elif not server.up:
         how = f"has been down for {since}, and receives no new connections"
+    elif server.redispatch is not None and server.suspect:
+        lasts = format_age((server.redispatch.for_seconds or 0.0) + delay)
+        how = f"has been a suspect for {lasts}, with weight 0: {server.redispatch.failure}"
     elif server.silent:
         how = f"is silent, although it has been up for {since}: {server.silent}"
     elif server.serving:
@@ -285,6 +289,7 @@ def explain_server(server: ServerView, virtual: VirtualView, delay: float = 0.0)
         )
     because += _while_serving(server) if server.serving else ()
     because += _of_clients(server, delay)
+    because += _of_redispatch(server.redispatch) if server.redispatch else ()
     if server.traffic is not None:
         because.append(Reason(_traffic(server.traffic)))
     changes = list(_server_changes(server, virtual, delay))
@@ -309,6 +314,17 @@ def _of_clients(server: ServerView, delay: float) -> Iterable[Reason]:
         yield Reason(f"its clients {when} (`on_server_down`)")
 
 
+def _of_redispatch(view: RedispatchView) -> Iterable[Reason]:
+    if view.suspect:
+        yield Reason("it is not down: it keeps its connections, and counts for the quorum")
+    elif view.failure:
+        yield Reason(f"it fails the probes of `redispatch`, but is no suspect: {view.failure}")
+    if view.unprobed:
+        yield Reason(f"it has never answered a probe of `redispatch`: {view.unprobed}")
+    if view.moved:
+        yield Reason(f"`redispatch` has moved {count(view.moved, 'client')} to other servers")
+
+
 def _traffic(traffic: TrafficView) -> str:
     return (
         f"connections: {traffic.active} active, {traffic.inactive} inactive, "
@@ -319,6 +335,10 @@ def _traffic(traffic: TrafficView) -> str:
 def _server_changes(server: ServerView, virtual: VirtualView, delay: float) -> Iterable[str]:
     if not server.up:
         yield f"it comes up: {_probe_times(server, delay)}"
+    elif server.suspect:
+        yield "it answers a probe: it gets its weight again"
+        if server.checks:
+            yield "its checks fail: it goes down"
     elif virtual.sorry_serves:
         yield (
             f"the quorum is reached: the total weight of the real servers that are up must rise "

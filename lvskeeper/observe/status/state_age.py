@@ -7,6 +7,8 @@ def server_age(server: ServerView) -> float | None:
     """Return the seconds since it went down, got its order, or came up."""
     if not server.up:
         return server.for_seconds
+    if server.redispatch is not None and server.suspect:
+        return server.redispatch.for_seconds
     if server.override is not None:
         return server.override.state_age
     return server.for_seconds if server.serving and not server.silent else None

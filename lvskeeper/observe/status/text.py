@@ -15,12 +15,20 @@ from lvskeeper.observe.status.state_age import server_age, virtual_age
 from lvskeeper.observe.status.text_access import denial_table, refused_table
 from lvskeeper.observe.status.text_bfd import bfd_section
 from lvskeeper.observe.status.text_nodes import cluster_problems, director_lines
-from lvskeeper.observe.status.text_table import Rows, Section, format_age, format_summary, in_words
+from lvskeeper.observe.status.text_table import (
+    Rows,
+    Section,
+    count,
+    format_age,
+    format_summary,
+    in_words,
+)
 from lvskeeper.observe.status.virtual_names import names_of
 from lvskeeper.observe.views.director import (
     CheckView,
     IpvsProcessView,
     OverrideView,
+    RedispatchView,
     ServerView,
     TrafficView,
     VirtualView,
@@ -322,6 +330,8 @@ def server_state(server: ServerView) -> str:
     """Return the state of *server* for a table."""
     if server.override is not None:
         return f"{'DOWN, ' if not server.up else ''}{state_of(server.override)}"
+    if server.suspect:
+        return "SUSPECT"
     if server.silent:
         return "SILENT"
     return "DOWN" if not server.up else "up" if server.serving else "idle"
@@ -344,7 +354,7 @@ def _server_row(server: ServerView, virtual: VirtualView, delay: float, *, wide:
 
 def server_notes(server: ServerView, virtual: VirtualView, delay: float) -> str:
     """Return why *server* is down, or gets fewer or more clients than usual."""
-    notes = [why_down(server)]
+    notes = [why_down(server), *_redispatch_notes(server.redispatch)]
     if server.starting < 100:
         notes.append(f"slow start: {server.starting}%")
     if server.backup:
@@ -355,6 +365,13 @@ def server_notes(server: ServerView, virtual: VirtualView, delay: float) -> str:
         left = server.reset_after - server.for_seconds - delay
         notes.append(f"clients are reset in {format_age(left)}" if left > 0 else "clients reset")
     return "; ".join(filter(None, notes))
+
+
+def _redispatch_notes(view: RedispatchView | None) -> list[str]:
+    if view is None:
+        return []
+    unprobed = f"redispatch cannot probe it: {view.unprobed}" if view.unprobed else ""
+    return [view.failure, unprobed, f"{count(view.moved, 'client')} moved" if view.moved else ""]
 
 
 def _traffic_cells(traffic: TrafficView | None, *, wide: bool) -> list[str]:

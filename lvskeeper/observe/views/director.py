@@ -168,6 +168,22 @@ class TrafficView(Struct, frozen=True, gc=False):
 
 
 @final
+class RedispatchView(Struct, frozen=True, gc=False):
+    """What ``redispatch`` knows of one real server."""
+
+    moved: int = 0
+    """Clients that were moved from it to another server since the IPVS process started."""
+    suspect: bool = False
+    """Whether it is up, but has weight 0 because it fails the probes."""
+    failure: str = ""
+    """How it fails the probes; empty if it does not. It is no suspect if all servers fail them."""
+    for_seconds: float | None = None
+    """Seconds since it began to fail them."""
+    unprobed: str = ""
+    """Why it has never answered a probe, so that it cannot become a suspect."""
+
+
+@final
 class ServerView(Struct, frozen=True, gc=False):
     """One real server of a virtual server."""
 
@@ -204,6 +220,13 @@ class ServerView(Struct, frozen=True, gc=False):
     """Seconds after its failure at which its clients are reset (``on_server_down``)."""
     refused_client: float | None = None
     """Seconds since it refused a client and so triggered its checks; ``None`` if it never did."""
+    redispatch: RedispatchView | None = None
+    """``None`` without that keyword."""
+
+    @property
+    def suspect(self) -> bool:
+        """Whether ``redispatch`` has set its weight to 0."""
+        return self.redispatch is not None and self.redispatch.suspect
 
     @property
     def failing(self) -> Iterator[CheckView]:

@@ -21,6 +21,7 @@ from lvskeeper.kernel.system.sysctls import (
     CHECKSUMS,
     CONNTRACK_MINIMUM,
     POLICIES,
+    RESCHEDULES,
     RESETS,
     ROOT,
     SYNCED,
@@ -86,6 +87,7 @@ class _Needs(Struct, frozen=True):
     """Whether the kernel must compute checksums itself (FULLNAT kernels)."""
     fast_path: tuple[Requirement, ...] = ()
     datagrams: tuple[Requirement, ...] = ()
+    redispatch: tuple[Requirement, ...] = ()
 
 
 @final
@@ -140,7 +142,7 @@ class ManagedSysctls:
         needed += SYNCED if self._needs.syncs else ()
         needed += (CHECKSUMS,) if self._needs.checksums else ()
         needed += (TEMPLATES,) if spec.expires_templates else ()
-        needed += self._needs.datagrams
+        needed += self._needs.datagrams + self._needs.redispatch
         names = {item.name for item in needed}
         needed += tuple(item for item in self._needs.fast_path if item.name not in names)
         self._report_all(self._ensure(needed, set_allowed=spec.manage_sysctls))
@@ -260,7 +262,13 @@ def _needs_of(spec: DirectorSpec, traits: Traits) -> _Needs:
     return _Needs(
         frozenset(families), cookies, frozenset(forwards - families), servers, pings(spec), shares,
         syncs, resets, fast_path=required_by_fast_path(spec), datagrams=required_by_udp(spec),
+        redispatch=required_by_redispatch(spec),
     )  # fmt: skip
+
+
+def required_by_redispatch(spec: DirectorSpec) -> tuple[Requirement, ...]:
+    """Return the sysctls for ``redispatch`` on a stock kernel."""
+    return (RESCHEDULES,) if any(virtual.redispatch for virtual in spec.virtual_servers) else ()
 
 
 def required_by_udp(spec: DirectorSpec) -> tuple[Requirement, ...]:

@@ -22,6 +22,7 @@ from lvskeeper.core.health.schedule import TICKS, Wheel, first_delay, start_span
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, ForwardingPath, ProbeResult, TcpOffer
 from lvskeeper.core.health.tally import ProbeTally
 from lvskeeper.core.ipvs.types import DestKey
+from lvskeeper.core.redispatch import suspects
 from lvskeeper.daemon.director.checks.agent_check import probe_agent
 from lvskeeper.daemon.director.checks.bfd_check import BfdProber
 from lvskeeper.daemon.director.checks.certificate_expiry import CertificateExpiry
@@ -57,7 +58,7 @@ TURN_TIMEOUT: Final = 0.004
 """Seconds after which one iteration of the event loop starts no more probes."""
 SILENCE_SCAN_INTERVAL: Final = 0.5
 """Seconds between two searches for checks without results."""
-OTHER_FILES: Final = 256 + MAX_CLOSING
+OTHER_FILES: Final = 256 + MAX_CLOSING + suspects.MAX_PROBES * suspects.SYNS
 """Open files that the IPVS process needs apart from its running probes."""
 MAX_CHECKS_PER_SCAN: Final = 1000
 """Most checks that one search examines; the next search continues with the rest."""

@@ -25,7 +25,7 @@ from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.proc import LISTING_TIMEOUT, clients_of
 from lvskeeper.kernel.netlink.rtnetlink import ways_out
 from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
-from lvskeeper.kernel.nft.client_resets import nudge
+from lvskeeper.kernel.network.forged_segments import nudge
 from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed

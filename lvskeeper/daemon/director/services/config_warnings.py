@@ -34,6 +34,7 @@ def _cookies(given: Callable[[SynProxySpec], bool]) -> _Given:
 _OPTIONS: Final[tuple[tuple[str, str, _Given], ...]] = (
     ("laddr_ports", "fullnat_lport_min, fullnat_lport_max", lambda item: item.ports is not None),
     ("syn_proxy above", "none: it always sends cookies", _cookies(lambda spec: spec.above > 0)),
+    ("redispatch", "none: it needs nftables", lambda item: item.redispatch),
     ("syn_proxy_mss", "synproxy_init_mss", _cookies(lambda spec: spec.mss is not None)),
     ("syn_proxy_wscale", "synproxy_wscale", _cookies(lambda spec: spec.wscale is not None)),
     ("syn_proxy_timestamp", "synproxy_timestamp", _cookies(lambda spec: not spec.timestamp)),

@@ -3,11 +3,12 @@
 import asyncio
 import contextlib
 import time
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import Final, NamedTuple, final
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from lvskeeper.core.health.agent import AgentState
 from lvskeeper.core.health.pool import Pool, Serving
@@ -15,6 +16,7 @@ from lvskeeper.core.health.pool_effects import PoolEffect
 from lvskeeper.core.health.slow_start import STEPS, Load, WlcStart, reduce_weights, steps_of
 from lvskeeper.core.ipvs.overrides import Book, Orders
 from lvskeeper.core.ipvs.types import DestKey, ServiceKey
+from lvskeeper.core.redispatch.suspects import without_suspects
 from lvskeeper.daemon.director.base.desired_ipvs import (
     LocalPools,
     Prior,
@@ -44,6 +46,24 @@ MAX_MEASURED: Final = 16
 """Limits on reading connections in a slow start: services per group, virtual servers per change."""
 
 
+class Suspicion(NamedTuple):
+    """Since when, and why, a real server has failed the probes of ``redispatch``."""
+
+    since: float
+    reason: str
+
+
+@final
+class RedispatchState(Struct):
+    """What ``redispatch`` knows of the real servers of one virtual server; reloads keep it."""
+
+    unresponsive: Mapping[DestKey, Suspicion] = {}
+    unprobed: dict[DestKey, str] = {}
+    """Why a server has never answered a probe; empty once it has."""
+    moved: Counter[DestKey] = field(default_factory=Counter)
+    """The clients that were moved away from each server."""
+
+
 @final
 class VirtualServerState(Struct, frozen=True):
     """A virtual server and its current health."""
@@ -52,6 +72,11 @@ class VirtualServerState(Struct, frozen=True):
     pool: Pool[DestKey]
     wlc: WlcStart[DestKey] | None = None
     """Only with ``slow_start`` and ``wlc``."""
+    redispatch: RedispatchState = field(default_factory=RedispatchState)
+
+    def has_server(self) -> bool:
+        """Return whether any server, including the sorry server, accepts new connections."""
+        return is_served(self.spec, self.pool.serving())
 
     def steps(self, now: float) -> dict[DestKey, int]:
         """Return how far each real server is in its ``slow_start``; empty if none is in one."""
@@ -63,9 +88,11 @@ class VirtualServerState(Struct, frozen=True):
     def serving(self, now: float) -> Serving[DestKey]:
         """Return which servers serve, with the weights for the kernel."""
         if self.wlc is not None:
-            return reduce_weights(self.pool.serving(), self.wlc.parts, self.wlc.resolution)
-        parts = {key: step / STEPS for key, step in self.steps(now).items()}
-        return reduce_weights(self.pool.serving(), parts)
+            serving = reduce_weights(self.pool.serving(), self.wlc.parts, self.wlc.resolution)
+        else:
+            parts = {key: step / STEPS for key, step in self.steps(now).items()}
+            serving = reduce_weights(self.pool.serving(), parts)
+        return without_suspects(serving, self.redispatch.unresponsive)
 
     def why_blocked(self, table: IpvsTable | None) -> str:
         """Return why clients fail here although their server is up; empty if they do not."""
@@ -214,7 +241,8 @@ class VirtualServers:
             else:
                 prior = priors.get(item.name)
                 pool = make_pool(item, now, prior, self._orders(item), self._agents)
-                made.append(VirtualServerState(item, pool, _wlc_start(item, before)))
+                known = before.redispatch if before and item.redispatch else RedispatchState()
+                made.append(VirtualServerState(item, pool, _wlc_start(item, before), known))
             await time_slice.yield_if_used()
         self._notifier.configure(spec)
         for virtual in made:
@@ -308,6 +336,13 @@ class VirtualServers:
             self._mark_changed(name)
         self._notifier.report(self._items[name].spec, effects)
         return changes
+
+    def set_unresponsive(self, name: str, servers: Mapping[DestKey, Suspicion]) -> None:
+        """Set the *servers* of the virtual server *name* that fail the probes of ``redispatch``."""
+        if (item := self._items.get(name)) is not None:
+            if servers.keys() != item.redispatch.unresponsive.keys():
+                self._mark_changed(name)
+            item.redispatch.unresponsive = servers
 
     def starting(self) -> list[str]:
         """Return the names of all virtual servers that may be in a ``slow_start``."""
@@ -407,7 +442,7 @@ async def served(virtual_servers: Iterable[VirtualServerState]) -> set[ServiceKe
     found: set[ServiceKey] = set()
     time_slice = TimeSlice()
     for item in virtual_servers:
-        if item.spec.syn_proxy and is_served(item.spec, item.pool.serving()):
+        if item.spec.syn_proxy and item.has_server():
             found.update(item.spec.keys)
         await time_slice.yield_if_used()
     return found

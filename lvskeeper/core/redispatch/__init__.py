@@ -1,0 +1,1 @@
+"""``redispatch``: new connections reach another real server when theirs does not answer."""

@@ -1,0 +1,1 @@
+"""Reacts to real servers that refuse new connections, or do not answer them."""

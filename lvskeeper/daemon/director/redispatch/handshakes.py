@@ -1,0 +1,123 @@
+"""Reacts to the handshakes of clients that fail, without waiting for the check interval.
+
+A refusal makes the checks of its server due. With ``wlc`` that server has the fewest connections,
+and would get nearly all new ones until its next check. No client can take a healthy server out of
+service, because only a check or a probe decides. :mod:`.moves` does the rest of ``redispatch``.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from typing import Final, final
+
+from lvskeeper.core.health.pool import Pool
+from lvskeeper.core.health.pool_effects import PoolEffect
+from lvskeeper.core.health.spec import ForwardingPath
+from lvskeeper.core.ipvs.types import DestKey
+from lvskeeper.core.redispatch.rules import TABLE, Table, Watched
+from lvskeeper.daemon.director.base.component import Component, Director, Job
+from lvskeeper.daemon.director.checks.health_loop import HealthLoop
+from lvskeeper.daemon.director.redispatch.moves import Moves
+from lvskeeper.daemon.director.redispatch.uses import Uses
+from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.errors import OperatorError, for_operator
+from lvskeeper.kernel.nft.refusals import RefusalWatch
+from lvskeeper.kernel.nft.small_table import SmallTable
+from lvskeeper.typing_compat import override
+from lvskeeper.units import Address
+
+POLL_INTERVAL: Final = 0.1
+"""Seconds between two readings of the unanswered SYNs."""
+
+
+@final
+class Handshakes(Component):
+    """Keeps the table that watches handshakes, and passes on what it finds.
+
+    If the kernel cannot have that table, each server is checked at its interval. That is a problem
+    only for a configuration with ``redispatch``.
+    """
+
+    def __init__(
+        self,
+        director: Director,
+        virtual_servers: VirtualServers,
+        health: HealthLoop,
+        flush: Callable[[], Awaitable[None]],
+    ) -> None:
+        """*flush* applies the changes of *virtual_servers* to the kernel."""
+        super().__init__(director)
+        self._health = health
+        self._moves = Moves(director.emit, virtual_servers, health, flush)
+        self._table = SmallTable(TABLE, "watch the handshakes of clients")
+        self._watched = Watched()
+        self._watch: RefusalWatch | None = None
+
+    def use_marks(self, marks: Mapping[ForwardingPath, int]) -> None:
+        """Use *marks* for the checks and probes that reach real servers at the virtual address."""
+        self._health.use_marks(marks)
+        self._moves.use_marks(marks)
+
+    @override
+    async def after_table(self, spec: DirectorSpec) -> None:
+        native = self._director.client.traits.native_fullnat
+        uses = await asyncio.to_thread(Uses, spec, redispatch=not native)
+        try:
+            await self._watch_for(uses.watched)
+        except (OperatorError, OSError) as failure:
+            await self._stop_watching()
+            await self._moves.follow(Uses(DirectorSpec()))
+            if uses.by_target:
+                error = for_operator(failure)
+                message = f"`redispatch` does not work: {error.message}"
+                raise OperatorError(message, status=error.status, hint=error.hint) from failure
+        else:
+            await self._moves.follow(uses)
+
+    async def _watch_for(self, watched: Watched) -> None:
+        if self._watch is None and watched.reporting:
+            self._watch = RefusalWatch(self._on_refusal)
+            asyncio.get_running_loop().add_reader(self._watch, self._watch.drain)
+        if watched != self._watched:
+            await asyncio.to_thread(self._write, watched)
+
+    def _write(self, watched: Watched) -> None:
+        table = Table(watched)
+        edit = table.changes_from(Table(self._watched)) if watched.paths else None
+        self._watched = watched  # also after a failure, so that the next write is not skipped
+        self._table.write(table.text(), edit)
+
+    def _on_refusal(self, address: Address, port: int) -> None:
+        self._health.on_refusal(address)
+        self._moves.on_refusal(DestKey(address, port))
+
+    @override
+    def jobs(self) -> Iterator[Job]:
+        moves = self._moves
+        yield Job("waiting clients", moves.update, POLL_INTERVAL, wait=moves.enabled.wait)
+        yield Job("suspects", moves.update, wait=moves.wait_for_news)
+
+    @override
+    def on_health(
+        self, name: str, pool: Pool[DestKey], effects: Sequence[PoolEffect[DestKey]]
+    ) -> None:
+        self._moves.on_health(effects)
+
+    @override
+    async def check_tables(self) -> None:
+        await asyncio.to_thread(self._table.restore)
+
+    async def _stop_watching(self) -> None:
+        if self._watch is not None:
+            asyncio.get_running_loop().remove_reader(self._watch)
+            self._watch.close()
+            self._watch = None
+        if self._watched != Watched():
+            with contextlib.suppress(OperatorError):  # a kernel without nftables has no table
+                await asyncio.to_thread(self._write, Watched())
+
+    @override
+    async def close(self) -> None:
+        await self._moves.close()
+        await self._stop_watching()
