@@ -4,11 +4,14 @@ The kernel keeps each SYN in a set until its handshake goes on. What the key of 
 depends on the forwarding method, so each :class:`Path` has its own set.
 """
 
+from collections.abc import Iterable, Iterator
 from enum import Enum
+from operator import itemgetter
+from struct import Struct
 from typing import Final, NamedTuple, final
 
 from lvskeeper.core.ipvs.types import DestKey, TunnelType
-from lvskeeper.units import NO_ADDRESS, Address
+from lvskeeper.units import Address
 
 IP: Final = {4: "ip", 16: "ip6"}
 """The header's name in nftables, by the length of an address."""
@@ -82,6 +85,9 @@ class Method(Enum):
     TUN = "tun"
     """The client and the service inside. The server is the outer destination."""
 
+    __hash__ = object.__hash__
+    """An Enum's own is slow Python code, and each waiting client is hashed."""
+
 
 class Path(NamedTuple):
     """A forwarding method with its address families."""
@@ -129,22 +135,19 @@ class Path(NamedTuple):
         server = f"{IP[self.server_size]} daddr"
         return f"{inner.address(0)} . {inner.ports} . {inner.address(1)} . {server}"
 
-    def read(self, key: bytes) -> "Handshake":
-        """Return the handshake that an element with *key* stands for."""
-        size = self.size
-        step = size + 4  # the kernel pads a port to four bytes
-
-        def endpoint(at: int, port_at: int) -> DestKey:
-            return DestKey(Address(key[at : at + size]), int.from_bytes(key[port_at : port_at + 2]))
-
-        client = endpoint(0, size)
-        second = endpoint(step, size + 2 if self.method is Method.TUN else step + size)
-        last = Address(key[-self.server_size :])
-        if self.translates:
-            return Handshake(
-                self, client, NO_ADDRESS if self.method is Method.NAT else last, second
-            )
-        return Handshake(self, client, second.address, DestKey(last, second.port))
+    def read(self, keys: Iterable[bytes]) -> Iterator["Handshake"]:
+        """Yield the handshakes that elements with *keys* stand for."""
+        size, translates = self.size, self.translates
+        # The kernel pads a port to four bytes.
+        if self.method is Method.TUN:
+            layout, order = f"!{size}sHH{size}s{self.server_size}s", itemgetter(0, 1, 3, 2, 4)
+        else:
+            last_size = 0 if self.method is Method.NAT else size
+            layout, order = f"!{size}sH2x{size}sH2x{last_size}s", itemgetter(0, 1, 2, 3, 4)
+        for fields in map(Struct(layout).unpack, keys):
+            client, client_port, second, port, last = order(fields)
+            vip, server = (last, second) if translates else (second, last)
+            yield Handshake(self, DestKey(client, client_port), vip, DestKey(server, port))
 
 
 class Handshake(NamedTuple):

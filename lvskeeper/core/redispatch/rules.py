@@ -200,16 +200,11 @@ class Table:
         self._chain("syn", ("meta skuid >= 0 accept", *syns))
         self._chain("ack", acks)
         alive = " update @alive { meta l4proto }" * bool(self._watched.cookies)
-        usual = (
-            "tcp flags & (syn | fin | rst | ack) == ack goto ack"
-            if acks
-            else "tcp flags & (syn | fin) == 0 accept"
-        )
         rules = (
-            usual,
+            # The FINs of lvskeeper have no ACK.
+            f"tcp flags & (syn | rst | ack) == ack {'goto ack' if acks else 'accept'}",
             "tcp flags & (syn | ack) == syn goto syn",
             f"meta mark {FIN_MARK:#x}{alive} drop",
-            *(["tcp flags & (rst | ack) == ack goto ack"] if acks else ()),
             "meta l4proto tcp accept",
             # The director itself reports a server that does not answer ARP.
             "icmp type destination-unreachable icmp code host-unreachable goto hide_error",

@@ -22,7 +22,7 @@ from lvskeeper.kernel.nft.nfnetlink import (
     open_netfilter_socket,
     request,
 )
-from lvskeeper.netlink import NLM_F_DUMP, CodecError, attribute, walk
+from lvskeeper.netlink import ATTRIBUTE, NLM_F_DUMP, CodecError, attribute, walk
 
 _GET_CHAIN, _GET_RULE, _GET_SET, _GET_ELEMENTS, _GET_OBJECT = 4, 7, 10, 13, 19
 _NAME: Final = 2
@@ -30,7 +30,7 @@ _NAME: Final = 2
 _TABLE_OWNER: Final = 7
 _CHAIN_NAME, _ELEMENTS, _OBJECT_DATA = 3, 3, 4
 _KEY, _EXPIRATION, _EXPRESSION = 1, 5, 7
-_VALUE, _EXPRESSION_DATA, _COUNTER_PACKETS = 1, 2, 2
+_EXPRESSION_DATA, _COUNTER_PACKETS = 2, 2
 
 
 class Element(NamedTuple):
@@ -41,7 +41,8 @@ class Element(NamedTuple):
     @property
     def key(self) -> bytes:
         """Its key; each part of a concatenation is padded to four bytes."""
-        return _inner(self.attributes[_KEY], _VALUE)
+        data = self.attributes[_KEY]  # one attribute, the value
+        return data[ATTRIBUTE.size : ATTRIBUTE.unpack_from(data)[0]]
 
     @property
     def seconds_left(self) -> float:

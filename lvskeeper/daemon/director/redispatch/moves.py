@@ -8,13 +8,14 @@ import asyncio
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from operator import itemgetter
 from typing import Final, final
 
 from lvskeeper.core.health.pool_effects import PoolEffect, ServerDown, ServerUp
 from lvskeeper.core.health.spec import CheckSpec, ForwardingPath, Phase, ProbeResult
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.core.redispatch.paths import Handshake, Method
-from lvskeeper.core.redispatch.suspects import Suspects, suspects_in
+from lvskeeper.core.redispatch.suspects import MIN_ANSWER_TIMEOUT, Suspects, suspects_in
 from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.director.redispatch.prober import Prober
 from lvskeeper.daemon.director.redispatch.uses import Route, Target, Use, Uses
@@ -232,7 +233,8 @@ class Moves:
     def _to_move(self, waiting: Waiting) -> dict[Handshake, Use]:
         out: dict[Route, Use | None] = {}
         moving = {}
-        for handshake, sent in waiting.items():
+        # The newest come first. In a flood, the older ones are forged, and take long to move.
+        for handshake, sent in sorted(waiting.items(), key=itemgetter(1), reverse=True):
             if (route := (handshake.vip, handshake.server)) not in out:
                 out[route] = self._out_of_service(self._uses.of(handshake))
             if (use := out[route]) is not None and not self._clients.was_moved(handshake, sent):
@@ -248,10 +250,11 @@ class Moves:
 
     def _to_wake(self, waiting: Waiting) -> Iterable[Handshake]:
         """Yield the clients of SYN cookies, once a probe has decided where a new SYN goes."""
+        overdue = time.monotonic() - MIN_ANSWER_TIMEOUT
         for handshake, sent in waiting.items():
             if handshake.path.method is Method.COOKIE and (uses := self._uses.of(handshake)):
                 state = self._probes.servers[uses[0].target]
-                probed = state.round_trip is None or state.began > sent
+                probed = sent < (overdue if state.round_trip is None else state.began)
                 if probed or self._clients.was_moved(handshake, sent):
                     yield handshake
 

@@ -52,13 +52,13 @@ class WaitingClients:
         for done in (self._moved, self._nudged):
             if done and now - next(reversed(done.values())) > PENDING_TIMEOUT:
                 done.clear()
-        return _read(self._reader, paths, MAX_SAMPLE)
+        return _read(self._reader, paths, MAX_SAMPLE, MIN_ANSWER_TIMEOUT)
 
     @staticmethod
     async def read_all(paths: Iterable[Path]) -> Waiting:
-        """Return all overdue handshakes."""
+        """Return all handshakes; also the newest, which a later sample could miss."""
         with TableReader(numbered(TABLE)) as reader:
-            return (await asyncio.to_thread(_read, reader, paths, None))[0]
+            return (await asyncio.to_thread(_read, reader, paths, None, 0.0))[0]
 
     def signal_alive(self) -> None:
         """Let the table go on hiding refusals from clients of SYN cookies."""
@@ -98,17 +98,23 @@ def _note(done: dict[Handshake, float], handshakes: Iterable[Handshake]) -> None
         done[handshake] = now
 
 
-def _read(reader: TableReader, paths: Iterable[Path], limit: int | None) -> tuple[Waiting, bool]:
-    waiting, complete = {}, True
+def _read(
+    reader: TableReader, paths: Iterable[Path], limit: int | None, min_age: float
+) -> tuple[Waiting, bool]:
+    waiting: Waiting = {}
+    complete = True
     for path in paths:
         # The kernel computes the times after this, so they can only seem earlier than they are.
         now = time.monotonic()
         elements = reader.elements(path.set_name, limit)
         complete = complete and len(elements) != limit
-        for element in elements:
-            left = element.seconds_left
-            if CLOCK_TOLERANCE < left <= PENDING_TIMEOUT - MIN_ANSWER_TIMEOUT:
-                waiting[path.read(element.key)] = now - (PENDING_TIMEOUT - left)
+        sent = {
+            element.key: now - (PENDING_TIMEOUT - left)
+            for element in elements
+            if CLOCK_TOLERANCE < (left := element.seconds_left) <= PENDING_TIMEOUT - min_age
+        }
+        if sent:
+            waiting.update(zip(path.read(sent), sent.values(), strict=True))
     return waiting, complete
 
 
