@@ -30,6 +30,7 @@ from bench import (
     loop_waits,
     lost_time,
     nft_elements,
+    redispatch,
     vrrp_failover,
     vrrp_fast,
     vrrp_outage,
@@ -75,6 +76,7 @@ def long() -> int:
     cluster.main()
     module = ["env", f"PYTHONPATH={TESTS}", sys.executable, "-m"]
     status = run_where_ipvs_is([*module, "bench.server_failure"], Machine(timeout=3600))
+    status |= redispatch.main()
     machine = Machine(cpus=1, memory_mib=2048, icount=True, timeout=3600)
     return status | run_where_ipvs_is([*module, "bench.counted"], machine)
 

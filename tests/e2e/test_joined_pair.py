@@ -6,18 +6,22 @@ import time
 import pytest
 from support.forwarding_net import answers, ask
 from support.joined_pair import FIRST_CONFIGURATION, SERVERS, STATE_SYNC, TEXT, VIP, joined_pair
+from support.redispatch_scenarios import MAX_WAIT
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.core.fullnat.sync_readiness import Risk
+from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.clients.survivors import Idle
 from lvskeeper.lab.netns import set_sysctls
 from lvskeeper.lab.servers import Server, start_servers
 from lvskeeper.lab.synced import OpenConnections
+from lvskeeper.lab.vm.kernels import inside_vm
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs]
 
 IDLE = 40
 """Connections; their copies take more than one message."""
+NO_SYNS = "table ip wall { chain in { type filter hook input priority 0; tcp flags syn drop; }; }"
 NO_MULTICAST = (
     "table ip wall { chain in { type filter hook input priority 0; udp dport 8848 drop; }; }"
 )
@@ -113,4 +117,32 @@ def test_the_answer_follows_a_firewall_and_a_link_that_is_created_again(pair):
     with idle_connections(hosts["client"]) as connections:
         wait_until(lambda: two.host.run(["ipvsadm", "-Lnc"]).stdout.count("ESTABLISHED") >= IDLE)
         fail_over(one, two)
+        assert connections.survivors() == {"idle": IDLE}
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not inside_vm(), reason="it judges durations: only in a VM")
+@pytest.mark.parametrize("pair", [FIRST_CONFIGURATION], ids=["FULLNAT"], indirect=True)
+def test_no_new_connection_fails_while_a_server_dies_and_the_pair_fails_over(pair):
+    hosts, one, two = pair
+    client, dying = hosts["client"], hosts["near1"]
+
+    def longest_wait():
+        waits = []
+        for _ in range(6):
+            began = time.monotonic()
+            with connect_in(client, VIP, 80, LIMIT):
+                waits.append(time.monotonic() - began)
+        return max(waits)
+
+    one.start(master=True)
+    two.start(master=False)
+    two.wait_for_outlook(keeps=True)
+    with idle_connections(client) as connections:
+        dying.run(["nft", NO_SYNS])
+        assert 1 < longest_wait() < MAX_WAIT
+        fail_over(one, two)
+        assert longest_wait() < MAX_WAIT
+        assert two.daemon.events("real_server_suspect")
+        dying.run(["nft", "delete table ip wall"])
         assert connections.survivors() == {"idle": IDLE}

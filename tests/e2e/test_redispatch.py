@@ -6,15 +6,18 @@ The services of a test fail at the same time, each in its own way.
 import asyncio
 import contextlib
 import subprocess
+import sys
 from functools import partial
 
 import pytest
-from support.dying_servers import Service
+from support.dying_servers import PASSING_CHECK, Service
 from support.flat_network import real_servers
 from support.redispatch_scenarios import MAX_WAIT, events, moves, play, served
 
 from lvskeeper.cli.client import Client
 from lvskeeper.lab.vm.kernels import inside_vm
+from lvskeeper.observe.status.explain import explain_server
+from lvskeeper.observe.status.text import server_state
 
 pytestmark = [
     pytest.mark.root,
@@ -38,7 +41,7 @@ def open_tunnels(services, lab):
         )
 
 
-async def short_silence(service, daemon, _lab):
+async def short_silence(service, daemon, lab):
     """The suspect is not down, shows in the status, and keeps its connections."""
     with contextlib.ExitStack() as stack:
         lasting = [stack.enter_context(await service.connect()) for _ in range(3)]
@@ -55,9 +58,18 @@ async def short_silence(service, daemon, _lab):
     assert (first.name, first.up, first.weight) == (suspect.fields["real_server"], True, 0)
     assert [server.suspect for server in virtual.servers] == [True, False, False]
     assert (virtual.live, virtual.quorum) == (3, True)
+    assert server_state(first) == "SUSPECT"
+    assert "has been a suspect for" in str(explain_server(first, virtual))
     (cleared,) = events(daemon, service, "real_server_cleared")
     assert cleared.fields["reason"] == "it answers again"
     assert not events(daemon, service, "real_server_down", "quorum_lost")
+    moved = sum(event.fields["clients"] for event in events(daemon, service, "clients_moved"))
+    assert moved == visits.waited()
+    command = [sys.executable, "-m", "lvskeeper", "metrics", "--run-dir", str(daemon.run_dir)]
+    metrics = (await asyncio.to_thread(lab.director.run, command)).stdout
+    labels = f'{{virtual_server="{service.name}",real_server="{first.name}"}}'
+    assert f"lvskeeper_real_server_moved_clients_total{labels} {moved}\n" in metrics
+    assert f"lvskeeper_real_server_suspect{labels} 0\n" in metrics
     assert 1 in {visit.server for visit in await service.visits(0.5)}
     return visits
 
@@ -71,21 +83,12 @@ async def all_refuse(service, _daemon, _lab):
     return visits
 
 
-async def all_silent_for_a_moment(service, daemon, _lab):
-    visits = served(await service.visits_after_failure("silent", servers=3, lasts=2.5), limit=3.5)
-    assert events(daemon, service, "real_server_cleared")
-    return visits
-
-
 async def probes_stay_unseen(service, daemon, _lab):
     """The probes in advance reach no program, and healthy servers are no suspects."""
     visits = served(await service.visits(3), limit=0.5)
     assert all("10.0.0.1" not in server.peers for server in service.servers)
     assert not events(daemon, service, "real_server_suspect", "clients_moved")
     return visits
-
-
-PASSING_CHECK = "PING_CHECK {\n}"
 
 
 def test_no_new_connection_fails_when_a_real_server_dies(tmp_path):

@@ -28,6 +28,8 @@ CLIENT_TIMEOUT = 20.0
 PROMPT = 0.15
 """Seconds. A client that takes longer has waited."""
 QUESTION = b"Which server are you?"
+PASSING_CHECK = "PING_CHECK {\n}"
+"""A check that notices none of the failures."""
 _METHODS = ("NAT", "FNAT", "DR", "TUN")
 _FAULTS = {
     "silent": "drop",

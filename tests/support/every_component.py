@@ -27,6 +27,7 @@ virtual_server 198.51.100.1 80 {
   syn_proxy
   toa
   fast_path
+  redispatch
   on_server_down reset 0.1
   delay_loop 0.2
   connect_timeout 0.1

@@ -1,7 +1,10 @@
 """Runs scenarios of ``redispatch`` side by side, each on its own virtual server of one daemon."""
 
 import asyncio
+import contextlib
+import socket
 import sys
+from functools import partial
 
 from support.dying_servers import network_of, run_with_servers
 from support.flat_network import LIPS, real_servers
@@ -9,6 +12,7 @@ from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
 from lvskeeper.lab.daemon import Daemon
+from lvskeeper.lab.netns import inside
 
 MAX_WAIT = 1.2
 """Seconds. A client repeats its SYN after one second."""
@@ -81,3 +85,27 @@ def moves(how, **failure):
         return visits
 
     return scenario
+
+
+def farm(servers, keyword="redispatch"):
+    """Return virtual servers with twenty real servers each; see :func:`serving_farm`."""
+    blocks = []
+    for number in range(servers // 20):
+        hosts = range(20 * number, 20 * number + 20)
+        kind = "lb_kind NAT" if number % 2 else "lb_kind FNAT\nladdr_group_name lips"
+        blocks += [
+            f"virtual_server 198.18.{number >> 8}.{number & 255} 80 {{\nprotocol TCP\nlb_algo rr\n",
+            f"{kind}\n{keyword}\n",
+            *(f"real_server 10.64.{at >> 8}.{at & 255} 9 {{\n}}\n" for at in hosts),
+            "}\n",
+        ]
+    return "".join(blocks)
+
+
+@contextlib.contextmanager
+def serving_farm(lab):
+    space = real_servers(lab)[0]
+    space.ip("route add local 10.64.0.0/16 dev lo")
+    lab.director.ip("route add 10.64.0.0/16 via 10.0.0.2")
+    with inside(space.name, partial(socket.create_server, ("", 9))):
+        yield

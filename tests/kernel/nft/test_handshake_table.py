@@ -1,8 +1,9 @@
-"""The table of ``redispatch`` in a real kernel, where nftables stands in for IPVS."""
+"""The table of ``redispatch`` in a real kernel, without IPVS."""
 
 from itertools import product
 
 import pytest
+from msgspec.structs import replace
 from support.fullnat_net import DIRECTOR, Network, run
 
 from lvskeeper.core.ipvs.types import DestKey, TunnelType
@@ -37,3 +38,15 @@ def test_nft_can_list_the_table_and_load_that_listing():
         assert TABLE in run("nft -j list ruleset")
         run("nft -f -", data=f"flush ruleset\n{listing}")
         assert run("nft list ruleset") == listing
+
+
+def test_a_change_of_the_services_keeps_the_unanswered_syns():
+    before = everything()
+    after = replace(before, services=frozenset({DestKey(parse_address("192.0.2.2"), 443)}))
+    with Network() as network, network.inside(DIRECTOR):
+        table = SmallTable(TABLE, "watch")
+        table.write(Table(before).text())
+        run(f"nft add element inet {TABLE} pending_nat4 '{{ 10.1.1.1 . 1 . 10.2.2.2 . 2 }}'")
+        table.write(Table(after).text(), Table(after).changes_from(Table(before)))
+        assert "10.1.1.1" in run(f"nft list set inet {TABLE} pending_nat4")
+        assert "{ 192.0.2.2 . 443 }" in run(f"nft list set inet {TABLE} services4")

@@ -19,13 +19,18 @@ from support.fullnat_net import (
 )
 from support.waiting import LIMIT
 
-from lvskeeper.kernel.nft.refusals import MAX_SINGLE_ADDRESSES, TABLE, RefusalWatch, table_text
+from lvskeeper.core.redispatch.rules import MAX_SINGLE_ADDRESSES, TABLE, Table, Watched
+from lvskeeper.kernel.nft.refusals import RefusalWatch
 from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.units import parse_address
 
 pytestmark = pytest.mark.root
 
 CLOSED = STAND_IN.replace(":8080", ":81")
+
+
+def table_text(servers) -> str:
+    return Table(Watched(frozenset(servers))).text()
 
 
 def refused(network: Network, vip: str) -> None:
