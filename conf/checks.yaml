@@ -15,6 +15,7 @@ virtual_servers:
     protocol: TCP
     lb_algo: wlc
     lb_kind: NAT
+    redispatch: true
     delay_loop: 5
     virtualhost: www.example.com
     real_servers:

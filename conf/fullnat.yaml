@@ -21,6 +21,7 @@ virtual_servers:
     protocol: TCP
     lb_algo: wrr
     lb_kind: FNAT
+    redispatch: true
     laddr_group_name: lips
 
     delay_loop: 5

@@ -32,6 +32,7 @@ from lvskeeper.doctor.findings import Finding, Needs, Place, Router, ok, problem
 from lvskeeper.doctor.firewalls import firewalls
 from lvskeeper.doctor.programs import programs as ebpf_programs
 from lvskeeper.doctor.proxy_protocol import proxy_servers
+from lvskeeper.doctor.redispatch import redispatch
 from lvskeeper.doctor.scripts import scripts
 from lvskeeper.doctor.snmp import snmpd
 from lvskeeper.errors import OperatorError
@@ -167,6 +168,7 @@ def examine(
         doctor_kernel.nft_features,
         doctor_kernel.sysctls, doctor_kernel.capabilities, doctor_kernel.conntrack,
         doctor_kernel.helpers, firewalls, partial(ebpf_programs, service=service), fast_path,
+        redispatch,
     ):  # fmt: skip
         found += kernel(needs)
     try:

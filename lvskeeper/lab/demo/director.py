@@ -62,10 +62,15 @@ virtual_server %(vip)s 80 {
     protocol TCP
     laddr_group_name lips
     toa
+    redispatch
     retry 1
     delay_before_retry 0.3
 %(servers)s}
 """
+
+SILENCE: Final = (
+    "table ip silence { chain input { type filter hook input priority 0; tcp flags syn drop; }; }"
+)
 
 REAL_SERVER: Final = """\
     real_server %s 8080 {
@@ -119,6 +124,7 @@ class Demonstration:
                 self._fullnat()
                 if self.place is not None:
                     self._toa(self.place)
+                self._server_falls_silent()
                 self._server_dies_and_returns()
                 self._reload()
                 self._broken_file()
@@ -185,6 +191,24 @@ class Demonstration:
         counts = self._more(10)
         self._show_answer()
         self._close(held=set(counts.peers) == self.seen)
+
+    def _server_falls_silent(self) -> None:
+        self.stage.open(
+            "a real server stops answering",
+            "long before its check fails, its new clients reach another server",
+        )
+        mark, server = self.traffic.mark(), self.lab.servers[2]
+        server.run(["nft", SILENCE])
+        suspect = self.daemon.wait_for("real_server_suspect", since=mark)
+        self.stage.quote(suspect, "real_server", "reason")
+        self.stage.quote(self.daemon.wait_for("clients_moved", since=mark), "clients")
+        counts = self._more(10)
+        mark = self.traffic.mark()
+        server.run(["nft", "delete table ip silence"])
+        self.traffic.wait_for(lambda seen: "rs3" in seen.servers, since=mark)
+        self.stage.say("   it answers again, and gets clients again")
+        self._until(lambda: len(self._destinations()) == 3)
+        self._close(held="rs3" not in counts.servers)
 
     def _server_dies_and_returns(self) -> None:
         self.stage.open(

@@ -128,6 +128,12 @@ ALERTS: Final = (
         "Run `lvskeeper explain rs NAME`, and look at the firewall and the routes of the server.",
     ),
     Alert(
+        "LvskeeperRealServerSuspect", "lvskeeper_real_server_suspect == 1", "2m", "warning",
+        "Real server {{ $labels.real_server }} of {{ $labels.virtual_server }} accepts no "
+        "connections, although its checks pass.",
+        "Run `lvskeeper explain rs NAME`, and add a check of the port that clients use.",
+    ),
+    Alert(
         "LvskeeperQuorumLost", "lvskeeper_virtual_server_quorum == 0", "30s", "critical",
         "Virtual server {{ $labels.virtual_server }} has lost its quorum.",
         "Run `lvskeeper explain vs NAME` to see which real servers are down.",

@@ -167,6 +167,13 @@ def _of_router(router: RouterView) -> Iterator[ProblemLine]:
             yield ProblemLine(instance.name, f"is {instance.state}", lasted, why_instance(instance))
 
 
+def _suspects(virtual: VirtualView) -> Iterator[ProblemLine]:
+    for server in virtual.servers:
+        if server.suspect and (view := server.redispatch):
+            what = f"is a suspect in {virtual.name}"
+            yield ProblemLine(server.name, what, view.for_seconds, view.failure)
+
+
 def _of_ipvs_process(director: IpvsProcessView) -> Iterator[ProblemLine]:
     virtuals = director.virtual_servers
     for virtual in virtuals:
@@ -176,6 +183,7 @@ def _of_ipvs_process(director: IpvsProcessView) -> Iterator[ProblemLine]:
             cause = f"More than {cookies.above} SYNs arrive a second, so all clients get cookies."
             yield ProblemLine(virtual.name, "is in a SYN flood", cookies.for_seconds, cause)
         yield from (ProblemLine(f"{virtual.name}:", cause) for cause in causes(virtual))
+        yield from _suspects(virtual)
     down = [
         (virtual, server) for virtual in virtuals for server in virtual.servers if not server.up
     ]
