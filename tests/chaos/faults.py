@@ -41,6 +41,7 @@ RESTART = 10.0
 """Of a role, in a VM that is ten times slower than a director."""
 
 MASTER, BACKUP = "master", "backup"
+ONLY_IP = "meta protocol { ip, ip6 }"
 
 
 class Fault(NamedTuple):
@@ -252,9 +253,35 @@ def cut(device, site, director):
     shows="down",
 )
 def servers_unreachable(site, director):
-    site.switch.ip(f"link set back{director.number} nomaster")
+    """The link works, so only the checks can find it."""
+    chain = f"type filter hook forward priority 0; iifname back{director.number} {ONLY_IP} drop;"
+    site.switch.run(["nft", f"table bridge servers {{ chain lose {{ {chain} }}; }}"])
     yield
-    site.switch.ip(f"link set back{director.number} master back")
+    site.switch.run(["nft", "delete table bridge servers"])
+
+
+@fault("way", "front", "back", outage=TAKE_OVER, lasts=CHECKS, downs=SERVERS, shows="silent link")
+def silent(device, site, director):
+    site.switch.ip(f"link set {device}{director.number} nomaster")
+    yield
+    site.switch.ip(f"link set {device}{director.number} master {device}")
+
+
+@fault("way", "in", "out", outage=TAKE_OVER, lasts=CHECKS, downs=SERVERS, shows="silent link")
+def one_way(direction, site, director):
+    port = f"{direction[0]}ifname front{director.number}"
+    chain = f"type filter hook forward priority 0; {port} drop;"
+    site.switch.run(["nft", f"table bridge fault {{ chain lose {{ {chain} }}; }}"])
+    yield
+    site.switch.run(["nft", "delete table bridge fault"])
+
+
+@fault("way rules", at=(BACKUP,), lasts=2 * TAKE_OVER, shows="receives no adverts")
+def adverts_filtered(_site, director):
+    chain = "type filter hook input priority 0; meta l4proto 112 drop;"
+    director.host.run(["nft", f"table inet fault {{ chain in {{ {chain} }}; }}"])
+    yield
+    director.host.run(["nft", "delete table inet fault"])
 
 
 @fault("sync", "sync", unsyncs=True)

@@ -7,9 +7,11 @@ from pathlib import Path
 
 from chaos.kernel_state import DEVICES
 from chaos.traffic import DENIED, Clients, serving
+from support.commands import command
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
+from lvskeeper.cli.commands.pair import HOME
 from lvskeeper.lab import netns
 from lvskeeper.lab.daemon import START_TIMEOUT, Daemon
 from lvskeeper.lab.netns import Namespace, inside, run_ip, set_sysctls
@@ -33,12 +35,13 @@ class Director:
         self.folder = folder / self.name
         self.run_dir, self.state_dir = self.folder / "run", self.folder / "state"
         self.deny_file = self.folder / "deny.txt"
+        self.block = folder / "cluster.conf"
         self.daemon = Daemon(host, self.folder / "lvskeeper.conf", self.run_dir)
         self.daemon.options += ["-i", self.name, "--state-dir", str(self.state_dir)]
         self.daemon.options += ["--log-file", str(self.state_dir / "log"), "--log-level", "info"]
 
     def configure(self, text=TEXT):
-        self.daemon.file.write_text(f"$FOLDER={self.folder}\n{text}")
+        self.daemon.file.write_text(f"$FOLDER={self.folder}\ninclude {self.block}\n{text}")
 
     def command(self, *words):
         return self.host.run(
@@ -79,6 +82,7 @@ class Site:
         self.hosts = {name: Namespace(f"{prefix}-{name}") for name in names}
         self.switch, self.client = self.hosts["switch"], self.hosts[CLIENT]
         self.directors = [Director(number, self.hosts[number], folder) for number in DIRECTORS]
+        self._folder = folder
         self.seeds = itertools.count(1)
 
     def plug(self, number, *devices):
@@ -103,6 +107,7 @@ class Site:
                 stack.callback(host.reap)
             stack.callback(netns.delete, [host.name for host in self.hosts.values()])
             self._build_network()
+            self._join()
             for number in SERVERS:
                 stack.enter_context(serving(self.hosts[number], f"10.0.0.{number}"))
             for director in self.directors:
@@ -118,6 +123,14 @@ class Site:
             wait_until(lambda: any(map(Director.is_master, self.directors)), pause=POLL)
             self.clients = stack.enter_context(contextlib.closing(Clients(self.client)))
             yield self
+
+    def _join(self):
+        """Make the block of `lvskeeper pair`, as one file for both."""
+        pair = self._folder / "pair"
+        nodes = (f"{director.name}=10.9.0.{director.number}" for director in self.directors)
+        assert command("pair", *nodes, "--into", pair).status == 0
+        block = (pair / "lb1/cluster.conf").read_text()
+        self.directors[0].block.write_text(block.replace(str(HOME), f"{pair}/${{_INSTANCE}}"))
 
     def _build_network(self):
         run_ip(batch=[f"netns add {host.name}" for host in self.hosts.values()])

@@ -14,6 +14,7 @@ from chaos.traffic import NEW_TIMEOUT, PAUSE, visit_all
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.core.fullnat.sync_readiness import FAILURE_TIMEOUT
+from lvskeeper.core.vrrp.links.comparison import MIN_RETURN_DELAY
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.ipvs.proc import parse_backends
 from lvskeeper.lab.netns import inside
@@ -23,8 +24,8 @@ WATCHED = 2 * PAUSE
 """Seconds after the allowed outage for which a fault still holds."""
 LOOK = 2.0
 """Seconds between two looks at `status`."""
-SETTLING = 2 * FAILURE_TIMEOUT
-"""Seconds until all must be as before; `status sync` remembers a failure for half of them."""
+SETTLING = 2 * FAILURE_TIMEOUT + 4 * MIN_RETURN_DELAY
+"""Seconds until all must be as before; `status sync` and `watch_links` remember failures."""
 VERDICTS = ("programs_bypassed", "real_server_silent", "virtual_server_silent")
 FIRST = ("disk", "flood")
 """Faults that need a healthy director to begin."""

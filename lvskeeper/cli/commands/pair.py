@@ -119,7 +119,7 @@ def _make_files(folder: Path, directors: list[Director]) -> None:
     )
     block = (
         f"cluster {{\n{nodes}    token_file {HOME}/token\n    certificate {HOME}/node.pem\n"
-        f"    key {HOME}/node.key\n    ca {HOME}/ca.pem\n    share_orders\n}}\n"
+        f"    key {HOME}/node.key\n    ca {HOME}/ca.pem\n    share_orders\n    watch_links\n}}\n"
     )
     common = {"token": f"{secrets.token_hex(32)}\n", "ca.pem": certificates, "cluster.conf": block}
     for director in directors:
@@ -160,7 +160,7 @@ def _instructions(folder: Path, directors: list[Director]) -> str:
             *(f"     on {name + ':':<{width + 1}} {install} {name}/*\n" for name, _ in directors),
             f"3. On each, add this line at the top of {DEFAULT_FILE}:\n",
             f"     include {HOME}/cluster.conf\n",
-            f"4. Open TCP port {Cluster().port} between them, and run `lvskeeper reload`.\n",
+            f"4. Open TCP and UDP port {Cluster().port} between them; run `lvskeeper reload`.\n",
             "   `lvskeeper status` then shows all directors.\n",
             f"5. Delete {folder} and the copies, because they hold the keys.\n",
         )

@@ -35,7 +35,8 @@ KEYWORDS: Final = (
     define.value(
         "port",
         "1024..65535",
-        "TCP port at which each node answers the others, by HTTPS.",
+        "TCP port at which each node answers the others, by HTTPS; also the UDP port of "
+        "`watch_links`.",
         readers.integer(1024, 65_535),
         default="7443",
     ),
@@ -72,5 +73,11 @@ KEYWORDS: Final = (
         "`drain`, `weight` and `disable` hold on all nodes that have this "
         "keyword, and a node that was away fetches them. `lvskeeper pair` makes the block and "
         "its files.",
+    ),
+    define.flag(
+        "watch_links",
+        "The nodes send each other signed heartbeats over every link of their VRRP instances. If a "
+        "link keeps its carrier but passes no packets, both test it, and the addresses go to the "
+        "node that passes. If only adverts are lost, one master remains.",
     ),
 )

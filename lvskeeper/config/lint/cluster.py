@@ -66,9 +66,9 @@ def _incomplete(built: Built, cluster: Cluster) -> Iterator[Diagnostic]:
     lacking = [name for name in _NEEDED if not getattr(cluster, name)]
     addressed = [node.address is not None for node in cluster.nodes]
     if (len(lacking) == len(_NEEDED) and not any(addressed)) or not cluster.nodes:
-        if cluster.share_orders:
-            message = "share_orders needs nodes with addresses, and token_file, certificate and ca"
-            at = place_of(built.origin.clusters, "share_orders")
+        for name in filter(lambda flag: getattr(cluster, flag), ("share_orders", "watch_links")):
+            message = f"{name} needs nodes with addresses, and token_file, certificate and ca"
+            at = place_of(built.origin.clusters, name)
             yield error(
                 Code.CLUSTER, at, message, "`lvskeeper pair` makes the block and its files."
             )

@@ -426,6 +426,7 @@ class Cluster(Model, frozen=True):
     key: str = ""
     ca: str = ""
     share_orders: bool = False
+    watch_links: bool = False
 
 
 @final

@@ -2,6 +2,7 @@
 
 from enum import Enum
 from typing import final
+from zlib import crc32
 
 from msgspec import Struct, field
 
@@ -89,6 +90,11 @@ class InstanceSpec(Struct, frozen=True):
     announce: AnnounceSpec = field(default_factory=AnnounceSpec)
     tracks: tuple[Track, ...] = ()
     fast_failover: FastFailover | None = None
+
+    @property
+    def number(self) -> int:
+        """The number by which all directors know the instance, whatever they call it."""
+        return crc32(bytes((self.key.family, self.key.vrid)) + min(self.addresses, default=b""))
 
     @property
     def owner(self) -> bool:

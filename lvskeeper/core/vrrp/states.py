@@ -56,11 +56,14 @@ class FaultKind(Enum):
     MUTE = "adverts cannot be sent"
     """Set only once another master advertises: it took over because this router's adverts failed.
     """
+    SILENT_LINK = "silent link"
+    """It fails its test, and a healthy peer passes."""
+    UNUSABLE_LINK = "silent link beside an impaired peer"
 
 
 IMPAIRMENTS: Final = frozenset({
     FaultKind.PARTLY_REFUSED, FaultKind.NO_IPV6, FaultKind.DIRECTOR, FaultKind.GROUP_IMPAIRED,
-    FaultKind.MUTE,
+    FaultKind.MUTE, FaultKind.SILENT_LINK,
 })  # fmt: skip
 """Faults that all routers may have at once, for example because of the same configuration.
 

@@ -133,7 +133,7 @@ def _with_specs(
     if only is not RoleName.DIRECTOR and config.vrrp is not None and not config.vrrp.idle:
         from lvskeeper.daemon.compile.router import compile_router
 
-        of_vrrp = compile_router(config, director_runs=only is not RoleName.ROUTER)
+        of_vrrp = compile_router(config, director_runs=only is not RoleName.ROUTER, node=node)
         packets += own_packets.of_vrrp(of_vrrp) if of_vrrp else ()
     of_bfd = compile_bfd(config, vrrp_runs=only is not RoleName.DIRECTOR)
     packets += own_packets.of_sessions(of_bfd) if of_bfd else ()

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def of_vrrp(router: "RouterSpec") -> Iterator[OwnPackets]:
-    """Yield adverts and reports, and the BFD of ``fast_failover``."""
+    """Yield adverts, reports, heartbeats, and the BFD of ``fast_failover``."""
     from lvskeeper.core.vrrp.wire.auth import AuthKind
     from lvskeeper.core.vrrp.wire.packet import AH, GROUP4, GROUP6, VRRP
 
@@ -29,6 +29,8 @@ def of_vrrp(router: "RouterSpec") -> Iterator[OwnPackets]:
                 yield OwnPackets(AH, address=address)
         if config.spec.fast_failover:
             yield OwnPackets(Protocol.UDP, SINGLE_HOP_PORT, on_link=True)
+    if router.watch is not None:
+        yield from (OwnPackets(Protocol.UDP, router.watch.port, at) for at in router.watch.peers)
 
 
 def of_sessions(bfd: BfdSpec) -> Iterator[OwnPackets]:

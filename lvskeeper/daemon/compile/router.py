@@ -47,6 +47,7 @@ from lvskeeper.core.vrrp.wire.auth_hmac import (
 from lvskeeper.core.vrrp.wire.packet import LOCAL_TTL, ChecksumKind
 from lvskeeper.core.vrrp.wire.validate import Peer, Rules
 from lvskeeper.daemon.compile import tracking
+from lvskeeper.daemon.compile.links import compile_watch
 from lvskeeper.daemon.compile.notify import fifos, mail, notify_timeout, script
 from lvskeeper.daemon.compile.vrrp_entries import Priorities, held_address, route, rule
 from lvskeeper.daemon.specs import router as router_specs
@@ -58,8 +59,13 @@ _MAC: Final = {4: bytes.fromhex("00005e000100"), 6: bytes.fromhex("00005e000200"
 """RFC 5798 7.3; the VRID replaces the last byte."""
 
 
-def compile_router(config: Config, *, director_runs: bool = True) -> router_specs.RouterSpec | None:
-    """Return the router's spec for *config*; ``None`` if the router has nothing to do."""
+def compile_router(
+    config: Config, *, director_runs: bool = True, node: str = ""
+) -> router_specs.RouterSpec | None:
+    """Return the router's spec for *config*; ``None`` if the router has nothing to do.
+
+    *node* is this machine's name in the cluster; only a router that runs needs it.
+    """
     vrrp = config.vrrp
     if vrrp is None or vrrp.idle:
         return None
@@ -70,7 +76,7 @@ def compile_router(config: Config, *, director_runs: bool = True) -> router_spec
     device = settings.default_interface
     serves = director_runs and bool(config.served)
     cluster = config.cluster
-    return router_specs.RouterSpec(
+    spec = router_specs.RouterSpec(
         router_id=config.global_defs.router_id,
         table_name=config.global_defs.nftables,
         static_addresses=tuple(
@@ -108,6 +114,7 @@ def compile_router(config: Config, *, director_runs: bool = True) -> router_spec
         needs_connections=serves and config.state_sync is not None,
         needs_orders=serves and bool(cluster and cluster.token_file and cluster.share_orders),
     )
+    return replace(spec, watch=compile_watch(cluster, node, spec))
 
 
 def written_tracks(config: Config) -> dict[str, tuple[Track, ...]]:

@@ -22,6 +22,7 @@ from lvskeeper.daemon.control.node_credentials import NodeCredentials, expiry_pr
 from lvskeeper.daemon.control.node_listener import open_listener, serve_nodes
 from lvskeeper.daemon.ipc.requests import (
     GetNode,
+    MastersChanged,
     MergeDenials,
     MergeOverrides,
     NodesChanged,
@@ -54,7 +55,7 @@ This node may soon be master, and by then it needs the orders that it has missed
 Query: TypeAlias = Callable[[Question, float, str], Awaitable[Response]]
 Complain: TypeAlias = Callable[[str, str], Awaitable[None]]
 """Reports a problem and a hint."""
-Send: TypeAlias = Callable[[NodesChanged | OrdersCompared], Awaitable[None]]
+Send: TypeAlias = Callable[[NodesChanged | MastersChanged | OrdersCompared], Awaitable[None]]
 
 
 @final
@@ -69,6 +70,8 @@ class Cluster:
         self._send = send
         self._known = ""
         self._agreement = Agreement()
+        self._masters: dict[str, tuple[str, ...]] = {}
+        """The instances that were reported to have several masters."""
         self._last: ClusterSummary | None = None
         """What the nodes answered when they were last asked."""
         self._soon = asyncio.Event()
@@ -212,6 +215,12 @@ class Cluster:
         now = asyncio.get_running_loop().time()
         for change in self._agreement.update(now, reports_of(view)):
             await self._send(message_of(change, now))
+        before, self._masters = self._masters, {
+            found.instance: found.nodes for found in view.two_masters()
+        }  # fmt: skip
+        for name in {**before, **self._masters}:
+            if before.get(name) != self._masters.get(name):
+                await self._send(MastersChanged(name, self._masters.get(name, ())))
         await self._send(OrdersCompared(began if await self._catch_up(view) else None))
 
     async def _answer(self, node: NodeSpec) -> NodeAnswer:

@@ -59,7 +59,7 @@ class KernelReader:
             with outside_ipvs():
                 of_vrrp, dummies = _devices(addresses)
         state = KernelState(devices, of_vrrp, self._traffic(snapshot), dummies)
-        return msgspec.structs.replace(with_kernel(snapshot, state), cluster=cluster)
+        return with_kernel(snapshot, state).with_cluster(cluster)
 
     def _traffic(self, snapshot: Snapshot) -> Traffic | None:
         virtual_servers = snapshot.director.virtual_servers if snapshot.director else ()

@@ -4,9 +4,10 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from lvskeeper.core.health.agreement import Change, Difference, NodeReport, Server
-from lvskeeper.daemon.ipc.requests import NodesChanged
+from lvskeeper.daemon.ipc.requests import MastersChanged, NodesChanged
 from lvskeeper.observe.events import cluster as events
 from lvskeeper.observe.events.event import Event
+from lvskeeper.observe.events.links import VrrpOneMaster, VrrpTwoMasters
 from lvskeeper.observe.views.nodes import (
     ClusterSummary,
     ClusterView,
@@ -50,6 +51,7 @@ def summary_of(view: ClusterView) -> ClusterSummary:
         own=view.own,
         nodes=tuple(nodes),
         orders=view.order_differences(),
+        two_masters=view.two_masters(),
     )
 
 
@@ -92,8 +94,16 @@ def message_of(change: Change, now: float) -> NodesChanged:
     return NodesChanged(change.began, view_of(change.difference, now))
 
 
-def event_of(change: NodesChanged) -> Event:
+def event_of(change: NodesChanged | MastersChanged) -> Event:
     """Return the event of *change*."""
+    if isinstance(change, NodesChanged):
+        return _of_difference(change)
+    if change.nodes:
+        return VrrpTwoMasters(change.instance, ", ".join(change.nodes))
+    return VrrpOneMaster(change.instance)
+
+
+def _of_difference(change: NodesChanged) -> Event:
     difference = change.difference
     lasted = format_duration(difference.for_seconds)
     if difference.servers:

@@ -25,9 +25,8 @@ from lvskeeper.daemon.ipc.requests import (
     AccessRules,
     ControlProblem,
     Deny,
+    FromControl,
     GetSnapshot,
-    NodesChanged,
-    OrdersCompared,
     Override,
     Question,
     RequestError,
@@ -155,7 +154,7 @@ class ControlServer:
     async def _send_problem(self, problem: str, hint: str) -> None:
         await self._send(ControlProblem(problem, hint))
 
-    async def _send(self, message: ControlProblem | NodesChanged | OrdersCompared) -> None:
+    async def _send(self, message: FromControl) -> None:
         with contextlib.suppress(ConnectionError):
             await self._channel.send(message)
 

@@ -219,6 +219,14 @@ class NodesChanged(msgspec.Struct, frozen=True, tag=True):
 
 
 @final
+class MastersChanged(msgspec.Struct, frozen=True, tag=True):
+    """Control process to supervisor: the *nodes* are all master; without any, that has ended."""
+
+    instance: str
+    nodes: tuple[str, ...]
+
+
+@final
 class OrdersCompared(msgspec.Struct, frozen=True, tag=True):
     """Control process to supervisor: the IPVS process has the orders that other nodes had *at*."""
 
@@ -227,7 +235,7 @@ class OrdersCompared(msgspec.Struct, frozen=True, tag=True):
 
 
 ToControl: TypeAlias = AccessRules | Response
-FromControl: TypeAlias = Request | ControlProblem | NodesChanged | OrdersCompared
+FromControl: TypeAlias = Request | ControlProblem | NodesChanged | MastersChanged | OrdersCompared
 
 
 class RequestError(Exception):

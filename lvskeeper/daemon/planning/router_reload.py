@@ -35,6 +35,7 @@ _SETTINGS: Final[dict[str, Meaning]] = {
     "mail": ("mail of the router", Effect.NOTHING),
     "scheduling": ("how the router is scheduled", Effect.NOTHING),
     "sync_instance": ("the instance that connection sync follows", Effect.NOTHING),
+    "watch": ("watch_links", Effect.IN_PLACE),
     "hold": ("hold of state_sync", Effect.IN_PLACE),
 }
 _PARTS: Final = frozenset(

@@ -6,7 +6,10 @@ from enum import Enum
 from math import inf
 from typing import Final, NamedTuple, assert_never, final
 
+from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.states import Fault, FaultKind
 from lvskeeper.core.vrrp.tracking.priority import Track, TrackKind
+from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.rehearsal.layout import Partition
 from lvskeeper.daemon.rehearsal.node import Member, Node, status_of
 from lvskeeper.daemon.rehearsal.simulation import Simulation
@@ -24,6 +27,7 @@ class Kind(Enum):
     SERVERS = "{node} cannot reach the real servers"
     """The real servers of virtual servers that no instance tracks."""
     LINK = "{name} of {node} loses its link"
+    SILENT_LINK = "{name} of {node} keeps its carrier, but passes no packets"
     POWER = "{node} loses power"
     STOP = "lvskeeper is stopped on {node}"
     CRASH = "the VRRP process of {node} dies"
@@ -59,6 +63,8 @@ class Failure(NamedTuple):
         """Return whether clients of *member* get no answer until the repair."""
         if member.node not in self.nodes or self.kind is Kind.CRASH:
             return False
+        if self.kind is Kind.SILENT_LINK:
+            return self.name in member.needed_links
         if self.track is None:
             return True
         return bool(self.track_of(member)) or (self.kind is Kind.LINK and self.name in member.links)
@@ -94,6 +100,8 @@ def _failures_of_node(part: Partition, node: Node) -> Iterator[Failure]:
         yield Failure(Kind.SERVERS, (node,))
     for name in sorted(links - {""}):
         yield Failure(Kind.LINK, (node,), name, TrackKind.INTERFACE)
+    for name in sorted({name for member in members for name in member.needed_links}):
+        yield Failure(Kind.SILENT_LINK, (node,), name)
     for whole in (Kind.POWER, Kind.STOP, Kind.CRASH):
         yield Failure(whole, (node,))
 
@@ -112,6 +120,8 @@ def fail(failure: Failure, part: Partition, simulation: Simulation) -> None:
             watchers = [*simulation.watchers(node, failure.name)]
             simulation.set_link(node, failure.name, up=False)
             _time_out(watchers, simulation)
+        case Kind.SILENT_LINK:
+            _fall_silent(node, failure.name, part, simulation)
         case Kind.POWER:
             watchers = [*simulation.watchers(node, None)]
             simulation.kill(node)
@@ -138,12 +148,41 @@ def repair(failure: Failure, part: Partition, simulation: Simulation) -> None:
                 simulation.set_status(other, track.id, status_of(track, failed=False))
         case Kind.LINK:
             simulation.set_link(node, failure.name, up=True)
+        case Kind.SILENT_LINK:
+            simulation.set_silent(node, failure.name, silent=False)
+            for key in _losers(node, failure.name, part):
+                simulation.give(node, key, ev.Healed(Fault(FaultKind.SILENT_LINK, failure.name)))
         case Kind.POWER | Kind.STOP:
             simulation.start(node)
         case Kind.SERVERS | Kind.CRASH:
             pass
         case _:
             assert_never(failure.kind)
+
+
+def _fall_silent(node: Node, link: str, part: Partition, simulation: Simulation) -> None:
+    watchers = [*simulation.watchers(node, link)]
+    losers = _losers(node, link, part)
+    simulation.set_silent(node, link, silent=True, copies=bool(losers))
+    if node.spec.watch is None or not losers:
+        _time_out(watchers, simulation)
+        return
+    simulation.wait(node.spec.watch.spec.timing.detection)
+    for key in losers:
+        simulation.give(node, key, ev.Faulted(Fault(FaultKind.SILENT_LINK, link)))
+
+
+def _losers(node: Node, link: str, part: Partition) -> list[InstanceKey]:
+    """Return the instances that ``watch_links`` impairs if *link* of *node* is silent.
+
+    That needs a second link for the heartbeats; the files show only the links of instances.
+    """
+    if len(part.nodes) < 2 or not all(other.spec.watch for other in part.nodes):
+        return []
+    if not node.links - {link}:
+        return []
+    members = (member for member in part.members if member.node is node)
+    return [member.config.spec.key for member in members if link in member.needed_links]
 
 
 def has_reporting_peer(failure: Failure, part: Partition) -> bool:

@@ -66,7 +66,9 @@ def mistakes_of(played: SimulationResult) -> Iterator[Mistake]:
         return
     for outcome in played.outcomes:
         shared = len(outcome.addresses.members) > 1
-        if outcome.failure.single and shared and (mistake := _after_failure(played, outcome)):
+        # No file can prevent a silent link, so its outages are a note.
+        counts = outcome.failure.single and outcome.failure.kind is not Kind.SILENT_LINK
+        if counts and shared and (mistake := _after_failure(played, outcome)):
             yield mistake
 
 

@@ -8,7 +8,10 @@ from typing import Final, NamedTuple, final
 from lvskeeper.config.builder.origin import Origin
 from lvskeeper.config.model.config import Config
 from lvskeeper.core.ipvs.types import ServiceKey
+from lvskeeper.core.vrrp.links.spec import Unit
 from lvskeeper.core.vrrp.tracking.priority import Status, Track, TrackId, TrackKind
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.daemon.compile.links import units_of
 from lvskeeper.daemon.compile.router import compile_router, written_tracks
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.daemon.specs.router import GroupConfig, InstanceConfig, RouterSpec
@@ -61,6 +64,16 @@ class Node:
             for key in server.keys:
                 found.setdefault(key.address, {})[key] = server
         return found
+
+    @cached_property
+    def units(self) -> dict[InstanceKey, Unit]:
+        """For each instance, the instances that move with it, and their links."""
+        return {key: unit for unit in units_of(self.spec) for key in unit.members}
+
+    @cached_property
+    def links(self) -> set[str]:
+        """The links of all its instances."""
+        return {name for unit in self.units.values() for name in unit.links}
 
     def notice_time(self, track: TrackId) -> float:
         """Return the longest delay, in seconds, until the instances notice a failure of *track*."""
@@ -116,6 +129,11 @@ class Member(NamedTuple):
         beside = set(config.other_links.values())
         on_own = not beside or any(held.device in own for held in config.addresses)
         return (beside | {config.spec.key.interface} if on_own else beside) - {""}
+
+    @property
+    def needed_links(self) -> tuple[str, ...]:
+        """The interfaces that it and its sync group need, without ``lo``."""
+        return tuple(name for name in self.node.units[self.config.spec.key].links if name != "lo")
 
 
 def members_of(node: Node) -> Iterator[Member]:

@@ -78,6 +78,7 @@ class SimulationResult:
             for member in self.part.members
             if member.node in simulation.routers
         }
+        disturbed = _disturbed(failure, held - state.holds)
         repair(failure, self.part, simulation)
         simulation.run_until_stable()
         for addresses in sets:
@@ -94,7 +95,9 @@ class SimulationResult:
                 before=before,
                 holders=holders[addresses],
                 after=self._reachable(addresses),
-                outage=inf if missing or stranded else _outage(story, able, state.holds, 0.0),
+                outage=inf
+                if missing or stranded or disturbed & {*members}
+                else _outage(story, able, state.holds, 0.0),
                 outage_after=_outage(_story(addresses, simulation.log), members, held, middle),
                 priorities={
                     member: priorities[member] for member in members if member in priorities
@@ -135,6 +138,17 @@ class SimulationResult:
                 ):
                     return back[0]
         return None
+
+
+def _disturbed(failure: Failure, new_holders: Iterable[Member]) -> set[Member]:
+    """Return the instances that took over behind a silent link, and draw packets on another."""
+    return {
+        member
+        for member in new_holders
+        if failure.kind is Kind.SILENT_LINK
+        and failure.disables(member)
+        and member.links - {failure.name}
+    }
 
 
 def _start_orders(part: Partition) -> Iterator[tuple[Node, ...]]:

@@ -75,7 +75,22 @@ class Rehearsal:
                 f"if only the master cannot reach the real servers, it keeps {listed(unreached)}; "
                 "track_virtual_server lets another node take over"
             )
-        return notes
+        return [*notes, *self._silent_links()]
+
+    def _silent_links(self) -> Iterator[str]:
+        """Yield a note if a silent link causes an outage although another node could serve."""
+        lasting = [outcome for outcome in self.outcomes if outcome.outage == inf]
+        anyway = {outcome.addresses for outcome in lasting if outcome.failure.kind is Kind.POWER}
+        found = [
+            outcome
+            for outcome in lasting
+            if outcome.failure.kind is Kind.SILENT_LINK and outcome.addresses not in anyway
+        ]
+        if found and not all(node.spec.watch for node in self.nodes):
+            yield (
+                f"if {found[0].failure}, clients of {found[0].addresses} get no answer until the "
+                "repair; `watch_links` in the block of `lvskeeper pair` prevents that"
+            )
 
     def _causes(self) -> list[list[tuple[SimulationResult, Mistake]]]:
         """Return the mistakes, grouped by their code and their place in the files."""

@@ -69,7 +69,9 @@ class Simulation:
         self.holds: set[Member] = set()
         """The instances whose addresses are installed."""
         self.down: Final[set[tuple[Node, str]]] = set()
-        """Interfaces without a link."""
+        """Interfaces that pass no packets."""
+        self._copies = False
+        """Whether heartbeats bring the adverts that such an interface loses."""
         self.log: dict[Member, list[Entry]] = {}
 
     @property
@@ -89,6 +91,7 @@ class Simulation:
         self._changed = -inf
         self.holds, self.log = set(saved.holds), {}
         self.down.clear()
+        self._copies = False
 
     # -- what happens to nodes
 
@@ -141,6 +144,15 @@ class Simulation:
                 event = ev.Healed(fault) if up else ev.Faulted(fault)
                 self._input(node, router.on(key, event, self._now))
         self.set_status(node, TrackId(TrackKind.INTERFACE, name), HEALTHY if up else FAILED)
+
+    def set_silent(self, node: Node, name: str, *, silent: bool, copies: bool = False) -> None:
+        """Let the interface *name* pass no packets although it has a link, or end that."""
+        (self.down.add if silent else self.down.discard)((node, name))
+        self._copies, self._changed = copies, self._now
+
+    def give(self, node: Node, key: "InstanceKey", event: ev.Event) -> None:
+        """Give *event* to an instance of *node*."""
+        self._input(node, self.routers[node].on(key, event, self._now))
 
     def set_status(self, node: Node, track: TrackId, status: Status) -> None:
         """Give a tracked object of *node* a new status."""
@@ -231,15 +243,15 @@ class Simulation:
             self._apply(node, self.routers[node].on_timer(self._now))
 
     def _deliver(self) -> None:
-        network = self._network
+        network, down = self._network, () if self._copies else self.down
         while self._packets:
             sender, priority = self._packets.popleft()
             spec = network.configs[sender].spec
-            if (sender.node, spec.key.interface) in self.down:
+            if (sender.node, spec.key.interface) in down:
                 continue
             for receiver in network.receivers[sender]:
                 key, router = network.configs[receiver].spec.key, self.routers.get(receiver.node)
-                if router is not None and (receiver.node, key.interface) not in self.down:
+                if router is not None and (receiver.node, key.interface) not in down:
                     advert = network.advert(sender, priority)
                     if effects := router.on_advert(key, advert, spec.source, self._now):
                         self._apply(receiver.node, effects)

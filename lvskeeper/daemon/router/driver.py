@@ -16,12 +16,14 @@ from lvskeeper.core.vrrp.announce import Announcement, Planner
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.contention import SILENT_AFTER
+from lvskeeper.core.vrrp.machine.instance import Instance
+from lvskeeper.core.vrrp.machine.restraint import Wait
 from lvskeeper.core.vrrp.machine.router import Effects, Faults, Router
 from lvskeeper.core.vrrp.recording import Tape
 from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
 from lvskeeper.core.vrrp.states import Fault, FaultKind, State
 from lvskeeper.core.vrrp.tracking.priority import Status, TrackId
-from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.core.vrrp.wire.packet import NO_VRID
 from lvskeeper.core.vrrp.wire.validate import Accepted, Received, Reject, RejectKind
 from lvskeeper.daemon.router.addresses.garp_sender import GarpSender
@@ -78,6 +80,19 @@ class DriverCallbacks(Protocol):
         """Do the periodic checks."""
 
 
+class OtherWays(Protocol):
+    """``watch_links``, as the driver needs it."""
+
+    def on_sent(self, key: InstanceKey, priority: int, source: Address) -> None:
+        """Handle an advert that is being sent."""
+
+    def on_advert(self, key: InstanceKey, source: Address, priority: int, now: float) -> None:
+        """Handle an advert that has arrived."""
+
+    def postpone(self, instance: Instance, now: float) -> Wait | None:
+        """Return how long the take-over of *instance* must wait for its links."""
+
+
 def suspended() -> float:
     """Return how long this machine has been suspended since its boot, in seconds."""
     return time_since_boot() - time.monotonic()
@@ -107,6 +122,7 @@ class VrrpDriver:
         self.planner: Final = Planner()
         self.advert_sockets: Final = AdvertSockets(self._on_readable, self._on_socket_failure)
         self.restraint: Final = TakeoverRestraint(self.emit)
+        self.heartbeats: OtherWays | None = None
         self.garp_sender: Final = GarpSender(self._on_unannounced)
         self._seen = self._loop.time()
         self._tick = MAX_TICK_INTERVAL
@@ -403,6 +419,8 @@ class VrrpDriver:
     def _take(self, runtime: InstanceRuntime, accepted: Accepted, now: float) -> None:
         before = runtime.last_advert
         runtime.note_peer(accepted, now)
+        if self.heartbeats is not None:
+            self.heartbeats.on_advert(runtime.key, accepted.source, accepted.advert.priority, now)
         if (
             not before
             or not before.addresses == accepted.advert.addresses == runtime.config.spec.addresses
@@ -414,6 +432,13 @@ class VrrpDriver:
         effects = self._core.on_advert(runtime.key, accepted.advert, accepted.source, now)
         if effects:
             self.apply(effects, now)
+
+    def on_copy(self, key: InstanceKey, advert: Advert, source: Address) -> None:
+        """Handle an advert that has come in a heartbeat."""
+        if (runtime := self.runtimes.get(key)) is not None:
+            with self.turn() as now:
+                runtime.note_advert(advert, source, now)
+                self.apply(self._core.on_advert(key, advert, source, now), now)
 
     def _refuse_foreign(self, wire: SocketKey, reject: Reject) -> None:
         """Report a packet without a usable VRID, once per kind and interface."""
@@ -512,7 +537,8 @@ class VrrpDriver:
             instance = self._core.instances[key]
             is_due = instance.deadline() <= now and not instance.installing
             if is_due and instance.state is State.BACKUP:
-                until = self.restraint.postpone(self.runtimes[key], instance, now)
+                for_links = self.heartbeats.postpone(instance, now) if self.heartbeats else None
+                until = self.restraint.postpone(self.runtimes[key], instance, now, for_links)
                 if until is not None:
                     self.event(key, ev.Postponed(until), now)
 
@@ -547,6 +573,8 @@ class VrrpDriver:
             runtime.source = instance.source  # keep the last source, to resign if it is lost
         if runtime.source == NO_ADDRESS:
             return
+        if self.heartbeats is not None:
+            self.heartbeats.on_sent(runtime.key, priority, runtime.source)
         try:
             if not self.advert_sockets.repeat(runtime, priority):
                 leaving = self.state(runtime.key) is not State.MASTER

@@ -294,11 +294,15 @@ class InstanceRuntime:
                 self._memo, self._remembered = received, verdict
         return verdict
 
+    def note_advert(self, advert: Advert, source: Address, now: float) -> None:
+        """Remember an advert, or its copy in a heartbeat."""
+        self.last_advert, self.last_advert_at = advert, now
+        self.history.on_advert(source, advert.priority)
+
     def note_peer(self, accepted: Accepted, now: float) -> None:
         """Count an accepted advert."""
         self.counters.received += 1
-        self.last_advert, self.last_advert_at = accepted.advert, now
-        self.history.on_advert(accepted.source, accepted.advert.priority)
+        self.note_advert(accepted.advert, accepted.source, now)
         priority = accepted.advert.priority
         if not priority:
             self.counters.zero_received += 1

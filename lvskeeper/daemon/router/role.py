@@ -12,7 +12,7 @@ import time
 from collections.abc import Mapping
 from math import inf
 from pathlib import Path
-from typing import Final, assert_never, final
+from typing import TYPE_CHECKING, Final, assert_never, final
 
 import msgspec
 
@@ -37,14 +37,15 @@ from lvskeeper.daemon.ipc.channel import (
     ToRouter,
 )
 from lvskeeper.daemon.ipc.event_forwarder import EventForwarder
-from lvskeeper.daemon.ipc.requests import GetRecording, Request, Response
+from lvskeeper.daemon.ipc.requests import GetNode, GetRecording, Request, Response
 from lvskeeper.daemon.router.addresses.address_moves import AddressMoves
 from lvskeeper.daemon.router.addresses.claim_listener import ClaimListener
 from lvskeeper.daemon.router.addresses.vip_firewall import VipFirewallManager
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.instance import InstanceRuntime, SocketKey
+from lvskeeper.daemon.router.links.silence import Silence
 from lvskeeper.daemon.router.notifications import VrrpNotifier
-from lvskeeper.daemon.router.snapshot import other_clusters, view_router
+from lvskeeper.daemon.router.snapshot import node_instances, other_clusters, view_router
 from lvskeeper.daemon.router.takeover_hold import TakeoverHold
 from lvskeeper.daemon.router.tracking.bfd_sessions import BfdSessions
 from lvskeeper.daemon.router.tracking.interface_monitor import InterfaceMonitor
@@ -61,6 +62,9 @@ from lvskeeper.kernel.system.scheduling import set_scheduling
 from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
+
+if TYPE_CHECKING:
+    from lvskeeper.daemon.router.links.heartbeats import Heartbeats
 
 BEAT_INTERVAL: Final = 1.0
 """Seconds between two heartbeats to the supervisor."""
@@ -109,6 +113,8 @@ class RouterRole:
         self._bfd = BfdSessions(self._driver, self._interface_monitor, bfd, self._driver.on_status)
         self._vip_firewall = VipFirewallManager(self._driver.emit, self._script_runner)
         self._takeover_hold = TakeoverHold(self._driver.emit)
+        self._heartbeats: Heartbeats | None = None
+        self._silence = Silence(self._driver)
         self._spec: RouterSpec | None = None
         self._retiring = False
         """Whether a reload is removing instances."""
@@ -184,12 +190,16 @@ class RouterRole:
                 self._driver.report()
             case Request(number=number, question=GetRecording()):
                 self._tasks.create_task(self._report_flight(number))
+            case Request(number=number, question=GetNode()):
+                instances = node_instances(self._driver, self._loop.time())
+                self._send_soon(Response(number, msgspec.Raw(msgspec.json.encode(instances))))
             case Request(number=number):
                 problems = (
                     *self._interface_monitor.problems,
                     *self._vip_firewall.failures,
                     *self._refused.current,
                     *other_clusters(self._driver, self._loop.time()),
+                    *self._silence.problems,
                 )
                 view = view_router(
                     self._driver,
@@ -199,6 +209,7 @@ class RouterRole:
                     ended=self._bfd.ended,
                     decisions=self._service_tracking.decisions,
                     failures=self._tracking.failures(),
+                    silence=self._silence,
                 )
                 self._send_soon(Response(number, msgspec.Raw(msgspec.json.encode(view))))
             case _:
@@ -255,6 +266,7 @@ class RouterRole:
         self._address_moves.on_reload({}, {})
         self._refuse_without_privilege()
         self._interface_monitor.survey(self._driver.begin_turn())
+        self._watch_links(spec)
         now = self._beaten = self._loop.time()
         self._first = min(self._first, now)
         if self._starting is not None:
@@ -323,10 +335,20 @@ class RouterRole:
             self._interface_monitor.vips.remove_strays({})
             self._claim_listener.follow_soon()
             self._bfd.follow_soon()
+        self._watch_links(spec)
         # Resend the states: the sync daemon may now follow another instance, which may have no
         # transition soon.
         for key, runtime in self._driver.runtimes.items():
             self._notifier.send_sync_state(runtime.name, self._driver.state(key))
+
+    def _watch_links(self, spec: RouterSpec) -> None:
+        if spec.watch is not None and self._heartbeats is None:
+            from lvskeeper.daemon.router.links.heartbeats import Heartbeats
+
+            self._heartbeats = Heartbeats(self._driver, self._interface_monitor.links)
+            self._silence.heartbeats = self._heartbeats
+        if self._heartbeats is not None:
+            self._heartbeats.configure(spec)
 
     def _schedule(self, spec: RouterSpec) -> None:
         wanted = spec.scheduling
@@ -425,6 +447,8 @@ class RouterRole:
             self._starting.cancel()
         self._service_tracking.close()
         self._driver.stop()
+        if self._heartbeats is not None:
+            self._heartbeats.leave()
         self._bfd.close()
         self._claim_listener.close()
         self._address_moves.close()
@@ -454,6 +478,9 @@ class RouterRole:
                 self._driver.retry_sending()
                 self._address_moves.continue_soon()
                 self._service_tracking.report()
+                if self._heartbeats is not None:
+                    self._heartbeats.upkeep()
+                self._silence.update(self._loop.time())
             self._rounds += 1
 
     def _send_soon(self, message: msgspec.Struct) -> None:

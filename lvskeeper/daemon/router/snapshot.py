@@ -16,9 +16,11 @@ from lvskeeper.daemon.router.addresses.claim_listener import UNHEARD
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.events import address_text
 from lvskeeper.daemon.router.instance import InstanceRuntime
+from lvskeeper.daemon.router.links.silence import Silence
 from lvskeeper.daemon.tracking.events import ScriptEnd
 from lvskeeper.observe.status.problems import ProblemEvent, view_problem
 from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.views.nodes import NodeInstance
 from lvskeeper.observe.views.router import (
     CountersView,
     GroupView,
@@ -43,6 +45,7 @@ def view_router(
     ended: Collection[str] = (),
     decisions: Mapping[TrackId, str] = MappingProxyType({}),
     failures: Mapping[TrackId, ScriptEnd] = MappingProxyType({}),
+    silence: Silence | None = None,
 ) -> RouterView:
     """Return the state of *driver*'s instances and groups at the time *now*.
 
@@ -50,7 +53,7 @@ def view_router(
     session, *ended* the tracked sessions that a neighbour has ended, *decisions* the reasons
     for the statuses of tracked virtual servers, and *failures* the last runs of failed scripts.
     """
-    core = driver.core
+    core, silence = driver.core, silence or Silence(driver)
     group_of = {member.key: name for name, group in core.groups.items() for member in group.members}
     instances = [
         replace(
@@ -72,6 +75,8 @@ def view_router(
                 )
                 for track, status in core.tracks(key)
             ),
+            lacks_adverts=silence.lacks_adverts(key),
+            link_notes=tuple(silence.notes(key, now)),
             ended_sessions=tuple(
                 track.id.name
                 for track, _ in core.tracks(key)
@@ -85,8 +90,27 @@ def view_router(
         for name, group in core.groups.items()
     ]
     return RouterView(
-        now, tuple(instances), tuple(groups), refusals=tuple(map(view_problem, problems))
+        now,
+        tuple(instances),
+        tuple(groups),
+        refusals=tuple(map(view_problem, problems)),
+        links=silence.links(now),
     )
+
+
+def node_instances(driver: VrrpDriver, now: float) -> list[NodeInstance]:
+    """Return the instances as the other nodes of a cluster see them."""
+    return [
+        NodeInstance(
+            instance.spec.name,
+            instance.spec.number,
+            instance.state.value,
+            instance.priority,
+            max(0.0, now - instance.since) if isfinite(instance.since) else 0.0,
+            tuple(sorted(map(str, instance.faults))),
+        )
+        for instance in driver.core.instances.values()
+    ]
 
 
 def other_clusters(driver: VrrpDriver, now: float) -> Iterator[ProblemView]:

@@ -4,7 +4,13 @@ import contextlib
 from typing import Final, final
 
 from lvskeeper.core.vrrp.machine.instance import Instance
-from lvskeeper.core.vrrp.machine.restraint import CATCH_UP_TIMEOUT, Master, Obstacles
+from lvskeeper.core.vrrp.machine.restraint import (
+    CATCH_UP_TIMEOUT,
+    FIRST_ADVERT,
+    Master,
+    Obstacles,
+    Wait,
+)
 from lvskeeper.core.vrrp.machine.timers import LOWEST
 from lvskeeper.core.vrrp.states import Cause
 from lvskeeper.daemon.ipc.channel import DirectorHeartbeat
@@ -19,8 +25,6 @@ from lvskeeper.units import format_duration
 FULL: Final = "its conntrack table is full"
 SIZE_CACHE_TIMEOUT: Final = 0.05
 """Seconds to cache the conntrack table's size: hundreds of instances may be due at once."""
-FIRST_ADVERT: Final = 1.25
-"""Advert intervals within which a starting backup receives an advert of a master."""
 
 
 @final
@@ -40,12 +44,18 @@ class TakeoverRestraint:
         """Apply *spec*, and forget the last heartbeat: *spec* may need no IPVS process."""
         self._spec, self.director = spec, DirectorHeartbeat()
 
-    def postpone(self, runtime: InstanceRuntime, instance: Instance, now: float) -> float | None:
+    def postpone(
+        self,
+        runtime: InstanceRuntime,
+        instance: Instance,
+        now: float,
+        for_links: Wait | None = None,
+    ) -> float | None:
         """Return until when the take-over of *instance*, which is due, must wait."""
         master = self._master(runtime, instance, now)
         obstacles = Obstacles() if master is Master.LEAVING else self._obstacles(runtime, now)
         before = runtime.restraint.reason(now)
-        wait = runtime.restraint.decide(master, obstacles, now)
+        wait = runtime.restraint.decide(master, obstacles, now, for_links)
         if wait is None:
             if master is Master.HEALTHY and obstacles.lacking:
                 waited = format_duration(CATCH_UP_TIMEOUT)

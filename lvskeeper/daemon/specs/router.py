@@ -9,6 +9,7 @@ from typing import final
 
 from msgspec import Struct, field
 
+from lvskeeper.core.vrrp.links.spec import WatchSpec
 from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
 from lvskeeper.core.vrrp.tracking.trackers import ProcessSpec, ScriptSpec
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
@@ -170,6 +171,17 @@ class TrackedProcess(Struct, frozen=True):
 
 
 @final
+class WatchConfig(Struct, frozen=True):
+    """``watch_links``."""
+
+    spec: WatchSpec
+    token_file: str
+    port: int
+    peers: tuple[Address, ...]
+    """Where heartbeats go by UDP: the other nodes, and the unicast peers."""
+
+
+@final
 class RouterSpec(Struct, frozen=True):
     """The complete configuration of the router role."""
 
@@ -212,3 +224,4 @@ class RouterSpec(Struct, frozen=True):
     needs_connections: bool = False
     needs_orders: bool = False
     """Whether a backup needs its master's connections, and its orders, before it preempts."""
+    watch: WatchConfig | None = None

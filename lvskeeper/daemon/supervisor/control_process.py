@@ -23,6 +23,7 @@ from lvskeeper.daemon.ipc.requests import (
     AccessRules,
     ControlProblem,
     FromControl,
+    MastersChanged,
     NodesChanged,
     OrdersCompared,
     Request,
@@ -171,7 +172,7 @@ class ControlProcess:
                             self._emit(events.UpkeepFailed(reason, hint))
                         case OrdersCompared(at=at):
                             self.orders_at = at
-                        case NodesChanged():
+                        case NodesChanged() | MastersChanged():
                             from lvskeeper.daemon.control.node_changes import event_of
 
                             self._emit(event_of(message))

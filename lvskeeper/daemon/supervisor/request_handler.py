@@ -76,7 +76,7 @@ class _Snapshot(msgspec.Struct, frozen=True):
 
 @final
 class _Node(msgspec.Struct, frozen=True):
-    """A :class:`~lvskeeper.observe.views.nodes.NodeView` with the IPVS process's JSON."""
+    """A :class:`~lvskeeper.observe.views.nodes.NodeView` with the JSON of the roles."""
 
     version: str
     configuration: str
@@ -84,6 +84,7 @@ class _Node(msgspec.Struct, frozen=True):
     applied_age: float | None
     director: msgspec.Raw
     problem: str
+    instances: msgspec.Raw
 
 
 @final
@@ -228,7 +229,10 @@ class RequestHandler:
         return Response(number, body, problems[0] if problems else None)
 
     async def _node(self, number: int) -> Response:
-        body, problem = await self._view(self._role_manager.director, GetNode())
+        manager = self._role_manager
+        (body, problem), (instances, _) = await asyncio.gather(
+            self._view(manager.director, GetNode()), self._view(manager.router, GetNode())
+        )
         running, daemon = self._reloads.running, self._daemon()
         view = _Node(
             daemon.version,
@@ -237,6 +241,7 @@ class RequestHandler:
             daemon.applied_age,
             body,
             problem.message if problem else "",
+            instances,
         )
         return Response(number, msgspec.Raw(msgspec.json.encode(view)))
 

@@ -26,7 +26,7 @@ MAX_MESSAGES: Final = 1000
 """Maximum number of messages that :class:`AddressProbe` reads in search of its answer."""
 SIOCGIFHWADDR: Final = 0x8927
 """``linux/sockios.h``"""
-_ETH_P_ARP: Final = 0x0806
+ETH_P_ARP: Final = 0x0806
 _ARP: Final = Struct("!HHBBH6s4s6s4s")
 _REQUEST, _REPLY = 1, 2
 _SOLICITATION, _ADVERTISEMENT = 135, 136
@@ -51,15 +51,15 @@ def find_holders(
             mac = arp.getsockname()[4]
             if len(mac) != MAC_SIZE:
                 return dict.fromkeys(addresses, frozenset())
-            readers: dict[int, tuple[socket.socket, Reader]] = {arp.fileno(): (arp, _read_arp)}
+            readers: dict[int, tuple[socket.socket, Reader]] = {arp.fileno(): (arp, read_arp)}
             six = [address for address in addresses if len(address) == 16]
             if six:
                 icmp = opened.enter_context(_icmp_socket(device))
                 readers[icmp.fileno()] = icmp, _read_advertisement
                 for address in six:
-                    icmp.sendto(_solicitation(address, mac), (_solicited_node(address), 0))
+                    icmp.sendto(solicitation(address, mac), (solicited_node(address), 0))
             for address in found.keys() - set(six):
-                arp.send(_arp_probe(address, mac))
+                arp.send(arp_request(address, mac))
             own = _own_macs(arp)
             for address, holder in _answers(readers, seconds):
                 if address in found and holder not in own:
@@ -81,17 +81,17 @@ class AddressProbe:
             self._socket = undo.enter_context(_arp_socket(device))
             mac = self._socket.getsockname()[4]
             if len(address) == 4:
-                self._socket.send(_arp_probe(address, mac), socket.MSG_DONTWAIT)
+                self._socket.send(arp_request(address, mac), socket.MSG_DONTWAIT)
             else:
                 self._socket.close()
                 self._socket = undo.enter_context(_icmp_socket(device))
-                group = _solicited_node(address), 0
-                self._socket.sendto(_solicitation(address, mac), socket.MSG_DONTWAIT, group)
+                group = solicited_node(address), 0
+                self._socket.sendto(solicitation(address, mac), socket.MSG_DONTWAIT, group)
             undo.pop_all()
 
     def is_answered(self) -> bool:
         """Return whether a machine has answered by now, without blocking."""
-        read = _read_arp if len(self._address) == 4 else _read_advertisement
+        read = read_arp if len(self._address) == 4 else _read_advertisement
         with contextlib.suppress(OSError):
             for _ in range(MAX_MESSAGES):
                 if self._address in dict(read(self._socket.recv(2048, socket.MSG_DONTWAIT))):
@@ -127,21 +127,22 @@ def _answers(
 
 
 def _arp_socket(device: str) -> socket.socket:
-    made = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETH_P_ARP))
+    made = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ARP))
     try:
-        made.bind((device, _ETH_P_ARP))
+        made.bind((device, ETH_P_ARP))
     except OSError:
         made.close()
         raise
     return made
 
 
-def _arp_probe(address: Address, mac: bytes) -> bytes:
-    head = b"\xff" * 6 + mac + _ETH_P_ARP.to_bytes(2, "big")
-    return head + _ARP.pack(1, 0x0800, 6, 4, _REQUEST, mac, bytes(4), bytes(6), address)
+def arp_request(address: Address, mac: bytes, source: bytes = b"") -> bytes:
+    """Return the frame in which *mac* asks for *address*."""
+    head = b"\xff" * 6 + mac + ETH_P_ARP.to_bytes(2, "big")
+    return head + _ARP.pack(1, 0x0800, 6, 4, _REQUEST, mac, source, bytes(6), address)
 
 
-def _read_arp(frame: bytes) -> Iterator[tuple[Address, bytes]]:
+def read_arp(frame: bytes) -> Iterator[tuple[Address, bytes]]:
     """Yield the sender's address and its MAC address, if the frame is an ARP reply."""
     if len(frame) < 14 + _ARP.size:
         return
@@ -159,12 +160,14 @@ def _icmp_socket(device: str) -> socket.socket:
     return made
 
 
-def _solicited_node(address: Address) -> str:
+def solicited_node(address: Address) -> str:
+    """Return the multicast group in which the holder of *address* receives solicitations."""
     group = bytes.fromhex("ff0200000000000000000001ff") + address[13:]
     return socket.inet_ntop(socket.AF_INET6, group)
 
 
-def _solicitation(address: Address, mac: bytes) -> bytes:
+def solicitation(address: Address, mac: bytes) -> bytes:
+    """Return the ICMPv6 message in which *mac* asks for *address*."""
     return _NEIGHBOUR.pack(_SOLICITATION, 0, 0, 0, address) + _SOURCE_MAC + mac
 
 

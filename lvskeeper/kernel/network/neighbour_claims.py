@@ -80,9 +80,7 @@ class ClaimReceiver:
             return
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, name.encode())
         self._socket.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVHOPLIMIT, 1)
-        blocked = [0xFFFFFFFF] * 8
-        blocked[_ADVERTISEMENT_TYPE // 32] -= 1 << _ADVERTISEMENT_TYPE % 32
-        self._socket.setsockopt(socket.IPPROTO_ICMPV6, _ICMP6_FILTER, _BLOCKED.pack(*blocked))
+        pass_only_advertisements(self._socket)
 
     def fileno(self) -> int:
         """Return the file descriptor."""
@@ -116,6 +114,13 @@ class ClaimReceiver:
     def close(self) -> None:
         """Close the socket; a second call does nothing."""
         self._socket.close()
+
+
+def pass_only_advertisements(icmp: socket.socket) -> None:
+    """Let an ICMPv6 socket receive nothing but neighbour advertisements."""
+    blocked = [0xFFFFFFFF] * 8
+    blocked[_ADVERTISEMENT_TYPE // 32] -= 1 << _ADVERTISEMENT_TYPE % 32
+    icmp.setsockopt(socket.IPPROTO_ICMPV6, _ICMP6_FILTER, _BLOCKED.pack(*blocked))
 
 
 def _program(offset: int, addresses: Collection[Address]) -> Iterator[Instruction]:

@@ -5,6 +5,9 @@ The numbers are from ``linux/neighbour.h``.
 
 import contextlib
 import socket
+import sys
+from collections.abc import Iterable, Iterator
+from itertools import islice
 from struct import Struct
 from typing import Final, NamedTuple, final
 
@@ -29,18 +32,23 @@ from lvskeeper.netlink import (
 )
 from lvskeeper.units import Address
 
+MAX_READ: Final = 500
+"""Entries that one search reads. Before Linux 4.4 it gets the entries of all devices."""
+
 _FAMILIES: Final = {4: socket.AF_INET, 16: socket.AF_INET6}
 _NEW, _GET, _NEW_TABLE, _GET_TABLE = 28, 30, 64, 66
 _TABLE: Final = Struct("=B3x")
 """``struct ndtmsg``: the family."""
 _ENTRY: Final = Struct("=B3xiHBx")
 """``struct ndmsg``: family, device, state, flags."""
-_STATISTICS, _DESTINATION = 7, 1
+_STATISTICS, _DESTINATION, _DEVICE = 7, 1, 8
 _OVERFLOWS: Final = Struct("=80xQ")
 """``table_fulls`` of ``struct ndt_stats``."""
 _UNRESOLVED: Final = 0x01 | 0x20
 """``NUD_INCOMPLETE`` and ``NUD_FAILED``."""
-_PERMANENT: Final = 0x80
+_REACHABLE, _PERMANENT = 0x02, 0x80
+_RESOLVED: Final = _REACHABLE | 0x04 | 0x08 | 0x10 | _PERMANENT
+"""With ``NUD_STALE``, ``NUD_DELAY`` and ``NUD_PROBE``."""
 _USE, _EXTERNAL = 0x01, 0x10
 """``NTF_USE`` and ``NTF_EXT_LEARNED``."""
 _SOLICITED_NODES: Final = bytes.fromhex("ff0200000000000000000001ff")
@@ -75,6 +83,30 @@ def overflows() -> dict[int, int]:
                 if part == _STATISTICS and last - first >= _OVERFLOWS.size:
                     found[size] = _OVERFLOWS.unpack_from(data, first)[0]
     return found
+
+
+def recent_neighbours(device: int, limit: int) -> list[Address]:
+    """Return up to *limit* hosts of each family that the kernel has resolved on *device*."""
+    found: list[tuple[bool, Address]] = []
+    for family in _FAMILIES.values():
+        body = _ENTRY.pack(family, 0, 0, 0) + attribute(_DEVICE, device.to_bytes(4, sys.byteorder))
+        with (
+            contextlib.suppress(OperatorError, NetlinkError, NetlinkLostError),
+            contextlib.closing(NetlinkChannel(open_route_socket)) as channel,
+        ):
+            parts = channel.stream_parts(message(_GET, NLM_F_REQUEST | NLM_F_DUMP, 1, body), 1)
+            found += islice(_resolved(islice(parts, MAX_READ), device), limit)
+    return [address for _, address in sorted(found)]
+
+
+def _resolved(parts: Iterable[Part], device: int) -> Iterator[tuple[bool, Address]]:
+    """Yield whether the entry of each host on *device* is unconfirmed, and its address."""
+    for data, start, end in parts:
+        _, index, state, _ = _ENTRY.unpack_from(data, start + HEADER_SIZE)
+        if index == device and state & _RESOLVED:
+            for kind, first, last in walk(data, start + HEADER_SIZE + _ENTRY.size, end):
+                if kind == _DESTINATION:
+                    yield not state & _REACHABLE, Address(data[first:last])
 
 
 @final

@@ -401,6 +401,7 @@ def catalogue() -> tuple[type[Event], ...]:
     import lvskeeper.observe.events.dry_run
     import lvskeeper.observe.events.fullnat
     import lvskeeper.observe.events.health
+    import lvskeeper.observe.events.links
     import lvskeeper.observe.events.notify
     import lvskeeper.observe.events.operator
     import lvskeeper.observe.events.programs

@@ -32,7 +32,10 @@ ALERTS: Final = (
         "LvskeeperGone",
         # Any target that exported lvskeeper_info in the last day counts, whatever its job's name.
         'absent(lvskeeper_info) or up{job=~".*lvskeeper.*"} == 0 or '
-        "(up == 0 and on (job, instance) max_over_time(lvskeeper_info[1d]))", "1m",
+        "(up == 0 and on (job, instance) max_over_time(lvskeeper_info[1d])) or "
+        # With the textfile collector, the target stays up.
+        "(up and on (job, instance) max_over_time(lvskeeper_info[1d]) "
+        "unless on (job, instance) lvskeeper_info)", "1m",
         "critical", "lvskeeper does not respond to Prometheus.",
         "Check `systemctl status lvskeeper` and `journalctl -u lvskeeper`.",
     ),
@@ -60,8 +63,28 @@ ALERTS: Final = (
     Alert(
         "LvskeeperTwoMasters", "lvskeeper_vrrp_contention_seconds > 5", "0s", "critical",
         "VRRP instance {{ $labels.vrrp_instance }} has two masters: both have its addresses.",
-        "Find both with `lvskeeper explain instance NAME`; adverts probably pass in one direction "
-        "only.",
+        "Find both with `lvskeeper explain instance NAME`; adverts are lost in one direction, or "
+        "in both.",
+    ),
+    Alert(
+        "LvskeeperSplitBrain",
+        # The directors need not know of each other. Link-local addresses repeat in other VRIDs.
+        "count by (job, cluster, vrid, address) (max by (job, cluster, vrid, address, instance) "
+        "(lvskeeper_vrrp_address * on (instance, job, vrrp_instance) group_left (vrid) "
+        "lvskeeper_vrrp_info == 1 and on (instance, job, vrrp_instance) "
+        'lvskeeper_vrrp_state{state="MASTER"} == 1)) > 1', "1m", "critical",
+        "Several directors are MASTER of {{ $labels.address }}.",
+        "Look for a silent link, or a firewall that drops IP protocol 112; `watch_links` helps.",
+    ),
+    Alert(
+        "LvskeeperAdvertsMissing", "lvskeeper_vrrp_adverts_missing == 1", "30s", "warning",
+        "VRRP instance {{ $labels.vrrp_instance }} does not receive the adverts of its master.",
+        "Look for a silent link, or a firewall that drops IP protocol 112.",
+    ),
+    Alert(
+        "LvskeeperSilentLink", "lvskeeper_vrrp_link_silent == 1", "30s", "warning",
+        "No heartbeats pass between the directors on {{ $labels.interface }}.",
+        "Run `lvskeeper status` to see which director gets no answer, and check its switch port.",
     ),
     Alert(
         "LvskeeperInstanceFault", 'lvskeeper_vrrp_state{state="FAULT"} == 1', "30s", "warning",

@@ -89,6 +89,11 @@ def _addresses(facts: Facts) -> Iterable[Sample]:
             yield (instance.name, address, device), float(bool(device))
 
 
+def _silent_links(facts: Facts) -> Iterable[Sample]:
+    for link in facts.snapshot.router.links if facts.snapshot.router else ():
+        yield (link.interface,), float(bool(link.silent_peers))
+
+
 # The label is not "instance", because Prometheus uses that label for the scraped target.
 _I: Final = ("vrrp_instance",)
 
@@ -153,8 +158,19 @@ VRRP_METRICS: Final = (
     ),
     _gauge(
         "contention_seconds",
-        "Seconds for which two masters have advertised at the same time; 0 if only one does.",
+        "Seconds for which the instance has had two masters; 0 if it has one.",
         lambda instance: instance.contention_for or 0.0,
+    ),
+    _gauge(
+        "adverts_missing",
+        "1 if the master is known to send adverts that do not arrive here.",
+        lambda instance: instance.lacks_adverts,
+    ),
+    Metric(
+        "lvskeeper_vrrp_link_silent",
+        "With `watch_links`: 1 if heartbeats pass only on other links.",
+        ("interface",),
+        _silent_links,
     ),
     _gauge(
         "fast_failover",

@@ -164,7 +164,12 @@ def _of_router(router: RouterView) -> Iterator[ProblemLine]:
     for instance in router.instances:
         if instance.faults or instance.impairments or instance.contention:
             lasted = instance.contention_for if instance.contention else instance.for_seconds
-            yield ProblemLine(instance.name, f"is {instance.state}", lasted, why_instance(instance))
+            yield ProblemLine(
+                instance.name,
+                "has two masters" if instance.contention else f"is {instance.state}",
+                lasted,
+                why_instance(instance),
+            )
 
 
 def _suspects(virtual: VirtualView) -> Iterator[ProblemLine]:

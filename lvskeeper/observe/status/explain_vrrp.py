@@ -39,6 +39,8 @@ CURES: Final = {
     FaultKind.GROUP_IMPAIRED: "the other members of the sync group have no impairment",
     FaultKind.DIRECTOR: "the IPVS process responds; the supervisor restarts a stuck process",
     FaultKind.MAINTENANCE: "the maintenance ends",
+    FaultKind.SILENT_LINK: "the link has worked for a while, or no other director has a better one",
+    FaultKind.UNUSABLE_LINK: "the link works, or no other director has a better one",
     FaultKind.MUTE: "the firewall lets IP protocol 112 out; the event vrrp_send_failed has the "
     "cause, and lvskeeper retries every second",
 }
@@ -75,13 +77,14 @@ def explain_instance(instance: InstanceView, router: RouterView, delay: float = 
         *([Reason(instance.moving)] if instance.moving else []),
         *(Reason(f"{track.name}: {track.decision}") for track in instance.tracks if track.decision),
         *_failed_scripts(instance),
+        *map(Reason, instance.link_notes),
         *(
             Reason(
                 f"BFD session {name} is DOWN; that is no failure, because the neighbour ended it"
             )
             for name in instance.ended_sessions
         ),
-        *(Reason(f"{problem.heading} {problem}") for problem in refused),
+        *(Reason(f"PROBLEM: {problem.heading} {problem}") for problem in refused),
     )
     return Explanation(Reason(f"{how}.", because), tuple(changes))
 
@@ -132,7 +135,7 @@ def _master(instance: InstanceView, delay: float) -> Iterable[Reason]:
     yield Reason(f"its priority is {priority_text(instance)}")
     if instance.contention:
         lasted = format_age((instance.contention_for or 0.0) + delay)
-        yield Reason(f"two masters have advertised for {lasted}: {instance.contention}")
+        yield Reason(f"PROBLEM: there have been two masters for {lasted}: {instance.contention}")
     else:
         yield Reason("no other master advertises")
     if instance.addresses:
@@ -191,7 +194,7 @@ def _backup(instance: InstanceView, router: RouterView, delay: float) -> Iterabl
         if (gain := _gain(track)) > 0:
             yield Reason(f"{_describe_failure(track)}, which lowers the priority by {gain}")
     if instance.contention:
-        yield Reason(f"two masters advertise: {instance.contention}")
+        yield Reason(f"PROBLEM: there are two masters: {instance.contention}")
 
 
 def _compare(instance: InstanceView, delay: float) -> str:

@@ -105,6 +105,11 @@ def render_daemon(snapshot: Snapshot, now: float) -> str:
     lines += [f"PROBLEM: {problem.message}" for problem in snapshot.problems]
     lines += [f"PROBLEM: {text}" for text in snapshot.mismatches]
     lines += [f"PROBLEM: {problem.heading} {problem}" for problem in snapshot.refusals]
+    lines += [
+        f"PROBLEM: instance {instance.name} has two masters: {instance.contention}"
+        for instance in (snapshot.router.instances if snapshot.router else ())
+        if instance.contention
+    ]
     lines += [f"PROBLEM: checks {text}" for text in late_checks(snapshot.director)]
     lines += [f"PROBLEM: {text}" for text in cluster_problems(snapshot.cluster)]
     return "\n".join(lines) + "\n"

@@ -10,6 +10,7 @@ from lvskeeper.observe.views.nodes import (
     DifferenceView,
     DirectorHealth,
     NodeAnswer,
+    NodeInstance,
     NodeSummary,
     OrderDifference,
 )
@@ -21,7 +22,7 @@ MAX_ORDERS: Final = 5
 
 
 def render_cluster(cluster: ClusterView, *, wide: bool = False) -> str:
-    """Return the nodes, their virtual servers and their announced addresses."""
+    """Return the nodes, their VRRP instances, virtual servers and announced addresses."""
     rows = [_node_row(node, cluster.own) for node in cluster.nodes]
     head: tuple[str, ...] = (
         "NODE",
@@ -40,6 +41,12 @@ def render_cluster(cluster: ClusterView, *, wide: bool = False) -> str:
     ]
     parts += [f"PROBLEM: {describe(difference)}\n" for difference in cluster.differences]
     parts += [f"{line}\n" for line in order_lines(cluster.order_differences())]
+    parts += [
+        f"PROBLEM: instance {found.instance} has two masters: {found}\n"
+        for found in cluster.two_masters()
+    ]
+    if instances := cluster.instances():
+        parts.append(f"\nVRRP\n{_instance_table(cluster, instances)}")
     names = _in_order(cluster, lambda director: director.virtual_servers)
     if names:
         table = _side_by_side(cluster, "VIRTUAL SERVER", names, _health)
@@ -121,6 +128,23 @@ def _node_row(node: NodeAnswer, own: str) -> Sequence[str]:
         is_up for virtual in director.virtual_servers.values() for is_up in virtual.servers.values()
     ]
     return (*row, f"{sum(up)} of {len(up)}", str(len(director.announced)), view.version)
+
+
+def _instance_table(cluster: ClusterView, instances: Iterable[Mapping[str, NodeInstance]]) -> str:
+    def cell(node: NodeAnswer, instance: NodeInstance | None) -> str:
+        if instance is None:
+            return UNKNOWN if node.view is None or node.view.instances is None else ""
+        faults = f": {in_words(instance.faults, shown=1)}" if instance.faults else ""
+        return f"{instance.state} ({instance.priority}){faults}"
+
+    rows = [
+        [
+            next(iter(by_node.values())).name,
+            *(cell(node, by_node.get(node.name)) for node in cluster.nodes),
+        ]
+        for by_node in instances
+    ]
+    return render_table(["INSTANCE", *(node.name for node in cluster.nodes)], rows)
 
 
 def _in_order(cluster: ClusterView, names: Callable[[DirectorHealth], Iterable[str]]) -> list[str]:

@@ -29,7 +29,7 @@ class ProblemView(Struct, frozen=True):
     of_file: bool = False
     """Whether a file causes the problem, rather than the kernel."""
     keyword: str = ""
-    """The keyword that does not work, although the kernel has refused nothing."""
+    """The keyword or the subject that does not work, although the kernel has refused nothing."""
 
     @property
     def heading(self) -> str:

@@ -1,11 +1,15 @@
 """State of the nodes of a cluster, as each reports it to the others."""
 
-from typing import final
+from collections import Counter
+from typing import Final, final
 
 import msgspec
 
 from lvskeeper.core.access.denials import Denial
 from lvskeeper.observe.views.director import OverrideView
+
+TWO_MASTERS_DELAY: Final = 3.0
+"""Seconds. The nodes do not report at the same moment, so a change of master shows two at first."""
 
 
 @final
@@ -68,6 +72,33 @@ class DirectorHealth(msgspec.Struct, frozen=True):
 
 
 @final
+class NodeInstance(msgspec.Struct, frozen=True):
+    """A VRRP instance on one node."""
+
+    name: str
+    number: int
+    """The same on all nodes, if they have the same VRID and addresses."""
+    state: str
+    priority: int
+    for_seconds: float
+    faults: tuple[str, ...] = ()
+    """With its impairments."""
+
+
+@final
+class TwoMasters(msgspec.Struct, frozen=True):
+    """Nodes that are all master of one instance."""
+
+    instance: str
+    """Its name on the node that has compared them, if that has it."""
+    nodes: tuple[str, ...]
+    for_seconds: float
+
+    def __str__(self) -> str:
+        return f"{' and '.join(self.nodes)} each report that they are master"
+
+
+@final
 class NodeView(msgspec.Struct, frozen=True):
     """``/v1/node``: what a node reports about itself."""
 
@@ -80,6 +111,8 @@ class NodeView(msgspec.Struct, frozen=True):
     director: DirectorHealth | None
     problem: str = ""
     """Why the IPVS process did not respond."""
+    instances: tuple[NodeInstance, ...] | None = None
+    """``None`` if it has no VRRP, its router did not respond, or it runs an older version."""
 
 
 @final
@@ -137,6 +170,7 @@ class ClusterSummary(msgspec.Struct, frozen=True):
     """Name of this node."""
     nodes: tuple[NodeSummary, ...] = ()
     orders: tuple[OrderDifference, ...] = ()
+    two_masters: tuple[TwoMasters, ...] = ()
 
 
 @final
@@ -154,6 +188,31 @@ class ClusterView(msgspec.Struct, frozen=True):
         return {
             node.name: node.view.director for node in self.nodes if node.view and node.view.director
         }
+
+    def instances(self) -> list[dict[str, NodeInstance]]:
+        """Return each VRRP instance by the nodes that have it; this node comes first."""
+        found: dict[tuple[int, int], dict[str, NodeInstance]] = {}
+        for node in sorted(self.nodes, key=lambda node: node.name != self.own):
+            # A node may have the same number in several networks.
+            seen = Counter[int]()
+            for instance in (node.view and node.view.instances) or ():
+                found.setdefault((instance.number, seen[instance.number]), {})[node.name] = instance
+                seen[instance.number] += 1
+        return [*found.values()]
+
+    def two_masters(self) -> tuple[TwoMasters, ...]:
+        """Return the instances that several nodes have been master of for some seconds."""
+        found = []
+        for by_node in self.instances():
+            masters = {
+                node: instance.for_seconds
+                for node, instance in by_node.items()
+                if instance.state == "MASTER" and instance.for_seconds >= TWO_MASTERS_DELAY
+            }
+            if len(masters) > 1:
+                name = next(iter(by_node.values())).name
+                found.append(TwoMasters(name, tuple(sorted(masters)), min(masters.values())))
+        return tuple(found)
 
     def order_differences(self) -> tuple[OrderDifference, ...]:
         """Return where the orders in force differ, among the nodes that report them."""

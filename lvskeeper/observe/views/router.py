@@ -146,6 +146,23 @@ class InstanceView(Struct, frozen=True):
     """Seconds since it left INIT or FAULT; ``None`` in these states."""
     restrained: str = ""
     """Why a backup that would win the election leaves the addresses to a working master."""
+    lacks_adverts: bool = False
+    """Whether its master is known to send adverts that do not arrive."""
+    link_notes: tuple[str, ...] = ()
+    """What ``watch_links`` knows of its links and peers, as sentences."""
+
+
+@final
+class LinkView(Struct, frozen=True):
+    """A link that ``watch_links`` tests."""
+
+    interface: str
+    works: bool
+    """False if it is down, or if neither a peer nor a neighbour answers."""
+    silent_peers: tuple[str, ...]
+    """The directors with which heartbeats pass only on other links."""
+    answer_age: float | None
+    """Seconds since the last answer; ``None`` if there was none since it came up."""
 
 
 @final
@@ -167,7 +184,8 @@ class RouterView(Struct, frozen=True):
     groups: tuple[GroupView, ...] = ()
     director_silent: bool = False
     refusals: tuple[ProblemView, ...] = ()
-    """The router's changes that the kernel refuses."""
+    """The router's changes that the kernel refuses, and what is silent."""
+    links: tuple[LinkView, ...] = ()
 
 
 @final

@@ -7,6 +7,7 @@ stable as long as the version in the path is the same.
 from typing import Final, final
 
 import msgspec
+from msgspec.structs import replace
 
 from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
 from lvskeeper.observe.views.nodes import ClusterSummary
@@ -221,6 +222,22 @@ class Snapshot(msgspec.Struct, frozen=True):
         """What the IPVS process and the router failed to set up, except in the IPVS table."""
         director = self.director.refusals if self.director else ()
         return director + (self.router.refusals if self.router else ())
+
+    def with_cluster(self, cluster: ClusterSummary | None) -> "Snapshot":
+        """Return it with *cluster*, which may know of a second master that sends no adverts."""
+        router = self.router
+        if router is not None and cluster is not None and cluster.two_masters:
+            known = {found.instance: found for found in cluster.two_masters}
+            instances = (
+                replace(instance, contention=str(found), contention_for=found.for_seconds)
+                if (found := known.get(instance.name))
+                and not instance.contention
+                and (instance.held or cluster.own not in found.nodes)
+                else instance
+                for instance in router.instances
+            )
+            router = replace(router, instances=tuple(instances))
+        return replace(self, router=router, cluster=cluster)
 
     def problem_of(self, role: str) -> Problem | None:
         """Return why *role* did not respond; ``None`` if it did or has nothing to do."""

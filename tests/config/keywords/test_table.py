@@ -176,6 +176,7 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         ("key", "/etc/c.key", "/etc/c.key"),
         ("ca", "/etc/a.pem", "/etc/a.pem"),
         ("share_orders", "", True),
+        ("watch_links", "", True),
     ],
     "virtual_server": [
         ("snmp_name", "web", "web"),
@@ -398,7 +399,7 @@ def test_values(block: str, name: str, good: str, value: object) -> None:
     found = loaded(block, f"{name} {good}")
     if name == "laddr_group_name":  # the group does not exist, and that is all
         assert [one.code for one in found.errors] == [Code.POOL_UNKNOWN]
-    elif name == "share_orders":  # there is no node to share them with
+    elif name in {"share_orders", "watch_links"}:  # there is no other node
         assert [one.code for one in found.errors] == [Code.CLUSTER]
     elif name.endswith("addr_group_name"):
         assert [one.code for one in found.errors] == [Code.ADDRESS_LIST]

@@ -104,6 +104,39 @@ def test_a_dead_director_is_found_whatever_its_job_is_called(tmp_path: Path) -> 
     check_rules(tmp_path, series, *checked)
 
 
+def firing(name: str, label: str, *values: str) -> dict:
+    """Return the test that the alert *name* fires after three minutes for *values* of *label*."""
+    return {
+        "expr": f'count by ({label}) (ALERTS{{alertname="{name}", alertstate="firing"}})',
+        "eval_time": "3m",
+        "exp_samples": [{"labels": f'{{{label}="{value}"}}', "value": 1} for value in values],
+    }
+
+
+def test_a_dead_director_is_found_behind_the_textfile_collector(tmp_path: Path) -> None:
+    series = [
+        {"series": f'{name}{{job="node", instance="{host}"}}', "values": values}
+        for name, host, values in (
+            ("up", "a", "1x15"), ("lvskeeper_info", "a", "1x15"),
+            ("up", "b", "1x15"), ("lvskeeper_info", "b", "1x4 stale"),
+            ("up", "web", "1x15"),
+        )
+    ]  # fmt: skip
+    check_rules(tmp_path, series, firing("LvskeeperGone", "instance", "b"), kind="promql_expr_test")
+
+
+def test_two_masters_are_found_although_neither_knows_of_the_other(tmp_path: Path) -> None:
+    series = []
+    for job, second_is_master in (("split", True), ("healthy", False)):
+        for director, master in (("a", True), ("b", second_is_master)):
+            where = f'job="{job}", instance="{director}", vrrp_instance="ipv4"'
+            address = f'lvskeeper_vrrp_address{{{where}, address="192.0.2.10", device="eth0"}}'
+            series += instance(job, director, "ipv4", master=master)
+            series.append({"series": address, "values": f"{master:d}x15"})
+    checked = firing("LvskeeperSplitBrain", "job", "split")
+    check_rules(tmp_path, series, checked, kind="promql_expr_test")
+
+
 def test_silence_is_an_alert_if_it_lasts(tmp_path: Path) -> None:
     name = "tcp 198.51.100.1:80"
     labels = {"virtual_server": name}
@@ -140,6 +173,8 @@ CAUSES = {
         'vrrp_info{vrid="51", family="ipv4"': (ON, ON), 'vrrp_state{state="MASTER"': (ON, OFF),
     }),
     "TwoMasters": (INSTANCE, {"vrrp_contention_seconds": ("1x80", "0+15x80")}),
+    "AdvertsMissing": (INSTANCE, {"vrrp_adverts_missing": (OFF, ON)}),
+    "SilentLink": ('interface="eth0"', {"vrrp_link_silent": (OFF, ON)}),
     "InstanceFault": (INSTANCE, {'vrrp_state{state="FAULT"': (OFF, ON)}),
     "InstanceImpaired": (INSTANCE, {"vrrp_impairments": (OFF, ON)}),
     "Flapping": (INSTANCE, {"vrrp_became_master_total": ("0x60 1x20", RISING)}),
@@ -171,7 +206,10 @@ CAUSES = {
 """For each alert: labels, and the values of its series on a healthy and on a sick director."""
 
 
-@pytest.mark.parametrize("alert", ALERTS, ids=lambda alert: alert.name)
+ON_ONE_DIRECTOR = [alert for alert in ALERTS if alert.name != "LvskeeperSplitBrain"]
+
+
+@pytest.mark.parametrize("alert", ON_ONE_DIRECTOR, ids=lambda alert: alert.name)
 def test_each_alert_fires_for_the_sick_director_only(alert: Alert, tmp_path: Path) -> None:
     labels, causes = CAUSES[alert.name.removeprefix("Lvskeeper")]
     series = []

@@ -117,6 +117,9 @@ def _apply_faults(r: InstanceState, before: _Standing, now: float) -> None:
     if r.priority != before.priority:
         r.out.append(fx.PriorityChanged(r.key, r.state, before.priority, r.priority_sum))
     _shift(r, r.master_down - before.master_down, now)
+    if before.impairments and not impairments and r.cause is Cause.PRIORITY_ZERO:
+        # The master has resigned, and this backup no longer has to let a healthy one go first
+        _shift(r, min(0.0, now + r.resignation_skew - r.deadline), now)
     if r.state is State.INIT:
         _leave_init(r, now)
         return

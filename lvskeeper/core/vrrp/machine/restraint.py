@@ -18,6 +18,8 @@ PROBE_TIMEOUT: Final = 0.1
 """Seconds for the answer to one probe."""
 PROBE_INTERVAL: Final = 1.0
 """Seconds from an answer to the next probe."""
+FIRST_ADVERT: Final = 1.25
+"""Advert intervals within which a starting backup receives an advert of a master."""
 MAX_DECISION_DELAY: Final = 1.0
 """Seconds. A decision that is later than planned by this much starts a new take-over."""
 
@@ -70,11 +72,16 @@ class Restraint:
         """Return why it waits; empty if it does not."""
         return self._wait.reason if now < self._wait.until + MAX_DECISION_DELAY else ""
 
-    def decide(self, master: Master, obstacles: Obstacles, now: float) -> Wait | None:
-        """Return how long a take-over that is due must wait; ``None`` lets it proceed."""
+    def decide(
+        self, master: Master, obstacles: Obstacles, now: float, for_links: Wait | None = None
+    ) -> Wait | None:
+        """Return how long a take-over that is due must wait; ``None`` lets it proceed.
+
+        *for_links* is the decision of ``watch_links``, which comes first.
+        """
         if now >= self._wait.until + MAX_DECISION_DELAY:
             self._wait, self._lacking_since, self._probes = Wait(-inf), inf, 0
-        wait = self._choose(master, obstacles, now)
+        wait = for_links or self._choose(master, obstacles, now)
         self._wait = wait or Wait(-inf)
         return wait
 

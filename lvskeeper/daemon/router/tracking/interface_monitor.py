@@ -67,9 +67,9 @@ class InterfaceMonitor:
         self._driver = driver
         self._loop = asyncio.get_running_loop()
         self._client = RouteClient()
-        self._links: Final = LinkTable()
-        self.vips: Final = VipManager(driver, self._client, self._links, run_dir)
-        self._vmacs = VmacManager(self._client, self._links, driver.emit)
+        self.links: Final = LinkTable()
+        self.vips: Final = VipManager(driver, self._client, self.links, run_dir)
+        self._vmacs = VmacManager(self._client, self.links, driver.emit)
         self._saved = SavedInstances(run_dir)
         self._checksums: dict[InstanceKey, ChecksumKind] = {}
         """The kinds of checksum that peers use, as last saved."""
@@ -103,7 +103,7 @@ class InterfaceMonitor:
         # Read the links before watching them. Otherwise an interface that is up at the start would
         # seem to have just come up, and its first failure would count as a flap.
         self._fill()
-        self._links.watch(_interfaces(spec), dict(spec.link_delays))
+        self.links.watch(_interfaces(spec), dict(spec.link_delays))
         if self._vmacs.prepare(spec, left=self.vips.left_devices if first else ()):
             self._fill()
         self._spec = spec
@@ -153,7 +153,7 @@ class InterfaceMonitor:
         if not self.left_behind:
             return
         try:
-            self._links.fill(self._client.links(), self._client.addresses(), self._loop.time())
+            self.links.fill(self._client.links(), self._client.addresses(), self._loop.time())
             self._resign()
             self.vips.sweep()
         except OperatorError as error:
@@ -166,13 +166,13 @@ class InterfaceMonitor:
         resign(
             self.resolve(config)
             for config in configs
-            if any(self._links.stands(*held.name) for held in config.addresses)
+            if any(self.links.stands(*held.name) for held in config.addresses)
         )
 
     def sweep(self) -> None:
         """Remove what an earlier router left, if there is no configuration."""
         try:
-            self._links.fill(self._client.links(), self._client.addresses(), self._loop.time())
+            self.links.fill(self._client.links(), self._client.addresses(), self._loop.time())
             self._vmacs.sweep(self.vips.left_devices)
             self.vips.sweep()
         except OperatorError as error:
@@ -197,7 +197,7 @@ class InterfaceMonitor:
         """Read everything from dumps, and drop older notifications."""
         while self._monitor is not None and self._monitor.drain():
             pass
-        self._links.fill(self._client.links(), self._client.addresses(), self._loop.time())
+        self.links.fill(self._client.links(), self._client.addresses(), self._loop.time())
 
     def resolve(self, config: InstanceConfig) -> InstanceConfig:
         """Return *config* with its present source address, or without one."""
@@ -210,7 +210,7 @@ class InterfaceMonitor:
     def statuses(self) -> Iterator[tuple[TrackId, Status]]:
         """Yield the statuses of the tracked interfaces."""
         for name in _tracked(self._spec):
-            yield TrackId(TrackKind.INTERFACE, name), self._links.status(name)
+            yield TrackId(TrackKind.INTERFACE, name), self.links.status(name)
 
     # -- notifications of the kernel
 
@@ -227,7 +227,7 @@ class InterfaceMonitor:
             for item in news:
                 touched = self._take(item, lost, now) or touched
                 if isinstance(item, AddressNews) and item.present.address in self._virtual:
-                    device = self._links.name(item.present.index)
+                    device = self.links.name(item.present.index)
                     added[item.present.address, item.present.prefix, device] = item.port
             self._repair()
             if self._may_return(news):
@@ -269,8 +269,8 @@ class InterfaceMonitor:
                 self._take_link(link, now, gone=gone)
                 return self.vips.has_routes
             case AddressNews(present, gone, port):
-                device = self._links.name(present.index)
-                self._links.on_address(present, gone=gone)
+                device = self.links.name(present.index)
+                self.links.on_address(present, gone=gone)
                 if present.address not in self._virtual:
                     self.vips.try_soon()
                 if gone:
@@ -290,8 +290,8 @@ class InterfaceMonitor:
 
     def _take_link(self, link: Link, now: float, *, gone: bool) -> None:
         self.vips.try_soon()
-        before = self._links.name(link.index)
-        self._links.on_link(link, now, gone=gone)
+        before = self.links.name(link.index)
+        self.links.on_link(link, now, gone=gone)
         if gone:
             self._driver.garp_sender.forget(link.name)
         elif before not in {"", link.name}:
@@ -330,7 +330,7 @@ class InterfaceMonitor:
 
     def survey(self, now: float) -> None:
         """Update the faults and source addresses of all instances."""
-        self._links.on_timer(now)
+        self.links.on_timer(now)
         back = self._report_links(now)
         self._driver.advert_sockets.repair()
         occasions = ((back, Occasion.LINK), (self._with_new_mac() - back, Occasion.MAC))
@@ -348,7 +348,7 @@ class InterfaceMonitor:
         if self._hold_timer is not None:
             self._hold_timer.cancel()
             self._hold_timer = None
-        due = self._links.deadline()
+        due = self.links.deadline()
         if due < inf:
             self._hold_timer = self._loop.call_at(due, self._on_hold_over)
 
@@ -364,8 +364,8 @@ class InterfaceMonitor:
         """Report changes of interfaces; return the interfaces that came back."""
         back: set[str] = set()
         for name in _interfaces(self._spec):
-            view = self._links.view(name)
-            link = self._links.link(name)
+            view = self.links.view(name)
+            link = self.links.link(name)
             word = view.word
             if word == "down" and link is not None and link.running:
                 word = "held down"
@@ -380,7 +380,7 @@ class InterfaceMonitor:
 
     def _with_new_mac(self) -> set[str]:
         """Return the interfaces whose MAC address has changed since the last call."""
-        links = filter(None, map(self._links.link, self._words))
+        links = filter(None, map(self.links.link, self._words))
         before, self._macs = self._macs, {link.name: link.mac for link in links}
         return {name for name, mac in self._macs.items() if before.get(name, mac) != mac}
 
@@ -410,7 +410,7 @@ class InterfaceMonitor:
         if config.no_peer_fault:
             faults.add(Fault(FaultKind.NO_PEER))
         if base:
-            view = self._links.view(base)
+            view = self.links.view(base)
             if not view.present:
                 faults.add(Fault(FaultKind.INTERFACE_MISSING, base))
             elif not view.well and config.track_primary:
@@ -426,12 +426,12 @@ class InterfaceMonitor:
 
     def _has(self, device: str) -> bool:
         """Return whether *device* exists; a virtual one must also belong to its instance."""
-        return self._links.view(device).present and device not in self._vmacs.failed
+        return self.links.view(device).present and device not in self._vmacs.failed
 
     def _faults_beside(self, config: InstanceConfig) -> Iterator[Fault]:
         """Yield the faults of other interfaces that have addresses or routes of an instance."""
         for device, link in config.other_links.items():
-            view = self._links.view(link)
+            view = self.links.view(link)
             if not view.present or not self._has(device):
                 yield Fault(FaultKind.INTERFACE_MISSING, device)
             elif not view.well:
@@ -440,26 +440,26 @@ class InterfaceMonitor:
             held.device for held in config.addresses if held.watched and len(held.address) == 16
         }
         for device in ipv6_devices:
-            if self._links.view(device).present and not has_ipv6(device):
+            if self.links.view(device).present and not has_ipv6(device):
                 yield Fault(FaultKind.NO_IPV6, device)
 
     def _source(self, config: InstanceConfig) -> Address:
         """Return the present source address of an instance's adverts, or none."""
         named = self._named_sources.get(config.spec.key, NO_ADDRESS)
         if named != NO_ADDRESS:
-            return named if self._links.has(named) else NO_ADDRESS
+            return named if self.links.has(named) else NO_ADDRESS
         key, vmac = config.spec.key, config.vmac
         device = key.interface
-        own = advert_source(vmac, key.family, key.interface, self._links)
+        own = advert_source(vmac, key.family, key.interface, self.links)
         if vmac and own != NO_ADDRESS:
             return own if has_ipv6(vmac.name) else NO_ADDRESS
         if vmac and not vmac.xmit_base and vmac.kind is VmacKind.IPVLAN:
             device = vmac.name
-        found = self._links.source(device, key.family, self._virtual)
+        found = self.links.source(device, key.family, self._virtual)
         if found == NO_ADDRESS and config.spec.owner:
             # The machine may have no other address than the virtual ones that it owns.
             others = self._virtual - {held.address for held in config.addresses}
-            found = self._links.source(device, key.family, others)
+            found = self.links.source(device, key.family, others)
         return found
 
     def source_device(self, key: InstanceKey) -> str:
@@ -468,18 +468,18 @@ class InterfaceMonitor:
             self._driver.runtimes[key].config.vmac,
             self._driver.core.instances[key].source,
         )
-        if vmac is None or vmac.xmit_base or self._links.has(source, key.interface):
+        if vmac is None or vmac.xmit_base or self.links.has(source, key.interface):
             return key.interface
         return vmac.name if key.family == 6 or vmac.address != NO_ADDRESS else key.interface
 
     def vrf_of(self, device: str) -> int:
         """Return the index of the VRF of *device*; 0 for none."""
-        link = self._links.link(device)
+        link = self.links.link(device)
         return link.vrf if link else 0
 
     def is_local(self, mac: bytes) -> bool:
         """Return whether only this machine has *mac*: directors share virtual MAC addresses."""
-        return mac[:4] != VIRTUAL_MAC and self._links.has_mac(mac)
+        return mac[:4] != VIRTUAL_MAC and self.links.has_mac(mac)
 
     # -- upkeep and stop
 

@@ -1,0 +1,90 @@
+"""The message that directors send each other over every link.
+
+On the wire it is ``lvs1``, then the first 16 bytes of an HMAC-SHA256 over the rest, then the fields
+as a MessagePack array. Later versions may append fields. The clocks need not agree: a time is
+either an age, or returns to the director whose clock it came from.
+"""
+
+import hmac
+from typing import Final, NamedTuple, final
+
+import msgspec
+from msgspec import Struct
+
+MAGIC: Final = b"lvs1"
+SIGNATURE_SIZE: Final = 16
+MAX_REPORTED: Final = 100
+"""Instances in the reports of one heartbeat; a report itself counts as :data:`REPORT_SIZE`."""
+REPORT_SIZE: Final = 4
+MAX_ADVERTS: Final = 16
+"""Adverts in one heartbeat. With these limits it fits into the smallest MTU of IPv6."""
+
+
+@final
+class Report(NamedTuple):
+    """The state of instances that need the same links, and are in the same condition."""
+
+    instances: tuple[int, ...]
+    """The :attr:`~.InstanceSpec.number` of each."""
+    master: bool
+    able: bool
+    """Whether they could take over, if their links work."""
+    impaired: bool
+    """Whether they are impaired for another reason than a link."""
+    failed: int
+    """How many of the links have failed their test."""
+    age: float
+    """Seconds since all other links were last known to work."""
+
+
+@final
+class CopiedAdvert(NamedTuple):
+    """An advert that the sender has just sent in the usual way, too."""
+
+    instance: int
+    priority: int
+    interval: float
+    source: bytes
+
+
+@final
+class Heartbeat(Struct, frozen=True, array_like=True):
+    """One message. Its copies on several links differ in *echoes* and *neighbours*."""
+
+    node: int
+    session: int
+    """A random number that changes when the sender restarts."""
+    serial: int
+    sent: float
+    """The sender's clock."""
+    interval: float
+    echoes: dict[int, float] = {}
+    """By session, the *sent* of the last heartbeat that the sender has received on this link."""
+    neighbours: tuple[bytes, ...] = ()
+    """Addresses on this link. A backup sees no traffic, so it knows few itself."""
+    reports: tuple[Report, ...] = ()
+    adverts: tuple[CopiedAdvert, ...] = ()
+
+
+_DECODER: Final = msgspec.msgpack.Decoder(Heartbeat)
+
+
+def encode(heartbeat: Heartbeat, token: bytes) -> bytes:
+    """Return *heartbeat*, signed with *token*."""
+    body = msgspec.msgpack.encode(heartbeat)
+    return MAGIC + _signature(body, token) + body
+
+
+def decode(data: bytes, token: bytes) -> Heartbeat | None:
+    """Return the heartbeat in *data*; ``None`` unless it is signed with *token*."""
+    start = len(MAGIC) + SIGNATURE_SIZE
+    if not hmac.compare_digest(data[:start], MAGIC + _signature(data[start:], token)):
+        return None
+    try:
+        return _DECODER.decode(data[start:])
+    except msgspec.DecodeError:
+        return None
+
+
+def _signature(body: bytes, token: bytes) -> bytes:
+    return hmac.digest(token, MAGIC + body, "sha256")[:SIGNATURE_SIZE]

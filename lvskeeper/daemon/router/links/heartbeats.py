@@ -1,0 +1,169 @@
+"""``watch_links``: the shell around :class:`~lvskeeper.core.vrrp.links.watch.LinkWatch`.
+
+It runs in the router process, so the heartbeats stop when the adverts do.
+"""
+
+import asyncio
+import contextlib
+import secrets
+from collections.abc import Iterable
+from typing import Final, assert_never, final
+
+from lvskeeper.core.vrrp.links import heartbeat as wire
+from lvskeeper.core.vrrp.links.watch import Apply, Deliver, Effect, LinkWatch, Probe, Send
+from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.machine.instance import Instance
+from lvskeeper.core.vrrp.machine.restraint import Wait
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.daemon.router.driver import VrrpDriver
+from lvskeeper.daemon.router.links.transport import Transport
+from lvskeeper.daemon.router.tracking.link_table import LinkTable
+from lvskeeper.daemon.runtime.cluster_token import read_token
+from lvskeeper.daemon.specs.router import RouterSpec, WatchConfig
+from lvskeeper.errors import OperatorError
+from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.units import Address
+
+KEYWORD: Final = "watch_links"
+
+
+@final
+class Heartbeats:
+    """Sends heartbeats and probes, and gives the instances what follows from them."""
+
+    def __init__(self, driver: VrrpDriver, links: LinkTable) -> None:
+        self._driver: Final = driver
+        self._loop: Final = asyncio.get_running_loop()
+        self._transport: Final = Transport(links, self._on_message)
+        self._config: WatchConfig | None = None
+        self.watch: LinkWatch | None = None
+        self.problem: ProblemView | None = None
+        """Why heartbeats cannot be sent or received."""
+        self.unsigned = 0
+        """Heartbeats that were not signed with the token."""
+        self._token = b""
+        self._timer: asyncio.TimerHandle | None = None
+        self._sent: list[tuple[InstanceKey, int, Address]] = []
+
+    def configure(self, spec: RouterSpec) -> None:
+        """Follow *spec*; the driver must have its instances."""
+        config = self._config = spec.watch
+        if config is None:
+            faults = self.watch.faults if self.watch else {}
+            self._close()
+            self._apply(Apply(key, ev.Healed(fault)) for key, fault in faults.items())
+            return
+        instances = [instance.spec for instance in spec.instances]
+        if self.watch is None:
+            self.watch = LinkWatch(config.spec, instances, secrets.randbits(63))
+        else:
+            self.watch.configure(config.spec, instances)
+        self._driver.heartbeats = self
+        self._transport.configure(spec, config)
+        self._open()
+        self.watch.follow(self._transport.link_states(), self._loop.time())
+        self._learn_neighbours()
+        self._beat()
+
+    def upkeep(self) -> None:
+        """Retry what has failed, and follow the token, the routes and the neighbours."""
+        self._open()
+        self._learn_neighbours()
+
+    def _open(self) -> None:
+        if self._config is None:
+            return
+        try:
+            self._token = read_token(self._config.token_file)
+            self._transport.open()
+        except OperatorError as error:
+            self.problem = ProblemView(error.message, error.hint, keyword=KEYWORD)
+        else:
+            self.problem = None
+
+    def _learn_neighbours(self) -> None:
+        if self.watch is not None:
+            with contextlib.suppress(OperatorError):  # the known ones stay
+                for name, found in self._transport.survey():
+                    if (link := self.watch.links.get(name)) is not None:
+                        link.on_neighbours(found)
+
+    def leave(self) -> None:
+        """Let the peers know that the instances have stopped, and close."""
+        self._send_copies()
+        if self.watch is not None:
+            self._apply(self.watch.leave(self._loop.time()))
+        self._close()
+
+    def _close(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._transport.close()
+        self.watch = self.problem = self._driver.heartbeats = None
+
+    # -- calls of the driver
+
+    def on_sent(self, key: InstanceKey, priority: int, source: Address) -> None:
+        """Send a copy of an advert, together with the others of this turn."""
+        if not self._sent:
+            self._loop.call_soon(self._send_copies)
+        self._sent.append((key, priority, source))
+
+    def on_advert(self, key: InstanceKey, source: Address, priority: int, now: float) -> None:
+        """Note an advert that has arrived in the usual way."""
+        if self.watch is not None:
+            self.watch.on_advert(key, source, priority, now)
+
+    def postpone(self, instance: Instance, now: float) -> Wait | None:
+        """Return how long the take-over of *instance* must wait for its links."""
+        known = self.watch is not None and instance.key in self.watch.units
+        return self.watch.postpone(instance, now) if self.watch and known else None
+
+    # -- timer and packets
+
+    def _beat(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        if (watch := self.watch) is None:
+            return
+        self._timer = self._loop.call_later(watch.spec.timing.interval, self._beat)
+        self._transport.read()
+        now = self._loop.time()
+        for device, neighbour in self._transport.answers():
+            watch.on_answer(device, neighbour, now)
+        self._apply(watch.on_timer(self._driver.core, self._transport.link_states(), now))
+
+    def _send_copies(self) -> None:
+        sent, self._sent = self._sent, []
+        if self.watch is not None and sent:
+            self._apply(self.watch.on_sent(sent, self._loop.time()))
+
+    def _on_message(self, data: bytes, link: str) -> None:
+        if (heartbeat := wire.decode(data, self._token) if self._token else None) is None:
+            self.unsigned += data.startswith(wire.MAGIC)
+        elif heartbeat.adverts:
+            # Their originals may wait in a socket that this turn of the loop has not read yet.
+            self._loop.call_soon(self._on_heartbeat, heartbeat, link)
+        else:
+            self._on_heartbeat(heartbeat, link)
+
+    def _on_heartbeat(self, heartbeat: wire.Heartbeat, link: str) -> None:
+        if self.watch is not None:
+            self._apply(self.watch.on_heartbeat(link, heartbeat, self._loop.time()))
+
+    def _apply(self, effects: Iterable[Effect]) -> None:
+        for effect in effects:
+            match effect:
+                case Send(link, heartbeat):
+                    if self._token:
+                        self._transport.send(wire.encode(heartbeat, self._token), link)
+                case Probe(link, neighbours):
+                    self._transport.probe(link, neighbours)
+                case Apply(key, event):
+                    if key in self._driver.core.instances:
+                        with self._driver.turn() as now:
+                            self._driver.event(key, event, now)
+                case Deliver(key, advert, source):
+                    self._driver.on_copy(key, advert, source)
+                case _:
+                    assert_never(effect)

@@ -1,0 +1,187 @@
+"""Reports links and adverts that are silent: as problems, as events, and for ``explain``."""
+
+from collections.abc import Iterator
+from math import inf
+from typing import TYPE_CHECKING, Final, NamedTuple, final
+
+from lvskeeper.core.vrrp.states import State
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.daemon.router.driver import VrrpDriver
+from lvskeeper.observe.events import links as events
+from lvskeeper.observe.events.catalogue import UpkeepFailed
+from lvskeeper.observe.events.event import Event
+from lvskeeper.observe.status.text_table import in_words
+from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.views.router import LinkView
+from lvskeeper.units import format_address, format_duration
+
+if TYPE_CHECKING:
+    from lvskeeper.core.vrrp.links.link import Link
+    from lvskeeper.core.vrrp.links.peers import Peer
+    from lvskeeper.core.vrrp.links.watch import LinkWatch
+    from lvskeeper.daemon.router.links.heartbeats import Heartbeats
+
+REPORT_DELAY: Final = 2.0
+"""Seconds for which heartbeats must pass on another link only; the tests have ended by then."""
+
+_CHECK_PORTS: Final = "check the switch ports, VLANs and bridges of both directors"
+_CHECK_FILTERS: Final = "look for a silent link, and for a firewall that drops IP protocol 112"
+
+
+class _Finding(NamedTuple):
+    problem: ProblemView
+    began: Event
+    ended: Event | None = None
+
+
+@final
+class Silence:
+    """Finds what is silent; without ``watch_links``, only in sync groups."""
+
+    def __init__(self, driver: VrrpDriver) -> None:
+        self._driver: Final = driver
+        self.heartbeats: Heartbeats | None = None
+        self._findings: dict[object, _Finding] = {}
+        self._waiting: set[InstanceKey] = set()
+        """The members of sync groups that lacked adverts at the last update."""
+
+    @property
+    def _watch(self) -> "LinkWatch | None":
+        return self.heartbeats.watch if self.heartbeats else None
+
+    @property
+    def problems(self) -> Iterator[ProblemView]:
+        """The problems of the last update."""
+        return (finding.problem for finding in self._findings.values())
+
+    def lacks_adverts(self, key: InstanceKey) -> bool:
+        """Return whether the adverts of the master do not reach the instance *key*."""
+        return key in self._findings
+
+    def update(self, now: float) -> None:
+        """Report what has begun or ended."""
+        found: dict[object, _Finding] = {**dict(self._in_groups())}
+        if self.heartbeats is not None and (problem := self.heartbeats.problem) is not None:
+            found[problem.text] = _Finding(problem, UpkeepFailed(problem.text, problem.hint))
+        if (watch := self._watch) is not None:
+            found.update(self._of_links(watch, now))
+            found.update(self._of_copies(watch, now))
+        before, self._findings = self._findings, found
+        for key, finding in before.items():
+            if key not in found and finding.ended is not None:
+                self._driver.emit(finding.ended)
+        for key, finding in found.items():
+            if key not in before or before[key].began != finding.began:
+                self._driver.emit(finding.began)
+
+    def _in_groups(self) -> Iterator[tuple[InstanceKey, _Finding]]:
+        """Yield the members that receive no adverts while another member does."""
+        before, self._waiting, runtimes = self._waiting, set(), self._driver.runtimes
+        for group in self._driver.core.groups.values():
+            if group.state is not State.BACKUP:
+                continue
+            last = {member: runtimes[member.key].last_advert_at for member in group.members}
+            served = max(last, key=last.__getitem__)
+            for member, received in last.items():
+                if member.waits_for_group and last[served] - received > member.master_down:
+                    self._waiting.add(member.key)
+                    if member.key in before:
+                        source = format_address(runtimes[served.key].history.last_sender)
+                        why = f"{served.spec.name} in its sync group gets adverts from {source}"
+                        yield member.key, self._missing_adverts(member.key, why)
+
+    def _of_copies(self, watch: "LinkWatch", now: float) -> Iterator[tuple[object, _Finding]]:
+        for key, instance in self._driver.core.instances.items():
+            node = watch.copies.only_copies(key, instance.master_interval, now)
+            if node is not None and (name := watch.spec.names.get(node)):
+                yield key, self._missing_adverts(key, f"the heartbeats of {name} bring copies")
+
+    def _missing_adverts(self, key: InstanceKey, why: str) -> _Finding:
+        name, where = self._driver.runtimes[key].name, key.interface or "any interface"
+        text = f"instance {name} receives no adverts on {where}, although {why}"
+        return _Finding(
+            ProblemView(text, _CHECK_FILTERS, name, keyword="adverts"),
+            events.VrrpAdvertsMissing(name, where, why),
+            events.VrrpAdvertsBack(name, where),
+        )
+
+    def _of_links(self, watch: "LinkWatch", now: float) -> Iterator[tuple[object, _Finding]]:
+        for link in watch.links.values():
+            for peer in _silent_peers(watch, link, now):
+                name, result = watch.spec.names[peer.node], _result(watch, link, peer, now)
+                # Some networks never carry heartbeats, such as the second one in a cloud.
+                if link.name in peer.echoes or link.failed:
+                    text = f"no heartbeats pass to and from {name} on {link.name}: {result}"
+                    yield (link.name, name), _Finding(
+                        ProblemView(text, _CHECK_PORTS, keyword="silent link"),
+                        events.VrrpLinkSilent(link.name, name, result),
+                        events.VrrpLinkBack(link.name, name),
+                    )  # fmt: skip
+
+    def links(self, now: float) -> tuple[LinkView, ...]:
+        """Return the state of each watched link."""
+        if (watch := self._watch) is None:
+            return ()
+        names = watch.spec.names
+        return tuple(
+            LinkView(
+                link.name,
+                not link.failed,
+                tuple(name for name in names.values() if (link.name, name) in self._findings),
+                None if link.answered == -inf else now - link.answered,
+            )
+            for link in watch.links.values()
+        )
+
+    def notes(self, key: InstanceKey, now: float) -> Iterator[str]:
+        """Yield what ``watch_links`` knows about the instance *key*."""
+        if (watch := self._watch) is None or (unit := watch.units.get(key)) is None:
+            return
+        peers = {peer.node: peer for peer in watch.peers.alive(now)}
+        for node, name in watch.spec.names.items():
+            if (peer := peers.get(node)) is None:
+                yield self._no_heartbeats(name)
+            elif peer.report(watch.numbers[key], now) is None:
+                yield f"{name} has no instance with this VRID and these addresses"
+            else:
+                links = watch.links_of(unit.links)
+                silent = [link for link in links if peer in _silent_peers(watch, link, now)]
+                if working := [link.name for link in links if link.up and link not in silent]:
+                    yield f"heartbeats pass to and from {name} on {in_words(working)}"
+                for link in silent:
+                    result = _result(watch, link, peer, now)
+                    yield f"no heartbeats pass to and from {name} on {link.name}: {result}"
+        comparison = watch.comparisons[unit]
+        if comparison.fault and not any(link.failed for link in watch.links_of(unit.links)):
+            left = format_duration(round(max(0.0, comparison.returns_at - now)))
+            yield f"its links work again; it stays impaired for {left}, in case one flaps"
+
+    def _no_heartbeats(self, name: str) -> str:
+        cause = "it is down, runs keepalived or an older lvskeeper, or lacks the keyword"
+        if self.heartbeats is not None and self.heartbeats.unsigned:
+            cause += "; heartbeats with another token have arrived"
+        return f"no heartbeat comes from {name}, so VRRP alone decides: {cause}"
+
+
+def _silent_peers(watch: "LinkWatch", link: "Link", now: float) -> list["Peer"]:
+    """Return the peers that echo heartbeats on another link, and not on *link*."""
+    return [
+        peer
+        for peer in watch.peers.alive(now)
+        if link.up
+        and peer.node in watch.spec.names
+        and peer.echoed - max(peer.echoes.get(link.name, -inf), peer.since, link.since)
+        > REPORT_DELAY
+    ]
+
+
+def _result(watch: "LinkWatch", link: "Link", peer: "Peer", now: float) -> str:
+    """Return what the tests of both directors have shown."""
+    numbers = (
+        watch.numbers[unit.members[0]] for unit in watch.spec.units if link.name in unit.links
+    )
+    report = next(filter(None, (peer.report(number, now) for number in numbers)), None)
+    name, fails = watch.spec.names[peer.node], report is not None and report[0].failed
+    if link.failed:
+        return "neither gets an answer there" if fails else "this director gets no answer there"
+    return f"{name} gets no answer there" if fails else "both get answers from other machines"

@@ -1,0 +1,155 @@
+"""The ways of heartbeats and probes: their sockets, links, peers and neighbours."""
+
+import asyncio
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain, cycle, islice
+from typing import Final, final
+
+from lvskeeper.core.vrrp.links.link import MAX_NEIGHBOURS
+from lvskeeper.core.vrrp.links.watch import OTHER_WAYS
+from lvskeeper.daemon.router.tracking.link_table import LinkTable
+from lvskeeper.daemon.specs.router import RouterSpec, WatchConfig
+from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
+from lvskeeper.kernel.network.heartbeat_sockets import DatagramSocket, FrameSocket
+from lvskeeper.kernel.network.link_prober import LinkProber
+from lvskeeper.kernel.network.neighbour_table import recent_neighbours
+from lvskeeper.units import Address, parse_address
+
+MAX_SURVEYED: Final = 8
+"""Links whose neighbours one survey reads; more of them take turns."""
+
+_FAR_AWAY: Final = tuple(map(parse_address, ("198.18.0.0", "2001:2::")))
+"""Addresses that no machine has (RFC 6890). Their next hops are the default gateways."""
+
+
+@final
+class Transport:
+    """Calls *on_message* with each message and its link. It sends nothing before :meth:`open`."""
+
+    def __init__(self, links: LinkTable, on_message: Callable[[bytes, str], None]) -> None:
+        self._table: Final = links
+        self._on_message: Final = on_message
+        self._loop: Final = asyncio.get_running_loop()
+        self._routes: Final = RouteClient()
+        self._frames: FrameSocket | None = None
+        self._prober: LinkProber | None = None
+        self._datagrams: dict[int, DatagramSocket] = {}
+        """By the length of their addresses."""
+        self._port = 0
+        self._watched: dict[str, None] = {}
+        self._turns: Iterator[str] = iter(())
+        self._virtual: frozenset[Address] = frozenset()
+        self._peers: dict[Address, str] = {}
+        """The addresses of the peers, each with the link that leads to it."""
+        self._other_devices: set[str] = set()
+        """Interfaces that lead to peers, and are no link of an instance."""
+
+    def configure(self, spec: RouterSpec, config: WatchConfig) -> None:
+        """Use the links and peers of *config*."""
+        if config.port != self._port:
+            self._close_datagrams()
+        self._port = config.port
+        self._watched = {name: None for unit in config.spec.units for name in unit.links}
+        self._turns = cycle(self._watched)
+        self._virtual = frozenset(
+            held.address for item in spec.instances for held in item.addresses
+        )
+        self._peers = {address: self._peers.get(address, OTHER_WAYS) for address in config.peers}
+
+    def open(self) -> None:
+        """Open the sockets that are missing; raise :class:`OperatorError`."""
+        what = "a packet socket"
+        try:
+            if self._frames is None:
+                self._frames = FrameSocket()
+                self._loop.add_reader(self._frames, self._read_frames)
+            self._prober = self._prober or LinkProber()
+            what = f"UDP port {self._port}"
+            for size in {len(address) for address in self._peers} - self._datagrams.keys():
+                made = self._datagrams[size] = DatagramSocket(size, self._port)
+                self._loop.add_reader(made, self._read_datagrams, made)
+        except OSError as error:
+            message = f"cannot open {what} for heartbeats: {error.strerror}"
+            hint = "lvskeeper retries every second; `ss -ulpn` shows which program has a port"
+            raise OperatorError(message, status=ExitStatus.KERNEL, hint=hint) from error
+
+    def close(self) -> None:
+        """Close all sockets."""
+        if self._frames is not None:
+            self._loop.remove_reader(self._frames)
+            self._frames.close()
+        if self._prober is not None:
+            self._prober.close()
+        self._frames = self._prober = None
+        self._close_datagrams()
+        self._routes.close()
+
+    def _close_datagrams(self) -> None:
+        while self._datagrams:
+            _, sock = self._datagrams.popitem()
+            self._loop.remove_reader(sock)
+            sock.close()
+
+    def link_states(self) -> dict[str, bool]:
+        """Return whether each link is up; without those that have no neighbours, such as ``lo``."""
+        links = {name: self._table.link(name) for name in self._watched}
+        return {
+            name: link is not None and link.running
+            for name, link in links.items()
+            if link is None or (len(link.mac) == 6 and any(link.mac) and link.kind != "dummy")
+        }
+
+    def survey(self) -> Iterator[tuple[str, list[Address]]]:
+        """Follow the routes to the peers; yield neighbours of some links, the gateways first.
+
+        Raises :class:`OperatorError`.
+        """
+        hops = {address: self._routes.next_hop(address) for address in (*_FAR_AWAY, *self._peers)}
+        devices = {peer: self._table.name(hops[peer][1]) for peer in self._peers}
+        self._other_devices = set(devices.values()) - self._watched.keys() - {"", "lo"}
+        for peer, device in devices.items():
+            self._peers[peer] = device if device in self._watched else OTHER_WAYS
+        for name in islice(self._turns, min(len(self._watched), MAX_SURVEYED)):
+            if (link := self._table.link(name)) is not None:
+                routed = (hop for hop, index in hops.values() if index == link.index)
+                found = chain(routed, recent_neighbours(link.index, 2 * MAX_NEIGHBOURS))
+                unusable = self._virtual.union(_FAR_AWAY)
+                yield name, [address for address in found if address not in unusable]
+
+    def send(self, data: bytes, link: str) -> None:
+        """Send *data* over *link*, and to each peer that is reached through it."""
+        if self._frames is not None:
+            for device in self._other_devices if link == OTHER_WAYS else (link,):
+                self._frames.send(data, device)
+        for peer, way in self._peers.items():
+            if way == link and (sock := self._datagrams.get(len(peer))) is not None:
+                sock.send(data, peer)
+
+    def read(self) -> None:
+        """Pass on the messages that have arrived."""
+        self._read_frames()
+        for sock in self._datagrams.values():
+            self._read_datagrams(sock)
+
+    def _read_frames(self) -> None:
+        for data, device in self._frames.drain() if self._frames else ():
+            # A virtual device gets a copy of each broadcast on the interface below it.
+            if device in self._watched or device in self._other_devices:
+                self._on_message(data, device)
+
+    def _read_datagrams(self, sock: DatagramSocket) -> None:
+        for data, source in sock.drain():
+            self._on_message(data, self._peers.get(source, OTHER_WAYS))
+
+    def probe(self, name: str, neighbours: Iterable[Address]) -> None:
+        """Ask for the MAC addresses of *neighbours* on the link *name*."""
+        if self._prober is not None and (link := self._table.link(name)) is not None:
+            source = self._table.source(name, 4, self._virtual)
+            for neighbour in neighbours:
+                if len(neighbour) in {4, 16} and not self._table.has(neighbour):
+                    self._prober.probe(link, neighbour, source)
+
+    def answers(self) -> Iterator[tuple[str, Address]]:
+        """Yield the neighbours that have answered, each after its link."""
+        return self._prober.answers() if self._prober else iter(())
