@@ -5,7 +5,7 @@
       "rules": [
         {
           "alert": "LvskeeperGone",
-          "expr": "absent(lvskeeper_info) or up{job=~\".*lvskeeper.*\"} == 0 or (up == 0 and on (job, instance) max_over_time(lvskeeper_info[1d]))",
+          "expr": "absent(lvskeeper_info) or up{job=~\".*lvskeeper.*\"} == 0 or (up == 0 and on (job, instance) max_over_time(lvskeeper_info[1d])) or (up and on (job, instance) max_over_time(lvskeeper_info[1d]) unless on (job, instance) lvskeeper_info)",
           "for": "1m",
           "labels": {
             "severity": "critical"
@@ -60,7 +60,43 @@
           },
           "annotations": {
             "summary": "VRRP instance {{ $labels.vrrp_instance }} has two masters: both have its addresses.",
-            "description": "Find both with `lvskeeper explain instance NAME`; adverts probably pass in one direction only."
+            "description": "Find both with `lvskeeper explain instance NAME`; adverts are lost in one direction, or in both."
+          }
+        },
+        {
+          "alert": "LvskeeperSplitBrain",
+          "expr": "count by (job, cluster, vrid, address) (max by (job, cluster, vrid, address, instance) (lvskeeper_vrrp_address * on (instance, job, vrrp_instance) group_left (vrid) lvskeeper_vrrp_info == 1 and on (instance, job, vrrp_instance) lvskeeper_vrrp_state{state=\"MASTER\"} == 1)) > 1",
+          "for": "1m",
+          "labels": {
+            "severity": "critical"
+          },
+          "annotations": {
+            "summary": "Several directors are MASTER of {{ $labels.address }}.",
+            "description": "Look for a silent link, or a firewall that drops IP protocol 112; `watch_links` helps."
+          }
+        },
+        {
+          "alert": "LvskeeperAdvertsMissing",
+          "expr": "lvskeeper_vrrp_adverts_missing == 1",
+          "for": "30s",
+          "labels": {
+            "severity": "warning"
+          },
+          "annotations": {
+            "summary": "VRRP instance {{ $labels.vrrp_instance }} does not receive the adverts of its master.",
+            "description": "Look for a silent link, or a firewall that drops IP protocol 112."
+          }
+        },
+        {
+          "alert": "LvskeeperSilentLink",
+          "expr": "lvskeeper_vrrp_link_silent == 1",
+          "for": "30s",
+          "labels": {
+            "severity": "warning"
+          },
+          "annotations": {
+            "summary": "No heartbeats pass between the directors on {{ $labels.interface }}.",
+            "description": "Run `lvskeeper status` to see which director gets no answer, and check its switch port."
           }
         },
         {
@@ -193,6 +229,18 @@
           "annotations": {
             "summary": "Clients of real server {{ $labels.real_server }} of {{ $labels.virtual_server }} get no reply.",
             "description": "Run `lvskeeper explain rs NAME`, and look at the firewall and the routes of the server."
+          }
+        },
+        {
+          "alert": "LvskeeperRealServerSuspect",
+          "expr": "lvskeeper_real_server_suspect == 1",
+          "for": "2m",
+          "labels": {
+            "severity": "warning"
+          },
+          "annotations": {
+            "summary": "Real server {{ $labels.real_server }} of {{ $labels.virtual_server }} accepts no connections, although its checks pass.",
+            "description": "Run `lvskeeper explain rs NAME`, and add a check of the port that clients use."
           }
         },
         {

@@ -80,9 +80,42 @@ def outcome(text, failure):
     return next(one for one in results(text)["outcomes"] if one["failure"] == failure)
 
 
+def watching():
+    """Return the block of `lvskeeper pair`."""
+    files = (f"{name} /etc/{name}" for name in ("token_file", "certificate", "ca"))
+    return block("cluster", "node lb1 1 10.0.0.1", "node lb2 2 10.0.0.2", *files, "watch_links")
+
+
+@pytest.mark.parametrize(
+    ("text", "outages"),
+    [
+        (
+            instance(block("virtual_ipaddress_excluded", "198.51.100.1 dev eth1")),
+            {"eth0 of lb2", "eth1 of lb1"},
+        ),
+        (instance() + INSIDE + GROUP, {"eth0 of lb1", "eth1 of lb1"}),
+    ],
+    ids=["one", "group"],
+)
+def test_a_silent_link_is_an_outage_until_the_file_has_the_proposed_keyword(text, outages):
+    found = results(text)
+    lasting = {one["failure"] for one in found["outcomes"] if one["outage"] is None}
+    assert {failure.partition(" keeps its carrier")[0] for failure in lasting} == outages
+    assert "`watch_links`" in found["notes"][0]
+
+    found = results(watching() + text)
+    silent = [one for one in found["outcomes"] if "keeps its carrier" in one["failure"]]
+    assert not found["notes"]
+    for one in silent:
+        at_master = "of lb1" in one["failure"]
+        assert one["during"] == ["lb2" if at_master else "lb1"]
+        assert (2 < one["outage"] < 4.6) if at_master else one["outage"] == 0
+        assert (one["after"], one["outage_after"]) == (["lb1"], 0)
+
+
 def test_a_good_pair_gets_one_line():
     done = rehearse(script(-60) + instance(TRACK), "--strict")
-    assert done.out == "ok: after each of 10 single failures, service is back within 7.6 s\n"
+    assert done.out == "ok: after each of 12 single failures, service is back within 7.6 s\n"
     assert done.status == 0
 
 
@@ -100,14 +133,14 @@ def test_a_mistake_gets_its_place_its_story_and_a_hint():
         "     4.0 s  lb1 has priority 150 instead of 152",
         "      then  clients get no answer until the repair",
         "  hint: Write `weight -51` for all nodes: then service is back within 7.6 s.",
-        "1 warning in 10 single failures",
+        "1 warning in 12 single failures",
     ]
     assert (done.status, rehearse(text, "--strict").status) == (0, 1)
     assert results(script(-51) + instance(TRACK))["warnings"] == 0
     assert results(script(-50) + instance(TRACK))["warnings"] == 1
     assert rehearse(text, "-o", "github").out.startswith("::warning file=lb.conf,line=5,col=8")
     off = rehearse(text, "--strict", "--off", "LK0441")
-    assert (off.status, off.out) == (0, "0 warnings, 1 switched off in 10 single failures\n")
+    assert (off.status, off.out) == (0, "0 warnings, 1 switched off in 12 single failures\n")
     assert results(block("global_defs", "warnings_off LK0441") + text)["switched_off"] == 1
 
 
@@ -285,7 +318,7 @@ def test_an_impairing_check_fails_over_once_and_leaves_a_master():
     found = outcome(text, "script up fails on lb1")
     assert (found["before"], found["during"], found["after"]) == (["lb1"], ["lb2"], ["lb2"])
     assert len(outcome(text, "script up fails on both")["during"]) == 1
-    assert rehearse(text, "--strict").out.startswith("ok: after each of 10 single failures")
+    assert rehearse(text, "--strict").out.startswith("ok: after each of 12 single failures")
 
 
 @pytest.mark.parametrize(
@@ -305,7 +338,7 @@ def test_an_impairing_check_fails_over_once_and_leaves_a_master():
     ],
 )
 def test_each_tracker_can_impair(blocks, tracker):
-    done = rehearse(blocks + instance(tracker, "nopreempt"), "--strict")
+    done = rehearse(watching() + blocks + instance(tracker, "nopreempt"), "--strict")
     assert (done.status, done.out.startswith("ok: after each of")) == (0, True), done.out
 
 
@@ -316,7 +349,7 @@ def test_notes_name_what_no_fail_over_cures():
             "note: if only the master cannot reach the real servers, it keeps 192.0.2.10; "
             "track_virtual_server lets another node take over"
         ),
-        "ok: 12 single failures played; except as noted, service is back within 4.6 s",
+        "ok: 14 single failures played; except as noted, service is back within 4.6 s",
     ]
 
 
@@ -328,6 +361,7 @@ def test_the_table():
         "|---|---|---|---|",
         "| script up fails on lb1 | lb2 | 4.6 s | lb1 |",
         "| eth0 of lb1 loses its link | lb2 | 3.6 s | lb1 |",
+        "| eth0 of lb1 keeps its carrier, but passes no packets | lb2 | 3.6 s | lb1 |",
         "| lb1 loses power | lb2 | 3.6 s | lb1 |",
         "| lvskeeper is stopped on lb1 | lb2 | 0.6 s | lb1 |",
         "| the VRRP process of lb1 dies | lb1 | 0.6 s | lb1 |",
@@ -336,7 +370,7 @@ def test_the_table():
         "",
         "```",
         NO_NODE,
-        "ok: after each of 10 single failures, service is back within 4.6 s",
+        "ok: after each of 12 single failures, service is back within 4.6 s",
         "```",
     ]
 
@@ -421,16 +455,20 @@ def test_the_note_agrees_with_a_rehearsal(priority, distance, weight):
 def test_plan_names_the_failures_that_become_worse():
     Path("old.conf").write_text(script(-60) + instance(TRACK))
     Path("new.conf").write_text(script(-5) + instance(TRACK, "advert_int 2"))
-    notes = command("plan", "-i", "lb1", "--against", "old.conf", "new.conf").out.splitlines()[:4]
-    assert notes[:3] == [
+    notes = command("plan", "-i", "lb1", "--against", "old.conf", "new.conf").out.splitlines()[:5]
+    assert notes[:4] == [
         (
             "note: if script up fails on lb1, 192.0.2.10 has no service: "
             "until repaired instead of 7.6 s"
         ),
         "note: if eth0 of lb1 loses its link, 192.0.2.10 has no service: 6.6 s instead of 3.6 s",
+        (
+            "note: if eth0 of lb1 keeps its carrier, but passes no packets, 192.0.2.10 has no "
+            "service: 6.6 s instead of 3.6 s"
+        ),
         "note: if lb1 loses power, 192.0.2.10 has no service: 6.6 s instead of 3.6 s",
     ]
-    assert notes[3].startswith("note: new.conf:5:8: warning: if script up fails on lb1")
+    assert notes[4].startswith("note: new.conf:5:8: warning: if script up fails on lb1")
     assert "note" not in command("plan", "-i", "lb1", "--against", "new.conf", "old.conf").out
 
 

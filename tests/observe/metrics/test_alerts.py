@@ -189,6 +189,7 @@ CAUSES = {
     "VirtualServerDown": (VIRTUAL, {'virtual_server_state{state="down"': (OFF, ON)}),
     "VirtualServerSilent": (VIRTUAL, {"virtual_server_silent": (OFF, ON)}),
     "RealServerSilent": (REAL, {"real_server_silent": (OFF, ON)}),
+    "RealServerSuspect": (REAL, {"real_server_suspect": (OFF, ON)}),
     "QuorumLost": (VIRTUAL, {"virtual_server_quorum": (ON, OFF)}),
     "RealServerDown": (REAL, {"real_server_up": ("1x77 0x3", OFF)}),
     "ProbesBroken": ('kind="TCP_CHECK"', {'probes_total{result="broken"': (STILL, RISING)}),
