@@ -20,6 +20,7 @@ virtual_servers:
     protocol: TCP
     lb_algo: wlc
     lb_kind: FNAT
+    redispatch: true
     laddr_group_name: lips
     laddr_ports: 10000-65535
     syn_proxy: above 500/s
@@ -34,6 +35,7 @@ virtual_servers:
     protocol: TCP
     lb_algo: wlc
     lb_kind: FNAT
+    redispatch: true
     laddr_group_name: lips
     syn_proxy: above 500/s
     syn_proxy_mss: 1420

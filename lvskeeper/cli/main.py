@@ -35,7 +35,7 @@ COMMANDS: Final = {
     "enable": "put a disabled virtual server back into service",
     "deny": "refuse an address at all virtual servers, here and on the other nodes",
     "undeny": "serve a denied address again",
-    "handover": "send the clients of this director to other nodes, before a reboot",
+    "handover": "send the clients of this director to its peer or cluster, before a reboot",
     "explain": "explain why something is in its state, or what a code of check means",
     "plan": "show what a configuration would change in this kernel",
     "trace": "follow a client through this director, and say what stops it",

@@ -31,6 +31,7 @@ from bench import (
     lost_time,
     nft_elements,
     redispatch,
+    two_networks,
     vrrp_failover,
     vrrp_fast,
     vrrp_outage,
@@ -68,6 +69,7 @@ def long() -> int:
     vrrp_failover.main()
     vrrp_outage.main()
     vrrp_fast.main()
+    two_networks.main()
     print("     BFD: all programs in SCHED_RR")
     bfd_sessions.main()
     print("     state sync: all links of a director are cut; conntrackd on both sides")

@@ -126,6 +126,13 @@ def upgrade_without_list(_site, director):
     away.rename(director.deny_file)
 
 
+@fault("daemon way", at=(MASTER,))
+def handover(_site, director):
+    director.command("handover", "--force")
+    yield
+    director.command("handover", "--cancel")
+
+
 @fault("daemon", delays=RESTART)
 def reload(_site, director):
     def load(text):

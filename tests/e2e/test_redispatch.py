@@ -67,7 +67,7 @@ async def short_silence(service, daemon, lab):
     assert moved == visits.waited()
     command = [sys.executable, "-m", "lvskeeper", "metrics", "--run-dir", str(daemon.run_dir)]
     metrics = (await asyncio.to_thread(lab.director.run, command)).stdout
-    labels = f'{{virtual_server="{service.name}",real_server="{first.name}"}}'
+    labels = f'{{real_server="{first.name}",virtual_server="{service.name}"}}'
     assert f"lvskeeper_real_server_moved_clients_total{labels} {moved}\n" in metrics
     assert f"lvskeeper_real_server_suspect{labels} 0\n" in metrics
     assert 1 in {visit.server for visit in await service.visits(0.5)}

@@ -14,7 +14,7 @@ from lvskeeper.lab.daemon import Daemon
 pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
 
 ALL = EVERYTHING + TEXT.replace("interface eth0", "interface eth0\nno_accept")
-TABLES = {"", "_guard", "_access", "_refusals", "_resets", "_vrrp", "_headers", "_toa"}
+TABLES = {"", "_guard", "_access", "_handshakes", "_resets", "_vrrp", "_headers", "_toa"}
 FIREWALL = (
     "table inet filter { chain in { type filter hook input priority 0; tcp dport 23 drop; }; }"
 )

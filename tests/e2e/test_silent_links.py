@@ -56,7 +56,7 @@ def the_master_loses_a_link(folder):
         wait_until(lambda: "no heartbeat comes from lb1" in explained(second))
 
 
-def without_the_keyword_the_directors_say_what_is_wrong(folder):
+def without_the_keyword(folder):
     shape = Shape(group=True, interval=0.5, without="watch_links")
     with two_networks(folder, shape) as (site, first, second):
         site.start()
@@ -80,9 +80,7 @@ def without_the_keyword_the_directors_say_what_is_wrong(folder):
         assert "front MASTER (150) MASTER (120)" in nodes
 
 
-ends, test_story = side_by_side(
-    [the_master_loses_a_link, without_the_keyword_the_directors_say_what_is_wrong]
-)
+ends, test_story = side_by_side([the_master_loses_a_link, without_the_keyword])
 
 VARIANTS = {
     "plain": Shape(),

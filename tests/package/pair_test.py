@@ -3,7 +3,9 @@
 import contextlib
 import platform
 import re
+import subprocess
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
@@ -13,6 +15,7 @@ from support.debian_disk import disk_with
 from support.debian_vm import TEST_SECONDS, DebianVm
 from support.installed_director import installed_director, set_up_machine, who
 from support.joined_pair import FIRST_CONFIGURATION, PAGE, SERVERS, STATE_SYNC, VIP
+from support.paths import ROOT
 
 pytestmark = [
     pytest.mark.root,
@@ -25,6 +28,8 @@ CONNTRACKD = "apt-get install -y conntrackd && systemctl disable conntrackd"
 SERVICE = f"tcp {VIP} 80"
 DRAINED, OTHER = SERVERS.values()
 CONNECTIONS = 200
+VISIT_INTERVAL = 0.05
+MONITORING = (ROOT / "docs/monitoring.md").read_text()
 
 
 def site(number):
@@ -110,3 +115,59 @@ def test_connections_and_a_drain_outlive_a_fail_over_and_the_drain_two_reboots(p
     network.is_well()
     max(machines, key=is_master).run("systemctl stop lvskeeper")
     assert serving(network) == {OTHER}
+
+
+@contextlib.contextmanager
+def visitors(network):
+    """Make one new connection after another; yield the list of their errors and successes."""
+    done, results = threading.Event(), []
+
+    def visit():
+        while not done.wait(VISIT_INTERVAL):
+            try:
+                results.append(network.query(SERVICE)["server"])
+            except OSError as error:
+                results.append(error)
+
+    thread = threading.Thread(target=visit)
+    thread.start()
+    try:
+        yield results
+    finally:
+        done.set()
+        thread.join()
+
+
+def test_the_manual_reboots_both_under_traffic_and_prometheus_scrapes_them(pair, tmp_path):
+    network, *machines = pair
+    (client,) = re.findall(r"inet (192\.0\.2\.\d+)/", network.client.run(["ip", "address"]).stdout)
+    web = re.search(r"(?ms)^global_defs {\n +web_listen 0.*?^}\n", MONITORING)[0]
+    for machine in machines:
+        machine.write({"/root/web": web.replace("192.0.2.50 198.51.100.0/24", client)})
+        machine.run("cat /root/web >> /etc/lvskeeper/lvskeeper.conf")
+    on_both(machines, start)
+    network.serves()
+    network.wait(lambda: all(on_both(machines, keeps)), "a fail-over would cut connections")
+
+    handover = commands(PAGE.partition("## Reboot both directors")[2].partition("\n#")[0])
+    with contextlib.ExitStack() as stack:
+        connections = [stack.enter_context(network.connect(SERVICE)) for _ in range(CONNECTIONS)]
+        servers = [who(connection)["server"] for connection in connections]
+        results = stack.enter_context(visitors(network))
+        for machine in sorted(machines, key=is_master):
+            network.wait(lambda: all(on_both(machines, keeps)), "state_sync is not ready")
+            assert "the machine can be rebooted" in machine.run(handover)
+            machine.reboot()
+            machine.run("systemctl is-system-running --wait")
+            assert [who(connection)["server"] for connection in connections] == servers
+    assert set(results) == {DRAINED, OTHER}, [one for one in results if not isinstance(one, str)]
+
+    scrape = re.search(r"(?s)```yaml\n(scrape_configs.*?)```", MONITORING)[1]
+    (file := tmp_path / "prometheus.yml").write_text(f"global: {{scrape_interval: 10s}}\n{scrape}")
+    options = f"--config.file={file}", f"--storage.tsdb.path={tmp_path / 'data'}"
+    network.client.popen(["prometheus", *options], stderr=subprocess.DEVNULL)
+    curl = ["curl", "-s", "--noproxy", "*"]
+    query = f"http://{client}:9090/api/v1/query?query=count(lvskeeper_info)"
+    network.wait(lambda: '"2"]' in network.client.run([*curl, query], check=False).stdout, "scrape")
+    stranger = network.vm.host("servers").run([*curl, "http://192.0.2.2:9650/metrics"], check=False)
+    assert stranger.returncode in {52, 56}, "the connection was not closed at once"

@@ -82,7 +82,7 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
        "syn_proxy_timestamp syn_proxy_sack defence_udp_drop defence_frag_drop ops "
        "sh-port sh-fallback mh-port mh-fallback inhibit_on_failure alpha omega "
        "sorry_server_inhibit check_vip ha_suspend announce smtp_alert hashed flag-1 flag-2 flag-3 "
-       "expire_quiescent_conn quic fast_path",
+       "expire_quiescent_conn quic fast_path redispatch",
       "real_server": "inhibit_on_failure alpha smtp_alert",
       "TCP_CHECK": "alpha log_all_failures regex_no_match",
       "HTTP_GET": "alpha log_all_failures fast_recovery enable_sni",
@@ -133,6 +133,10 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
     (("LK0324", "lk0328 LK0324"), ("x", "LK0324 LK9999"), {"global_defs": "warnings_off"}),
     (("0600", "0660 adm", "660 lvs-admins"), ("", "rw", "0666", "0680", "0660 1 2", "0660 a/b"),
      {"global_defs": "control_socket"}),
+    (("127.0.0.1", "::1 9000"), ("", "x", "127.0.0.1:9650", "127.0.0.1 80", "::1 9000 1"),
+     {"global_defs": "web_listen"}),
+    (("192.0.2.50", "192.0.2.0/24 2001:db8::/32"), ("", "x", "192.0.2.1/24", "192.0.2.0/33"),
+     {"global_defs": "web_allow"}),
     (("536", "65495", "auto"), ("x", "1.5", "535", "65496", "Auto", "1460b"),
      {"global_defs": "syn_proxy_mss", "virtual_server": "syn_proxy_mss"}),
     (("0", "14", "auto"), ("x", "1.5", "-1", "15", "automatic"),
@@ -289,7 +293,7 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
      ("x", "$X", '""', "x.ctl", "a"),
      {"global_defs":
        "reload_time_file config_save_dir tmp_config_directory iproute_usr_dir iproute_etc_dir "
-       "plugin_dir",
+       "plugin_dir web_certificate web_key",
       "state_sync": "socket", "cluster": "token_file certificate key ca",
       "track_file": "file",
       "vrrp_track_file": "file"}),

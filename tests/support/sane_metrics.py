@@ -306,6 +306,8 @@ SANE: Mapping[str, Judge] = {
     "lvskeeper_real_server_up": each(_destinations, 1),
     "lvskeeper_real_server_serving": each(_destinations, 1),
     "lvskeeper_real_server_silent": each(_destinations, 0),
+    "lvskeeper_real_server_suspect": each(0, 0),
+    "lvskeeper_real_server_moved_clients_total": each(0, 0),
     "lvskeeper_real_server_weight": each(_destinations, 1),
     "lvskeeper_real_server_state_age_seconds": each(_destinations, 0, LIFE),
     "lvskeeper_real_server_connections": listed(lambda it: 2 * _destinations(it)),
@@ -337,6 +339,9 @@ SANE: Mapping[str, Judge] = {
     "lvskeeper_access_busiest_client_packets": each(0, 0),
     "lvskeeper_access_denials": each(1, 0, 0),
     "lvskeeper_vrrp_fast_failover": each(0, 0),
+    "lvskeeper_vrrp_adverts_missing": _EACH_0,
+    "lvskeeper_vrrp_link_silent": each(0, 0),
+    "lvskeeper_vrrp_handover_age_seconds": each(0, 0),
     "lvskeeper_toa_packets_total": _toa,
     "lvskeeper_proxy_headers_total": each(0, 0),  # no service of this pair sends headers
     "lvskeeper_fast_path_packets_total": each(0, 0),

@@ -49,6 +49,8 @@ class Shape:
     unicast: bool = False
     directors: int = 2
     interval: float = 1.0
+    joined: bool = True
+    """Whether it has the block of `lvskeeper pair`."""
     without: str = ""
     """A keyword to remove from the block `cluster`."""
 
@@ -164,6 +166,11 @@ class Traffic:
             (self.sent[b] - self.sent[a + 1] for a, b in pairwise(served)), default=float("inf")
         )
 
+    def unserved(self, since):
+        """Return the sum of all such times."""
+        turns = [turn for turn, at in enumerate(self.sent[:-2]) if at >= since]
+        return sum(self.sent[n + 1] - self.sent[n] for n in turns if not self.server(n))
+
     def close(self):
         self._done.set()
         self._thread.join()
@@ -210,7 +217,9 @@ class Site:
             block = director.block.read_text().replace(str(HOME), str(director.block.parent))
             director.block.write_text(block.replace(f"    {self.shape.without}\n", ""))
             text = self.shape.text(director.number)
-            director.daemon.file.write_text(f"include {director.block}\n{text}")
+            director.daemon.file.write_text(
+                f"include {director.block}\n" * self.shape.joined + text
+            )
 
     def start(self):
         """Start all directors; the first is master."""

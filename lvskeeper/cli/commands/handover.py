@@ -1,8 +1,9 @@
-"""``lvskeeper handover``: send the clients of this director to the other nodes of its cluster."""
+"""``lvskeeper handover``: send the clients of this director to its peer, or to its cluster."""
 
 import argparse
 import sys
 import time
+from collections.abc import Iterator
 from typing import Final
 
 from lvskeeper.cli.client import Client
@@ -16,6 +17,10 @@ from lvskeeper.units import format_count, format_duration
 POLL_INTERVAL: Final = 1.0
 """Seconds between two requests for the progress."""
 
+PAIR_POLL_INTERVAL: Final = 0.1
+SUCCESSOR_DELAY: Final = 2.0
+"""Seconds after the master-down time at which no peer is expected to take over any more."""
+
 IDLE_TIMEOUT: Final = 5.0
 """Seconds without a packet from or to a client, after which this director counts as idle."""
 
@@ -23,7 +28,14 @@ IDLE_TIMEOUT: Final = 5.0
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declare the options of ``handover``."""
     parser.add_argument(
-        "--cancel", action="store_true", help="announce the addresses again, and return at once"
+        "instances", nargs="*", metavar="INSTANCE",
+        help="VRRP instance or sync group; an instance moves with its group (default: all)",
+    )  # fmt: skip
+    parser.add_argument(
+        "--cancel", action="store_true", help="end the handover, and return at once"
+    )
+    parser.add_argument(
+        "--force", action="store_true", help="do it even if the peer is not known to be ready"
     )
     parser.add_argument(
         "--limit", type=duration, default=300.0, metavar="TIME",
@@ -32,11 +44,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_reason(parser)
     add_daemon(parser)
     parser.epilog = (
-        "It removes the addresses of `announce` and `vip_bind_dev`, so that the routers send all "
-        "clients to other nodes; make sure that another node serves them. Then it waits until the "
-        "director has forwarded no packet for 5 seconds. The handover survives reloads and "
-        "restarts of the daemon. It ends with --cancel, or when the machine has rebooted. Exit "
-        "status: 0 the machine can be rebooted, 10 clients still use the director after the limit."
+        "In a pair, it asks whether the peer is ready, and returns when the peer is master. This "
+        "director then takes over only if the peer fails. In a cluster, it removes the addresses "
+        "of `announce` and `vip_bind_dev`, so that the routers send all clients to other nodes; "
+        "make sure that another node serves them. Then it waits until the director has forwarded "
+        "no packet for 5 seconds. A handover survives reloads and restarts of the daemon. It ends "
+        "with --cancel, or when the machine has rebooted. Exit status: 0 done, 8 the peer is not "
+        "ready, 10 clients still use the director after the limit."
     )
 
 
@@ -46,7 +60,11 @@ def run(args: argparse.Namespace) -> int:
     text = args.output == "text"
     before = client.get("/handover", HandoverProgressView)
     request = {"cancel": args.cancel, "reason": args.reason}
+    if before.instances or args.instances:  # a daemon of an older version knows neither
+        request |= {"instances": args.instances, "force": args.force}
     now = client.post("/handover", request, HandoverProgressView)
+    if now.instances:
+        return _of_pair(args, client, now)
     if args.cancel:
         if text:
             print(f"announces {in_words(now.addresses) or 'no address: no quorum is reached'}")
@@ -70,6 +88,60 @@ def run(args: argparse.Namespace) -> int:
         limit = format_duration(args.limit)
         print(f"clients still use this director after {limit}: {reason}", file=sys.stderr)
     return ExitStatus.OK if ready else ExitStatus.TIMED_OUT
+
+
+def _of_pair(args: argparse.Namespace, client: Client, now: HandoverProgressView) -> int:
+    """Wait until a peer is master of the instances with an order, and say what follows."""
+    for text in now.ignored:
+        print(f"lvskeeper: {text}", file=sys.stderr)
+    limit = min(
+        args.limit, max(instance.master_down for instance in now.instances) + SUCCESSOR_DELAY
+    )
+    until = now.taken + limit
+    while not args.cancel and _unserved(now, ordered=True) and now.taken < until:
+        time.sleep(PAIR_POLL_INTERVAL)
+        now = client.get("/handover", HandoverProgressView)
+    stuck = [] if args.cancel else _unserved(now, ordered=True)
+    ready = not (args.cancel or _unserved(now, ordered=False) or now.addresses)
+    if args.output != "text":
+        print_json({"ready": ready, "progress": now})
+    elif args.cancel:
+        print("the handover has ended; the priorities decide which director is master")
+    else:
+        print(*_pair_lines(now, ready=ready), sep="\n")
+    if stuck:
+        print(
+            f"no peer has become master of {in_words(stuck)} within {format_duration(limit)}; the "
+            "order holds until `lvskeeper handover --cancel`",
+            file=sys.stderr,
+        )
+    return ExitStatus.TIMED_OUT if stuck else ExitStatus.OK
+
+
+def _unserved(now: HandoverProgressView, *, ordered: bool) -> list[str]:
+    """Return the instances that no peer is known to serve; with *ordered*, those with an order."""
+    return [
+        instance.name
+        for instance in now.instances
+        # An instance in FAULT has no address, and does not listen to adverts.
+        if instance.state in {"MASTER", "BACKUP"}
+        and not instance.master
+        and (instance.handover or not ordered)
+    ]
+
+
+def _pair_lines(now: HandoverProgressView, *, ready: bool) -> Iterator[str]:
+    masters: dict[str, list[str]] = {}
+    for instance in now.instances:
+        if instance.handover and instance.master:
+            masters.setdefault(instance.master, []).append(instance.name)
+    yield from (f"{peer} is master of {in_words(names)}" for peer, names in masters.items())
+    if ready:
+        yield "this director has no virtual address: the machine can be rebooted"
+        yield "to end the handover without a reboot: lvskeeper handover --cancel"
+    else:
+        served = in_words([*_unserved(now, ordered=False), *now.addresses])
+        yield f"do not reboot this machine: no other director serves {served}"
 
 
 def _wait(

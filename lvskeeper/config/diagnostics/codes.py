@@ -304,6 +304,7 @@ class Code(Enum):
     LIST_ENTRY = "LK0375", "An entry of a list may be read in another way than its author means."
     PORT_IGNORED = "LK0376", "The kernel ignores the port of a real server."
 
+    WEB = "LK0377", "The status page is open to all machines, or its keywords are incomplete."
     EXPOSED_KEY = "LK0401", "Other users can read or write the file of a key."
     HMAC = "LK0402", "The keys of an auth_hmac block are invalid."
     SAME_VRID = "LK0403", "Two instances have the same interface, address family and VRID."

@@ -21,7 +21,7 @@ from lvskeeper.config.keywords import (
 )
 from lvskeeper.config.keywords import keyword as define
 from lvskeeper.config.keywords import unsupported as unserved
-from lvskeeper.config.keywords.control import CONTROL_SOCKET
+from lvskeeper.config.keywords.control import KEYWORDS as CONTROL_KEYWORDS
 from lvskeeper.config.keywords.keyword import Keyword
 from lvskeeper.config.keywords.origin import dated
 from lvskeeper.config.values import checks as check_values
@@ -191,7 +191,7 @@ _GLOBAL: Final = (
         max_words=99,
         many=True,
     ),
-    CONTROL_SOCKET,
+    *CONTROL_KEYWORDS,
     *own_names.GLOBALS,
     *snmp.GLOBALS,
     *fullnat.GLOBALS,

@@ -26,6 +26,7 @@ from lvskeeper.config.lint.virtual_server import (
     sticks,
     sticks_by_udp,
 )
+from lvskeeper.config.lint.web import lint_web
 from lvskeeper.config.model.config import Config, LocalAddressGroup, family_of, label_of
 from lvskeeper.config.values.numbers import expand
 
@@ -72,6 +73,7 @@ def lint(built: Built, host: Host | None = None) -> list[Diagnostic]:
     found += lint_access(sites, config.address_lists, host)
     found += lint_state_sync(built)
     found += lint_cluster(built, host)
+    found += lint_web(built, host)
     found += lint_scripts(built, host)
     found += tracking_checks(sites, config, origin.vrrp)
     given = config.vrrp.globals if config.vrrp is not None else None

@@ -56,6 +56,10 @@ class GlobalDefs(Protection, frozen=True):
     shutdown_script_timeout: int = 10
     control_socket: tuple[int, str] | None = None
     """Octal mode and group."""
+    web_listen: tuple[str, int] | None = None
+    web_allow: tuple[tuple[str, ...], ...] = ()
+    web_certificate: str = ""
+    web_key: str = ""
     warnings_off: tuple[tuple[str, ...], ...] = ()
     include_checks: tuple[tuple[str, ...], ...] = ()
     compat: Literal["keepalived"] | None = None

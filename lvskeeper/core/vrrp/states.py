@@ -58,12 +58,14 @@ class FaultKind(Enum):
     """
     SILENT_LINK = "silent link"
     """It fails its test, and a healthy peer passes."""
+    HANDOVER = "handed over"
+    """No fault: a master offers its role at an operator's order."""
     UNUSABLE_LINK = "silent link beside an impaired peer"
 
 
 IMPAIRMENTS: Final = frozenset({
     FaultKind.PARTLY_REFUSED, FaultKind.NO_IPV6, FaultKind.DIRECTOR, FaultKind.GROUP_IMPAIRED,
-    FaultKind.MUTE, FaultKind.SILENT_LINK,
+    FaultKind.MUTE, FaultKind.SILENT_LINK, FaultKind.HANDOVER,
 })  # fmt: skip
 """Faults that all routers may have at once, for example because of the same configuration.
 
@@ -82,6 +84,9 @@ class Fault(Struct, frozen=True):
 
     def __str__(self) -> str:
         return f"{self.kind.value} ({self.name})" if self.name else self.kind.value
+
+
+HANDOVER: Final = Fault(FaultKind.HANDOVER)
 
 
 @final

@@ -19,6 +19,7 @@ from lvskeeper.daemon.ipc.requests import NOTHING, AccessRules
 from lvskeeper.daemon.specs.common import Namespaces
 from lvskeeper.daemon.specs.load_options import DEFAULT_OPTIONS, LoadOptions
 from lvskeeper.daemon.specs.role_name import RoleName
+from lvskeeper.daemon.specs.web import WebSpec
 from lvskeeper.errors import ExitStatus
 
 if TYPE_CHECKING:
@@ -125,6 +126,10 @@ def _with_specs(
     control = AccessRules(*defs.control_socket or ())
     if cluster := compile_cluster(config, node):
         control = replace(control, cluster=cluster)
+    if defs.web_listen is not None:
+        allowed = tuple(network for line in defs.web_allow for network in line)
+        web = WebSpec(*defs.web_listen, allowed, defs.web_certificate, defs.web_key)
+        control = replace(control, web=web)
     namespace = options.namespace or config.net_namespace
     config = without_bfd(config) if options.no_bfd else config
     of_ipvs = DirectorMessage() if only is RoleName.ROUTER else compile_message(config, last)
@@ -152,6 +157,7 @@ def _with_specs(
         snmp=_encoded(of_snmp),
         control=control,
         stop_delay=defs.announce_stop_delay if announces and not of_ipvs.spec.keep_on_stop else 0.0,
+        announces=any(virtual.vip_device for virtual in of_ipvs.spec.virtual_servers),
         scripts=lifetime_scripts(config),
         namespaces=Namespaces(namespace, config.net_namespace_ipvs),
         virtual_servers=len(config.served),

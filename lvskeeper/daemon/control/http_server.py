@@ -36,6 +36,8 @@ _LOGGER.addFilter(_is_own_fault)
 
 Handler: TypeAlias = Callable[[web.Request], Awaitable[web.StreamResponse]]
 Factory: TypeAlias = Callable[[], asyncio.Protocol]
+Contexts: TypeAlias = Callable[[], ssl.SSLContext | None]
+Admits: TypeAlias = Callable[[socket.socket, str], bool]
 Timers: TypeAlias = dict[asyncio.BaseProtocol, asyncio.TimerHandle]
 
 
@@ -103,9 +105,14 @@ class BoundedHttpServer:
         self,
         listener: socket.socket,
         app: web.Application,
-        tls: Callable[[], ssl.SSLContext] | None = None,
+        tls: Contexts | None = None,
+        admits: Admits = lambda _sock, _source: True,
     ) -> None:
-        """Serve *app* on *listener* forever; *tls* returns the context for a new connection."""
+        """Serve *app* on *listener* forever.
+
+        A listener for other machines has *tls*, which returns the context for a new connection, if
+        any. *admits* then decides by its source whether the connection is served at all.
+        """
 
         @web.middleware
         async def receive(request: web.Request, handler: Handler) -> web.StreamResponse:
@@ -141,15 +148,18 @@ class BoundedHttpServer:
             if tls is None:
                 await _accept(listener, connection)
             else:
-                await self._accept_tls(listener, connection, tls, lambda: len(server.connections))
+                await self._accept_remote(
+                    listener, connection, tls, admits, lambda: len(server.connections)
+                )
         finally:
             await runner.cleanup()
 
-    async def _accept_tls(
+    async def _accept_remote(
         self,
         listener: socket.socket,
         connection: Factory,
-        tls: Callable[[], ssl.SSLContext],
+        tls: Contexts,
+        admits: Admits,
         count: Callable[[], int],
     ) -> None:
         """Accept connections, and also count those whose handshake is not complete.
@@ -161,12 +171,12 @@ class BoundedHttpServer:
 
         def accept() -> None:
             try:
-                sock, _ = listener.accept()
+                sock, source = listener.accept()
             except OSError:  # the client left, or this process has too many files open
                 loop.remove_reader(listener)
                 loop.call_later(ACCEPT_RETRY_DELAY, listen)
                 return
-            if len(shaking) + count() >= self._max_connections:
+            if len(shaking) + count() >= self._max_connections or not admits(sock, source[0]):
                 sock.close()
                 return
             sock.setblocking(False)
@@ -198,12 +208,14 @@ async def _accept(listener: socket.socket, connection: Factory) -> None:
         listening.close()
 
 
-async def _shake_hands(sock: socket.socket, connection: Factory, tls: ssl.SSLContext) -> None:
-    """Do the TLS handshake; a client's failure to complete it is not logged."""
+async def _shake_hands(
+    sock: socket.socket, connection: Factory, tls: ssl.SSLContext | None
+) -> None:
+    """Do the TLS handshake, if any; a client's failure to complete it is not logged."""
     loop = asyncio.get_running_loop()
     with contextlib.suppress(OSError):
         await loop.connect_accepted_socket(
-            connection, sock, ssl=tls, ssl_handshake_timeout=HANDSHAKE_TIMEOUT
+            connection, sock, ssl=tls, ssl_handshake_timeout=HANDSHAKE_TIMEOUT if tls else None
         )
 
 

@@ -82,5 +82,5 @@ def _refusal(where: str) -> OperatorError:
         f"--web {where}: neither a loopback address with a port nor unix:/PATH",
         status=ExitStatus.CONFIG,
         hint="Use 127.0.0.1:9650, [::1]:9650 or unix:/run/lvskeeper/web.sock. For other machines, "
-        "put a web server with TLS and passwords in front of it.",
+        "write `web_listen` and `web_allow` in global_defs.",
     )

@@ -1,7 +1,9 @@
 """Token, certificate and key of this node; they are read again when a file changes."""
 
+import contextlib
 import ssl
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import final
 
@@ -46,13 +48,14 @@ class NodeCredentials:
         """
         spec = self._spec
         files = (spec.token_file, spec.certificate, spec.key or spec.certificate, spec.ca)
-        seen = tuple(map(_signature, files))
+        seen = tuple(map(file_signature, files))
         if self._read is None or seen != self._seen:
             self._read, self._seen = read_credentials(spec), seen
         return self._read
 
 
-def _signature(path: str) -> tuple[int, ...]:
+def file_signature(path: str) -> tuple[int, ...]:
+    """Return a value that changes with the file *path*."""
     try:
         found = Path(path).stat()
     except OSError:
@@ -63,23 +66,34 @@ def _signature(path: str) -> tuple[int, ...]:
 def read_credentials(spec: ClusterSpec) -> Credentials:
     """Read all files; raise :class:`OperatorError` if one cannot be used."""
     token = read_token(spec.token_file)
-    key = spec.key or spec.certificate
-    check_secret(key)
-    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server = server_context(spec.certificate, spec.key or spec.certificate)
     client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    what = spec.certificate
-    try:
-        certificate = Path(what).read_text(encoding="ascii")
-        server.load_cert_chain(what, key, _no_password)
+    with _reading(spec.certificate):
+        certificate = Path(spec.certificate).read_text(encoding="ascii")
         first = ssl.PEM_cert_to_DER_cert(_first_certificate(certificate))
-        what = spec.ca
-        client.load_verify_locations(what)
+    with _reading(spec.ca):
+        client.load_verify_locations(spec.ca)
+    return Credentials(token, server, client, not_after(first))
+
+
+def server_context(certificate: str, key: str) -> ssl.SSLContext:
+    """Return the context of a TLS server; raise :class:`OperatorError` for an unusable file."""
+    check_secret(key)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    with _reading(certificate):
+        context.load_cert_chain(certificate, key, _no_password)
+    return context
+
+
+@contextlib.contextmanager
+def _reading(path: str) -> Iterator[None]:
+    try:
+        yield
     except ssl.SSLError as error:
-        raise unusable(what, describe_tls_error(error)) from error
+        raise unusable(path, describe_tls_error(error)) from error
     except (OSError, ValueError) as error:
         text = error.strerror if isinstance(error, OSError) else str(error)
-        raise unusable(what, text or str(error)) from error
-    return Credentials(token, server, client, not_after(first))
+        raise unusable(path, text or str(error)) from error
 
 
 def expiry_problem(credentials: Credentials, certificate: str) -> str:

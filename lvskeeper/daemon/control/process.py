@@ -45,12 +45,14 @@ if TYPE_CHECKING:
     from lvskeeper.daemon.control.cluster import Cluster
     from lvskeeper.daemon.control.kernel_reader import KernelReader
     from lvskeeper.daemon.specs.cluster import ClusterSpec
+    from lvskeeper.daemon.specs.web import WebSpec
+    from lvskeeper.observe.page.history import History
     from lvskeeper.observe.views.nodes import ClusterView
 
 BACKLOG: Final = 32
 """Connections that may wait while aiohttp is imported."""
 MAX_FILES: Final = 256
-"""Files that this process may open: for the connections of both listeners, and some more."""
+"""Files that this process may open: for the connections of all listeners, and some more."""
 BEAT_INTERVAL: Final = 5.0
 """Seconds between two heartbeats to the supervisor."""
 PAGE_TIMEOUT: Final = 8.0
@@ -61,7 +63,7 @@ NICE: Final = 5
 
 @final
 class ControlServer:
-    """The work of the control process: two listeners, and the channel to the supervisor."""
+    """The work of the control process: its listeners, and the channel to the supervisor."""
 
     def __init__(
         self,
@@ -84,6 +86,11 @@ class ControlServer:
         self._changing_access: asyncio.Task[None] | None = None
         self._cluster: Cluster | None = None
         self._in_cluster: asyncio.Task[None] | None = None
+        self._history: History | None = None
+        self._sampling: asyncio.Task[None] | None = None
+        self._web_spec: WebSpec | None = None
+        self._remote_web: asyncio.Task[None] | None = None
+        self._web_problem = ""
         self._access: tuple[int, str] | None = None
         """Mode and group of the users who have access."""
 
@@ -103,13 +110,17 @@ class ControlServer:
                         serving.append(asyncio.create_task(self._serve(self._listener)))
                     self._start_access_change(mode, group)
                     await self._join_cluster(message.cluster)
+                    await self._follow_web(message.web)
                 case Response():
                     self._requests.resolve(message)
-            for task in (*serving, *filter(None, (self._in_cluster,))):
+            for task in (*serving, *self._lasting_tasks()):
                 if task.done():
                     task.result()
-        for task in (*serving, *filter(None, (self._changing_access, self._in_cluster))):
+        for task in (*serving, *self._lasting_tasks(), *filter(None, [self._changing_access])):
             task.cancel()
+
+    def _lasting_tasks(self) -> list[asyncio.Task[None]]:
+        return [*filter(None, (self._in_cluster, self._sampling, self._remote_web))]
 
     def _start_access_change(self, mode: int, group: str) -> None:
         """Apply the access rules in the background: finding the group may take long."""
@@ -150,6 +161,35 @@ class ControlServer:
 
             self._cluster = Cluster(spec, self.query, self._send_problem, self._send)
             self._in_cluster = asyncio.create_task(self._cluster.run())
+
+    async def _follow_web(self, spec: "WebSpec | None") -> None:
+        """Serve the pages as *spec* says from now on."""
+        if spec == self._web_spec:
+            return
+        if self._remote_web is not None:
+            self._remote_web.cancel()
+            await asyncio.wait({self._remote_web})
+        self._web_spec, self._remote_web, self._web_problem = spec, None, ""
+        if spec is not None:
+            from lvskeeper.daemon.control.remote_web import RemoteWeb
+
+            pages = RemoteWeb(spec, self.get_snapshot, self._samples(), self._on_web_problem)
+            self._remote_web = asyncio.create_task(pages.run())
+
+    async def _on_web_problem(self, problem: str, hint: str) -> None:
+        self._web_problem = problem
+        if problem:
+            await self._send_problem(f"web_listen: {problem}", hint)
+
+    def _samples(self) -> "History":
+        """Return the samples for the graphs, which are taken from the first call on."""
+        if self._history is None:
+            from lvskeeper.daemon.control.sampler import sample_forever
+            from lvskeeper.observe.page.history import History
+
+            self._history = History()
+            self._sampling = asyncio.create_task(sample_forever(self._history, self._run_dir))
+        return self._history
 
     async def _send_problem(self, problem: str, hint: str) -> None:
         await self._send(ControlProblem(problem, hint))
@@ -215,7 +255,8 @@ class ControlServer:
             self._kernel = KernelReader(self._run_dir)
         cluster = self._cluster.summary() if self._cluster is not None else None
         with GC.paused():  # garbage collection would double the time for a big table
-            return await self._kernel.complete(reply.body, cluster)
+            snapshot = await self._kernel.complete(reply.body, cluster)
+        return msgspec.structs.replace(snapshot, web_problem=self._web_problem)
 
     async def _serve(self, listener: socket.socket) -> None:
         await _first_connection(listener)
@@ -224,16 +265,11 @@ class ControlServer:
         await serve(listener, self.query, self.get_snapshot, self.view_cluster)
 
     async def _serve_web(self, listener: socket.socket) -> None:
-        from lvskeeper.daemon.control.sampler import sample_forever
-        from lvskeeper.observe.page.history import History
+        history = self._samples()
+        await _first_connection(listener)
+        from lvskeeper.daemon.control.status_page import serve_web
 
-        history = History()
-        async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(sample_forever(history, self._run_dir))
-            await _first_connection(listener)
-            from lvskeeper.daemon.control.status_page import serve_web
-
-            await serve_web(listener, self.get_snapshot, history)
+        await serve_web(listener, self.get_snapshot, history)
 
 
 def listen(path: Path) -> socket.socket:

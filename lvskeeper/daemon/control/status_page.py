@@ -165,14 +165,20 @@ def without_commands(whole: Snapshot) -> bytes:
 @web.middleware
 async def _guard(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Reject requests whose Host header is not local (DNS rebinding)."""
-    if not _is_local(request.host):
+    if not is_local(request.host):
         return _answer(403, b"this page is only available on localhost\n")
     return await handler(request)
 
 
-def _is_local(host: str) -> bool:
-    name = host.rpartition(":")[0] if not host.endswith("]") and ":" in host else host
-    name = name.strip("[]")
+def host_of(header: str) -> str:
+    """Return the name or the address in a Host header."""
+    has_port = ":" in header and not header.endswith("]")
+    return (header.rpartition(":")[0] if has_port else header).strip("[]")
+
+
+def is_local(host: str) -> bool:
+    """Return whether the Host header *host* names this machine's loopback interface."""
+    name = host_of(host)
     if name in {"localhost", "lvskeeper"}:
         return True
     try:

@@ -37,6 +37,7 @@ from lvskeeper.daemon.ipc.channel import (
     Failed,
     Heartbeat,
     Mail,
+    Readiness,
     Report,
     ServiceStates,
     Stop,
@@ -49,6 +50,7 @@ from lvskeeper.daemon.ipc.requests import (
     Deny,
     GetHandover,
     GetNode,
+    GetReadiness,
     GetRecording,
     GetServed,
     GetSnapshot,
@@ -185,7 +187,7 @@ class DirectorRole:
             body = msgspec.Raw(msgspec.json.encode(view))
         await self._send(Response(request.number, body, problem))
 
-    async def _view(self, request: Request) -> msgspec.Struct | int:  # noqa: C901 - a case each
+    async def _view(self, request: Request) -> msgspec.Struct | int:  # noqa: C901, PLR0912 - a case each
         """Return the answer to a request; raise :class:`RequestError` if it is refused."""
         reconciler, now = self._reconciler, asyncio.get_running_loop().time()
         view: msgspec.Struct | int
@@ -207,6 +209,8 @@ class DirectorRole:
                 view = await served_services(
                     reconciler.virtual_servers, reconciler.table, reconciler.problems()
                 )
+            case GetReadiness():
+                view = await self._readiness(now)
             case GetHandover():
                 view = await reconciler.handover.progress()
             case OrderHandover():
@@ -231,6 +235,17 @@ class DirectorRole:
             orders=await reconciler.overrides.shared(virtual_servers, now),
             shares=reconciler.spec.shares_orders,
         )
+
+    async def _readiness(self, now: float) -> Readiness:
+        reconciler = self._reconciler
+        health = await view_health(reconciler.virtual_servers, (), reconciler.table)
+        states = health.virtual_servers.items()
+        served = tuple(name for name, service in states if service.state in {"up", "weak"})
+        sync = reconciler.state_sync.view(now)
+        if sync is None or sync.keeps:
+            return Readiness(served)
+        doubts = "; ".join(sync.doubts) or "it has not reached its peer yet"
+        return Readiness(served, f"state_sync would not keep the connections: {doubts}")
 
     async def _describe(self, now: float) -> IpvsProcessView:
         reconciler = self._reconciler

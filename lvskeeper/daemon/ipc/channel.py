@@ -95,6 +95,21 @@ class CheckServices(msgspec.Struct, frozen=True, tag=True):
 
 
 @final
+class NeedReadiness(msgspec.Struct, frozen=True, tag=True):
+    """Router to supervisor: send :class:`Readiness`."""
+
+
+@final
+class Readiness(msgspec.Struct, frozen=True, tag=True):
+    """IPVS process to supervisor to router: what a change of master must keep."""
+
+    served: tuple[str, ...] = ()
+    """The virtual servers whose real servers get clients."""
+    problem: str = ""
+    """Why connections may be lost, or why this is not known."""
+
+
+@final
 class Mail(msgspec.Struct, frozen=True, tag=True):
     """Router to supervisor: send a mail with *settings*, an encoded ``MailSpec``."""
 
@@ -204,6 +219,8 @@ class Loaded(msgspec.Struct, frozen=True, tag=True):
     stop_delay: float = 0.0
     """Seconds that the daemon keeps serving after it has withdrawn its addresses; 0 if it announces
     none."""
+    announces: bool = False
+    """Whether a virtual server has its address on a device, for a routing daemon."""
     scripts: LifetimeScripts = LifetimeScripts()
     namespaces: Namespaces = Namespaces()
     virtual_servers: int = 0
@@ -220,7 +237,9 @@ class Loaded(msgspec.Struct, frozen=True, tag=True):
 
 
 ToDirector: TypeAlias = Apply | Stop | SyncRole | CheckServices | Report | Request
-ToRouter: TypeAlias = Apply | Stop | DirectorHeartbeat | ServiceStates | Report | Request
+ToRouter: TypeAlias = (
+    Apply | Stop | DirectorHeartbeat | ServiceStates | Readiness | Report | Request
+)
 FromRole: TypeAlias = (
     EventBatch
     | Heartbeat
@@ -230,6 +249,7 @@ FromRole: TypeAlias = (
     | SyncRole
     | ServiceStates
     | CheckServices
+    | NeedReadiness
     | Mail
     | Response
 )

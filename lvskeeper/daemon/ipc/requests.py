@@ -11,6 +11,7 @@ import msgspec
 
 from lvskeeper.core.access.denials import Denial
 from lvskeeper.daemon.specs.cluster import ClusterSpec
+from lvskeeper.daemon.specs.web import WebSpec
 from lvskeeper.observe.views.nodes import DifferenceView, SharedOrder
 from lvskeeper.observe.views.snapshot import Problem
 
@@ -111,15 +112,24 @@ class MergeOverrides(msgspec.Struct, frozen=True, tag=True, forbid_unknown_field
 
 @final
 class GetHandover(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
-    """IPVS process: return the progress of a handover."""
+    """IPVS process and router: return the progress of a handover."""
+
+
+@final
+class GetReadiness(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
+    """IPVS process: return what it serves, and whether a change of master keeps connections."""
 
 
 @final
 class OrderHandover(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
-    """IPVS process: announce no address, or with *cancel* announce them again."""
+    """IPVS process: announce no address. Router: leave the role of master to a peer."""
 
     cancel: bool = False
     reason: str = ""
+    instances: tuple[str, ...] = ()
+    """Names of VRRP instances and sync groups; empty for all."""
+    force: bool = False
+    """Do it although the peer is not known to be ready."""
 
 
 @final
@@ -165,6 +175,7 @@ RoleQuestion: TypeAlias = (
     | MergeDenials
     | MergeOverrides
     | GetHandover
+    | GetReadiness
     | OrderHandover
     | Withdraw
 )
@@ -200,6 +211,7 @@ class AccessRules(msgspec.Struct, frozen=True, tag=True):
     group: str = ""
     cluster: ClusterSpec | None = None
     """Also answer the other nodes of this cluster."""
+    web: WebSpec | None = None
 
 
 @final

@@ -191,7 +191,7 @@ class AdvertSockets:
         return True
 
     def send_report(self, runtime: InstanceRuntime, source: Address, message: bytes) -> None:
-        """Send a report on services to the peers that can be reached."""
+        """Send a message that is no advert to the peers that can be reached."""
         wire = self._advert_sockets.get(runtime.wire)
         if wire is None:
             return

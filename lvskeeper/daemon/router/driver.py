@@ -17,14 +17,17 @@ from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.contention import SILENT_AFTER
 from lvskeeper.core.vrrp.machine.instance import Instance
+from lvskeeper.core.vrrp.machine.instance_state import offer_time
 from lvskeeper.core.vrrp.machine.restraint import Wait
 from lvskeeper.core.vrrp.machine.router import Effects, Faults, Router
+from lvskeeper.core.vrrp.machine.timers import LOWEST
 from lvskeeper.core.vrrp.recording import Tape
 from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
 from lvskeeper.core.vrrp.states import Fault, FaultKind, State
 from lvskeeper.core.vrrp.tracking.priority import Status, TrackId
 from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.core.vrrp.wire.packet import NO_VRID
+from lvskeeper.core.vrrp.wire.peer_message import PeerMessage, seal
 from lvskeeper.core.vrrp.wire.validate import Accepted, Received, Reject, RejectKind
 from lvskeeper.daemon.router.addresses.garp_sender import GarpSender
 from lvskeeper.daemon.router.advert_sockets import AdvertSockets
@@ -49,6 +52,8 @@ REFUSALS: Final = frozenset({FaultKind.REFUSED, FaultKind.PARTLY_REFUSED})
 """Faults caused by a refusal of the kernel; an instance has at most one of them."""
 MIN_SUSPENSION: Final = 0.5
 """Seconds. Shorter suspensions of the machine are ignored."""
+SUCCESSOR_TIMEOUT: Final = 10.0
+"""Seconds that a stop waits for the next master at most, however long the advert interval is."""
 _MUTE: Final = Fault(FaultKind.MUTE)
 
 
@@ -119,6 +124,8 @@ class VrrpDriver:
         """Reported problems with packets that belong to no instance."""
         self._core = Router(())
         self._running = False
+        self._resigned: dict[InstanceKey, asyncio.Future[None]] = {}
+        """Masters that have sent their last advert before a stop, and wait for their successor."""
         self.planner: Final = Planner()
         self.advert_sockets: Final = AdvertSockets(self._on_readable, self._on_socket_failure)
         self.restraint: Final = TakeoverRestraint(self.emit)
@@ -139,6 +146,18 @@ class VrrpDriver:
         """Return the state of an instance; INIT if there is no such instance."""
         instance = self._core.instances.get(key)
         return instance.state if instance else State.INIT
+
+    def runtime_at(self, wire: SocketKey, vrid: int) -> InstanceRuntime | None:
+        """Return the instance with *vrid* on the socket *wire*."""
+        runtime = self._by_wire.get(wire, {}).get(vrid)
+        return runtime if runtime is not None and runtime.key in self.runtimes else None
+
+    def send_to_peers(self, key: InstanceKey, message: PeerMessage) -> None:
+        """Send *message* in the way of the instance's adverts."""
+        runtime, instance = self.runtimes.get(key), self._core.instances.get(key)
+        if runtime is not None and instance is not None and instance.source:
+            data = seal(message, runtime.config.rules, time.time())
+            self.advert_sockets.send_report(runtime, instance.source, data)
 
     def emit(self, event: Event) -> None:
         """Queue *event* for the log; it is written after the urgent work of this turn."""
@@ -239,11 +258,39 @@ class VrrpDriver:
         self._tick_due = min(self._tick_due, self._seen + self._tick)
         self._arm()
 
+    async def resign_early(self, keys: Iterable[InstanceKey]) -> None:
+        """Resign for the masters *keys*, and wait for their successors; :meth:`stop` must follow.
+
+        Until then they keep their addresses and their state, so no script runs for BACKUP.
+        """
+        longest = 0.0
+        for key in keys:
+            self._send(self.runtimes[key], 0)
+            self.planner.stop(key)
+            self._resigned[key] = self._loop.create_future()
+            spec = self._core.instances[key].spec
+            longest = max(longest, offer_time(spec.version, spec.interval))
+        if self._resigned:
+            await asyncio.wait(self._resigned.values(), timeout=min(longest, SUCCESSOR_TIMEOUT))
+
+    def _awaits_successor(self, key: InstanceKey, priority: int) -> bool:
+        """Return whether *key* has resigned early; an advert with *priority* has arrived."""
+        waiting = self._resigned.get(key)
+        if waiting is not None and priority and not waiting.done():
+            waiting.set_result(None)
+        return waiting is not None
+
     def stop(self) -> None:
         """Stop all instances, and log all waiting events."""
         now = self.begin_turn()
         if self._running:
             self.apply(self._core.stop(now), now)
+        resigned, self._resigned = self._resigned, {}
+        for key, replaced in resigned.items():
+            if replaced.done():
+                # This kernel has answered the successor's announcements, which misleads switches
+                # about a virtual MAC. The last advert of a master that yields makes it repeat them.
+                self._send(self.runtimes[key], LOWEST)
         self._running = False
         self.close()
 
@@ -417,6 +464,8 @@ class VrrpDriver:
         self._take(runtime, verdict, now)
 
     def _take(self, runtime: InstanceRuntime, accepted: Accepted, now: float) -> None:
+        if self._resigned and self._awaits_successor(runtime.key, accepted.advert.priority):
+            return
         before = runtime.last_advert
         runtime.note_peer(accepted, now)
         if self.heartbeats is not None:
@@ -435,7 +484,8 @@ class VrrpDriver:
 
     def on_copy(self, key: InstanceKey, advert: Advert, source: Address) -> None:
         """Handle an advert that has come in a heartbeat."""
-        if (runtime := self.runtimes.get(key)) is not None:
+        runtime = self.runtimes.get(key)
+        if runtime is not None and not self._awaits_successor(key, advert.priority):
             with self.turn() as now:
                 runtime.note_advert(advert, source, now)
                 self.apply(self._core.on_advert(key, advert, source, now), now)
@@ -571,7 +621,7 @@ class VrrpDriver:
         instance = self._core.instances.get(runtime.key)
         if instance is not None and instance.source != NO_ADDRESS:
             runtime.source = instance.source  # keep the last source, to resign if it is lost
-        if runtime.source == NO_ADDRESS:
+        if runtime.source == NO_ADDRESS or (self._resigned and runtime.key in self._resigned):
             return
         if self.heartbeats is not None:
             self.heartbeats.on_sent(runtime.key, priority, runtime.source)

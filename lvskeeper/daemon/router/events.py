@@ -1,5 +1,6 @@
 """Convert the effects of the VRRP state machines to log events."""
 
+from collections.abc import Iterable
 from math import isfinite
 from typing import assert_never
 
@@ -8,7 +9,7 @@ from lvskeeper.core.vrrp.explain import explain
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.machine.instance_state import MAX_COMPLAINTS
-from lvskeeper.core.vrrp.states import Cause, State
+from lvskeeper.core.vrrp.states import HANDOVER, Cause, Fault, State
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.events.event import Event
@@ -18,6 +19,11 @@ from lvskeeper.units import NO_ADDRESS, Address, format_address, format_duration
 def address_text(address: Address) -> str:
     """Return the text of *address*, or an empty string for ``NO_ADDRESS``."""
     return format_address(address) if address != NO_ADDRESS else ""
+
+
+def named(faults: Iterable[Fault]) -> tuple[str, ...]:
+    """Return *faults* as text, without a handover: that is an order, and no fault."""
+    return tuple(sorted(str(fault) for fault in faults if fault != HANDOVER))
 
 
 def event_of(  # noqa: C901, PLR0911, PLR0912 - one case an effect
@@ -41,7 +47,9 @@ def event_of(  # noqa: C901, PLR0911, PLR0912 - one case an effect
         case fx.FaultsChanged(faults=faults):
             return events.VrrpFaultsChanged(name, ", ".join(sorted(map(str, faults))) or "none")
         case fx.ImpairmentsChanged(impairments=found):
-            return events.VrrpImpaired(name, ", ".join(sorted(map(str, found))) or "none")
+            before, runtime.impairments = runtime.impairments, ", ".join(named(found)) or "none"
+            changed = runtime.impairments != before
+            return events.VrrpImpaired(name, runtime.impairments) if changed else None
         case fx.PriorityChanged(old=old, new=new):
             return events.VrrpPriorityChanged(name, old, new.total, str(new))
         case fx.ContentionBegan(contention=contention):

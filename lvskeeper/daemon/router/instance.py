@@ -34,6 +34,7 @@ from lvskeeper.core.vrrp.wire.validate import (
     validate,
 )
 from lvskeeper.daemon.specs.router import InstanceConfig
+from lvskeeper.observe.views.director import HandoverView
 from lvskeeper.units import NO_ADDRESS, Address
 
 if TYPE_CHECKING:
@@ -61,6 +62,22 @@ class OtherCluster(NamedTuple):
     source: Address
     detail: str
     until: float
+
+
+@final
+class Order(Struct, frozen=True):
+    """An operator's ``lvskeeper handover``."""
+
+    since: float
+    """Monotonic time."""
+    by: str
+    reason: str
+    unchecked: bool
+    """Whether no peer has answered the question whether it is ready."""
+
+    def view(self, now: float) -> HandoverView:
+        """Return it for operators."""
+        return HandoverView(max(0.0, now - self.since), self.by, self.reason)
 
 
 @final
@@ -153,6 +170,9 @@ class InstanceRuntime:
         """Addresses that have moved to another instance, whose master does not have them yet."""
         self.change: StateChanged | None = None
         """The last transition."""
+        self.handover: Order | None = None
+        self.impairments = "none"
+        """As last reported."""
         self.history: Final = History()
         self.restraint: Final = Restraint()
         self.sequence = 0

@@ -30,6 +30,8 @@ from lvskeeper.daemon.ipc.channel import (
     DirectorHeartbeat,
     Failed,
     Heartbeat,
+    NeedReadiness,
+    Readiness,
     Report,
     ServiceStates,
     Stop,
@@ -37,11 +39,20 @@ from lvskeeper.daemon.ipc.channel import (
     ToRouter,
 )
 from lvskeeper.daemon.ipc.event_forwarder import EventForwarder
-from lvskeeper.daemon.ipc.requests import GetNode, GetRecording, Request, Response
+from lvskeeper.daemon.ipc.requests import (
+    GetHandover,
+    GetNode,
+    GetRecording,
+    OrderHandover,
+    Request,
+    RequestError,
+    Response,
+)
 from lvskeeper.daemon.router.addresses.address_moves import AddressMoves
 from lvskeeper.daemon.router.addresses.claim_listener import ClaimListener
 from lvskeeper.daemon.router.addresses.vip_firewall import VipFirewallManager
 from lvskeeper.daemon.router.driver import VrrpDriver
+from lvskeeper.daemon.router.handover.orders import HandoverOrders
 from lvskeeper.daemon.router.instance import InstanceRuntime, SocketKey
 from lvskeeper.daemon.router.links.silence import Silence
 from lvskeeper.daemon.router.notifications import VrrpNotifier
@@ -61,6 +72,7 @@ from lvskeeper.kernel.system.older_kernels import time_since_boot
 from lvskeeper.kernel.system.scheduling import set_scheduling
 from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.views.router import RouterView
 from lvskeeper.units import format_duration
 
 if TYPE_CHECKING:
@@ -82,6 +94,9 @@ TABLE_TIMEOUT: Final = 5.0
 
 SCRIPT_TIMEOUT: Final = 2.0
 """Seconds that notify scripts get to finish at a stop."""
+
+READINESS_CACHE_TIMEOUT: Final = 0.2
+"""Seconds for which questions of peers share an answer of the IPVS process."""
 
 _DIRECTOR: Final = Fault(FaultKind.DIRECTOR)
 
@@ -115,6 +130,9 @@ class RouterRole:
         self._takeover_hold = TakeoverHold(self._driver.emit)
         self._heartbeats: Heartbeats | None = None
         self._silence = Silence(self._driver)
+        self._handover = HandoverOrders(self._driver, run_dir, self._served)
+        self._readiness: asyncio.Future[Readiness] | None = None
+        """What the IPVS process serves, from the question until shortly after its answer."""
         self._spec: RouterSpec | None = None
         self._retiring = False
         """Whether a reload is removing instances."""
@@ -141,13 +159,23 @@ class RouterRole:
             self._tasks = tasks
             background = [
                 tasks.create_task(work)
-                for work in (self._beat(), self._upkeep(), self._vip_firewall.maintain())
+                for work in (
+                    self._beat(),
+                    self._upkeep(),
+                    self._vip_firewall.maintain(),
+                    self._handover.return_roles(),
+                )
             ]
             try:
                 stopped = await self._receive()
             finally:
+                if self._readiness is not None:
+                    self._readiness.cancel()  # its answer is no longer read
                 for task in background:
                     task.cancel()
+            if stopped:
+                self._claim_listener.close()  # it would defend the addresses against the successor
+                await self._handover.before_stop()
             await self._leave()
             if stopped:
                 await self._send(Stopped())
@@ -178,7 +206,9 @@ class RouterRole:
             await asyncio.wait({before})
         await self._send(await self._answer(message))
 
-    def _handle(self, message: DirectorHeartbeat | ServiceStates | Report | Request) -> None:
+    def _handle(
+        self, message: DirectorHeartbeat | ServiceStates | Readiness | Report | Request
+    ) -> None:
         """Handle a message that needs no waiting."""
         match message:
             case DirectorHeartbeat():
@@ -188,32 +218,64 @@ class RouterRole:
                 self._service_tracking.on_states(states)
             case Report():
                 self._driver.report()
-            case Request(number=number, question=GetRecording()):
-                self._tasks.create_task(self._report_flight(number))
-            case Request(number=number, question=GetNode()):
-                instances = node_instances(self._driver, self._loop.time())
-                self._send_soon(Response(number, msgspec.Raw(msgspec.json.encode(instances))))
-            case Request(number=number):
-                problems = (
-                    *self._interface_monitor.problems,
-                    *self._vip_firewall.failures,
-                    *self._refused.current,
-                    *other_clusters(self._driver, self._loop.time()),
-                    *self._silence.problems,
-                )
-                view = view_router(
-                    self._driver,
-                    self._loop.time(),
-                    problems,
-                    unwatched=self._bfd.unwatched,
-                    ended=self._bfd.ended,
-                    decisions=self._service_tracking.decisions,
-                    failures=self._tracking.failures(),
-                    silence=self._silence,
-                )
-                self._send_soon(Response(number, msgspec.Raw(msgspec.json.encode(view))))
+            case Readiness():
+                if self._readiness is not None and not self._readiness.done():
+                    self._readiness.set_result(message)
+                    self._loop.call_later(READINESS_CACHE_TIMEOUT, self._forget_readiness)
+            case Request():
+                self._on_request(message)
             case _:
                 assert_never(message)
+
+    def _on_request(self, request: Request) -> None:
+        match request.question:
+            case GetRecording():
+                self._tasks.create_task(self._report_flight(request.number))
+            case OrderHandover():
+                self._tasks.create_task(self._hand_over(request, request.question))
+            case GetHandover():
+                self._send_soon(_response(request, self._handover.progress()))
+            case GetNode():
+                self._send_soon(_response(request, node_instances(self._driver, self._loop.time())))
+            case _:
+                self._send_soon(_response(request, self._view()))
+
+    def _view(self) -> RouterView:
+        problems = (
+            *self._interface_monitor.problems,
+            *self._vip_firewall.failures,
+            *self._refused.current,
+            *other_clusters(self._driver, self._loop.time()),
+            *self._silence.problems,
+            *filter(None, [self._handover.problem]),
+        )
+        return view_router(
+            self._driver,
+            self._loop.time(),
+            problems,
+            unwatched=self._bfd.unwatched,
+            ended=self._bfd.ended,
+            decisions=self._service_tracking.decisions,
+            failures=self._tracking.failures(),
+            silence=self._silence,
+        )
+
+    async def _hand_over(self, request: Request, order: OrderHandover) -> None:
+        try:
+            response = _response(request, await self._handover.execute(order, request.by))
+        except RequestError as error:
+            response = Response(request.number, problem=error.problem)
+        await self._send(response)
+
+    async def _served(self) -> Readiness:
+        """Return what the IPVS process serves; the supervisor always answers."""
+        if self._readiness is None:
+            self._readiness = self._loop.create_future()
+            self._send_soon(NeedReadiness())
+        return await asyncio.shield(self._readiness)
+
+    def _forget_readiness(self) -> None:
+        self._readiness = None
 
     async def _report_flight(self, number: int) -> None:
         """Send the flight recording, encoded in pieces so that it does not delay adverts."""
@@ -267,6 +329,7 @@ class RouterRole:
         self._refuse_without_privilege()
         self._interface_monitor.survey(self._driver.begin_turn())
         self._watch_links(spec)
+        self._handover.follow()
         now = self._beaten = self._loop.time()
         self._first = min(self._first, now)
         if self._starting is not None:
@@ -336,6 +399,7 @@ class RouterRole:
             self._claim_listener.follow_soon()
             self._bfd.follow_soon()
         self._watch_links(spec)
+        self._handover.follow()
         # Resend the states: the sync daemon may now follow another instance, which may have no
         # transition soon.
         for key, runtime in self._driver.runtimes.items():
@@ -383,6 +447,7 @@ class RouterRole:
         if State.MASTER in {change.old, change.new}:
             self._claim_listener.follow_soon()
         self._address_moves.continue_soon()
+        self._handover.on_state(runtime, change)
         self._notifier.on_state(runtime, change, deleted=self._retiring)
 
     def on_group(self, change: fx.GroupChanged) -> None:
@@ -404,9 +469,10 @@ class RouterRole:
         self._claim_listener.follow_soon()
 
     def on_other_vrid(self, wire: SocketKey, packet: Received) -> None:
-        """Pass on a peer's report of its services, or an advert for a removed instance."""
+        """Pass on a message of a peer, or an advert for a removed instance."""
         if packet.vrid == NO_VRID:
             self._service_tracking.on_packet(wire, packet)
+            self._handover.inquiry.on_packet(wire, packet)
         else:
             self._address_moves.on_other_vrid(packet, wire.family, time.time())
 
@@ -446,6 +512,7 @@ class RouterRole:
         if self._starting is not None:
             self._starting.cancel()
         self._service_tracking.close()
+        self._handover.inquiry.close()
         self._driver.stop()
         if self._heartbeats is not None:
             self._heartbeats.leave()
@@ -480,6 +547,8 @@ class RouterRole:
                 self._service_tracking.report()
                 if self._heartbeats is not None:
                     self._heartbeats.upkeep()
+                if self._handover.problem is not None:
+                    self._handover.store()
                 self._silence.update(self._loop.time())
             self._rounds += 1
 
@@ -490,6 +559,10 @@ class RouterRole:
         # If the supervisor is gone, the channel closes, and the router stops.
         with contextlib.suppress(ConnectionError):
             await self._channel.send(message)
+
+
+def _response(request: Request, view: object) -> Response:
+    return Response(request.number, msgspec.Raw(msgspec.json.encode(view)))
 
 
 def router_main(

@@ -7,6 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.vrrp.machine.contention import Claim
 from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.tracking.priority import TrackId, TrackKind
@@ -14,7 +15,7 @@ from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.router.addresses.address_moves import describe_moves
 from lvskeeper.daemon.router.addresses.claim_listener import UNHEARD
 from lvskeeper.daemon.router.driver import VrrpDriver
-from lvskeeper.daemon.router.events import address_text
+from lvskeeper.daemon.router.events import address_text, named
 from lvskeeper.daemon.router.instance import InstanceRuntime
 from lvskeeper.daemon.router.links.silence import Silence
 from lvskeeper.daemon.tracking.events import ScriptEnd
@@ -107,7 +108,8 @@ def node_instances(driver: VrrpDriver, now: float) -> list[NodeInstance]:
             instance.state.value,
             instance.priority,
             max(0.0, now - instance.since) if isfinite(instance.since) else 0.0,
-            tuple(sorted(map(str, instance.faults))),
+            named(instance.faults),
+            driver.runtimes[instance.key].handover is not None,
         )
         for instance in driver.core.instances.values()
     ]
@@ -130,6 +132,8 @@ def _view_instance(
 ) -> InstanceView:
     spec, state, change = instance.spec, instance.state, runtime.change
     master = instance.master if state is State.BACKUP else None
+    if state is State.BACKUP and runtime.handover and (living := runtime.living_master(now)):
+        master = Claim(*living, spec.interval, runtime.last_advert_at)  # even a weaker one
     contention, contention_for = _contention(runtime, instance, now)
     deadline, advertised = instance.deadline(), frozenset(spec.addresses)
     announced = [
@@ -177,7 +181,8 @@ def _view_instance(
         ),
         counters=_counters(runtime),
         accepts=runtime.config.accept or spec.owner,
-        impairments=tuple(sorted(map(str, instance.impairments))),
+        impairments=named(instance.impairments),
+        handover=runtime.handover and runtime.handover.view(now),
         moving=describe_moves(runtime),
         restrained=runtime.restraint.reason(now) if state is State.BACKUP else "",
         up_seconds=None if (up := runtime.history.up_since) is None else max(0.0, now - up),

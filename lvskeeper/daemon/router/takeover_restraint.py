@@ -23,6 +23,7 @@ from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
 
 FULL: Final = "its conntrack table is full"
+HANDED_OVER: Final = "it is handed over"
 SIZE_CACHE_TIMEOUT: Final = 0.05
 """Seconds to cache the conntrack table's size: hundreds of instances may be due at once."""
 
@@ -105,4 +106,5 @@ class TakeoverRestraint:
             *(["orders"] if self._spec.needs_orders and not has_orders else []),
         )
         shortage = director.shortage and f"its checks cannot run: {director.shortage}"
-        return Obstacles(FULL if full else shortage, " and ".join(lacking), full)
+        ordered = HANDED_OVER if runtime.handover else ""
+        return Obstacles(FULL if full else shortage or ordered, " and ".join(lacking), full)

@@ -47,6 +47,6 @@ def check_secret(path: str) -> None:
 
 
 def unusable(path: str, why: str) -> OperatorError:
-    """Return the error for a file of ``cluster`` that cannot be used."""
-    hint = _READABLE if why == "Permission denied" else "Correct the file, or its path in cluster."
+    """Return the error for a token, a certificate or a key that cannot be used."""
+    hint = _READABLE if why == "Permission denied" else "Correct the file, or its path."
     return OperatorError(f"cannot use {path}: {why}", status=ExitStatus.CONFIG, hint=hint)

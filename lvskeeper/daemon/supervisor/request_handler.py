@@ -9,6 +9,7 @@ from typing import Final, assert_never, final
 import msgspec
 
 from lvskeeper import __version__
+from lvskeeper.daemon.ipc.channel import Readiness
 from lvskeeper.daemon.ipc.requests import (
     NOTHING,
     Confirm,
@@ -16,6 +17,7 @@ from lvskeeper.daemon.ipc.requests import (
     GetFiles,
     GetHandover,
     GetNode,
+    GetReadiness,
     GetRecording,
     GetServed,
     GetSnapshot,
@@ -127,23 +129,18 @@ class RequestHandler:
         """Store the result of a reload for later status requests."""
         self._last_reload, self._reloaded = view, time.monotonic()
 
-    async def answer(self, request: Request) -> Response:
+    async def answer(self, request: Request) -> Response:  # noqa: PLR0911 - a case each
         """Return the response to a request of the control socket."""
         try:
             match request.question:
                 case GetSnapshot() | GetNode() | GetFiles():
                     return await self._state(request.number, request.question)
-                case (
-                    ListOverrides()
-                    | Override()
-                    | Deny()
-                    | MergeDenials()
-                    | MergeOverrides()
-                    | GetHandover()
-                    | OrderHandover()
-                ):
+                case ListOverrides() | Override() | Deny() | MergeDenials() | MergeOverrides():
                     director, limit = self._role_manager.director, ORDER_TIMEOUT
                     reply = await self.query_role(director, request.question, request.by, limit)
+                    return Response(request.number, reply.body, reply.problem)
+                case GetHandover() | OrderHandover():
+                    reply = await self._handover(request.question, request.by)
                     return Response(request.number, reply.body, reply.problem)
                 case Reload():
                     return await self._reload(request.number, request.question)
@@ -151,7 +148,14 @@ class RequestHandler:
                     self._reloads.confirm()
                     self._emit(events.ReloadConfirmed(request.by))
                     return Response(request.number)
-                case ReadEvents() | WriteRecording() | GetRecording() | GetServed() | Withdraw():
+                case (
+                    ReadEvents()
+                    | WriteRecording()
+                    | GetRecording()
+                    | GetServed()
+                    | GetReadiness()
+                    | Withdraw()
+                ):
                     found = await self._answer_from_history(request.question, request.by)
                     return Response(request.number, msgspec.Raw(msgspec.json.encode(found)))
                 case _:
@@ -161,7 +165,7 @@ class RequestHandler:
 
     async def _answer_from_history(
         self,
-        question: ReadEvents | WriteRecording | GetRecording | GetServed | Withdraw,
+        question: ReadEvents | WriteRecording | GetRecording | GetServed | GetReadiness | Withdraw,
         by: str,
     ) -> EventsView | RecordingView:
         match question:
@@ -171,10 +175,47 @@ class RequestHandler:
                 path = await self.flight_recorder.write(f"requested by {by or 'an unknown user'}")
                 self.flight_recorder.share(path)
                 return RecordingView(str(path))
-            case GetRecording() | GetServed() | Withdraw():
+            case GetRecording() | GetServed() | GetReadiness() | Withdraw():
                 raise RequestError("bad_request", "only the supervisor asks a role for this")
             case _:
                 assert_never(question)
+
+    async def _handover(self, question: GetHandover | OrderHandover, by: str) -> Response:
+        """Return the answer of the IPVS process if it announces addresses, or else the router's."""
+        director, router = self._role_manager.director, self._role_manager.router
+        running = self._reloads.running
+        named = isinstance(question, OrderHandover) and bool(question.instances)
+        if named or (router.spec != NOTHING and not (running and running.announces)):
+            return await self.query_role(router, question, by, ORDER_TIMEOUT)
+        reply = await self.query_role(director, question, by, ORDER_TIMEOUT)
+        if router.spec == NOTHING:
+            return reply
+        # The file has both, and VRRP may have orders for named instances.
+        if isinstance(question, OrderHandover):
+            if not question.cancel:
+                return reply
+            other = await self.query_role(router, question, by, ORDER_TIMEOUT)
+            return other if reply.problem else reply
+        other = await self.query_role(router, question, by, ORDER_TIMEOUT)
+        if reply.problem or other.problem:
+            return reply
+        view, of_vrrp = (
+            msgspec.json.decode(r.body, type=HandoverProgressView) for r in (reply, other)
+        )
+        both = msgspec.structs.replace(view, instances=of_vrrp.instances)
+        return Response(0, msgspec.Raw(msgspec.json.encode(both)))
+
+    async def send_readiness(self) -> None:
+        """Send the router what the IPVS process serves."""
+        try:
+            reply = await self.query_role(self._role_manager.director, GetReadiness())
+        except RequestError as error:
+            reply = Response(0, problem=error.problem)
+        if reply.problem is None:
+            readiness = msgspec.json.decode(reply.body, type=Readiness)
+        else:
+            readiness = Readiness(problem=reply.problem.message)
+        self._role_manager.send(self._role_manager.router, readiness)
 
     async def _reload(self, number: int, request: Reload) -> Response:
         order = self._reloads.order(request.confirm_seconds, allow_empty=request.allow_empty)
@@ -306,6 +347,8 @@ def _view_of_idle(question: RoleQuestion) -> msgspec.Struct | None:
             return IpvsProcessView(now)
         case GetNode():
             return DirectorHealth({}, (), orders=())
+        case GetReadiness():
+            return Readiness()
         case ListOverrides():
             return OverridesView(now, ())
         case GetHandover():

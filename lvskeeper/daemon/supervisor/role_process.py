@@ -19,6 +19,7 @@ from lvskeeper.daemon.ipc.channel import (
     FromRole,
     Heartbeat,
     Mail,
+    NeedReadiness,
     ServiceStates,
     Stop,
     Stopped,
@@ -40,7 +41,9 @@ POLL_INTERVAL: Final = 1.0
 """Seconds between two checks of the time since the last heartbeat."""
 
 
-News: TypeAlias = Heartbeat | SyncRole | ServiceStates | CheckServices | Mail | EventBatch
+News: TypeAlias = (
+    Heartbeat | SyncRole | ServiceStates | CheckServices | NeedReadiness | Mail | EventBatch
+)
 """Messages that a role sends without a request."""
 Answer: TypeAlias = Applied | Failed | Stopped
 
@@ -171,7 +174,14 @@ class RoleProcess:
                         self._last_sign = time.monotonic()
                         self._heartbeat_timeout = HEARTBEAT_TIMEOUT
                         self._on_news(message)
-                    case SyncRole() | ServiceStates() | CheckServices() | Mail() | EventBatch():
+                    case (
+                        SyncRole()
+                        | ServiceStates()
+                        | CheckServices()
+                        | NeedReadiness()
+                        | Mail()
+                        | EventBatch()
+                    ):
                         self._on_news(message)
                     case Applied() | Failed() | Stopped():
                         self.configured |= isinstance(message, Applied)

@@ -28,6 +28,7 @@ from lvskeeper.daemon.ipc.channel import (
     Heartbeat,
     Loaded,
     Mail,
+    NeedReadiness,
     Report,
     ServiceStates,
     SyncRole,
@@ -453,9 +454,8 @@ class Supervisor:
             return
         rules = running.control
         if self._settings.dry_run:
-            # A dry run stays out of the cluster, so that the other nodes talk to the daemon that
-            # serves.
-            rules = msgspec.structs.replace(rules, cluster=None)
+            # A dry run leaves its ports to the daemon that serves.
+            rules = msgspec.structs.replace(rules, cluster=None, web=None)
         await self._control_process.apply_access_rules(rules, self._tasks)
 
     async def _apply_snmp(self, loaded: Loaded | None, after: int = 0) -> None:
@@ -506,6 +506,8 @@ class Supervisor:
                 self._role_manager.send(self._role_manager.router, news)
             case CheckServices():
                 self._role_manager.send(self._role_manager.director, news)
+            case NeedReadiness():
+                self._role_manager.start_task(self._request_handler.send_readiness())
             case Mail():
                 self._post_mail(news)
             case EventBatch():

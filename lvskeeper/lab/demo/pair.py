@@ -31,7 +31,7 @@ MAX_EXTRA_DELAY: Final = 1.5
 """Seconds that a busy or emulated machine may add."""
 ANNOUNCE_TIMEOUT: Final = 0.5
 """Seconds from the first advert of a new master to its first announcement."""
-_SCRIPTS: Final = re.compile(r"^ *(?:(?:track|vrrp)_script\b[^}]*\}|notify .*)\n", re.MULTILINE)
+_SCRIPTS: Final = re.compile(r"^ *notify .*\n", re.MULTILINE)
 
 
 @final
@@ -275,7 +275,7 @@ def second_act(stage: Stage) -> bool:
     """Show the pair; return whether no step was left out."""
     print(
         "\n\nThe second part: a pair of directors, with the files of conf/pair, but without their"
-        " scripts and with slower checks.\n\n"
+        " script and with slower checks.\n\n"
         "  client 192.0.2.10 --+-- director1, LIPs 10.0.0.10-13 --+-- router --- rs1, rs2, rs3\n"
         "                      +-- director2, LIPs 10.0.0.20-23 --+\n"
         f"                  VIP {VIP4} on one of them\n",

@@ -29,6 +29,27 @@ class HandoverEnded(Event, frozen=True):
 
 
 @final
+class VrrpHandoverBegan(Event, frozen=True):
+    """An operator has handed VRRP instances over: they are master only while no peer can be."""
+
+    NAME: ClassVar = "vrrp_handover_began"
+    LEVEL: ClassVar = Level.NOTICE
+    instances: Annotated[str, "the first instances"]
+    by: Annotated[str, "the user who requested it"]
+    reason: Annotated[str, "the operator's reason"]
+
+
+@final
+class VrrpHandoverEnded(Event, frozen=True):
+    """An operator cancelled the handover of VRRP instances: their priorities decide again."""
+
+    NAME: ClassVar = "vrrp_handover_ended"
+    LEVEL: ClassVar = Level.NOTICE
+    instances: Annotated[str, "the first instances"]
+    by: Annotated[str, "the user who requested it"]
+
+
+@final
 class OverrideGiven(Event, frozen=True):
     """An operator drained, disabled or re-weighted a real server or a whole virtual server."""
 

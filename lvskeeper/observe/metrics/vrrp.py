@@ -89,6 +89,12 @@ def _addresses(facts: Facts) -> Iterable[Sample]:
             yield (instance.name, address, device), float(bool(device))
 
 
+def _handovers(facts: Facts) -> Iterable[Sample]:
+    for instance in _instances(facts):
+        if (order := instance.handover) is not None:
+            yield (instance.name, order.by, order.reason), order.age
+
+
 def _silent_links(facts: Facts) -> Iterable[Sample]:
     for link in facts.snapshot.router.links if facts.snapshot.router else ():
         yield (link.interface,), float(bool(link.silent_peers))
@@ -160,6 +166,12 @@ VRRP_METRICS: Final = (
         "contention_seconds",
         "Seconds for which the instance has had two masters; 0 if it has one.",
         lambda instance: instance.contention_for or 0.0,
+    ),
+    Metric(
+        "lvskeeper_vrrp_handover_age_seconds",
+        "Seconds since an operator has handed the instance over; absent without such an order.",
+        ("vrrp_instance", "by", "reason"),
+        _handovers,
     ),
     _gauge(
         "adverts_missing",

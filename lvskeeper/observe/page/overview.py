@@ -8,6 +8,7 @@ from xml.etree.ElementTree import Element
 
 from lvskeeper.observe.page.markup import state, tag
 from lvskeeper.observe.status.causes import causes, late_checks
+from lvskeeper.observe.status.handover_text import handover_lines
 from lvskeeper.observe.status.state_age import virtual_age
 from lvskeeper.observe.status.text import why_down, why_instance
 from lvskeeper.observe.status.text_nodes import cluster_problems, difference_lines, node_text
@@ -74,6 +75,7 @@ def directors(snapshot: Snapshot) -> Element:
     alone = "role unknown" if snapshot.problem_of("router") else "no VRRP"
     cluster = snapshot.cluster or ClusterSummary({}, ())
     nodes = {node.name: [tag("p", node_text(node))] for node in cluster.nodes}
+    own += (tag("p", line) for line in handover_lines(instances))
     own = [*(own or [tag("p", alone)]), *nodes.get(cluster.own, ())]
     cards = [_card(f"{cluster.own or snapshot.daemon.host} (this director)", own)]
     cards += (_card(name, [_role("MASTER", group)]) for name, group in masters.items())
@@ -143,6 +145,8 @@ def problem_lines(snapshot: Snapshot) -> Iterator[ProblemLine]:
         )
     for text in cluster_problems(snapshot.cluster):
         yield ProblemLine("cluster:", text)
+    if snapshot.web_problem:
+        yield ProblemLine("web_listen:", snapshot.web_problem)
     daemon = snapshot.daemon
     if daemon.reload_result not in {"", "applied"}:
         yield ProblemLine("last reload:", daemon.last_reload, daemon.reload_age)

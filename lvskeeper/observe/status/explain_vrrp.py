@@ -3,9 +3,10 @@
 from collections.abc import Iterable
 from typing import Final
 
-from lvskeeper.core.vrrp.machine.timers import OWNER
+from lvskeeper.core.vrrp.machine.timers import LOWEST, OWNER
 from lvskeeper.core.vrrp.states import FaultKind
 from lvskeeper.observe.status.explain import Explanation, Reason
+from lvskeeper.observe.status.handover_text import order_text
 from lvskeeper.observe.status.kernel_state import missing_addresses, placement
 from lvskeeper.observe.status.text_table import count, format_age, in_words
 from lvskeeper.observe.views.router import InstanceView, RouterView, TrackView
@@ -41,6 +42,7 @@ CURES: Final = {
     FaultKind.MAINTENANCE: "the maintenance ends",
     FaultKind.SILENT_LINK: "the link has worked for a while, or no other director has a better one",
     FaultKind.UNUSABLE_LINK: "the link works, or no other director has a better one",
+    FaultKind.HANDOVER: "an operator runs `lvskeeper handover --cancel`, or the machine reboots",
     FaultKind.MUTE: "the firewall lets IP protocol 112 out; the event vrrp_send_failed has the "
     "cause, and lvskeeper retries every second",
 }
@@ -71,6 +73,9 @@ def explain_instance(instance: InstanceView, router: RouterView, delay: float = 
         for problem in router.refusals
         if problem.part == instance.name or any(device in problem.text for device in devices)
     )
+    if instance.handover is not None:
+        because = (*because, Reason(f"it was {order_text(instance.handover, delay)}"))
+        changes = (*changes, *_cures([FaultKind.HANDOVER.value]))
     because = (
         *because,
         *_in_kernel(instance),
@@ -115,6 +120,8 @@ def priority_text(instance: InstanceView) -> str:
     """Return the effective priority, with its terms if tracking changes it."""
     if instance.impairments:
         return f"{instance.priority} instead of {instance.base}, because it is impaired"
+    if instance.handover and instance.held and instance.priority == LOWEST:
+        return f"{LOWEST} instead of {instance.base}, because it offers its role to a peer"
     if not instance.terms:
         return str(instance.priority)
     terms = "".join(f" {'+-'[t.value < 0]} {abs(t.value)} ({t.name})" for t in instance.terms)
@@ -202,8 +209,9 @@ def _compare(instance: InstanceView, delay: float) -> str:
         return "lower than the master's"
     if instance.priority == instance.master_priority:
         return "the same as the master's, and a backup does not replace an equal master"
-    if not instance.preempt:
-        return "higher than the master's, but `nopreempt` keeps the master"
+    if instance.handover or not instance.preempt:
+        why = "the handover" if instance.handover else "`nopreempt`"
+        return f"higher than the master's, but {why} keeps the master"
     if instance.pending:
         return f"higher than the master's, but it waits for {in_words(instance.pending)}"
     if instance.preempt_left is not None:

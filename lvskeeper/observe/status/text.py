@@ -9,6 +9,7 @@ from typing import Final
 
 from lvskeeper.observe.status.causes import causes, late_checks
 from lvskeeper.observe.status.explain_vrrp import priority_text
+from lvskeeper.observe.status.handover_text import handover_lines, order_text
 from lvskeeper.observe.status.kernel_state import missing_addresses
 from lvskeeper.observe.status.override_text import state_of
 from lvskeeper.observe.status.state_age import server_age, virtual_age
@@ -98,9 +99,10 @@ def render_daemon(snapshot: Snapshot, now: float) -> str:
             up = format_age((role.age or 0.0) + delay)
             lines.append(f"{label}: pid {role.pid}, up {up}, last heartbeat {beat} ago")
     if snapshot.director is not None and (order := snapshot.director.handover) is not None:
-        ago = format_age(order.age + max(0.0, now - snapshot.director.taken))
-        why = f" ({order.reason})" if order.reason else ""
-        lines.append(f"handed over {ago} ago by {order.by}{why}: announces no address")
+        given = order_text(order, max(0.0, now - snapshot.director.taken))
+        lines.append(f"{given}: announces no address")
+    if (router := snapshot.router) is not None:
+        lines += handover_lines(router.instances, max(0.0, now - router.taken))
     lines += director_lines(snapshot.cluster)
     lines += [f"PROBLEM: {problem.message}" for problem in snapshot.problems]
     lines += [f"PROBLEM: {text}" for text in snapshot.mismatches]
@@ -110,6 +112,7 @@ def render_daemon(snapshot: Snapshot, now: float) -> str:
         for instance in (snapshot.router.instances if snapshot.router else ())
         if instance.contention
     ]
+    lines += [f"PROBLEM: web_listen: {text}" for text in [snapshot.web_problem] if text]
     lines += [f"PROBLEM: checks {text}" for text in late_checks(snapshot.director)]
     lines += [f"PROBLEM: {text}" for text in cluster_problems(snapshot.cluster)]
     return "\n".join(lines) + "\n"
@@ -192,8 +195,9 @@ def why_instance(instance: InstanceView) -> str:
         return "; ".join([*instance.faults, *impaired, *waits])
     if instance.contention:
         return f"contention: {instance.contention}"
-    if instance.moving or instance.restrained:
-        return instance.moving or f"does not take over: {instance.restrained}"
+    if instance.moving or instance.handover or instance.restrained:
+        restraint = f"does not take over: {instance.restrained}"
+        return instance.moving or ("handed over" if instance.handover else restraint)
     if instance.fast is False:
         return "BFD does not watch the master: fail-over relies on adverts"
     if instance.waits:

@@ -399,12 +399,24 @@ class StateSyncView(Struct, frozen=True):
 
 @final
 class HandoverView(Struct, frozen=True):
-    """An operator's order to announce no address."""
+    """An operator's order to announce no address, or to leave the role of master to a peer."""
 
     age: float
     """Seconds since the order."""
     by: str
     reason: str
+
+
+@final
+class HandedInstance(Struct, frozen=True):
+    """A VRRP instance during a handover."""
+
+    name: str
+    state: str
+    master: str
+    """The address of the other router whose adverts arrive."""
+    handover: HandoverView | None
+    master_down: float
 
 
 @final
@@ -420,6 +432,10 @@ class HandoverProgressView(Struct, frozen=True):
     """Connections in the kernel's table; they end there some time after their last packet."""
     packets: int
     """Packets that the virtual servers have forwarded in both directions; compare two views."""
+    instances: tuple[HandedInstance, ...] = ()
+    """All VRRP instances."""
+    ignored: tuple[str, ...] = ()
+    """What ``force`` has overruled."""
 
 
 @final

@@ -83,6 +83,7 @@ class NodeInstance(msgspec.Struct, frozen=True):
     for_seconds: float
     faults: tuple[str, ...] = ()
     """With its impairments."""
+    handed_over: bool = False
 
 
 @final

@@ -4,7 +4,7 @@ from typing import final
 
 from msgspec import Struct
 
-from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.views.director import HandoverView, ProblemView
 
 
 @final
@@ -146,6 +146,8 @@ class InstanceView(Struct, frozen=True):
     """Seconds since it left INIT or FAULT; ``None`` in these states."""
     restrained: str = ""
     """Why a backup that would win the election leaves the addresses to a working master."""
+    handover: HandoverView | None = None
+    """The order with which it leaves the role of master to a peer."""
     lacks_adverts: bool = False
     """Whether its master is known to send adverts that do not arrive."""
     link_notes: tuple[str, ...] = ()

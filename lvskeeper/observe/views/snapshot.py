@@ -216,6 +216,8 @@ class Snapshot(msgspec.Struct, frozen=True):
     bfd: BfdView | None = None
     cluster: ClusterSummary | None = None
     """``None`` if the nodes do not ask one another, or have not done so yet."""
+    web_problem: str = ""
+    """Why the address of ``web_listen`` is not served as the file says."""
 
     @property
     def refusals(self) -> tuple[ProblemView, ...]:

@@ -54,6 +54,7 @@ virtual_server 127.0.0.1 80 {
     protocol TCP
     lb_algo rr
     lb_kind FNAT
+    redispatch
     laddr_group_name lips
     real_server 198.51.100.1 80 {
     }

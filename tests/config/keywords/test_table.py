@@ -139,6 +139,10 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         ("lvs_timeouts", "tcp 9 udp 3", {"tcp": 9, "udp": 3}),
         ("warnings_off", "LK0324 lk0328", (("LK0324", "LK0328"),)),
         ("control_socket", "0660 adm", (0o660, "adm")),
+        ("web_listen", "::1 9000", ("::1", 9000)),
+        ("web_allow", "192.0.2.50 2001:db8::/32", (("192.0.2.50/32", "2001:db8::/32"),)),
+        ("web_certificate", "/etc/c.pem", "/etc/c.pem"),
+        ("web_key", "/etc/c.key", "/etc/c.key"),
         ("script_user", "a b", ScriptUser(user="a", group="b")),
         ("lvs_manage_sysctls", "no", False),
         ("lvs_keep_on_stop", "yes", True),
@@ -202,6 +206,7 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         ("toa", "", 254),
         ("proxy_protocol", "v2", True),
         ("fast_path", "", True),
+        ("redispatch", "", True),
         ("ops", "", True),
         ("sh-port", "", True),
         ("flag-1", "", True),
@@ -401,6 +406,8 @@ def test_values(block: str, name: str, good: str, value: object) -> None:
         assert [one.code for one in found.errors] == [Code.POOL_UNKNOWN]
     elif name in {"share_orders", "watch_links"}:  # there is no other node
         assert [one.code for one in found.errors] == [Code.CLUSTER]
+    elif name in {"web_allow", "web_certificate", "web_key"}:  # web_listen is missing
+        assert [one.code for one in found.errors] == [Code.WEB]
     elif name.endswith("addr_group_name"):
         assert [one.code for one in found.errors] == [Code.ADDRESS_LIST]
     else:

@@ -71,6 +71,7 @@ def _on_resignation(r: InstanceState, advert: Advert, source: Address, now: floa
         if r.impaired:
             r.deadline += offer_time(r.spec.version, max(r.known, advert.interval))
         r.cause = Cause.PRIORITY_ZERO
+        r.former = source  # if it only offers its role, it yields with one more advert
 
 
 def on_master_lost(r: InstanceState, event: ev.MasterLost, now: float) -> None:

@@ -19,7 +19,7 @@ from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.spec import GroupSpec
-from lvskeeper.core.vrrp.states import Fault, FaultKind, Occasion, State
+from lvskeeper.core.vrrp.states import HANDOVER, Fault, FaultKind, Occasion, State
 from lvskeeper.core.vrrp.types import InstanceKey
 
 
@@ -170,7 +170,7 @@ class SyncGroup:
         impairments = instance.impairments
         return plain._replace(
             faulty=instance.state is State.FAULT and bool(instance.blocking - {self._fault}),
-            impaired=bool(impairments - {self._impairment}),
+            impaired=bool(impairments - {self._impairment, HANDOVER}),  # each member gets it
             refused=any(fault.kind is FaultKind.REFUSED for fault in impairments),
             shared=faults & {self._fault, self._impairment},
         )

@@ -11,7 +11,7 @@ from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.contention import Claim
 from lvskeeper.core.vrrp.machine.instance_state import OFFER_INTERVAL, InstanceState
 from lvskeeper.core.vrrp.machine.timers import OWNER, master_down_time
-from lvskeeper.core.vrrp.states import Cause, Occasion, State
+from lvskeeper.core.vrrp.states import HANDOVER, Cause, Occasion, State
 from lvskeeper.core.vrrp.types import Advert
 from lvskeeper.units import Address
 
@@ -75,7 +75,7 @@ def _yield(
 ) -> None:
     r.give_up(resign=False)
     weaker = (advert.priority, source) > (r.priority, r.source)
-    if r.spec.higher_prio_send_advert and weaker:
+    if weaker and (r.spec.higher_prio_send_advert or HANDOVER in r.faults):
         # This advert makes the other master announce its addresses again. Send it after the
         # addresses are released: otherwise this kernel would answer for them, and switches would
         # send frames for a virtual MAC to this port.

@@ -19,6 +19,7 @@ from lvskeeper.core.vrrp.states import FaultKind, State
 from lvskeeper.core.vrrp.tracking.priority import FAILED, HEALTHY, Status, TrackId
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire import service_report as wire
+from lvskeeper.core.vrrp.wire.peer_message import SENDER_SIZE, vrid_of
 from lvskeeper.core.vrrp.wire.validate import Received
 from lvskeeper.daemon.ipc.channel import CheckServices
 from lvskeeper.daemon.router.driver import VrrpDriver
@@ -53,7 +54,7 @@ class ServiceTracking:
         self._driver: Final = driver
         self._request_checks: Final = request_checks
         self._loop: Final = asyncio.get_running_loop()
-        self._sender: Final = os.urandom(wire.SENDER_SIZE)
+        self._sender: Final = os.urandom(SENDER_SIZE)
         self._trackers: dict[InstanceKey, _Tracker] = {}
         self._own: dict[str, Evidence] = {}
         self._requested_at = -inf
@@ -101,17 +102,15 @@ class ServiceTracking:
 
     def on_packet(self, socket: SocketKey, packet: Received) -> None:
         """Handle a packet that may be the report of a peer."""
-        vrid = wire.vrid_of(packet)
-        for key, tracker in self._trackers.items():
-            runtime = self._driver.runtimes.get(key)
-            if runtime is None or (runtime.wire, key.vrid) != (socket, vrid):
-                continue
-            report = wire.decode(packet, runtime.config.rules, time.time())
-            if report is not None and report.sender != self._sender:
-                now = self._loop.time()
-                tracker.comparison.on_report(report.sender, _evidence(report, tracker, now), now)
-                # Decide later, because the driver is still processing its packets.
-                self._loop.call_soon(self._decide)
+        runtime = self._driver.runtime_at(socket, vrid_of(packet))
+        if runtime is None or (tracker := self._trackers.get(runtime.key)) is None:
+            return
+        report = wire.decode(packet, runtime.config.rules, time.time())
+        if report is not None and report.sender != self._sender:
+            now = self._loop.time()
+            tracker.comparison.on_report(report.sender, _evidence(report, tracker, now), now)
+            # Decide later, because the driver is still processing its packets.
+            self._loop.call_soon(self._decide)
 
     def report(self) -> None:
         """Decide, and send the reports; call this every second."""
@@ -128,12 +127,7 @@ class ServiceTracking:
         self._trackers = {}
 
     def _send(self, key: InstanceKey, entries: Iterable[wire.Entry]) -> None:
-        runtime, instance = self._driver.runtimes.get(key), self._driver.core.instances.get(key)
-        if runtime is None or instance is None or not instance.source:
-            return
-        report = wire.Report(self._sender, tuple(entries))
-        message = wire.encode(report, runtime.config.rules, time.time())
-        self._driver.advert_sockets.send_report(runtime, instance.source, message)
+        self._driver.send_to_peers(key, wire.message_of(wire.Report(self._sender, tuple(entries))))
 
     def _own_of(self, tracker: _Tracker) -> dict[str, Evidence]:
         return {

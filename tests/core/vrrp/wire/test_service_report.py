@@ -8,7 +8,8 @@ from msgspec.structs import replace
 from lvskeeper.core.vrrp.wire.auth import Authentication, AuthKind
 from lvskeeper.core.vrrp.wire.auth_hmac import HmacAuth, HmacKey
 from lvskeeper.core.vrrp.wire.packet import GROUP6
-from lvskeeper.core.vrrp.wire.service_report import MAX_ENTRIES, Entry, Report, decode, encode
+from lvskeeper.core.vrrp.wire.peer_message import seal
+from lvskeeper.core.vrrp.wire.service_report import MAX_ENTRIES, Entry, Report, decode, message_of
 from lvskeeper.core.vrrp.wire.validate import Peer, Received, Rules, received_ipv6
 from lvskeeper.units import parse_address
 
@@ -17,6 +18,10 @@ PLAIN = Rules(3, 51, 1.0)
 PASSWORD = replace(PLAIN, auth=Authentication(AuthKind.PASS, b"secret"))
 KEYED = replace(PLAIN, hmac=HmacAuth((HmacKey(1, bytes(range(32))),), 1, 5.0))
 REPORT = Report(b"director", (Entry(7, True, 12.5, 0.25), Entry(8, False, 0.0, None)))
+
+
+def encode(report: Report, rules: Rules, wall: float) -> bytes:
+    return seal(message_of(report), rules, wall)
 
 
 def received(data: bytes, ttl: int = 255) -> Received:

@@ -1,5 +1,6 @@
 """A reload gets its eBPF programs first, and no failure of them ends the director."""
 
+import asyncio
 import errno
 import os
 from collections.abc import Iterator
@@ -11,6 +12,7 @@ from support.director_site import PORTS, Site, configuration, listening, site
 from support.fake_ipvs import FakeIpvs
 from support.fullnat_net import empty_namespace, run
 from support.toa import NEEDS_PROGRAMS
+from support.waiting import LIMIT, PAUSE
 
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.ipc.channel import Applied, Failed
@@ -123,7 +125,9 @@ async def test_an_error_of_the_system_is_a_problem_and_checks_go_on(
     monkeypatch.setattr(owner, step, fail)
     async with listening(*PORTS) as servers, site(FakeIpvs(MAINLINE), tmp_path) as here:
         await here.applied(text("toa", "fast_path", ports=PORTS))
-        assert "Too many open files" in await problems(here)
+        async with asyncio.timeout(LIMIT):  # some steps belong to jobs that follow the reload
+            while "Too many open files" not in await problems(here):  # noqa: ASYNC110 - no event
+                await asyncio.sleep(PAUSE)
         servers[PORTS[0]].close()
         await here.until(lambda: here.destinations() == [*PORTS[1:]])
 

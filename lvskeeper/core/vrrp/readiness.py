@@ -1,0 +1,94 @@
+"""Whether a peer is ready to take over: the question, its answer, and the verdict.
+
+Both are MessagePack arrays in a :mod:`~lvskeeper.core.vrrp.wire.peer_message`. Later versions may
+append fields.
+"""
+
+from collections.abc import Collection, Iterable, Iterator
+from typing import Final, final
+from zlib import crc32
+
+from msgspec import Struct
+
+from lvskeeper.core.vrrp.wire.service_report import number_of
+from lvskeeper.units import format_count
+
+MAX_LISTED: Final = 120
+"""Virtual servers that an answer lists. Of more, it has only their number and a checksum."""
+MAX_TEXT: Final = 240
+"""Bytes of a text in an answer."""
+MAX_NAMED: Final = 3
+"""Missing virtual servers that a verdict names."""
+
+
+@final
+class Question(Struct, frozen=True, array_like=True):
+    """Asks the other routers of an instance whether they could be its master."""
+
+    serial: int
+    with_services: bool = False
+    """Whether the answer must have :class:`Services`, for which it waits for the IPVS process."""
+
+
+@final
+class Services(Struct, frozen=True, array_like=True):
+    """The virtual servers that a director serves."""
+
+    count: int
+    checksum: int
+    numbers: tuple[int, ...] | None
+    problem: str = ""
+    """Why it may lose connections, or does not know its virtual servers."""
+
+    @classmethod
+    def of(cls, names: Collection[str], problem: str = "") -> "Services":
+        """Return the summary of the virtual servers *names*."""
+        checksum = crc32("\n".join(sorted(names)).encode())
+        numbers = tuple(map(number_of, names)) if len(names) <= MAX_LISTED else None
+        return cls(len(names), checksum, numbers, shortened(problem))
+
+
+@final
+class Answer(Struct, frozen=True, array_like=True):
+    """The state of one instance on the director *name*."""
+
+    serial: int
+    name: str
+    instance: int
+    """Its :attr:`~.InstanceSpec.number`."""
+    priority: int
+    problem: str
+    """Why it should not be master, as a clause without subject."""
+    lowered: bool
+    """Whether a tracked object has failed, and lowers the priority."""
+    services: Services | None = None
+
+
+def shortened(text: str) -> str:
+    """Return as much of *text* as fits into an answer."""
+    return text.encode()[:MAX_TEXT].decode(errors="ignore")
+
+
+def successor(answers: Iterable[Answer], instance: int) -> Answer | None:
+    """Return the answer of the peer that would take over; with its problem, if all have one."""
+    checked = (
+        answer
+        if answer.instance == instance
+        else Answer(answer.serial, answer.name, instance, 0, "has other addresses", lowered=False)
+        for answer in answers
+    )
+    return max(checked, key=lambda answer: (not answer.problem, answer.priority), default=None)
+
+
+def missing_services(own: Collection[str], name: str, theirs: Services) -> Iterator[str]:
+    """Yield what the peer *name* lacks of the virtual servers *own*, and its problem."""
+    if theirs.numbers is not None:
+        missing = sorted(service for service in own if number_of(service) not in theirs.numbers)
+        more = f" and {len(missing) - MAX_NAMED} more" * (len(missing) > MAX_NAMED)
+        if missing:
+            yield f"{name} does not serve {', '.join(missing[:MAX_NAMED])}{more}"
+    elif theirs.checksum != Services.of(own).checksum and theirs.count <= len(own):
+        served = format_count(theirs.count, "virtual server")
+        yield f"{name} serves {served}, which are not the {len(own)} of this director"
+    if theirs.problem:
+        yield f"on {name}, {theirs.problem}"

@@ -1,0 +1,170 @@
+"""``web_listen``: the read-only pages at an address that the file names, for permitted networks."""
+
+import asyncio
+import ipaddress
+import socket
+import time
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Final, final
+
+from aiohttp import web
+
+from lvskeeper.daemon.control.http_server import BACKLOG, BoundedHttpServer, Handler
+from lvskeeper.daemon.control.node_credentials import file_signature, server_context
+from lvskeeper.daemon.control.status_page import (
+    HEADERS,
+    MAX_CONNECTIONS,
+    Pages,
+    SnapshotSource,
+    host_of,
+    is_local,
+)
+from lvskeeper.daemon.specs.web import WebSpec
+from lvskeeper.errors import ExitStatus, OperatorError
+
+if TYPE_CHECKING:
+    import ssl
+
+    from lvskeeper.observe.page.history import History
+
+MAX_PER_CLIENT: Final = 8
+"""Connections of one address, so that a slow client leaves room for Prometheus."""
+RETRY_INTERVAL: Final = 5.0
+"""Seconds between two attempts to listen, and between two looks at the certificate."""
+SEND_TIMEOUT: Final = 30.0
+"""Seconds after which the kernel ends a connection whose client reads nothing."""
+_IP_FREEBIND: Final = 15
+_PROBES: Final = frozenset({"/healthz", "/readyz"})
+
+
+@final
+class RemoteWeb:
+    """Serves the pages as *spec* says. *report* gets each new problem, and "" when it is over."""
+
+    def __init__(
+        self,
+        spec: WebSpec,
+        get_snapshot: SnapshotSource,
+        history: "History",
+        report: Callable[[str, str], Awaitable[None]],
+    ) -> None:
+        self._spec: Final = spec
+        self._pages: Final = Pages(get_snapshot)
+        self._history: Final = history
+        self._report: Final = report
+        self._allowed: Final = [ipaddress.ip_network(text) for text in spec.allowed]
+        self._tls: ssl.SSLContext | None = None
+        self._files: tuple[object, ...] = ()
+        self._clients: list[tuple[str, socket.socket]] = []
+        self._turn: Final = asyncio.Lock()
+        self._rest_until = 0.0
+        self._waiting: dict[str, asyncio.Task[web.StreamResponse]] = {}
+
+    async def run(self) -> None:
+        """Serve until cancelled."""
+        serving: asyncio.Task[None] | None = None
+        known = ""
+        try:
+            while True:
+                problem = hint = ""
+                try:
+                    self._read_certificate()
+                    if serving is None or serving.done():
+                        serving = asyncio.create_task(self._serve(self._listen()))
+                except OperatorError as error:
+                    problem, hint = error.message, error.hint
+                if problem != known:
+                    known = problem
+                    await self._report(problem, hint)
+                await asyncio.sleep(RETRY_INTERVAL)
+        finally:
+            if serving is not None:
+                serving.cancel()
+                await asyncio.wait({serving})
+
+    def _read_certificate(self) -> None:
+        """Read it again if it has changed; after an error, the old one stays."""
+        certificate, key = self._spec.certificate, self._spec.key or self._spec.certificate
+        files = file_signature(certificate), file_signature(key)
+        if certificate and files != self._files:
+            self._tls, self._files = server_context(certificate, key), files
+
+    def _listen(self) -> socket.socket:
+        address, port = self._spec.address, self._spec.port
+        made = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
+        try:
+            made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            made.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)  # the address may come later
+            made.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(1000 * SEND_TIMEOUT))
+            if ":" in address:
+                made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+            made.bind((address, port))
+            made.listen(BACKLOG)
+            made.setblocking(False)
+        except OSError as error:
+            made.close()
+            message = f"cannot listen at {address} port {port}: {error.strerror}"
+            hint = "Choose another port, or end the program that has it; lvskeeper retries."
+            raise OperatorError(message, status=ExitStatus.CONFIG, hint=hint) from error
+        return made
+
+    async def _serve(self, listener: socket.socket) -> None:
+        with listener:
+            app = web.Application(client_max_size=0, middlewares=[self._guard, self._in_turn])
+            self._pages.add_to(app, self._history)
+            server = BoundedHttpServer(MAX_CONNECTIONS)
+            await server.serve(listener, app, lambda: self._tls, self._admits)
+
+    def _admits(self, sock: socket.socket, source: str) -> bool:
+        client = ipaddress.ip_address(source.partition("%")[0])
+        if isinstance(client, ipaddress.IPv6Address):
+            client = client.ipv4_mapped or client
+        if not (client.is_loopback or any(client in network for network in self._allowed)):
+            return False
+        self._clients = [known for known in self._clients if known[1].fileno() >= 0]
+        self._clients.append((source, sock))
+        return sum(address == source for address, _ in self._clients) <= MAX_PER_CLIENT
+
+    @web.middleware
+    async def _guard(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        """Refuse the page under another site's name, as a browser would send it (DNS rebinding)."""
+        for_programs = request.path in {"/metrics", *_PROBES}
+        if self._tls or for_programs or _is_own_name(request.host):
+            return await handler(request)
+        text = "open this page by the director's address or its host name\n"
+        return web.Response(status=403, text=text, headers=HEADERS)
+
+    @web.middleware
+    async def _in_turn(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        """Work for one request at a time. Equal requests that wait together share an answer."""
+        if request.path == "/healthz" or request.match_info.http_exception is not None:
+            return await handler(request)
+        task = self._waiting.get(request.path_qs)
+        if task is None:
+            task = self._waiting[request.path_qs] = asyncio.create_task(
+                self._answer(request, handler)
+            )
+        shared = await asyncio.shield(task)
+        assert isinstance(shared, web.Response)
+        return web.Response(status=shared.status, body=shared.body, headers=shared.headers)
+
+    async def _answer(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        async with self._turn:
+            # Half of the time belongs to the control socket, and the roles get fewer requests.
+            await asyncio.sleep(self._rest_until - time.monotonic())
+            del self._waiting[request.path_qs]
+            began = time.monotonic()
+            try:
+                return await handler(request)
+            finally:
+                self._rest_until = 2 * time.monotonic() - began
+
+
+def _is_own_name(host: str) -> bool:
+    name = host_of(host)
+    try:
+        ipaddress.ip_address(name)
+    except ValueError:
+        own = socket.gethostname().lower()
+        return is_local(host) or name.lower() in {own, own.partition(".")[0]}
+    return True

@@ -1,0 +1,17 @@
+"""Where the control process serves the status page and the metrics."""
+
+from typing import final
+
+import msgspec
+
+
+@final
+class WebSpec(msgspec.Struct, frozen=True):
+    """``web_listen`` with the other ``web_`` keywords."""
+
+    address: str
+    port: int
+    allowed: tuple[str, ...] = ()
+    """Networks of clients, besides this machine's loopback addresses."""
+    certificate: str = ""
+    key: str = ""
