@@ -135,7 +135,7 @@ def test_clients_are_served_again_soon_and_do_not_notice_the_repair(
         site.silence(first, *fault)
         site.traffic.wait_for(second)
         first.wait_for("vrrp_link_silent")
-        assert site.holders() == [second]
+        wait_until(lambda: site.holders() == [second])
         outage, repaired = site.traffic.longest_gap(began), time.monotonic()
         site.repair()
         site.traffic.wait_for(first)

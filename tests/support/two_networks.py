@@ -159,12 +159,15 @@ class Traffic:
         )
 
     def longest_gap(self, since):
-        """Return the longest time, from *since* on, in which rounds were sent and not served."""
-        turns = [turn for turn, at in enumerate(self.sent[:-1]) if at >= since]
+        """Return the longest time, from *since* on, in which rounds were sent and not served.
+
+        It first waits for the end of a gap that is still open.
+        """
+        last = len(self.sent)
+        wait_until(lambda: any(map(self.server, range(last, len(self.sent)))), "no director serves")
+        turns = [turn for turn, at in enumerate(self.sent) if at >= since]
         served = [turns[0] - 1, *filter(self.server, turns)]
-        return max(
-            (self.sent[b] - self.sent[a + 1] for a, b in pairwise(served)), default=float("inf")
-        )
+        return max(self.sent[b] - self.sent[a + 1] for a, b in pairwise(served))
 
     def unserved(self, since):
         """Return the sum of all such times."""
