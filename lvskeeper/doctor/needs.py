@@ -30,6 +30,7 @@ from lvskeeper.doctor.clients_way import clients_way
 from lvskeeper.doctor.fast_path import fast_path
 from lvskeeper.doctor.findings import Finding, Needs, Place, Router, ok, problem, warning
 from lvskeeper.doctor.firewalls import firewalls
+from lvskeeper.doctor.kept_connections import kept_connections
 from lvskeeper.doctor.programs import programs as ebpf_programs
 from lvskeeper.doctor.proxy_protocol import proxy_servers
 from lvskeeper.doctor.redispatch import redispatch
@@ -192,6 +193,7 @@ def examine(
         found.append(problem("network", error.message, f"({error.hint})" if error.hint else ""))
     found += (problem("VIPs", refusal) for refusal in needs.refused)
     found += scripts(needs, service)
+    found += kept_connections(needs, service)
     found += cluster.nodes(needs)
     if needs.snmp_socket:
         found += snmpd(needs.snmp_socket, service.user if service else "")

@@ -174,6 +174,20 @@ class Flow(ABC):
         if self.in_epoll:
             self._engine.change(self.number, mask)
 
+    def pass_socket_to(self, other: "Flow") -> None:
+        """Let *other* have the socket, and be woken when it has data."""
+        sock = self._sock
+        assert sock is not None
+        if self.mask != READ:
+            self._watch_for(READ)
+        other.take_socket(sock, self.number, in_epoll=self.in_epoll)
+        self._sock, self.number, self.in_epoll = None, -1, False
+
+    def take_socket(self, sock: SocketType, number: int, *, in_epoll: bool) -> None:
+        """Be the receiving side of :meth:`pass_socket_to`."""
+        self._sock, self.number, self.mask, self.in_epoll = sock, number, READ, in_epoll
+        self._engine.adopt(self)
+
     def _close(self) -> None:
         """Close the socket; that also removes it from epoll."""
         sock = self._sock
@@ -263,6 +277,13 @@ class Engine:
         if not self._fresh:
             self._loop.call_soon(self._poll_new_sockets)
         self._fresh.append(flow)
+
+    def adopt(self, flow: Flow) -> None:
+        """Wake *flow* for a socket that another flow had."""
+        if flow.in_epoll:
+            self._flows[flow.number] = flow
+        else:
+            self.watch(flow)
 
     def change(self, number: int, mask: int) -> None:
         """Wake for *mask* of the socket *number*, which is in epoll, from now on."""

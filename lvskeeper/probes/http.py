@@ -1,11 +1,8 @@
-"""HTTP_GET and SSL_GET: request each URL in turn, and compare status and body.
-
-Connections are never reused: an idle one would not show whether the server still accepts new ones.
-"""
+"""HTTP_GET and SSL_GET: request each URL in turn, and compare status and body."""
 
 from socket import AF_INET, inet_ntop
 
-from lvskeeper.core.health.spec import CheckSpec, Url
+from lvskeeper.core.health.spec import CheckSpec, HttpVersion, Url
 from lvskeeper.probes.http_answer import HttpProtocol
 from lvskeeper.probes.stream import Step
 from lvskeeper.units import Address, format_address, format_endpoint
@@ -14,10 +11,11 @@ from lvskeeper.units import Address, format_address, format_endpoint
 def http_steps(spec: CheckSpec) -> list[Step]:
     """Return a step for each URL of *spec*, each with its own ``connect_timeout``."""
     several = len(spec.urls) > 1
+    version = HttpVersion.PERSISTENT if spec.reconnect_interval else spec.http_version
     steps = []
     for url in spec.urls or (Url(),):
         host = url.virtualhost or _host(spec.probed_address, spec.port)
-        protocol = HttpProtocol(url, host, spec.http_version, spec.user_agent)
+        protocol = HttpProtocol(url, host, version, spec.user_agent)
         name = url.sni
         if not name and spec.tls is not None and spec.tls.verify:
             name = format_address(spec.probed_address)
@@ -33,6 +31,8 @@ def http_steps(spec: CheckSpec) -> list[Step]:
             protocol.searched,
             url.path if several else "",
         )
+        if spec.reconnect_interval:
+            step.keep = (spec, step.name), protocol
         steps.append(step)
     return steps
 

@@ -31,7 +31,16 @@ _LENGTH: Final = re.compile(rb"\s*([0-9]{1,18})\s*(?:,\s*\1\s*)*")
 _FRAMING: Final = re.compile(
     rb"\n[ \t]*(?:(content-length)|transfer-encoding)[ \t]*:([^\n]*)", re.IGNORECASE
 )
+_CLOSE: Final = re.compile(rb"\nconnection[ \t]*:[^\n]*\bclose\b", re.IGNORECASE)
+_REQUEST_TIMEOUT: Final = 408
+"""Some servers send this status when they close an idle connection."""
 _NO_BODY: Final = frozenset({204, 304})
+_REQUEST_FORMS: Final = {
+    HttpVersion.V10: ("1.0", ""),
+    HttpVersion.V10C: ("1.0", "Connection: close\r\n"),
+    HttpVersion.V11: ("1.1", "Connection: close\r\n"),
+    HttpVersion.PERSISTENT: ("1.1", ""),
+}
 
 
 @final
@@ -48,6 +57,11 @@ class HttpProtocol:
         """A defect of a response that still passes the check."""
         self.searched = bytearray()
         """The body or its beginning, if a regex will search it."""
+        self.answered = False
+        """Whether the response decides the check, so that a new connection would not help."""
+        self.reusable = False
+        """Whether the response has ended exactly, and the connection can take another request."""
+        self._persistent = version is HttpVersion.PERSISTENT
         self._url: Final = url
         self._request: Final = _request(url, host, version, user_agent)
         self._head = b""
@@ -124,9 +138,14 @@ class HttpProtocol:
         else:
             if 100 <= status < 200 and status != 101:
                 return False
+            self.answered = status != _REQUEST_TIMEOUT
             expected = ", ".join(_range(low, high) for low, high in self._url.statuses)
             raise ProbeError(Phase.STATUS, f"status {status}, wanted {expected}")
         self.phase, self.doing = Phase.BODY, "reading the body"
+        if self._persistent:  # RFC 9112, section 9.3
+            self._persistent = (
+                status >= 200 and head.startswith(b"HTTP/1.1") and not _CLOSE.search(head)
+            )
         if status in _NO_BODY or status < 200:
             self._left = 0
         else:
@@ -134,8 +153,9 @@ class HttpProtocol:
         return True
 
     def _take(self, data: bytes) -> None:
-        complete = False
+        complete = surplus = False
         if self._left is not None:
+            surplus = len(data) > self._left
             data = data[: self._left]
             self._left -= len(data)
             complete = not self._left
@@ -148,7 +168,7 @@ class HttpProtocol:
                 self.remark = error.detail
                 self._chunks = None  # it ends with the connection
             else:
-                complete = self._chunks.complete
+                complete, surplus = self._chunks.complete, self._chunks.surplus
         self._size += len(data)
         if self._size > MAX_BODY:
             self._too_long()
@@ -158,6 +178,8 @@ class HttpProtocol:
         if self._url.regex is not None and len(self.searched) < MAX_SEARCHED:
             self.searched += data[: MAX_SEARCHED - len(self.searched)]
         if complete:
+            self.answered = True
+            self.reusable = self._persistent and not surplus
             self._finish()
 
     def _too_long(self) -> None:
@@ -175,8 +197,7 @@ class HttpProtocol:
 
 
 def _request(url: Url, host: str, version: HttpVersion, user_agent: str) -> bytes:
-    number = "1.1" if version is HttpVersion.V11 else "1.0"
-    more = "" if version is HttpVersion.V10 else "Connection: close\r\n"
+    number, more = _REQUEST_FORMS[version]
     if url.credentials:
         more += f"Authorization: Basic {b64encode(url.credentials.encode()).decode()}\r\n"
     return (
@@ -221,6 +242,8 @@ class _Chunks:
 
     def __init__(self) -> None:
         self.complete = False
+        self.surplus = False
+        """Whether bytes have followed the end of the body."""
         self._line = bytearray()
         self._left = 0
         self._trailer = False
@@ -250,6 +273,7 @@ class _Chunks:
             line = bytes(self._line).rstrip(b"\r\n")
             self._line.clear()
             self._take_line(line)
+        self.surplus = at < len(data)
         return b"".join(parts)
 
     def _take_line(self, line: bytes) -> None:

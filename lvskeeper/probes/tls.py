@@ -64,40 +64,60 @@ class Contexts:
 
 
 @final
+class TlsSession:
+    """The TLS state of one connection, in memory. *name* is the server name to request."""
+
+    __slots__ = ("established", "expires", "incoming", "object", "outgoing")
+
+    def __init__(self, context: ssl.SSLContext, name: str | None) -> None:
+        self.incoming: Final = ssl.MemoryBIO()
+        self.outgoing: Final = ssl.MemoryBIO()
+        self.object: Final = context.wrap_bio(self.incoming, self.outgoing, server_hostname=name)
+        self.established = False
+        self.expires: float | None = None
+        """When the server's certificate expires, in seconds of the system clock."""
+
+    @property
+    def has_unread_data(self) -> bool:
+        """Whether the server has sent more than the conversation has read."""
+        return bool(self.incoming.pending or self.object.pending())
+
+    def farewell(self) -> bytes:
+        """Return the last message: an alert, or close_notify."""
+        with contextlib.suppress(OSError):
+            if self.established:
+                self.object.unwrap()
+        return self.outgoing.read()
+
+
+@final
 class TlsProtocol:
-    """A :class:`.protocol.ProbeProtocol` that runs another one over TLS, in memory.
+    """A :class:`.protocol.ProbeProtocol` that runs another one in a new or established session."""
 
-    *name* is the server name to request.
-    """
-
-    def __init__(
-        self, protocol: "ProbeProtocol", context: ssl.SSLContext, name: str | None, tls: Tls
-    ) -> None:
+    def __init__(self, protocol: "ProbeProtocol", session: TlsSession, tls: Tls) -> None:
         self.phase = Phase.TLS
         self.doing = "making the TLS connection"
         self.done = False
         self.remark = ""
-        self.expires: float | None = None
-        """When the server's certificate expires, in seconds of the system clock."""
         self._protocol: Final = protocol
+        self._session: Final = session
         self._tls: Final = tls
-        self._in: Final = ssl.MemoryBIO()
-        self._out: Final = ssl.MemoryBIO()
-        self._object: Final = context.wrap_bio(self._in, self._out, server_hostname=name)
-        self._shaken = False
 
     def start(self) -> bytes:
-        """Return the first message of the handshake."""
-        return self._go_on()
+        """Return the first message of the handshake, or else of the inner conversation."""
+        if not self._session.established:
+            return self._go_on()
+        self._say(self._protocol.start())
+        return self._follow_protocol()
 
     def receive(self, data: bytes) -> bytes:
         """Process received data, and return what to send."""
-        self._in.write(data)
+        self._session.incoming.write(data)
         return self._go_on()
 
     def end(self) -> None:
         """Process the end of the connection, with or without a TLS close_notify."""
-        self._in.write_eof()
+        self._session.incoming.write_eof()
         self._go_on()
 
     @property
@@ -110,28 +130,22 @@ class TlsProtocol:
         """Whether the rest of the inner conversation cannot change the result."""
         return self._protocol.may_pass
 
-    def farewell(self) -> bytes:
-        """Return the last message: an alert, or close_notify."""
-        with contextlib.suppress(OSError):
-            if self._shaken:
-                self._object.unwrap()
-        return self._out.read()
-
     def _go_on(self) -> bytes:
-        if not self._shaken:
+        session = self._session
+        if not session.established:
             try:
-                self._object.do_handshake()
+                session.object.do_handshake()
             except ssl.SSLWantReadError:
-                return self._out.read()
+                return session.outgoing.read()
             except ssl.SSLError as error:
                 raise ProbeError(Phase.TLS, describe_tls_error(error)) from error
-            self._shaken = True
+            session.established = True
             if self._tls.expiry:
-                self.expires = not_after(self._object.getpeercert(binary_form=True) or b"")
+                session.expires = not_after(session.object.getpeercert(binary_form=True) or b"")
             self._say(self._protocol.start())
         while not self._protocol.done:
             try:
-                data = self._object.read(_READ_SIZE)
+                data = session.object.read(_READ_SIZE)
             except ssl.SSLWantReadError:
                 break
             except ssl.SSLError as error:
@@ -140,13 +154,14 @@ class TlsProtocol:
                 self._say(self._protocol.receive(data))
             else:
                 self._protocol.end()
-        self.phase, self.doing, self.done = (
-            self._protocol.phase,
-            self._protocol.doing,
-            self._protocol.done,
-        )
-        self.remark = self._protocol.remark
-        return self._out.read()
+        return self._follow_protocol()
+
+    def _follow_protocol(self) -> bytes:
+        """Take the state of the inner conversation, and return what to send."""
+        inner = self._protocol
+        self.phase, self.doing, self.done = inner.phase, inner.doing, inner.done
+        self.remark = inner.remark
+        return self._session.outgoing.read()
 
     def _accept_end(self, error: ssl.SSLError) -> bytes:
         """Return nothing, as at the end of the connection, if it may end this way."""
@@ -161,7 +176,7 @@ class TlsProtocol:
     def _say(self, data: bytes) -> None:
         if data:
             try:
-                self._object.write(data)  # the memory buffer takes all data at once
+                self._session.object.write(data)  # the memory buffer takes all data at once
             except ssl.SSLError as error:
                 raise ProbeError(Phase.SEND, describe_tls_error(error)) from error
 

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from support.http_servers import answer, blackhole, free_port, serving, tcp
 from support.probing import Prober, probed
+from support.replacing import replace
 from support.waiting import until
 
 from lvskeeper.core.health.spec import Phase
@@ -178,3 +179,17 @@ async def test_no_route_in_an_empty_namespace() -> None:
     )
     output, _ = await process.communicate()
     assert output.strip() == b"network unreachable"
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
+async def test_the_program_of_a_server_sees_no_half_open_probe(host: str) -> None:
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    with socket.create_server((host, 0), family=family) as server:
+        server.setblocking(False)
+        spec = replace(tcp(server.getsockname()[1], host=host), half_open=True)
+        result = await probed(spec)
+        assert result.ok
+        assert result.offer is not None
+        with pytest.raises(BlockingIOError):
+            server.accept()
+    assert (await probed(spec)).detail == "connection refused"

@@ -5,16 +5,17 @@ from typing import final
 
 from lvskeeper.core.health.spec import CheckSpec, ProbeResult
 from lvskeeper.probes.closing import ClosingSockets
-from lvskeeper.probes.runner import ProbeRunner
+from lvskeeper.probes.runner import MAX_SOCKETS, ProbeRunner
 
 
 @final
 class Prober:
     """Makes probes, and waits for the result of each."""
 
-    def __init__(self) -> None:
+    def __init__(self, limit: int = MAX_SOCKETS) -> None:
         self._results: dict[int, asyncio.Future[ProbeResult]] = {}
-        self._runner = ProbeRunner[int](self._on_result)
+        self._runner = ProbeRunner[int](self._on_result, limit=limit)
+        self.reconnect = self._runner.reconnect
         self._number = 0
 
     async def probe(self, spec: CheckSpec) -> ProbeResult:
@@ -33,6 +34,11 @@ class Prober:
     def forget_files(self) -> None:
         """Let the runner read its files again."""
         self._runner.forget_files()
+
+    @property
+    def first_packets(self) -> int:
+        """The number of connections that the probes have begun."""
+        return self._runner.first_packets
 
     @property
     def closing(self) -> ClosingSockets:

@@ -22,6 +22,8 @@ _REQUIRED: Final = {
     "BFD_CHECK": _Needed("name", "the name of a BFD session", "name NAME"),
     "AGENT_CHECK": _Needed("connect_port", "the port of the agent", "connect_port PORT"),
 }
+_DEPENDENT: Final = {"ca": "verify", "key": "certificate", "reconnect_interval": "keep_connection"}
+"""Keywords of HTTP checks that only work together with another."""
 
 
 def read_check(builder: "BlockReader", directive: Directive, kind: str) -> dict[str, object] | None:
@@ -41,8 +43,11 @@ def read_check(builder: "BlockReader", directive: Directive, kind: str) -> dict[
             return _http(builder, directive, values, blocks, before)
         case "SMTP_CHECK":
             values["hosts"] = tuple(_host(builder, child, values) for child in blocks)
-        case "TCP_CHECK" | "UDP_CHECK" if builder.errors == before:
-            (_udp if kind == "UDP_CHECK" else _regex)(builder, directive, values)
+        case "TCP_CHECK" if builder.errors == before:
+            _regex(builder, directive, values)
+            _half_open(builder, directive, values)
+        case "UDP_CHECK" if builder.errors == before:
+            _udp(builder, directive, values)
         case _:
             pass
     return values
@@ -66,7 +71,7 @@ def _http(
     bad = builder.errors > before
     if urls:
         if not bad:
-            _tls(builder, directive, values)
+            _dependent_keywords(builder, directive, values)
         return values
     if not bad:
         _missing(builder, directive, f"{kind} needs at least one url", "url { path / }")
@@ -137,8 +142,21 @@ def _regex(builder: "BlockReader", directive: Directive, values: dict[str, objec
         )
 
 
-def _tls(builder: "BlockReader", directive: Directive, values: dict[str, object]) -> None:
-    for name, needed in (("ca", "verify"), ("key", "certificate")):
+def _half_open(builder: "BlockReader", directive: Directive, values: dict[str, object]) -> None:
+    for name in ("send", "expect", "regex", "proxy_protocol"):
+        if values.get("half_open") and values.get(name):
+            message = f"{name} needs a connection, but half_open does not complete one"
+            hint = f"Remove half_open or {name}."
+            builder.error(Code.BAD_VALUE, _place(directive, name), 0, message, hint)
+
+
+def _dependent_keywords(
+    builder: "BlockReader", directive: Directive, values: dict[str, object]
+) -> None:
+    if values.get("keep_connection") and values.get("http_protocol", "1.1") != "1.1":
+        message = "http_protocol has no effect: keep_connection uses HTTP/1.1"
+        builder.warn(Code.NO_EFFECT, _place(directive, "http_protocol"), 0, message)
+    for name, needed in _DEPENDENT.items():
         if values.get(name) and not values.get(needed):
             message = f"{name} has no effect without {needed}"
             builder.warn(Code.NO_EFFECT, _place(directive, name), 0, message, f"Add {needed}.")

@@ -154,6 +154,11 @@ _REGEX: Final = (
 
 _TCP: Final = (
     *_CHECK,
+    define.flag(
+        "half_open",
+        "Reset the connection after the server's SYN-ACK, so that the server's program sees and "
+        "logs no connection. A SYN proxy in front of the server would answer in its place.",
+    ),
     _HEADER,
     Keyword(
         "send",
@@ -215,6 +220,19 @@ _HTTP: Final = (
         "HTTP version of the request; 1.0C and 1.1 also send `Connection: close`.",
         readers.choice("1.0", "1.0C", "1.1"),
         default="1.0",
+    ),
+    define.flag(
+        "keep_connection",
+        "Use HTTP/1.1, and keep the connection for the next probes. A probe that gets no answer "
+        "on a kept connection is repeated on a new one at once.",
+    ),
+    define.value(
+        "reconnect_interval",
+        "SECONDS",
+        "With `keep_connection`: how often to open a new connection anyway. That finds a server "
+        "that accepts no more connections, or whose certificate has changed.",
+        _SECONDS,
+        default="60 times delay_loop, at most 300",
     ),
     Keyword(
         "user_agent",

@@ -46,6 +46,7 @@ class TcpCheck(Connected, frozen=True):
     """``TCP_CHECK``."""
 
     kind: ClassVar = "TCP_CHECK"
+    half_open: bool = False
     send: str = ""
     """Hexadecimal digits, as is :attr:`expect`."""
     expect: str = ""
@@ -80,6 +81,8 @@ class Http(Connected, frozen=True, kw_only=True):
     virtualhost: str | None = None
     check_timeout: float | None = None
     http_protocol: Literal["1.0", "1.0C", "1.1"] = "1.0"
+    keep_connection: bool = False
+    reconnect_interval: float | None = None
     user_agent: str | None = None
     fast_recovery: bool = True
 

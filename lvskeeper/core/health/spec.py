@@ -116,12 +116,15 @@ class Url:
 
 @final
 class HttpVersion(Enum):
-    """The form of a request; the value is keepalived's name."""
+    """The form of a request; the values of the first three are keepalived's names."""
 
     V10 = "1.0"
     V10C = "1.0C"
     """With ``Connection: close``."""
     V11 = "1.1"
+    """With ``Connection: close``."""
+    PERSISTENT = "persistent"
+    """HTTP/1.1 without ``Connection: close``."""
 
     __hash__ = object.__hash__  # as in CheckKind
 
@@ -274,6 +277,8 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
     urls: tuple[Url, ...] = ()
     """HTTP only: requested one after the other; all must succeed."""
     http_version: HttpVersion = HttpVersion.V10
+    reconnect_interval: float = 0.0
+    """HTTP only: how long probes may use the same connection; 0 means that each opens a new one."""
     user_agent: str = USER_AGENT
     """``User-Agent`` header of HTTP requests."""
     tls: Tls | None = None
@@ -380,9 +385,9 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
 
 _POLICY: Final = frozenset({
     "connect_timeout", "check_timeout", "delay_loop", "retry", "delay_before_retry", "warmup",
-    "alpha", "damping",
+    "alpha", "damping", "reconnect_interval", "half_open",
 })  # fmt: skip
-"""The fields of :class:`CheckSpec` that say when to probe; all others identify the check."""
+"""The fields of :class:`CheckSpec` that say when and how to probe; the others identify it."""
 _POLICY_DEFAULTS: Final = {
     name: getattr(CheckSpec(CheckKind.TCP, NO_ADDRESS, 0), name) for name in _POLICY
 }

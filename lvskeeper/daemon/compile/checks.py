@@ -44,6 +44,8 @@ _DELAY_BEFORE_RETRY: Final = {"HTTP_GET": 3.0, "SSL_GET": 3.0}
 _OTHERS_DELAY: Final = 1.0
 _FIRST_STATUS_TIMEOUT: Final = 10.0
 """Seconds. The bfd role reports the status of a new session earlier than this."""
+_PROBES_PER_CONNECTION: Final = 60
+_MAX_RECONNECT_INTERVAL: Final = 300.0
 _NOWHERE_GIVEN: Final = (None, None, None, None)
 _TUNNELS: Final = {"ipip": health.Tunnel.IPIP, "gue": health.Tunnel.GUE, "gre": health.Tunnel.GRE}
 
@@ -186,6 +188,8 @@ def _add_specifics(
 ) -> health.CheckSpec:
     """Return *spec* with the settings that only this kind of check has; *port* is the server's."""
     match check:
+        case TcpCheck(half_open=True):
+            made = replace(spec, half_open=True, proxy_header=False)
         case TcpCheck():
             made = _with_exchange(check, spec)
         case HttpGet() | SslGet():
@@ -193,6 +197,7 @@ def _add_specifics(
                 spec,
                 urls=_urls(server, real, check),
                 http_version=health.HttpVersion(check.http_protocol),
+                reconnect_interval=_reconnect_interval(check, spec.delay_loop),
                 user_agent=check.user_agent or health.USER_AGENT,
                 check_timeout=first(check.check_timeout, default=0.0),
                 tls=_tls(check, common.ssl) if isinstance(check, SslGet) else None,
@@ -242,6 +247,13 @@ def _add_other(
             agent = health.Agent(bytes.fromhex(check.send), weight)
             # An agent's `down` is explicit, so by default it is not retried.
             return replace(spec, agent=agent, retry=first(check.retry, default=0))
+
+
+def _reconnect_interval(check: Http, delay_loop: float) -> float:
+    if not check.keep_connection:
+        return 0.0
+    usual = min(_PROBES_PER_CONNECTION * delay_loop, _MAX_RECONNECT_INTERVAL)
+    return first(check.reconnect_interval, default=usual)
 
 
 def _with_exchange(check: TcpCheck, spec: health.CheckSpec) -> health.CheckSpec:

@@ -33,7 +33,7 @@ _BOUND: Final = ("BindPaths", "BindReadOnlyPaths")
 _PROPERTIES: Final = (
     "LoadState", "ActiveState", "SubState", "UnitFileState", "NRestarts", "ExecMainStatus",
     "MainPID", "ExecStart", "Environment", "EnvironmentFiles", "User", "Group",
-    "SupplementaryGroups", "AmbientCapabilities", *HIDDEN, *_BOUND,
+    "SupplementaryGroups", "AmbientCapabilities", "LimitNOFILE", *HIDDEN, *_BOUND,
 )  # fmt: skip
 
 
@@ -72,6 +72,8 @@ class Service(Struct, frozen=True):
     """The words after ``lvskeeper run``, or after ``keepalived``."""
     state: UnitState = UnitState()
     unit: str = UNIT
+    max_files: int = 0
+    """The hard limit of open files; 0 if systemd names no number."""
 
     @property
     def changes_user(self) -> bool:
@@ -215,6 +217,7 @@ def parse_service(text: str, unit: str = UNIT) -> Service | None:
         _options(values, " run" if unit == UNIT else "/keepalived"),
         _state(values),
         unit,
+        int(limit) if (limit := values.get("LimitNOFILE", "")).isdigit() else 0,
     )
 
 

@@ -97,6 +97,8 @@ HTTP: list[tuple[str, str, object]] = [
     ("proxy_protocol", "v2", True),
     ("user_agent", '"Keep Alive/1.0"', "Keep Alive/1.0"),
     ("fast_recovery", "", True),
+    ("keep_connection", "", True),
+    ("reconnect_interval", "30", 30.0),
 ]
 PROTECTION: list[tuple[str, str, object]] = [
     ("syn_proxy_mss", "536", 536),
@@ -270,6 +272,7 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         ("proxy_protocol", "v2", True),
         *CHECK,
         ("send", r'"PING\r\n\xffü"', "50494e470d0affc3bc"),
+        ("half_open", "", True),
         ("expect", '"+PONG"', "2b504f4e47"),
         ("regex", "^a", "^a"),
         ("regex_options", "utf", ("utf",)),

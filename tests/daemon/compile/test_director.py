@@ -36,6 +36,8 @@ from lvskeeper.daemon.specs.director import DirectorSpec, LocalAddressSpec, Tunn
 from lvskeeper.units import NO_ADDRESS
 from lvskeeper.units import parse_address as addr
 
+NAT_SERVICE = "virtual_server 192.0.2.1 80 {\nprotocol TCP\nlb_algo rr\nlb_kind NAT\n"
+
 
 def compiled(text: str) -> DirectorSpec:
     loaded = load("a.conf", MemoryFiles({"a.conf": text}), allow_empty=True)
@@ -540,3 +542,30 @@ def test_state_sync_starts_the_daemon_of_ipvs_where_conntrackd_is_not_enough() -
     assert compiled(one + nat).sync is None
     crossing = server("lb_kind TUN\nreal_server 2001:db8::1 80 {\n}", "192.0.2.3 80")
     assert compiled(one + direct + crossing).sync is None, "the kernel would refuse it"
+
+
+@pytest.mark.parametrize(
+    ("lines", "interval"),
+    [
+        ("", 0),
+        ("reconnect_interval 9", 0),
+        ("keep_connection", 300),
+        ("keep_connection\ndelay_loop 2", 120),
+        ("keep_connection\nreconnect_interval 900", 900),
+    ],
+)
+def test_a_kept_connection_is_replaced_after_sixty_probes(lines: str, interval: float) -> None:
+    def check(lines: str) -> CheckSpec:
+        real = f"real_server 10.0.0.1 80 {{\nHTTP_GET {{\n{lines}\nurl {{\npath /\n}}\n}}\n}}"
+        (virtual,) = compiled(f"{NAT_SERVICE}{real}\n}}\n").virtual_servers
+        return virtual.real_servers[0].checks[0]
+
+    assert check(lines).reconnect_interval == interval
+    assert check(lines).target == check("").target, "a reload keeps the state of the check"
+
+
+def test_a_half_open_check_inherits_no_proxy_header() -> None:
+    real = "real_server 10.0.0.1 80 {\nTCP_CHECK {\nhalf_open\n}\n}"
+    text = f"{NAT_SERVICE}proxy_protocol v2\n{real}\n}}\n"
+    (check,) = compiled(text).virtual_servers[0].real_servers[0].checks
+    assert (check.half_open, check.proxy_header) == (True, False)

@@ -22,10 +22,10 @@ from lvskeeper.core.health.schedule import TICKS, Wheel, first_delay, start_span
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, ForwardingPath, ProbeResult, TcpOffer
 from lvskeeper.core.health.tally import ProbeTally
 from lvskeeper.core.ipvs.types import DestKey
-from lvskeeper.core.redispatch import suspects
 from lvskeeper.daemon.director.checks.agent_check import probe_agent
 from lvskeeper.daemon.director.checks.bfd_check import BfdProber
 from lvskeeper.daemon.director.checks.certificate_expiry import CertificateExpiry
+from lvskeeper.daemon.director.checks.file_budget import WANTED_FILES, room_for_checks
 from lvskeeper.daemon.director.checks.incomplete_pages import IncompletePages
 from lvskeeper.daemon.director.checks.probe_history import GOOD, ProbeHistory
 from lvskeeper.daemon.director.checks.probe_lateness import ProbeLateness
@@ -43,8 +43,7 @@ from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.daemon.runtime.time_slice import TimeSlice, in_step
 from lvskeeper.observe.events.health import ClientRefused
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.probes.closing import MAX_CLOSING
-from lvskeeper.probes.runner import MAX_PROBES, ProbeRunner
+from lvskeeper.probes.runner import ProbeRunner
 from lvskeeper.units import Address, format_address
 
 if TYPE_CHECKING:
@@ -58,8 +57,6 @@ TURN_TIMEOUT: Final = 0.004
 """Seconds after which one iteration of the event loop starts no more probes."""
 SILENCE_SCAN_INTERVAL: Final = 0.5
 """Seconds between two searches for checks without results."""
-OTHER_FILES: Final = 256 + MAX_CLOSING + suspects.MAX_PROBES * suspects.SYNS
-"""Open files that the IPVS process needs apart from its running probes."""
 MAX_CHECKS_PER_SCAN: Final = 1000
 """Most checks that one search examines; the next search continues with the rest."""
 CONNECTING: Final = frozenset({CheckKind.TCP, CheckKind.HTTP, CheckKind.SSL, CheckKind.SMTP})
@@ -98,7 +95,7 @@ class HealthLoop:
         self.shortages: Final = Shortages(lambda: self._runner.first_packets)
         self._runner: ProbeRunner[Probe] = ProbeRunner(
             self._on_result,
-            limit=room_for_probes(),
+            limit=room_for_checks(allow_open_files(WANTED_FILES)),
             others={
                 CheckKind.MISC: partial(self.shortages.run_script, self._scripts.probe),
                 CheckKind.FILE: self._probe_file,
@@ -402,6 +399,7 @@ class HealthLoop:
         if recent or address not in self._by_address:
             return
         self._hurried[address] = now
+        self._runner.reconnect([address])
         self.tally.hurried += 1
         self._emit(ClientRefused(format_address(address)))
         for target in self._by_address.get(address, ()):
@@ -411,7 +409,8 @@ class HealthLoop:
         self._arm()
 
     def check_now(self, addresses: AbstractSet[Address]) -> None:
-        """Make the checks that probe one of *addresses* due."""
+        """Make the checks that probe one of *addresses* due, on new connections."""
+        self._runner.reconnect(addresses)
         self._make_due(lambda spec: spec.address in addresses)
 
     def _make_due(self, concerns: Callable[[CheckSpec], bool]) -> None:
@@ -445,11 +444,6 @@ class HealthLoop:
         self._scan_timer = self._loop.call_later(
             in_step(SILENCE_SCAN_INTERVAL, now), self._scan_for_silence
         )
-
-
-def room_for_probes() -> int:
-    """Return how many probes may run at a time; raise the limit of open files if needed."""
-    return max(1, allow_open_files(MAX_PROBES + OTHER_FILES) - OTHER_FILES)
 
 
 async def _spread(fresh: Sequence[Checker]) -> None:

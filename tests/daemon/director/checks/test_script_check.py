@@ -20,9 +20,9 @@ from support.waiting import until
 
 from lvskeeper.core.health import spec as spec_module
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, ScriptRun
-from lvskeeper.daemon.director.checks.health_loop import room_for_probes
 from lvskeeper.daemon.director.checks.script_check import ScriptProber
 from lvskeeper.daemon.notify.fifo_reader import FifoReader
+from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.daemon.scripts import host_client as script_link
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.common import Script
@@ -69,7 +69,7 @@ async def number_in(path: Path) -> int:
 
 async def test_scripts_have_the_usual_limit_of_open_files(prober: ScriptProber) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    room_for_probes()
+    allow_open_files()
     try:
         assert resource.getrlimit(resource.RLIMIT_NOFILE)[0] > 1024
         result = await prober.probe(sh("ulimit -Sn; exit 1"))
