@@ -255,12 +255,15 @@ FromRole: TypeAlias = (
 )
 
 Message = TypeVar("Message")
+_ENCODER: Final = msgspec.json.Encoder()
 
 
-def encode(message: msgspec.Struct) -> bytes:
+def encode(message: msgspec.Struct) -> bytearray:
     """Return the bytes of *message*, preceded by their length."""
-    body = msgspec.json.encode(message)
-    return _LENGTH.pack(len(body)) + body
+    data = bytearray(_LENGTH.size)
+    _ENCODER.encode_into(message, data, _LENGTH.size)
+    _LENGTH.pack_into(data, 0, len(data) - _LENGTH.size)
+    return data
 
 
 @final

@@ -16,6 +16,13 @@ from lvskeeper.kernel.network.multicast_groups import joined_groups
 from lvskeeper.kernel.network.vrrp_socket import Membership, Receiver, Sender, SignedSender
 from lvskeeper.units import Address
 
+BUSY_RATE: Final = 1000
+"""Adverts a second from which a socket is read in batches, instead of waking the loop for each."""
+BATCH_DELAY: Final = 0.002
+"""Seconds between two batches. A take-over can be this much later, but never earlier."""
+MIN_BATCHED_INTERVAL: Final = 0.1
+"""Seconds. With a shorter advert interval, that delay would matter."""
+
 
 @final
 class SocketNeed(Struct, frozen=True):
@@ -78,14 +85,16 @@ class AdvertSockets:
 
     def __init__(
         self,
-        on_readable: Callable[[SocketKey, Receiver], None],
+        on_readable: Callable[[SocketKey, Receiver], int],
         on_failure: Callable[[SocketKey, OperatorError], None],
     ) -> None:
+        """*on_readable* reads the waiting packets, and returns their number."""
         self._on_readable = on_readable
         self._on_failure = on_failure
         self._loop = asyncio.get_running_loop()
         self._needs: dict[SocketKey, SocketNeed] = {}
         self._advert_sockets: dict[SocketKey, _SocketPair] = {}
+        self._busy: set[SocketKey] = set()
         self.failures: Final[dict[SocketKey, OperatorError]] = {}
         """Why sockets cannot be opened although their interface exists."""
 
@@ -94,14 +103,17 @@ class AdvertSockets:
         below: dict[SocketKey, str] = {}
         groups: dict[SocketKey, set[Address]] = {}
         kinds: dict[SocketKey, set[bool]] = {}
+        intervals: dict[SocketKey, list[float]] = {}
         for runtime in runtimes:
             key = runtime.wire
+            intervals.setdefault(key, []).append(runtime.config.spec.interval)
             groups.setdefault(key, set()).update(runtime.groups)
             if key.device != runtime.key.interface:
                 below[key] = runtime.key.interface
             kinds.setdefault(key, set()).add(runtime.signed)
             if runtime.config.spec.services:
                 kinds[key].add(False)  # reports have no authentication header
+        self._busy = {key for key, found in intervals.items() if _is_busy(found)}
         self._needs = {
             key: SocketNeed(
                 tuple(sorted(found)),
@@ -143,7 +155,20 @@ class AdvertSockets:
             return
         self.failures.pop(key, None)
         for receiver in wire.receivers:
-            self._loop.add_reader(receiver.fileno(), self._on_readable, key, receiver)
+            self._loop.add_reader(receiver.fileno(), self._read, key, wire, receiver)
+
+    def _read(self, key: SocketKey, wire: _SocketPair, receiver: Receiver) -> None:
+        self._on_readable(key, receiver)
+        if key in self._busy and self._advert_sockets.get(key) is wire:
+            self._loop.remove_reader(receiver.fileno())
+            self._loop.call_later(BATCH_DELAY, self._read_batch, key, wire, receiver)
+
+    def _read_batch(self, key: SocketKey, wire: _SocketPair, receiver: Receiver) -> None:
+        """Read what has arrived meanwhile; after an empty batch, wait for the next packet again."""
+        if self._advert_sockets.get(key) is wire and self._on_readable(key, receiver):
+            self._loop.call_later(BATCH_DELAY, self._read_batch, key, wire, receiver)
+        elif self._advert_sockets.get(key) is wire:  # the reading may have closed it
+            self._loop.add_reader(receiver.fileno(), self._read, key, wire, receiver)
 
     def drop(self, key: SocketKey) -> None:
         """Close the sockets of *key*; :meth:`repair` opens them again."""
@@ -241,3 +266,8 @@ class AdvertSockets:
         for key in [*self._advert_sockets]:
             self.drop(key)
         self._needs.clear()
+
+
+def _is_busy(intervals: list[float]) -> bool:
+    rate = sum(1 / interval for interval in intervals)
+    return rate >= BUSY_RATE and min(intervals) >= MIN_BATCHED_INTERVAL

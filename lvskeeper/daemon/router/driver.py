@@ -375,10 +375,10 @@ class VrrpDriver:
 
     # -- packets
 
-    def _on_readable(self, wire: SocketKey, receiver: Receiver) -> None:
-        now = self.begin_turn()
-        self._receive_all(wire, receiver, now)
+    def _on_readable(self, wire: SocketKey, receiver: Receiver) -> int:
+        count = self._receive_all(wire, receiver, self.begin_turn())
         self.end_turn(self._seen)
+        return count
 
     def _on_socket_failure(self, wire: SocketKey, error: OperatorError) -> None:
         self.emit(vrrp_events.VrrpSocketFailed(wire.device or "any", error.message, error.hint))
@@ -414,14 +414,14 @@ class VrrpDriver:
         if runtime is not None:
             self.emit(vrrp_events.VrrpAnnounceFailed(runtime.name, device, reason))
 
-    def _receive_all(self, wire: SocketKey, receiver: Receiver, now: float) -> None:
+    def _receive_all(self, wire: SocketKey, receiver: Receiver, now: float) -> int:
         try:
             packets = receiver.drain()
         except OperatorError as error:
             if self._once(wire, error.message):
                 self._on_socket_failure(wire, error)
             self.advert_sockets.drop(wire)
-            return
+            return 0
         # Read the clock again, because the packets may have arrived after the turn began.
         now = self._seen = max(now, self._loop.time())
         runtimes = self._by_wire.get(wire, {})
@@ -433,10 +433,11 @@ class VrrpDriver:
             if runtime is None:
                 self._note_foreign(wire, packet)
                 self._callbacks.on_other_vrid(wire, packet)
-            elif (known := runtime.recall(packet)) is not None:
-                self._take(runtime, known, now)
+            elif not self._resigned and (known := runtime.count_repetition(packet, now)):
+                self._pass_on(runtime.key, known, now)
             else:
                 self._receive_packet(runtime, packet, now)
+        return len(packets)
 
     def _receive_packet(self, runtime: InstanceRuntime, packet: Received, now: float) -> None:
         instance = self._core.instances.get(runtime.key)
@@ -468,8 +469,6 @@ class VrrpDriver:
             return
         before = runtime.last_advert
         runtime.note_peer(accepted, now)
-        if self.heartbeats is not None:
-            self.heartbeats.on_advert(runtime.key, accepted.source, accepted.advert.priority, now)
         if (
             not before
             or not before.addresses == accepted.advert.addresses == runtime.config.spec.addresses
@@ -478,8 +477,12 @@ class VrrpDriver:
         if runtime.cut_off and accepted.advert.priority and self.state(runtime.key) is State.MASTER:
             # The other master gets no adverts from here and will never yield, so this one must.
             self.event(runtime.key, ev.Faulted(_MUTE), now)
-        effects = self._core.on_advert(runtime.key, accepted.advert, accepted.source, now)
-        if effects:
+        self._pass_on(runtime.key, accepted, now)
+
+    def _pass_on(self, key: InstanceKey, accepted: Accepted, now: float) -> None:
+        if self.heartbeats is not None:
+            self.heartbeats.on_advert(key, accepted.source, accepted.advert.priority, now)
+        if effects := self._core.on_advert(key, accepted.advert, accepted.source, now):
             self.apply(effects, now)
 
     def on_copy(self, key: InstanceKey, advert: Advert, source: Address) -> None:

@@ -186,12 +186,12 @@ class InstanceRuntime:
         self.hmac_sequence: int | None = None
         """The sequence number of the last advert that was signed for ``auth_hmac``."""
         self._replay_guard: Final = ReplayGuard()
-        self.config = config
         self.checksum = config.rules.checksum
         """The kind of checksum in the last accepted advert; before that, the configured one."""
         self._messages: dict[tuple[Address, int, Address, ChecksumKind], bytes] = {}
-        self._memo: Received | None = None
-        self._remembered: Accepted | None = None
+        self._memo: tuple[Received, Accepted] | None = None
+        self._repeating: PeerSeen | None = None
+        """The sender of the remembered packet, while a repetition would change only counters."""
         self.configure(config)
 
     def configure(self, config: InstanceConfig) -> None:
@@ -282,17 +282,23 @@ class InstanceRuntime:
         spec = self.config.spec
         return Advert(spec.version, spec.key.vrid, priority, spec.interval, spec.addresses)
 
-    def recall(self, received: Received) -> Accepted | None:
-        """Return the last accepted result if *received* is the same packet, else ``None``.
+    def count_repetition(self, received: Received, now: float) -> Accepted | None:
+        """Count *received* and return its result, if it only repeats the last accepted packet.
 
         A master repeats its packet, and the receiver then returns the same object.
         """
-        return self._remembered if received is self._memo else None
+        peer, memo = self._repeating, self._memo
+        if peer is None or memo is None or received is not memo[0] or self.cut_off:
+            return None
+        self.counters.received += 1
+        peer.adverts += 1
+        self.last_advert_at = peer.received_at = now
+        return memo[1]
 
     def validate(self, received: Received, master: Address, wall: float) -> Accepted | Reject:
         """Validate a packet; *master* is the master of a backup, *wall* the time of day.
 
-        A result without notes is remembered for :meth:`recall`.
+        A result without notes is remembered for :meth:`count_repetition`.
         """
         verdict = validate(
             received,
@@ -311,13 +317,14 @@ class InstanceRuntime:
                 self.received_sequence = verdict.sequence
                 self.sequence = max(self.sequence, verdict.sequence)
             elif not verdict.notes and self.config.rules.hmac is None:
-                self._memo, self._remembered = received, verdict
+                self._memo, self._repeating = (received, verdict), None
         return verdict
 
     def note_advert(self, advert: Advert, source: Address, now: float) -> None:
         """Remember an advert, or its copy in a heartbeat."""
         self.last_advert, self.last_advert_at = advert, now
         self.history.on_advert(source, advert.priority)
+        self._repeating = None
 
     def note_peer(self, accepted: Accepted, now: float) -> None:
         """Count an accepted advert."""
@@ -335,10 +342,13 @@ class InstanceRuntime:
         seen.checksum = self.checksum = accepted.checksum
         self.usual = None
         seen.adverts += 1
+        usual = priority and accepted.advert.addresses == self.config.spec.addresses
+        if usual and self._memo is not None and accepted is self._memo[1]:
+            self._repeating = seen
 
     def transition(self, change: StateChanged, now: float) -> None:
         """Count a change of state, and allow known problems to be reported again."""
-        self.change = change
+        self.change, self._repeating = change, None
         self.history.on_change(change, now)
         self.counters.became_master += change.new is State.MASTER
         self.counters.released_master += change.old is State.MASTER

@@ -65,7 +65,7 @@ class SavedInstances:
 def resign(configs: Iterable[InstanceConfig]) -> None:
     """Send an advert of priority 0 for each of *configs*; ignore adverts that cannot be sent."""
     runtimes = [InstanceRuntime(config) for config in configs]
-    sockets = AdvertSockets(lambda *_: None, lambda *_: None)
+    sockets = AdvertSockets(lambda *_: 0, lambda *_: None)
     try:
         sockets.replace(runtimes)
         for runtime in runtimes:
