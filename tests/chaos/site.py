@@ -41,7 +41,8 @@ class Director:
         self.daemon.options += ["--log-file", str(self.state_dir / "log"), "--log-level", "info"]
 
     def configure(self, text=TEXT):
-        self.daemon.file.write_text(f"$FOLDER={self.folder}\ninclude {self.block}\n{text}")
+        folder = self.folder.parent / "${_INSTANCE}"  # both directors must have the same text
+        self.daemon.file.write_text(f"$FOLDER={folder}\ninclude {self.block}\n{text}")
 
     def command(self, *words):
         return self.host.run(
