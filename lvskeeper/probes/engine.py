@@ -240,9 +240,13 @@ class Engine:
         self.reads_offers = True
         """Whether probes read the TCP options of servers, which costs a system call each."""
         self._loop.add_reader(self._epoll.fileno(), self._on_ready)
+        # An epoll object is never writable. This keeps it in the loop's own while the reader
+        # pauses, because the kernel visits all its sockets whenever it is added there.
+        self._loop.add_writer(self._epoll.fileno(), lambda: None)
 
     def close(self) -> None:
         """Stop watching; the caller drops the probes first."""
+        self._loop.remove_writer(self._epoll.fileno())
         self._loop.remove_reader(self._epoll.fileno())
         self._epoll.close()
         self.closing.close()

@@ -96,7 +96,10 @@ class ConnectedFlow(Flow):
 
 @final
 class HalfOpenFlow(ConnectedFlow):
-    """Sends a SYN, and a reset after the SYN-ACK. Its duration is the kernel's round-trip time."""
+    """Sends a SYN, and a reset after the SYN-ACK.
+
+    If it reads the server's TCP options, its duration is the kernel's round-trip time.
+    """
 
     __slots__ = ("_spec",)
 
@@ -120,7 +123,7 @@ class HalfOpenFlow(ConnectedFlow):
             self._raise_error(self._sock)
         if self._engine.reads_offers:
             self.offer = read_offer(self._sock)
-        self._started = monotonic() - read_round_trip(self._sock)
+            self._started = monotonic() - read_round_trip(self._sock)
         self.end(Phase.DONE)
 
 
