@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import Awaitable, Callable, Hashable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Hashable, Mapping
 from functools import partial
 from types import MappingProxyType
 from typing import Final, Generic, TypeAlias, TypeVar, assert_never, final
@@ -23,12 +23,10 @@ from lvskeeper.probes.dns import dns_steps
 from lvskeeper.probes.engine import Engine, Flow
 from lvskeeper.probes.exchange import exchange_steps
 from lvskeeper.probes.http import http_steps
-from lvskeeper.probes.kept import MAX_KEPT, KeptConnections
 from lvskeeper.probes.regex_search import Searcher
 from lvskeeper.probes.smtp import smtp_steps
 from lvskeeper.probes.stream import HalfOpenFlow, Step, StreamFlow, TcpFlow, Tools
 from lvskeeper.probes.tls import Contexts
-from lvskeeper.units import Address
 
 MAX_PROBES: Final = 16_384
 """Probes at a time; each uses one file descriptor. Others wait in a queue.
@@ -36,7 +34,6 @@ MAX_PROBES: Final = 16_384
 A healthy farm needs far fewer: of 2,000 probes per second, 400 are running after 0.2 s. But probes
 of dead servers last until their timeout, and the others must not wait for them.
 """
-MAX_SOCKETS: Final = MAX_PROBES + MAX_KEPT
 CANCEL_DELAY: Final = 1.0
 """Seconds. A task that exceeds its own timeout by more than this is cancelled as stuck."""
 
@@ -59,19 +56,17 @@ class ProbeRunner(Generic[Id]):
         self,
         on_result: Callable[[Id, ProbeResult], None],
         *,
-        limit: int = MAX_SOCKETS,
+        limit: int = MAX_PROBES,
         others: Mapping[CheckKind, Prober] = MappingProxyType({}),
     ) -> None:
         """Create a runner without probes.
 
-        *limit* is the number of descriptors for its probes and kept connections.
         *others* makes the probes of kinds that are implemented elsewhere: scripts, files, BFD.
         """
         self._on_result = on_result
-        self._limit = min(limit, MAX_PROBES)
-        self._max_sockets = limit
+        self._limit = limit
         self._engine = Engine(self._on_end)
-        self._tools = Tools(Contexts(), Searcher(), KeptConnections(self._engine))
+        self._tools = Tools(Contexts(), Searcher())
         self._others = others
         self._running: dict[Id, Flow | asyncio.Task[ProbeResult]] = {}
         self._ending: set[asyncio.Task[ProbeResult]] = set()
@@ -109,12 +104,7 @@ class ProbeRunner(Generic[Id]):
         """Read the files that checks name again, as after a reload."""
         self._marked.clear()
         self._tools.contexts.forget_files()
-        self._tools.kept.renew_all()
         self._engine.closing.forget_servers()
-
-    def reconnect(self, addresses: Iterable[Address]) -> None:
-        """Let the next probes of *addresses* open new connections, even with a kept one."""
-        self._tools.kept.renew(addresses)
 
     def read_tcp_options(self, *, wanted: bool) -> None:
         """Choose whether results contain the TCP options of servers; at first they do."""
@@ -160,13 +150,11 @@ class ProbeRunner(Generic[Id]):
             self.cancel(probe_id)
         if self._ending:
             await asyncio.wait(self._ending)
-        self._tools.kept.close()
         self._engine.close()
         self._tools.searcher.close()
 
     def _launch(self, probe_id: Id, spec: CheckSpec) -> None:
         flow: Flow
-        self._tools.kept.shrink_to(self._max_sockets - len(self._running) - 1)
         if spec.way is not None:
             spec = self._marked.get(spec) or self._mark(spec, spec.way)
         match spec.kind:
@@ -206,34 +194,25 @@ class ProbeRunner(Generic[Id]):
             self._marked[spec] = spec
         return self._marked[spec]
 
-    def _stream(
-        self, probe_id: Id, spec: CheckSpec, steps: list[Step], *, reuses: bool = True
-    ) -> Flow:
+    def _stream(self, probe_id: Id, spec: CheckSpec, steps: list[Step]) -> Flow:
         if spec.proxy_header:
             for step in steps:
                 step.header = step.port == spec.port
-        return StreamFlow(
-            self._engine, probe_id, steps, self._tools, spec.check_timeout, reuses=reuses
-        )
+        return StreamFlow(self._engine, probe_id, steps, self._tools, spec.check_timeout)
 
     def _on_end(self, flow: Flow) -> None:
         probe_id: Id = flow.key
         if self._running.get(probe_id) is not flow:
             return  # it was cancelled
-        assert flow.result is not None
-        again = None
         if isinstance(flow, DatagramFlow) and flow.truncated:
             steps = dns_steps(flow.spec, int.from_bytes(os.urandom(2)))
-            again = self._stream(probe_id, flow.spec, steps)
-        elif isinstance(flow, StreamFlow) and (spec := flow.check_to_repeat):
-            again = self._stream(probe_id, spec, http_steps(spec), reuses=False)
-        if again is not None:
-            self._running[probe_id] = again
+            again = self._running[probe_id] = self._stream(probe_id, flow.spec, steps)
             self._engine.begin_soon(again)
             return
         del self._running[probe_id]
         if self._waiting:
             self._start_next()
+        assert flow.result is not None
         self._on_result(probe_id, flow.result)
 
     def _on_done(self, probe_id: Id, task: asyncio.Task[ProbeResult]) -> None:

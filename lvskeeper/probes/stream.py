@@ -1,4 +1,4 @@
-"""Probes over TCP and TLS; a state machine controls each conversation."""
+"""Probes over TCP and TLS: one connection per request, each controlled by a state machine."""
 
 import contextlib
 import errno
@@ -14,14 +14,12 @@ import msgspec
 from lvskeeper.core.health.spec import CheckSpec, Phase, Regex, Source, Tls
 from lvskeeper.probes.engine import FAILED, READ, WRITE, Engine, Flow
 from lvskeeper.probes.errors import ProbeError, timeout_detail
-from lvskeeper.probes.http_answer import HttpProtocol
-from lvskeeper.probes.kept import KeptConnection, KeptConnections, Key
 from lvskeeper.probes.protocol import ProbeProtocol
 from lvskeeper.probes.proxy_header import header_for
 from lvskeeper.probes.regex_search import Searcher
 from lvskeeper.probes.sockets import open_half_open_socket, open_socket
 from lvskeeper.probes.tcp_options import read_offer, read_round_trip
-from lvskeeper.probes.tls import Contexts, TlsProtocol, TlsSession
+from lvskeeper.probes.tls import Contexts, TlsProtocol
 from lvskeeper.units import Address
 
 READ_SIZE: Final = 65_536
@@ -34,7 +32,7 @@ _UNDER_WAY: Final = frozenset({0, errno.EINPROGRESS})
 
 @final
 class Step(msgspec.Struct, eq=False):
-    """One conversation of a probe."""
+    """One connection of a probe."""
 
     to: Address
     port: int
@@ -56,8 +54,6 @@ class Step(msgspec.Struct, eq=False):
     """Whether a PROXY header comes first, even before TLS."""
     first_line: Callable[[], bytes] | None = None
     """Returns a part that is searched first; a match there decides without the rest."""
-    keep: tuple[Key, HttpProtocol] | None = None
-    """With ``keep_connection``: the key of the connection, and the conversation on it."""
 
 
 @final
@@ -67,7 +63,6 @@ class Tools:
 
     contexts: Contexts
     searcher: Searcher
-    kept: KeptConnections
 
 
 class ConnectedFlow(Flow):
@@ -96,10 +91,7 @@ class ConnectedFlow(Flow):
 
 @final
 class HalfOpenFlow(ConnectedFlow):
-    """Sends a SYN, and a reset after the SYN-ACK.
-
-    If it reads the server's TCP options, its duration is the kernel's round-trip time.
-    """
+    """Sends a SYN, and a reset after the SYN-ACK. Its duration is the kernel's round-trip time."""
 
     __slots__ = ("_spec",)
 
@@ -121,9 +113,7 @@ class HalfOpenFlow(ConnectedFlow):
         assert self._sock is not None
         if mask & FAILED:
             self._raise_error(self._sock)
-        if self._engine.reads_offers:
-            self.offer = read_offer(self._sock)
-            self._started = monotonic() - read_round_trip(self._sock)
+        self._started = monotonic() - read_round_trip(self._sock)
         self.end(Phase.DONE)
 
 
@@ -166,14 +156,11 @@ class StreamFlow(ConnectedFlow):
 
     __slots__ = (
         "_cancel_search",
-        "_connection",
         "_ends",
         "_enough_at",
         "_longest",
         "_protocol",
-        "_reused",
-        "_reuses",
-        "_session",
+        "_secure",
         "_step",
         "_steps",
         "_tools",
@@ -191,37 +178,15 @@ class StreamFlow(ConnectedFlow):
     """The rest of what the socket did not take at once."""
 
     def __init__(
-        self,
-        engine: Engine,
-        key: Hashable,
-        steps: list[Step],
-        tools: Tools,
-        longest: float,
-        *,
-        reuses: bool,
+        self, engine: Engine, key: Hashable, steps: list[Step], tools: Tools, longest: float = 0.0
     ) -> None:
-        """*longest* is the time limit of the whole probe in seconds; 0 means the default.
-
-        *reuses* is whether its steps may take kept connections.
-        """
+        """*longest* is the time limit of the whole probe in seconds; 0 means the default."""
         super().__init__(engine, key)
         self._longest = longest or MAX_PROBE_TIMEOUT
         self._steps = steps
         self._tools = tools
-        self._session: TlsSession | None = None
+        self._secure: TlsProtocol | None = None
         self._cancel_search: Callable[[], None] | None = None
-        self._reuses = reuses
-        self._reused = False
-        """Whether the running conversation is on a kept connection."""
-        self._connection: KeptConnection | None = None
-
-    @property
-    def check_to_repeat(self) -> CheckSpec | None:
-        """Its check, if it has failed on a kept connection without an answer; that is no result."""
-        if not self._reused or self._step.keep is None:
-            return None
-        (spec, _), http = self._step.keep
-        return None if http.answered else spec
 
     def expire(self) -> None:
         """Handle the timeout; the server is not at fault while the step waits for lvskeeper itself.
@@ -255,33 +220,11 @@ class StreamFlow(ConnectedFlow):
         self.about = step.about
         self._enough_at = inf
         self._wait()
-        if step.keep is not None and self._reuse(step, step.keep[0]):
-            return
         if step.tls is None:
             self._go(step)
             return
         self.phase, self.doing = Phase.INTERNAL, "reading TLS files"
         self._tools.contexts.use(step.tls, self._on_context)
-
-    def _reuse(self, step: Step, key: Key) -> bool:
-        """Send the request of *step* on a kept connection; return whether there is one."""
-        kept = self._tools.kept
-        connection = kept.take(key, self) if self._reuses else None
-        self._connection = connection or kept.new(key)
-        if connection is None:
-            return False
-        assert self._sock is not None
-        self._reused, self._session = True, connection.session
-        protocol = self._use_protocol(step)
-        self._send(self._sock, protocol, protocol.start())
-        return True
-
-    def _use_protocol(self, step: Step) -> ProbeProtocol:
-        if self._session is None or step.tls is None:
-            self._protocol = step.protocol
-        else:
-            self._protocol = TlsProtocol(step.protocol, self._session, step.tls)
-        return self._protocol
 
     def _on_context(self) -> None:
         """Continue after the TLS files were read, or could not be read."""
@@ -290,14 +233,14 @@ class StreamFlow(ConnectedFlow):
             return
         try:
             context = self._tools.contexts.take(step.tls)
-            self._session = TlsSession(context, step.name)
+            self._secure = TlsProtocol(step.protocol, context, step.name, step.tls)
             self._go(step)
         except Exception as error:  # noqa: BLE001 - the engine does not catch errors here
             self.fail(error)
 
     def _go(self, step: Step) -> None:
         self.phase, self.doing = Phase.CONNECT, "connecting"
-        self._use_protocol(step)
+        self._protocol = self._secure or step.protocol
         self._connect(step.to, step.port, step.source)
 
     def ready(self, mask: int) -> None:
@@ -390,17 +333,12 @@ class StreamFlow(ConnectedFlow):
     def _disconnect(self) -> None:
         """Disconnect, because the server has sent all that is needed."""
         step = self._step
-        if remark := self._protocol.remark:
-            if self._reused:
-                raise ProbeError(Phase.BODY, remark)  # the connection may be at fault
-            self.remark = self.remark or remark
-        self._reused = False
-        if self._session is not None and (end := self._session.expires) is not None:
-            self.expires = end if self.expires is None else min(end, self.expires)
-        if step.keep is None or not self._keep(step.keep[1]):
-            if self._session is not None:
-                self._say_farewell(self._session)
-            self._close()
+        self.remark = self.remark or self._protocol.remark
+        if self._secure is not None:
+            if (end := self._secure.expires) is not None:
+                self.expires = end if self.expires is None else min(end, self.expires)
+            self._say_farewell(self._secure)
+        self._close()
         if step.regex is None:
             self._take_step()
             return
@@ -414,17 +352,6 @@ class StreamFlow(ConnectedFlow):
         self._cancel_search = self._tools.searcher.search(
             step.regex, texts, self._on_search, self._on_found
         )
-
-    def _keep(self, http: HttpProtocol) -> bool:
-        """Leave the connection to the next request; return whether that is possible."""
-        connection, session = self._connection, self._session
-        assert connection is not None
-        if not http.reusable or (session is not None and session.has_unread_data):
-            return False
-        if not self._tools.kept.put(connection, self):
-            return False
-        connection.session, self._session = session, None
-        return True
 
     def _on_search(self) -> None:
         self.phase, self.doing = Phase.BODY, "searching the body"
@@ -441,16 +368,16 @@ class StreamFlow(ConnectedFlow):
         except Exception as caught:  # noqa: BLE001 - the engine does not catch errors here
             self.fail(caught)
 
-    def _say_farewell(self, session: TlsSession) -> None:
+    def _say_farewell(self, secure: TlsProtocol) -> None:
         """End TLS, just before the socket is closed."""
-        self._session = None
+        self._secure = None
         if self._sock is not None:
             with contextlib.suppress(OSError):  # send it only if that does not block
-                self._sock.send(session.farewell())
+                self._sock.send(secure.farewell())
 
     def _release(self) -> None:
-        if self._session is not None:
-            self._say_farewell(self._session)
+        if self._secure is not None:
+            self._say_farewell(self._secure)
         super()._release()
         if self._cancel_search is not None:
             self._cancel_search()

@@ -31,6 +31,7 @@ CLIENT, VIRTUAL = 9, 100
 """The last numbers of their addresses."""
 PORT = 7
 PRIORITIES = (150, 120, 100)
+BRIDGE = "fe80::b"
 SEPARATE = {"ipv4/conf/all/arp_ignore": "1", "ipv4/conf/all/arp_announce": "2"}
 
 
@@ -206,8 +207,13 @@ class Site:
                     f"address add {address(link, number, 6)}/64 dev {link} nodad",
                 )
             host.ip("link set lo up")
+        # A hypervisor's bridge answers at its own address, even if it forwards nothing.
+        self.switch.ip(*(f"address add {BRIDGE}/64 dev {link} nodad" for link in NETWORKS))
         for director in self.directors:
-            director.host.ip(f"route add default via {address(FRONT, CLIENT, self.shape.family)}")
+            director.host.ip(
+                f"route add default via {address(FRONT, CLIENT, self.shape.family)}",
+                f"neighbour add {BRIDGE} dev {FRONT} lladdr 02:00:00:00:00:0b nud reachable",
+            )
         self._write_files()
 
     def _write_files(self):

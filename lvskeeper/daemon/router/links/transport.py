@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
-from itertools import chain, cycle, islice
+from itertools import chain, cycle, filterfalse, islice
 from typing import Final, final
 
 from lvskeeper.core.vrrp.links.link import MAX_NEIGHBOURS
@@ -113,7 +113,9 @@ class Transport:
         for name in islice(self._turns, min(len(self._watched), MAX_SURVEYED)):
             if (link := self._table.link(name)) is not None:
                 routed = (hop for hop, index in hops.values() if index == link.index)
-                found = chain(routed, recent_neighbours(link.index, 2 * MAX_NEIGHBOURS))
+                # The bridge or port that fails has a link-local address itself, and would answer.
+                recent = recent_neighbours(link.index, 2 * MAX_NEIGHBOURS)
+                found = chain(routed, filterfalse(_is_link_local, recent))
                 unusable = self._virtual.union(_FAR_AWAY)
                 yield name, [address for address in found if address not in unusable]
 
@@ -153,3 +155,7 @@ class Transport:
     def answers(self) -> Iterator[tuple[str, Address]]:
         """Yield the neighbours that have answered, each after its link."""
         return self._prober.answers() if self._prober else iter(())
+
+
+def _is_link_local(address: Address) -> bool:
+    return len(address) == 16 and address.startswith(b"\xfe\x80")
