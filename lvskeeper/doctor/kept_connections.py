@@ -13,27 +13,26 @@ from lvskeeper.units import format_count
 TOPIC: Final = "checks"
 PLAIN_SIZE: Final = 5_000
 """Bytes. Measured memory of an idle connection, in the kernel and in the process."""
-TLS_SIZE: Final = 50_000
+TLS_SIZE: Final = 25_000
 
 
 def kept_connections(needs: Needs, service: Service | None) -> Iterator[Finding]:
     """Yield how many descriptors and how much memory ``keep_connection`` takes."""
     virtuals = needs.director.virtual_servers if needs.director else ()
-    keys = {
-        (check.request, url.sni)
+    checks = {
+        check.request
         for virtual in virtuals
         for server in virtual.real_servers
         for check in server.checks
         if check.reconnect_interval
-        for url in check.urls
     }
-    if not keys:
+    if not checks:
         return
     limit = (service and service.max_files) or resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     room = min(MAX_KEPT, room_for_checks(limit))
-    connections = format_count(len(keys), "connection")
-    if len(keys) <= room:
-        size = sum(TLS_SIZE if check.tls else PLAIN_SIZE for check, _ in keys)
+    connections = format_count(len(checks), "connection")
+    if len(checks) <= room:
+        size = sum(TLS_SIZE if check.tls else PLAIN_SIZE for check in checks)
         text = f"they keep {connections} open, in about {max(0.1, size / 1e6):.1f} MB"
         yield ok(TOPIC, f"{text}; there are descriptors for {room}")
         return

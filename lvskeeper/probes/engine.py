@@ -44,7 +44,7 @@ FAILED: Final = select.EPOLLERR | select.EPOLLHUP
 
 
 class Flow(ABC):
-    """One running probe. The engine wakes it; it ends once, and the engine reports that.
+    """One running probe. The engine wakes it until it has a result, and reports that once.
 
     An exception in a subclass ends it: :class:`ProbeError`, or ``OSError`` with the phase in
     :attr:`phase`. Any other exception is a bug, and results in ``Phase.INTERNAL``.
@@ -156,10 +156,14 @@ class Flow(ABC):
 
     def _release(self) -> None:
         """Release the timeout and the socket."""
-        if self.peers is not None:
-            self.peers.pop(self, None)
+        self._clear_timeout()
         if self._sock is not None:
             self._close()
+
+    def _clear_timeout(self) -> None:
+        if self.peers is not None:
+            self.peers.pop(self, None)
+            self.peers = None
 
     def _watch(self, sock: SocketType, mask: int) -> None:
         """Wake this probe when *sock* is ready for *mask*."""
@@ -173,20 +177,6 @@ class Flow(ABC):
         self.mask = mask
         if self.in_epoll:
             self._engine.change(self.number, mask)
-
-    def pass_socket_to(self, other: "Flow") -> None:
-        """Let *other* have the socket, and be woken when it has data."""
-        sock = self._sock
-        assert sock is not None
-        if self.mask != READ:
-            self._watch_for(READ)
-        other.take_socket(sock, self.number, in_epoll=self.in_epoll)
-        self._sock, self.number, self.in_epoll = None, -1, False
-
-    def take_socket(self, sock: SocketType, number: int, *, in_epoll: bool) -> None:
-        """Be the receiving side of :meth:`pass_socket_to`."""
-        self._sock, self.number, self.mask, self.in_epoll = sock, number, READ, in_epoll
-        self._engine.adopt(self)
 
     def _close(self) -> None:
         """Close the socket; that also removes it from epoll."""
@@ -281,13 +271,6 @@ class Engine:
         if not self._fresh:
             self._loop.call_soon(self._poll_new_sockets)
         self._fresh.append(flow)
-
-    def adopt(self, flow: Flow) -> None:
-        """Wake *flow* for a socket that another flow had."""
-        if flow.in_epoll:
-            self._flows[flow.number] = flow
-        else:
-            self.watch(flow)
 
     def change(self, number: int, mask: int) -> None:
         """Wake for *mask* of the socket *number*, which is in epoll, from now on."""

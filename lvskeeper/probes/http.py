@@ -31,8 +31,6 @@ def http_steps(spec: CheckSpec) -> list[Step]:
             protocol.searched,
             url.path if several else "",
         )
-        if spec.reconnect_interval:
-            step.keep = (spec, step.name), protocol
         steps.append(step)
     return steps
 

@@ -50,27 +50,33 @@ class HttpProtocol:
     def __init__(
         self, url: Url, host: str, version: HttpVersion, user_agent: str = USER_AGENT
     ) -> None:
+        self.searched = bytearray()
+        """The body or its beginning, if a regex will search it."""
+        self._url: Final = url
+        self._request: Final = _request(url, host, version, user_agent)
+        self._wants_reuse: Final = version is HttpVersion.PERSISTENT
+        self.reset()
+
+    def reset(self) -> None:
+        """Forget the response, so that the request can be sent again."""
         self.phase = Phase.STATUS
         self.doing = "waiting for the answer"
         self.done = False
         self.remark = ""
         """A defect of a response that still passes the check."""
-        self.searched = bytearray()
-        """The body or its beginning, if a regex will search it."""
         self.answered = False
         """Whether the response decides the check, so that a new connection would not help."""
         self.reusable = False
         """Whether the response has ended exactly, and the connection can take another request."""
-        self._persistent = version is HttpVersion.PERSISTENT
-        self._url: Final = url
-        self._request: Final = _request(url, host, version, user_agent)
+        self.searched.clear()
+        self._persistent = False
         self._head = b""
         self._heads = 0
         # If `_left` and `_chunks` are both None, the body ends with the connection.
         self._left: int | None = None
         """Missing bytes of a body whose length is known."""
         self._chunks: _Chunks | None = None
-        self._digest: Final = hashlib.md5(usedforsecurity=False) if url.digest else None
+        self._digest = hashlib.md5(usedforsecurity=False) if self._url.digest else None
         self._size = 0
 
     def start(self) -> bytes:
@@ -142,7 +148,7 @@ class HttpProtocol:
             expected = ", ".join(_range(low, high) for low, high in self._url.statuses)
             raise ProbeError(Phase.STATUS, f"status {status}, wanted {expected}")
         self.phase, self.doing = Phase.BODY, "reading the body"
-        if self._persistent:  # RFC 9112, section 9.3
+        if self._wants_reuse:  # RFC 9112, section 9.3
             self._persistent = (
                 status >= 200 and head.startswith(b"HTTP/1.1") and not _CLOSE.search(head)
             )

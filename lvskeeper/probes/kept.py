@@ -1,4 +1,4 @@
-"""Connections that stay open between two probes, for ``keep_connection``.
+"""``keep_connection``: probes that leave their connection open, and run again on it.
 
 An idle connection stays in epoll. So it is closed as soon as the server ends it, and a probe on it
 costs only the system calls that send and receive.
@@ -6,116 +6,165 @@ costs only the system calls that send and receive.
 
 import asyncio
 import contextlib
-from collections.abc import Iterable
+from collections.abc import Hashable, Iterable
 from itertools import islice
 from math import inf
 from time import monotonic
-from typing import TYPE_CHECKING, Final, TypeAlias, final
+from typing import Final, cast, final
 
-from lvskeeper.core.health.spec import CheckSpec
-from lvskeeper.probes.engine import Engine, Flow
+from lvskeeper.core.health.spec import CheckSpec, Phase
+from lvskeeper.probes.engine import Engine
+from lvskeeper.probes.errors import ProbeError
+from lvskeeper.probes.http import http_steps
+from lvskeeper.probes.http_answer import HttpProtocol
+from lvskeeper.probes.stream import READ_SIZE, Step, StreamFlow, Tools
 from lvskeeper.units import Address
-
-if TYPE_CHECKING:
-    from lvskeeper.probes.tls import TlsSession
 
 MAX_KEPT: Final = 16_384
 """The limit of idle connections; further checks connect for each probe."""
-SWEEP_INTERVAL: Final = 1.0
+SWEEP_INTERVAL: Final = 2.0
 """Seconds between two searches for idle connections that no probe may use any more."""
-MAX_SWEPT: Final = 512
+MAX_SWEPT: Final = 1024
 """The limit of connections that one search closes."""
-_MAX_UNREAD: Final = 65_536
-
-Key: TypeAlias = tuple[CheckSpec, str | None]
-"""The check, and the server name for TLS, which can differ between its URLs."""
 
 
 @final
-class KeptConnection(Flow):
-    """A connection that outlives its probes. While it is idle, this flow has its socket."""
+class KeptFlow(StreamFlow):
+    """The probes of one HTTP check. Without *reuses*, the first has a new connection per URL."""
 
-    __slots__ = ("_idle", "expiry", "opened", "session")
+    __slots__ = ("_all_steps", "_name", "_reused", "_reuses", "expiry", "idle", "opened", "spec")
 
-    def __init__(self, engine: Engine, key: Key, idle: "dict[Key, KeptConnection]") -> None:
-        super().__init__(engine, key)
-        self._idle = idle
-        self.session: TlsSession | None = None
-        self.opened = monotonic()
-        # Each check has its own phase, so that connections of one start do not all end together.
-        interval = key[0].reconnect_interval
-        phase = hash(key) % 1000 / 1000 * interval
-        self.expiry = self.opened + interval - (self.opened + phase) % interval
+    def __init__(
+        self, engine: Engine, key: Hashable, spec: CheckSpec, tools: Tools, *, reuses: bool = True
+    ) -> None:
+        self._all_steps: Final = http_steps(spec)
+        super().__init__(engine, key, spec, self._all_steps.copy(), tools)
+        self.spec: Final = spec
+        self.idle = False
+        """Whether it has a connection that can take a request."""
+        self.opened = self.expiry = -inf
+        """When that connection was opened, and when it must be replaced."""
+        self._name: str | None = None
+        """The connection's server name for TLS, which can differ between the URLs."""
+        self._reuses = reuses
+        self._reused = False
+        """Whether the running request is not the first on its connection."""
 
-    def _begin(self) -> None:
-        raise AssertionError("only a probe opens a connection")
+    @property
+    def must_repeat(self) -> bool:
+        """Whether it has ended without an answer on a kept connection; that is no result."""
+        return self._reused and not self._http.answered
 
-    def ready(self, mask: int) -> None:  # noqa: ARG002 - any event ends it
-        """Close the connection: the server has ended it, or sends data without a request."""
-        self.close()
+    @property
+    def _http(self) -> HttpProtocol:
+        return cast("HttpProtocol", self._step.protocol)
 
-    def fail(self, error: Exception) -> None:  # noqa: ARG002 - no check waits for a result
-        """Close the connection, because epoll cannot watch it."""
-        self.close()
+    def rewind(self) -> None:
+        """Prepare the next probe, after the result of this one was read."""
+        self._steps += self._all_steps
+        for step in self._steps:
+            cast("HttpProtocol", step.protocol).reset()
+        self.offer = self.expires = None
+        self.remark, self._reuses = "", True
 
-    def close(self) -> None:
-        """Close the connection if it is idle."""
-        if (sock := self._sock) is None:
+    def ready(self, mask: int) -> None:
+        """Continue the probe; *mask* says what the socket is ready for."""
+        if self.idle:  # the server has ended the connection, or sends data without a request
+            self._close_idle()
+        else:
+            super().ready(mask)
+
+    def fail(self, error: Exception) -> None:
+        """End with the result that *error* means."""
+        self._close_idle()
+        super().fail(error)
+
+    def drop(self) -> None:
+        """Release everything without a report."""
+        self._close_idle()
+        super().drop()
+
+    def _open_connection(self, step: Step) -> None:
+        if self.idle and self._reuses and step.name == self._name:
+            assert self._sock is not None
+            self.idle, self._reused = False, True
+            protocol = self._use_protocol(step)
+            self._send(self._sock, protocol, protocol.start())
             return
-        del self._idle[self.key]
-        with contextlib.suppress(OSError):
-            sock.recv(_MAX_UNREAD)  # unread data would turn the close into a reset
-        if self.session is not None:
+        self._close_idle()
+        self._name, self.opened = step.name, monotonic()
+        # Each check has its own phase, so that the connections of one start do not end together.
+        interval = self.spec.reconnect_interval
+        phase = hash(self.spec) % 1000 / 1000 * interval
+        self.expiry = self.opened + interval - (self.opened + phase) % interval
+        super()._open_connection(step)
+
+    def _end_connection(self) -> None:
+        http, session = self._http, self._session
+        if self._reused and http.remark:
+            raise ProbeError(Phase.BODY, http.remark)  # the connection may be at fault
+        self._reused = False
+        if http.reusable and not (session and session.has_unread_data):
+            self.idle = True
+        else:
+            super()._end_connection()
+
+    def _close_idle(self) -> None:
+        if self.idle:
+            assert self._sock is not None
+            self.idle = False
             with contextlib.suppress(OSError):
-                sock.send(self.session.farewell())
-        self._close()
+                self._sock.recv(READ_SIZE)  # unread data would turn the close into a reset
+            super()._end_connection()
+
+    def _release(self) -> None:
+        if self.idle and self._cancel_search is None:
+            self._clear_timeout()
+        else:
+            self._close_idle()
+            super()._release()
 
 
 @final
 class KeptConnections:
-    """The idle connections of all checks: at most one for each key."""
+    """The flows that wait for the next probe of their check."""
 
-    def __init__(self, engine: Engine) -> None:
-        self._engine = engine
-        self._idle: dict[Key, KeptConnection] = {}
+    def __init__(self) -> None:
+        self._flows: dict[CheckSpec, KeptFlow] = {}
         self._valid_from = -inf
         """Connections that were opened earlier are not used again."""
         self._valid_from_by_address: dict[Address, float] = {}
         self._timer: asyncio.TimerHandle | None = None
 
-    def new(self, key: Key) -> KeptConnection:
-        """Return the record of a connection that a probe is about to open."""
-        return KeptConnection(self._engine, key, self._idle)
-
-    def take(self, key: Key, probe: Flow) -> KeptConnection | None:
-        """Give *probe* the socket of the idle connection for *key*, if there is a valid one."""
-        connection = self._idle.get(key)
-        if connection is None:
+    def take(self, spec: CheckSpec, key: Hashable) -> KeptFlow | None:
+        """Return the flow of *spec* for the probe *key*, if its connection may be used."""
+        flow = self._flows.pop(spec, None)
+        if flow is None:
             return None
-        if not self._is_valid(connection, monotonic()):
-            connection.close()
+        valid_from = self._valid_from
+        if self._valid_from_by_address:
+            valid_from = self._valid_from_by_address.get(spec.address, valid_from)
+        if flow.opened <= valid_from or flow.expiry <= monotonic():
+            flow.drop()
             return None
-        del self._idle[key]
-        connection.pass_socket_to(probe)
-        return connection
+        flow.key, flow.result = key, None
+        return flow
 
-    def put(self, connection: KeptConnection, probe: Flow) -> bool:
-        """Take the socket of *probe* for the next probe; return whether there was room."""
-        if (older := self._idle.get(connection.key)) is not None:
-            older.close()
-        if len(self._idle) >= MAX_KEPT:
-            return False
-        self._idle[connection.key] = connection
-        probe.pass_socket_to(connection)
+    def put(self, flow: KeptFlow) -> None:
+        """Keep *flow*, whose probe has passed, if it has a connection and there is room."""
+        full = len(self._flows) >= MAX_KEPT
+        if not flow.idle or full or self._flows.setdefault(flow.spec, flow) is not flow:
+            flow.drop()
+            return
+        flow.rewind()
         if self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(SWEEP_INTERVAL, self._sweep)
-        return True
 
     def shrink_to(self, count: int) -> None:
         """Close idle connections above *count*, because probes need their descriptors."""
-        idle = self._idle
-        while idle and len(idle) > count:
-            next(reversed(idle.values())).close()  # the oldest is the next to be used
+        flows = self._flows
+        while flows and len(flows) > count:
+            flows.popitem()[1].drop()  # the newest, because the oldest is the next to be used
 
     def renew(self, addresses: Iterable[Address]) -> None:
         """Let the next probes of *addresses* open new connections."""
@@ -131,21 +180,13 @@ class KeptConnections:
         """Close all idle connections."""
         if self._timer is not None:
             self._timer.cancel()
-        for connection in list(self._idle.values()):
-            connection.close()
-
-    def _is_valid(self, connection: KeptConnection, now: float) -> bool:
-        valid_from = self._valid_from_by_address.get(connection.key[0].address, self._valid_from)
-        return valid_from < connection.opened and now < connection.expiry
+        self.shrink_to(0)
 
     def _sweep(self) -> None:
         """Close what no probe will take, such as the connections of removed or paused checks."""
         now, valid_from = monotonic(), self._valid_from
-        ended = (
-            connection
-            for connection in self._idle.values()
-            if connection.expiry <= now or connection.opened <= valid_from
-        )
-        for connection in list(islice(ended, MAX_SWEPT)):
-            connection.close()
+        flows = self._flows.values()
+        ended = (flow for flow in flows if flow.expiry <= now or flow.opened <= valid_from)
+        for flow in list(islice(ended, MAX_SWEPT)):
+            self._flows.pop(flow.spec).drop()
         self._timer = asyncio.get_running_loop().call_later(SWEEP_INTERVAL, self._sweep)

@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import Awaitable, Callable, Hashable, Mapping
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Mapping
 from functools import partial
 from types import MappingProxyType
 from typing import Final, Generic, TypeAlias, TypeVar, assert_never, final
@@ -22,11 +22,14 @@ from lvskeeper.probes.datagram import DatagramFlow
 from lvskeeper.probes.dns import dns_steps
 from lvskeeper.probes.engine import Engine, Flow
 from lvskeeper.probes.exchange import exchange_steps
+from lvskeeper.probes.half_open import HalfOpenFlow, HalfOpenSockets
 from lvskeeper.probes.http import http_steps
+from lvskeeper.probes.kept import MAX_KEPT, KeptConnections, KeptFlow
 from lvskeeper.probes.regex_search import Searcher
 from lvskeeper.probes.smtp import smtp_steps
-from lvskeeper.probes.stream import HalfOpenFlow, Step, StreamFlow, TcpFlow, Tools
+from lvskeeper.probes.stream import Step, StreamFlow, TcpFlow, Tools
 from lvskeeper.probes.tls import Contexts
+from lvskeeper.units import Address
 
 MAX_PROBES: Final = 16_384
 """Probes at a time; each uses one file descriptor. Others wait in a queue.
@@ -34,6 +37,7 @@ MAX_PROBES: Final = 16_384
 A healthy farm needs far fewer: of 2,000 probes per second, 400 are running after 0.2 s. But probes
 of dead servers last until their timeout, and the others must not wait for them.
 """
+MAX_SOCKETS: Final = MAX_PROBES + MAX_KEPT
 CANCEL_DELAY: Final = 1.0
 """Seconds. A task that exceeds its own timeout by more than this is cancelled as stuck."""
 
@@ -56,15 +60,19 @@ class ProbeRunner(Generic[Id]):
         self,
         on_result: Callable[[Id, ProbeResult], None],
         *,
-        limit: int = MAX_PROBES,
+        limit: int = MAX_SOCKETS,
         others: Mapping[CheckKind, Prober] = MappingProxyType({}),
     ) -> None:
         """Create a runner without probes.
 
+        *limit* is the number of descriptors for its probes and kept connections.
         *others* makes the probes of kinds that are implemented elsewhere: scripts, files, BFD.
         """
         self._on_result = on_result
-        self._limit = limit
+        self._limit = min(limit, MAX_PROBES)
+        self._max_sockets = limit
+        self._kept = KeptConnections()
+        self._half_open = HalfOpenSockets()
         self._engine = Engine(self._on_end)
         self._tools = Tools(Contexts(), Searcher())
         self._others = others
@@ -104,7 +112,12 @@ class ProbeRunner(Generic[Id]):
         """Read the files that checks name again, as after a reload."""
         self._marked.clear()
         self._tools.contexts.forget_files()
+        self._kept.renew_all()
         self._engine.closing.forget_servers()
+
+    def reconnect(self, addresses: Iterable[Address]) -> None:
+        """Let the next probes of *addresses* open new connections, even with a kept one."""
+        self._kept.renew(addresses)
 
     def read_tcp_options(self, *, wanted: bool) -> None:
         """Choose whether results contain the TCP options of servers; at first they do."""
@@ -150,20 +163,27 @@ class ProbeRunner(Generic[Id]):
             self.cancel(probe_id)
         if self._ending:
             await asyncio.wait(self._ending)
+        self._kept.close()
+        self._half_open.close()
         self._engine.close()
         self._tools.searcher.close()
 
     def _launch(self, probe_id: Id, spec: CheckSpec) -> None:
         flow: Flow
+        self._kept.shrink_to(self._max_sockets - len(self._running) - 1)
         if spec.way is not None:
             spec = self._marked.get(spec) or self._mark(spec, spec.way)
         match spec.kind:
+            case _ if spec.reconnect_interval:
+                flow = self._kept.take(spec, probe_id) or KeptFlow(
+                    self._engine, probe_id, spec, self._tools
+                )
             case CheckKind.TCP if spec.exchange is not None or spec.proxy_header:
                 flow = self._stream(
                     probe_id, spec, exchange_steps(spec, spec.exchange or Exchange())
                 )
             case CheckKind.TCP if spec.half_open:
-                flow = HalfOpenFlow(self._engine, probe_id, spec)
+                flow = HalfOpenFlow(self._engine, probe_id, spec, self._half_open)
             case CheckKind.TCP:
                 flow = TcpFlow(self._engine, probe_id, spec)
             case CheckKind.HTTP | CheckKind.SSL:
@@ -195,25 +215,34 @@ class ProbeRunner(Generic[Id]):
         return self._marked[spec]
 
     def _stream(self, probe_id: Id, spec: CheckSpec, steps: list[Step]) -> Flow:
-        if spec.proxy_header:
-            for step in steps:
-                step.header = step.port == spec.port
-        return StreamFlow(self._engine, probe_id, steps, self._tools, spec.check_timeout)
+        return StreamFlow(self._engine, probe_id, spec, steps, self._tools)
 
     def _on_end(self, flow: Flow) -> None:
         probe_id: Id = flow.key
         if self._running.get(probe_id) is not flow:
             return  # it was cancelled
-        if isinstance(flow, DatagramFlow) and flow.truncated:
+        result = flow.result
+        again: Flow | None = None
+        assert result is not None
+        # isinstance() is slow for the subclasses of an abstract class.
+        if type(flow) is KeptFlow:
+            if result.phase is Phase.DONE:
+                self._kept.put(flow)
+            else:
+                flow.drop()
+                if flow.must_repeat:
+                    again = KeptFlow(self._engine, probe_id, flow.spec, self._tools, reuses=False)
+        elif type(flow) is DatagramFlow and flow.truncated:
             steps = dns_steps(flow.spec, int.from_bytes(os.urandom(2)))
-            again = self._running[probe_id] = self._stream(probe_id, flow.spec, steps)
+            again = self._stream(probe_id, flow.spec, steps)
+        if again is not None:
+            self._running[probe_id] = again
             self._engine.begin_soon(again)
             return
         del self._running[probe_id]
         if self._waiting:
             self._start_next()
-        assert flow.result is not None
-        self._on_result(probe_id, flow.result)
+        self._on_result(probe_id, result)
 
     def _on_done(self, probe_id: Id, task: asyncio.Task[ProbeResult]) -> None:
         wanted = self._running.get(probe_id) is task

@@ -20,7 +20,7 @@ from lvskeeper.units import Address, format_address
 
 _IP_BIND_ADDRESS_NO_PORT: Final = 24
 """From linux/in.h; also applies to IPv6."""
-_RESET: Final = struct.pack("ii", 1, 0)
+RESET: Final = struct.pack("ii", 1, 0)
 """``struct linger``: on, no time."""
 
 
@@ -62,17 +62,6 @@ def open_socket(
     return sock
 
 
-def open_half_open_socket(to: Address, source: Source) -> socket.SocketType:
-    """Return a TCP socket that delays the handshake's last ACK, and sends a reset when it closes.
-
-    The kernel sends that ACK after 200 ms, so close the socket as soon as it is connected.
-    """
-    sock = open_socket(to, source, socket.SOCK_STREAM)
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 0)
-    sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
-    return sock
-
-
 def _prepare(sock: socket.SocketType, source: Source, family: int, kind: socket.SocketKind) -> None:
     if source.interface:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, source.interface.encode())
@@ -83,7 +72,7 @@ def _prepare(sock: socket.SocketType, source: Source, family: int, kind: socket.
     if source.port:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if kind is socket.SOCK_STREAM:
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET)
     elif kind is socket.SOCK_STREAM and not source.own_port:
         # Choose the port only when connecting: one port can then serve several servers.
         with contextlib.suppress(OSError):  # kernels before 4.2 choose it now

@@ -1,4 +1,4 @@
-"""Probes over TCP and TLS: one connection per request, each controlled by a state machine."""
+"""Probes over TCP and TLS; a state machine controls each conversation."""
 
 import contextlib
 import errno
@@ -17,9 +17,9 @@ from lvskeeper.probes.errors import ProbeError, timeout_detail
 from lvskeeper.probes.protocol import ProbeProtocol
 from lvskeeper.probes.proxy_header import header_for
 from lvskeeper.probes.regex_search import Searcher
-from lvskeeper.probes.sockets import open_half_open_socket, open_socket
-from lvskeeper.probes.tcp_options import read_offer, read_round_trip
-from lvskeeper.probes.tls import Contexts, TlsProtocol
+from lvskeeper.probes.sockets import open_socket
+from lvskeeper.probes.tcp_options import read_offer
+from lvskeeper.probes.tls import Contexts, TlsProtocol, TlsSession
 from lvskeeper.units import Address
 
 READ_SIZE: Final = 65_536
@@ -32,7 +32,7 @@ _UNDER_WAY: Final = frozenset({0, errno.EINPROGRESS})
 
 @final
 class Step(msgspec.Struct, eq=False):
-    """One connection of a probe."""
+    """One conversation of a probe."""
 
     to: Address
     port: int
@@ -70,8 +70,8 @@ class ConnectedFlow(Flow):
 
     __slots__ = ()
 
-    def _connect(self, to: Address, port: int, source: Source) -> None:
-        sock = self._sock = self._open(to, source)
+    def _connect(self, sock: socket.SocketType, to: Address, port: int) -> None:
+        self._sock = sock
         code = sock.connect_ex((socket.inet_ntop(sock.family, to), port))
         if code not in _UNDER_WAY:
             raise OSError(code, "")
@@ -79,42 +79,10 @@ class ConnectedFlow(Flow):
         self._watch(sock, WRITE)
 
     @staticmethod
-    def _open(to: Address, source: Source) -> socket.SocketType:
-        return open_socket(to, source, socket.SOCK_STREAM)
-
-    @staticmethod
     def _raise_error(sock: socket.SocketType) -> None:
         """Raise ``OSError`` if the connection has failed."""
         if code := sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             raise OSError(code, "")
-
-
-@final
-class HalfOpenFlow(ConnectedFlow):
-    """Sends a SYN, and a reset after the SYN-ACK. Its duration is the kernel's round-trip time."""
-
-    __slots__ = ("_spec",)
-
-    def __init__(self, engine: Engine, key: Hashable, spec: CheckSpec) -> None:
-        super().__init__(engine, key)
-        self._spec = spec
-
-    @staticmethod
-    def _open(to: Address, source: Source) -> socket.SocketType:
-        return open_half_open_socket(to, source)
-
-    def _begin(self) -> None:
-        spec = self._spec
-        self._engine.limit(self, spec.connect_timeout)
-        self._connect(spec.address, spec.port, spec.source)
-
-    def ready(self, mask: int) -> None:
-        """Continue the probe; *mask* says what the socket is ready for."""
-        assert self._sock is not None
-        if mask & FAILED:
-            self._raise_error(self._sock)
-        self._started = monotonic() - read_round_trip(self._sock)
-        self.end(Phase.DONE)
 
 
 @final
@@ -130,7 +98,8 @@ class TcpFlow(ConnectedFlow):
     def _begin(self) -> None:
         spec = self._spec
         self._engine.limit(self, spec.connect_timeout)
-        self._connect(spec.address, spec.port, spec.source)
+        sock = open_socket(spec.address, spec.source, socket.SOCK_STREAM)
+        self._connect(sock, spec.address, spec.port)
 
     def ready(self, mask: int) -> None:
         """Continue the probe; *mask* says what the socket is ready for."""
@@ -150,7 +119,6 @@ class TcpFlow(ConnectedFlow):
         self.end(Phase.DONE)
 
 
-@final
 class StreamFlow(ConnectedFlow):
     """Executes the steps in turn; the first failure ends the probe."""
 
@@ -160,7 +128,7 @@ class StreamFlow(ConnectedFlow):
         "_enough_at",
         "_longest",
         "_protocol",
-        "_secure",
+        "_session",
         "_step",
         "_steps",
         "_tools",
@@ -178,14 +146,16 @@ class StreamFlow(ConnectedFlow):
     """The rest of what the socket did not take at once."""
 
     def __init__(
-        self, engine: Engine, key: Hashable, steps: list[Step], tools: Tools, longest: float = 0.0
+        self, engine: Engine, key: Hashable, spec: CheckSpec, steps: list[Step], tools: Tools
     ) -> None:
-        """*longest* is the time limit of the whole probe in seconds; 0 means the default."""
         super().__init__(engine, key)
-        self._longest = longest or MAX_PROBE_TIMEOUT
+        if spec.proxy_header:
+            for step in steps:
+                step.header = step.port == spec.port
+        self._longest = spec.check_timeout or MAX_PROBE_TIMEOUT
         self._steps = steps
         self._tools = tools
-        self._secure: TlsProtocol | None = None
+        self._session: TlsSession | None = None
         self._cancel_search: Callable[[], None] | None = None
 
     def expire(self) -> None:
@@ -219,6 +189,9 @@ class StreamFlow(ConnectedFlow):
         step = self._step = self._steps.pop(0)
         self.about = step.about
         self._enough_at = inf
+        self._open_connection(step)
+
+    def _open_connection(self, step: Step) -> None:
         self._wait()
         if step.tls is None:
             self._go(step)
@@ -233,15 +206,22 @@ class StreamFlow(ConnectedFlow):
             return
         try:
             context = self._tools.contexts.take(step.tls)
-            self._secure = TlsProtocol(step.protocol, context, step.name, step.tls)
+            self._session = TlsSession(context, step.name)
             self._go(step)
         except Exception as error:  # noqa: BLE001 - the engine does not catch errors here
             self.fail(error)
 
+    def _use_protocol(self, step: Step) -> ProbeProtocol:
+        if self._session is None or step.tls is None:
+            self._protocol = step.protocol
+        else:
+            self._protocol = TlsProtocol(step.protocol, self._session, step.tls)
+        return self._protocol
+
     def _go(self, step: Step) -> None:
         self.phase, self.doing = Phase.CONNECT, "connecting"
-        self._protocol = self._secure or step.protocol
-        self._connect(step.to, step.port, step.source)
+        self._use_protocol(step)
+        self._connect(open_socket(step.to, step.source, socket.SOCK_STREAM), step.to, step.port)
 
     def ready(self, mask: int) -> None:
         """Continue the probe; *mask* says what the socket is ready for."""
@@ -269,6 +249,8 @@ class StreamFlow(ConnectedFlow):
                 sent = 0
             if sent < len(data):
                 self._unsent = data[sent:]
+                if self.peers is None:  # the first request on a kept connection
+                    self._wait()
                 if self.mask != WRITE:
                     self._watch_for(WRITE)
                 return
@@ -334,11 +316,9 @@ class StreamFlow(ConnectedFlow):
         """Disconnect, because the server has sent all that is needed."""
         step = self._step
         self.remark = self.remark or self._protocol.remark
-        if self._secure is not None:
-            if (end := self._secure.expires) is not None:
-                self.expires = end if self.expires is None else min(end, self.expires)
-            self._say_farewell(self._secure)
-        self._close()
+        if self._session is not None and (end := self._session.expires) is not None:
+            self.expires = end if self.expires is None else min(end, self.expires)
+        self._end_connection()
         if step.regex is None:
             self._take_step()
             return
@@ -352,6 +332,11 @@ class StreamFlow(ConnectedFlow):
         self._cancel_search = self._tools.searcher.search(
             step.regex, texts, self._on_search, self._on_found
         )
+
+    def _end_connection(self) -> None:
+        if self._session is not None:
+            self._say_farewell(self._session)
+        self._close()
 
     def _on_search(self) -> None:
         self.phase, self.doing = Phase.BODY, "searching the body"
@@ -368,16 +353,16 @@ class StreamFlow(ConnectedFlow):
         except Exception as caught:  # noqa: BLE001 - the engine does not catch errors here
             self.fail(caught)
 
-    def _say_farewell(self, secure: TlsProtocol) -> None:
+    def _say_farewell(self, session: TlsSession) -> None:
         """End TLS, just before the socket is closed."""
-        self._secure = None
+        self._session = None
         if self._sock is not None:
             with contextlib.suppress(OSError):  # send it only if that does not block
-                self._sock.send(secure.farewell())
+                self._sock.send(session.farewell())
 
     def _release(self) -> None:
-        if self._secure is not None:
-            self._say_farewell(self._secure)
+        if self._session is not None:
+            self._say_farewell(self._session)
         super()._release()
         if self._cancel_search is not None:
             self._cancel_search()

@@ -184,12 +184,27 @@ async def test_no_route_in_an_empty_namespace() -> None:
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
 async def test_the_program_of_a_server_sees_no_half_open_probe(host: str) -> None:
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    prober = Prober()
     with socket.create_server((host, 0), family=family) as server:
         server.setblocking(False)
         spec = replace(tcp(server.getsockname()[1], host=host), half_open=True)
-        result = await probed(spec)
-        assert result.ok
-        assert result.offer is not None
+        for _ in range(3):  # the later ones use the same socket again
+            result = await prober.probe(spec)
+            assert result.ok
+            assert result.offer is not None
         with pytest.raises(BlockingIOError):
             server.accept()
-    assert (await probed(spec)).detail == "connection refused"
+    assert (await prober.probe(spec)).detail == "connection refused"
+    await prober.close()
+
+
+async def test_a_half_open_socket_remembers_no_earlier_answer() -> None:
+    before, prober = open_files(), Prober()
+    with socket.create_server(("127.0.0.1", 0)) as server, blackhole() as hole:
+        good = replace(tcp(server.getsockname()[1]), half_open=True)
+        assert (await prober.probe(good)).ok
+        silent = replace(good, port=hole, connect_timeout=0.1)
+        assert (await prober.probe(silent)).phase is Phase.TIMEOUT
+        assert (await prober.probe(good)).ok
+    await prober.close()
+    assert open_files() == before

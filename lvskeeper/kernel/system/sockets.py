@@ -1,7 +1,8 @@
-"""Socket options for which Python has no call: forced buffer sizes and classic BPF."""
+"""Socket calls that Python lacks: forced buffer sizes, classic BPF, and disconnecting."""
 
 import socket
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import cache
 from struct import Struct
 from typing import Final, TypeAlias
 
@@ -12,6 +13,8 @@ SO_RCVBUFFORCE: Final = 33
 Instruction: TypeAlias = tuple[int, int, int, int]
 """Operation, jumps if true and if false, operand (``struct sock_filter``)."""
 
+_UNSPECIFIED: Final = bytes(16)
+"""A socket address of the family ``AF_UNSPEC``; see connect(2)."""
 _INSTRUCTION: Final = Struct("@HBBI")
 _PROGRAM: Final = Struct("@HP")
 """``struct sock_fprog``"""
@@ -42,3 +45,15 @@ def _set_buffer(sock: socket.socket, force: int, plain: int, size: int) -> None:
         sock.setsockopt(socket.SOL_SOCKET, force, size)
     except PermissionError:
         sock.setsockopt(socket.SOL_SOCKET, plain, size)
+
+
+def disconnect(sock: socket.SocketType) -> bool:
+    """Reset the connection of *sock*, so that it can connect again; return whether that worked."""
+    return not _connect()(sock.fileno(), _UNSPECIFIED, len(_UNSPECIFIED))
+
+
+@cache
+def _connect() -> Callable[[int, bytes, int], int]:
+    import ctypes
+
+    return ctypes.CDLL(None).connect
