@@ -8,6 +8,7 @@ only mentions it. A chunked body is joined before it is compared.
 import hashlib
 import re
 from base64 import b64encode
+from functools import lru_cache
 from typing import Final, final
 
 from lvskeeper.core.health.spec import USER_AGENT, HttpVersion, Phase, Url
@@ -19,6 +20,8 @@ MAX_SEARCHED: Final = 1024 * 1024
 """The limit of body bytes that a regex searches; the rest of a longer body is ignored."""
 MAX_HEAD: Final = 256 * 1024
 """Bytes. Limit for all headers, interim responses included; keepalived has none."""
+MAX_USUAL_HEAD: Final = 2048
+"""Bytes. Longer headers are not cached."""
 MAX_LINE: Final = 4096
 """Bytes. Longest line before a chunk."""
 
@@ -54,7 +57,6 @@ class HttpProtocol:
         """The body or its beginning, if a regex will search it."""
         self._url: Final = url
         self._request: Final = _request(url, host, version, user_agent)
-        self._wants_reuse: Final = version is HttpVersion.PERSISTENT
         self.reset()
 
     def reset(self) -> None:
@@ -67,7 +69,7 @@ class HttpProtocol:
         self.answered = False
         """Whether the response decides the check, so that a new connection would not help."""
         self.reusable = False
-        """Whether the response has ended exactly, and the connection can take another request."""
+        """Whether the response has ended exactly, and the server leaves the connection open."""
         self.searched.clear()
         self._persistent = False
         self._head = b""
@@ -137,7 +139,8 @@ class HttpProtocol:
 
     def _begin(self, head: bytes) -> bool:
         """Process the headers; return whether the body follows, and not another response."""
-        status = _status(head)
+        read = _read_usual_head if len(head) <= MAX_USUAL_HEAD else _read_head
+        status, length, chunked, self._persistent = read(head)
         for low, high in self._url.statuses:
             if low <= status <= high:
                 break
@@ -148,14 +151,7 @@ class HttpProtocol:
             expected = ", ".join(_range(low, high) for low, high in self._url.statuses)
             raise ProbeError(Phase.STATUS, f"status {status}, wanted {expected}")
         self.phase, self.doing = Phase.BODY, "reading the body"
-        if self._wants_reuse:  # RFC 9112, section 9.3
-            self._persistent = (
-                status >= 200 and head.startswith(b"HTTP/1.1") and not _CLOSE.search(head)
-            )
-        if status in _NO_BODY or status < 200:
-            self._left = 0
-        else:
-            self._left, self._chunks = _framing(head)
+        self._left, self._chunks = length, _Chunks() if chunked else None
         return True
 
     def _take(self, data: bytes) -> None:
@@ -224,22 +220,34 @@ def _status(head: bytes) -> int:
     return int(found[1])
 
 
-def _framing(head: bytes) -> "tuple[int | None, _Chunks | None]":
-    """Return the length of the body or the reader of its chunks, if it has either.
+def _read_head(head: bytes) -> tuple[int, int | None, bool, bool]:
+    """Return the status, the framing, and whether the connection persists (RFC 9112, 9.3)."""
+    status = _status(head)
+    length, chunked = (0, False) if status in _NO_BODY or status < 200 else _framing(head)
+    persistent = status >= 200 and head.startswith(b"HTTP/1.1") and not _CLOSE.search(head)
+    return status, length, chunked, persistent
+
+
+_read_usual_head: Final = lru_cache(maxsize=64)(_read_head)
+"""Within a second, the servers of a farm often send the same headers."""
+
+
+def _framing(head: bytes) -> tuple[int | None, bool]:
+    """Return the length of the body if it is known, and whether the body is chunked.
 
     RFC 9112, section 6.3. If the length is invalid, the body ends with the connection.
     """
     fields = _FRAMING.findall(head)
     if not fields:
-        return None, None
+        return None, False
     text = fields[0][1]
     if len(fields) > 1 or not fields[0][0]:
         if codings := [value for is_length, value in fields if not is_length]:
             last = codings[-1].rpartition(b",")[2]
-            return None, _Chunks() if last.strip().lower() == b"chunked" else None
+            return None, last.strip().lower() == b"chunked"
         text = b",".join(value for _, value in fields)
     length = _LENGTH.fullmatch(text)
-    return None if length is None else int(length[1]), None
+    return None if length is None else int(length[1]), False
 
 
 @final

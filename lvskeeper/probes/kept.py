@@ -10,7 +10,7 @@ from collections.abc import Hashable, Iterable
 from itertools import islice
 from math import inf
 from time import monotonic
-from typing import Final, cast, final
+from typing import Final, final
 
 from lvskeeper.core.health.spec import CheckSpec, Phase
 from lvskeeper.probes.engine import Engine
@@ -32,7 +32,19 @@ MAX_SWEPT: Final = 1024
 class KeptFlow(StreamFlow):
     """The probes of one HTTP check. Without *reuses*, the first has a new connection per URL."""
 
-    __slots__ = ("_all_steps", "_name", "_reused", "_reuses", "expiry", "idle", "opened", "spec")
+    __slots__ = (
+        "_all_steps",
+        "_http",
+        "_name",
+        "_reused",
+        "_reuses",
+        "expiry",
+        "idle",
+        "opened",
+        "spec",
+    )
+
+    _http: HttpProtocol
 
     def __init__(
         self, engine: Engine, key: Hashable, spec: CheckSpec, tools: Tools, *, reuses: bool = True
@@ -55,15 +67,12 @@ class KeptFlow(StreamFlow):
         """Whether it has ended without an answer on a kept connection; that is no result."""
         return self._reused and not self._http.answered
 
-    @property
-    def _http(self) -> HttpProtocol:
-        return cast("HttpProtocol", self._step.protocol)
-
     def rewind(self) -> None:
         """Prepare the next probe, after the result of this one was read."""
         self._steps += self._all_steps
         for step in self._steps:
-            cast("HttpProtocol", step.protocol).reset()
+            if step.text:
+                step.text.clear()  # a page must not stay in memory
         self.offer = self.expires = None
         self.remark, self._reuses = "", True
 
@@ -85,6 +94,9 @@ class KeptFlow(StreamFlow):
         super().drop()
 
     def _open_connection(self, step: Step) -> None:
+        assert isinstance(step.protocol, HttpProtocol)
+        self._http = step.protocol
+        self._http.reset()
         if self.idle and self._reuses and step.name == self._name:
             assert self._sock is not None
             self.idle, self._reused = False, True

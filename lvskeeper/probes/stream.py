@@ -180,7 +180,8 @@ class StreamFlow(ConnectedFlow):
 
     def _wait(self) -> None:
         """Let the timeout of a step begin again."""
-        self._engine.limit(self, max(0.0, min(self._step.limit, self._ends - monotonic())))
+        limit, left = self._step.limit, self._ends - monotonic()
+        self._engine.limit(self, limit if limit < left else max(0.0, left))
 
     def _take_step(self) -> None:
         if not self._steps:
