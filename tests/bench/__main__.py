@@ -1,6 +1,6 @@
-"""``make bench`` and ``make bench-long``: lvskeeper beside keepalived and ipvsadm.
+"""``make bench`` and ``make bench-long``: lvskeeper beside its last release and other programs.
 
-The exit status is 1 if a figure misses its limit.
+The exit status is 1 if a figure misses its limit. A goal fails nothing.
 All figures are taken in one run: CPU seconds (user and system), for VRRP fail-over times too.
 VRRP runs on this host in network namespaces, in SCHED_RR on both sides. Programming and the data
 path run in a VM that counts instructions as time, so that other load of the machine does not show.
@@ -37,44 +37,51 @@ from bench import (
     vrrp_outage,
     vrrp_scale,
 )
-from bench.measure import CONSOLE, HEADING, MISSED, with_console_file
+from bench.measure import CONSOLE, HEADING, MISSED, summary, with_console_file
 from support.keepalived_program import keepalived_version
 from support.paths import TESTS
 
 from lvskeeper.lab.vm.machine import Machine
 from lvskeeper.lab.vm.runner import run_where_ipvs_is
 
+SHORT = {
+    "commands": check.main,
+    "footprint": footprint.main,
+    "checks": checks.main,
+    "tables": big_table.main,
+    "vrrp": vrrp_scale.main,
+}
+"""The parts of ``make bench``: CPU time and memory."""
 
-def short() -> int:
-    """Run the benchmarks of CPU time and memory."""
-    check.main()
-    ipvs_tool.start()
-    nft_elements.main()
-    access_list.main()
-    footprint.main()
-    checks.main()
-    print("     20,000 real servers, unless a row says otherwise")
-    big_table.main()
-    print("     VRRP: both daemons read the same file, with vrrp_rt_priority 20 (SCHED_RR)")
-    vrrp_scale.main()
+
+def short(names: list[str]) -> int:
+    """Run the parts with these *names*; without names all."""
+    if unknown := set(names) - SHORT.keys():
+        sys.exit(f"unknown parts: {', '.join(sorted(unknown))}; there are {', '.join(SHORT)}")
+    for name in names or SHORT:
+        SHORT[name]()
     return 0
 
 
 def long() -> int:
     """Measure fail-overs and the kernel; return the exit status of what runs in the VM."""
     ipvs_tool.connections()
+    nft_elements.main()
+    access_list.main()
+    big_table.delays()
     loop_waits.main()
+    checks.at_full_speed()
     checks.beside_load()
-    print("     VRRP: both daemons read the same file, with vrrp_rt_priority 20 (SCHED_RR)")
+    print("VRRP: both daemons read the same file, with vrrp_rt_priority 20 (SCHED_RR)")
     vrrp_failover.main()
     vrrp_outage.main()
     vrrp_fast.main()
     two_networks.main()
-    print("     BFD: all programs in SCHED_RR")
+    print("BFD: all programs in SCHED_RR")
     bfd_sessions.main()
-    print("     state sync: all links of a director are cut; conntrackd on both sides")
+    print("state sync: all links of a director are cut; conntrackd on both sides")
     lost_time.main()
-    print("     cluster: time from a failure to the last failed request, and open connections")
+    print("cluster: time from a failure to the last failed request, and open connections")
     cluster.main()
     module = ["env", f"PYTHONPATH={TESTS}", sys.executable, "-m"]
     status = run_where_ipvs_is([*module, "bench.server_failure"], Machine(timeout=3600))
@@ -92,11 +99,10 @@ def main() -> int:
         compileall.compile_dir(folder, quiet=1)
     version = ".".join(map(str, keepalived_version()))
     print(f"keepalived {version}, Python {platform.python_version()}, Linux {platform.release()}")
-    print("Seconds, of CPU unless it says so: ours, the anchor's, their ratio; less is better.")
+    print("Values are seconds of CPU time, unless a row names a unit; less is better.")
     print(HEADING, flush=True)
-    status = long() if sys.argv[1:] == ["long"] else short()
-    print(f"took {time.monotonic() - started:.0f} s; {len(MISSED)} above their limits")
-    print(*MISSED, sep="\n", end="\n" * bool(MISSED))
+    status = long() if sys.argv[1:] == ["long"] else short(sys.argv[1:])
+    print(f"\nSummary, after {time.monotonic() - started:.0f} s:\n{summary()}")
     return status or int(bool(MISSED))
 
 

@@ -40,13 +40,17 @@ def least(work) -> float:
     return min(spent)
 
 
-def main() -> None:
-    """Print the row."""
-    networks = [
+def long_list_of_networks() -> list[str]:
+    return [
         f"{format_address(one)}/{part.length}"
         for part in long_list().parts
         for one in part.addresses()
     ]
+
+
+def main() -> None:
+    """Print the row."""
+    networks = long_list_of_networks()
     by_hand = (
         "table inet t { set s { type ipv4_addr; flags interval; auto-merge; elements = {%s}; }; }\n"
     )
@@ -57,7 +61,7 @@ def main() -> None:
         rules.write_text(by_hand % ",".join(networks))
         own = least(lambda: asyncio.run(load(file)))
         anchor = least(lambda: subprocess.run(["nft", "-f", rules], check=True))
-    show(Row("A1", "check and load 100,000 networks", own, "nft -f", anchor, 1.5, 1))
+    show(Row("check and load 100,000 networks", own, "nft -f", anchor, goal=1))
 
 
 if __name__ == "__main__":

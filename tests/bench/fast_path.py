@@ -76,10 +76,10 @@ def main() -> None:
     """Print the rows, and the director's share."""
     costs = dict(measure())
     fast, cable = costs[FAST], costs.pop(CABLE)
-    show(Row("D1", f"kept: {FAST}", fast.kept, ROUTER, costs[ROUTER].kept, KEPT_LIMIT, KEPT_LIMIT))
+    show(Row(f"kept: {FAST}", fast.kept, ROUTER, costs[ROUTER].kept, KEPT_LIMIT, KEPT_LIMIT))
     fresh = costs[FULLNAT].fresh
-    show(Row("D1", f"new: {FAST}", fast.fresh, FULLNAT, fresh, FRESH_LIMIT, FRESH_LIMIT))
-    print("     D1 in 1,000 instructions a request: new connection, kept one; the director alone")
+    show(Row(f"new: {FAST}", fast.fresh, FULLNAT, fresh, FRESH_LIMIT, FRESH_LIMIT))
+    print("in 1,000 instructions a request: new connection, kept one; the director alone")
     for name, cost in costs.items():
         figures = (cost.fresh, cost.kept, cost.fresh - cable.fresh, cost.kept - cable.kept)
         print(f"          {name:36}", *(f"{1e3 * one:6.1f}" for one in figures), flush=True)

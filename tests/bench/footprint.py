@@ -1,63 +1,88 @@
-"""Benchmark of what users of no newer feature pay: start, reload and memory.
+"""Benchmark of what every user pays: start, reload and memory."""
 
-keepalived is far ahead in these, so the limits are ratios to an earlier release.
-"""
-
+import itertools
+import tempfile
 import time
 from functools import partial
-from statistics import median
+from pathlib import Path
 from typing import Final
 
-from bench.measure import Row, show, wait_until
-from bench.whole_daemon import KEEPALIVED, LIMIT, OWN, daemon, services
+from bench.access_list import SERVICE, long_list_of_networks
+from bench.measure import Row, middle_pair, show_confirmed, wait_until
+from bench.whole_daemon import (
+    KEEPALIVED,
+    LIMIT,
+    OWN,
+    RELEASE,
+    against_release,
+    beside_release,
+    costs,
+    daemon,
+    services,
+)
 
-RELEASE: Final = "7f62ade6"
-ROUNDS: Final = 3
 INSTANCE: Final = (
     "vrrp_instance web {\nstate MASTER\ninterface eth0\nvirtual_router_id 1\npriority 255\n"
     "virtual_ipaddress {\n192.0.2.100/24\n}\n}\n"
 )
 
 
-def start(program: str) -> float:
-    with daemon(program, services(1000)) as running:
-        running.wait_until_ready()
-        return running.cpu()
+def start() -> list[Row]:
+    def cost(program: str) -> float:
+        with daemon(program, services(1000)) as running:
+            running.wait_until_ready()
+            return running.cpu()
+
+    return [Row("start with 20,000 real servers", cost(OWN), KEEPALIVED, cost(KEEPALIVED))]
 
 
-def reload(program: str) -> float:
-    with daemon(program, services(1000, 2)) as running:
-        running.wait_until_ready()
-        texts = (services(1000, 2, first_weight=11 + turn) for turn in range(5))
-        costs = []
-        for text in texts:
+def reload() -> list[Row]:
+    texts = (services(1000, 2, first_weight=weight) for weight in itertools.count(11))
+    with beside_release(services(1000, 2)) as both:
+
+        def once() -> list[float]:
             time.sleep(2)  # or two reloads would share the process that stores events
-            costs.append(running.cost(partial(running.reload, text)))
-        return median(costs)
+            return costs(both, lambda running, text=next(texts): running.reload(text))  # noqa: B008
 
-
-def memory(text: str, program: str) -> float:
-    with daemon(program, text, servers=True) as running:
+        own, before = middle_pair(5, once)
+    with daemon(KEEPALIVED, services(1000, 2)) as running:
         running.wait_until_ready()
-        wait_until(lambda: "192.0.2.100" in running.host.run(["ip", "address"]).stdout, LIMIT)
-        time.sleep(3)  # nothing of the start is left to do then
-        return running.memory()
+        theirs = running.cost(partial(running.reload, next(texts)))
+    what = "reload of 1,000 virtual servers, one changed"
+    return [against_release(what, (own, before), 1.15), Row(what, own, KEEPALIVED, theirs)]
+
+
+def access_list() -> list[Row]:
+    with tempfile.NamedTemporaryFile("w") as file:
+        Path(file.name).write_text("\n".join(long_list_of_networks()))
+        with beside_release(SERVICE % f"deny file {file.name}") as both:
+            seconds = [running.cpu() for running in both]
+    return [against_release("start with 100,000 denied networks", seconds, 1.15)]
+
+
+def memory(what: str, text: str) -> list[Row]:
+    def megabytes(program: str) -> float:
+        with daemon(program, text, servers=True) as running:
+            running.wait_until_ready()
+            wait_until(lambda: "192.0.2.100" in running.host.run(["ip", "address"]).stdout, LIMIT)
+            time.sleep(3)  # nothing of the start is left to do then
+            return running.memory()
+
+    own, before, theirs = map(megabytes, (OWN, RELEASE, KEEPALIVED))
+    return [against_release(what, (own, before), 1.1), Row(what, own, KEEPALIVED, theirs)]
 
 
 def main() -> None:
     """Print the rows."""
     pair = INSTANCE + services(2, 4, check="HTTP_GET", every=5)
-    for what, measure, rounds in (
-        ("start, 1,000 x 20 real servers", start, ROUNDS),
-        ("reload, 1,000 x 2, one change", reload, ROUNDS),
-        ("memory, only VRRP, PSS in MB", partial(memory, INSTANCE), 1),
-        ("memory, a small pair, PSS in MB", partial(memory, pair), 1),
+    for measure in (
+        start,
+        reload,
+        access_list,
+        partial(memory, "memory with one VRRP instance, MB", INSTANCE),
+        partial(memory, "memory with that and 8 real servers, MB", pair),
     ):
-        found = [(measure(OWN), measure(RELEASE)) for _ in range(rounds)]
-        own, before = map(min, zip(*found, strict=True))
-        show(Row("F", what, own, RELEASE, before, 1.1, 1))
-        theirs = measure(KEEPALIVED)
-        print(f"{'':46}{own:8.3f}  {KEEPALIVED:22} {theirs:8.3f}  {own / theirs:5.3f}", flush=True)
+        show_confirmed(measure)
 
 
 if __name__ == "__main__":

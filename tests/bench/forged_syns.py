@@ -70,13 +70,13 @@ def main() -> None:
         (link,) = json.loads(lab.director.run(["ip", "-j", "link", "show", FRONT]).stdout)
         rules = spent(lab, link["address"]) - spent(lab, OTHER_HOST)
         assert inside(lab.director.name, read_answered)[service(0)] > 0.99 * COUNT
-        for mode, aim in AIMS.items():
+        for mode, goal in AIMS.items():
             driver = mode == "driver"
             peer = receiving_xdp(lab) if driver else contextlib.nullcontext()
             with peer, in_xdp(lab, driver=driver) as program:
                 cost = spent(lab, link["address"]) - spent(lab, OTHER_HOST)
                 assert program.answered()[service(0)] > 0.99 * COUNT
-            show(Row("D2", f"1,000 forged SYNs, XDP {mode}", cost, "nftables", rules, 1.0, aim))
+            show(Row(f"1,000 forged SYNs, XDP {mode}", cost, "nftables", rules, 1.0, goal))
 
 
 if __name__ == "__main__":

@@ -7,8 +7,9 @@ import subprocess
 import sys
 import tempfile
 
-from bench.measure import Bound, Row, cpu_of, show
+from bench.measure import Row, at_once, cpu_of, middle_pair, show
 from bench.program import DESTINATIONS, SERVICES, namespace
+from bench.whole_daemon import ON_ONE_PROCESSOR, OWN, RELEASE, against_release, command_of
 from support.bigtable import restore_lines
 
 PYTHON = (sys.executable, "-I", "-c")
@@ -32,15 +33,15 @@ peak = open("/proc/self/status").read().split("VmHWM:")[1].split()[0]
 print(time.process_time(), int(peak) / 1024, file=sys.stderr)
 """
 
-RUNS = 20
-"""The fastest of so many starts counts: other load of the machine only adds to their time."""
 
-
-def start() -> None:
-    """Print the row of the start."""
-    own = min(cpu_of([*TOOL, "--version"]) for _ in range(RUNS))
-    bare = min(cpu_of([*PYTHON, "pass"]) for _ in range(RUNS))
-    show(Bound("I1", "start of lvskeeper ipvs", own, bare, 0.06, "Python alone"))
+def start() -> list[Row]:
+    """Return the row of the start."""
+    commands = [
+        [*ON_ONE_PROCESSOR, *command_of(program), "-c", TOOL[-1], "--version"]
+        for program in (OWN, RELEASE)
+    ]
+    seconds = middle_pair(21, lambda: at_once(cpu_of, commands))
+    return [against_release("start of lvskeeper ipvs", seconds, 1.15)]
 
 
 def connections() -> None:
@@ -59,7 +60,7 @@ def connections() -> None:
             stderr=subprocess.PIPE, text=True, check=True,
         )  # fmt: skip
     seconds, mebibytes = map(float, done.stderr.split())
-    print(f"I3   lvskeeper ipvs -Lnc of {CONNECTIONS:,}: {seconds:.1f} s, {mebibytes:.0f} MiB")
+    print(f"lvskeeper ipvs -Lnc of {CONNECTIONS:,}: {seconds:.1f} s, {mebibytes:.0f} MiB")
 
 
 def main() -> None:
@@ -67,18 +68,17 @@ def main() -> None:
     size = f"{SERVICES:,} x {DESTINATIONS}"
     rules = restore_lines(SERVICES, DESTINATIONS).encode()
     seconds = []
-    for name, tool in (("ours", TOOL), ("theirs", ("ipvsadm",))):
+    for name, tool in (("own", TOOL), ("theirs", ("ipvsadm",))):
         with namespace(f"bench-tool-{name}") as inside:
             restoring = cpu_of([*inside, *tool, "-R"], stdin=rules)
             listing = min(cpu_of([*inside, *tool, "-Ln"]) for _ in range(3))
             saving = min(cpu_of([*inside, *tool, "-Sn"]) for _ in range(3))
             seconds.append((restoring, listing, saving))
     limits = (("-R", 0.5, 0.3), ("-Ln", 1.5, 1), ("-Sn", 1.5, 1))
-    for (option, floor, aim), own, anchor in zip(limits, *seconds, strict=True):
+    for (option, limit, goal), own, anchor in zip(limits, *seconds, strict=True):
         what = f"lvskeeper ipvs {option} of {size}"
-        show(Row("I2", what, own, f"ipvsadm {option}", anchor, floor, aim))
+        show(Row(what, own, f"ipvsadm {option}", anchor, limit, goal))
 
 
 if __name__ == "__main__":
-    start()
     connections()

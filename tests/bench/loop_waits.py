@@ -35,7 +35,7 @@ SERVICES: Final = 5_000
 MORE: Final = 100
 """Services that a reload brings."""
 LIMIT: Final = 0.02
-"""Seconds; the aim of the house is half of it."""
+"""Seconds; the goal of the house is half of it."""
 TURN: Final = 0.001
 SHARE: Final = 0.995
 """The share of turns that must be within the limit; a virtual machine stalls now and then."""
@@ -124,7 +124,7 @@ def main() -> None:
     for what, late in found:
         late.sort()
         usual = late[int(SHARE * (len(late) - 1))]
-        show(Bound("N2", f"loop waits: {what}", usual, late[-1], LIMIT, "the longest"))
+        show(Bound(f"loop waits: {what}", usual, late[-1], LIMIT, "the longest"))
 
 
 if __name__ == "__main__":

@@ -52,9 +52,9 @@ IDLE: Final = 100
 SPEAKING: Final = 6.0
 """Seconds in which the idle ones begin to speak, one after the other, from the cut on."""
 WAIT_TIMEOUT: Final = 60.0
-FLOOR: Final = 1.1
+MAX_RATIO: Final = 1.1
 """A busy machine cuts links, and receives adverts, a tenth of a second sooner or later."""
-AIM: Final = 1.0
+GOAL: Final = 1.0
 QUESTION: Final = b"GET / HTTP/1.1\r\nHost: laboratory\r\n\r\n"
 COUNTER: Final = """
 table inet resets {
@@ -322,14 +322,14 @@ def main(phases: Sequence[float] = PHASES) -> None:
         ("datagrams get no answer", own.datagrams, theirs.datagrams),
     ):
         for word, of in (("median", statistics.median), ("longest", max)):
-            row = Row("S1", f"cut: {what}, {word}", of(mine), anchor, of(other), FLOOR, AIM)
+            row = Row(f"cut: {what}, {word}", of(mine), anchor, of(other), MAX_RATIO, GOAL)
             show(row)
     for what, count, their_count in (
         ("RSTs that clients see", own.resets, theirs.resets),
         ("connections that do not go on", own.died, theirs.died),
     ):
         of_all = f"{len(phases)} cuts: {what}"
-        show(Bound("S1", of_all, count, their_count, 0, anchor))
+        show(Bound(of_all, count, their_count, 0, anchor))
 
 
 if __name__ == "__main__":

@@ -1,49 +1,60 @@
 """CPU times of whole processes, and tables of ratios and limits."""
 
 import os
-import resource
 import statistics
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, final
+from typing import Final, TypeVar, final
 
+T = TypeVar("T")
+R = TypeVar("R")
 TICKS = os.sysconf("SC_CLK_TCK")
 
 CONSOLE: Final = "BENCH_CONSOLE"
 """Variable with the path of a file that is mounted on ``/dev/console``."""
 
 
+HEADING: Final = (
+    f"{'':50} {'lvskeeper':>9}  {'beside':22} {'':>8}  {'ratio':>5}  {'limit':>5}  {'goal':>5}"
+)
+
+
 @final
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One comparison: lvskeeper's value and the anchor's, by default in seconds of CPU."""
+    """One comparison: lvskeeper's value and another program's, by default in seconds of CPU."""
 
-    goal: str
     what: str
     own: float
     anchor_name: str
     anchor: float
-    floor: float
-    """The ratio that a release must not exceed."""
-    aim: float
+    limit: float | None = None
+    """The benchmark fails above this ratio."""
+    goal: float | None = None
+    """The ratio that lvskeeper should reach; it fails nothing."""
 
     @property
     def holds(self) -> bool:
-        return not console_text() and self.own <= self.floor * self.anchor
+        return not console_text() and (self.limit is None or self.own <= self.limit * self.anchor)
 
     def __str__(self) -> str:
         if logged := console_text():
-            return f"{self.goal:4} {self.what}: no ratio, a program logs to the console: {logged}"
+            return f"{self.what}: no ratio, a program logs to the console: {logged}"
         ratio = self.own / self.anchor if self.anchor else float("nan")
-        verdict = "aim met" if ratio <= self.aim else "ok" if ratio <= self.floor else "ABOVE"
+        verdict = "" if self.holds else "ABOVE THE LIMIT"
+        if self.holds and self.goal is not None:
+            verdict = "goal met" if ratio <= self.goal else "goal not met"
+        limit, goal = ("" if bound is None else f"{bound:g}" for bound in (self.limit, self.goal))
         return (
-            f"{self.goal:4} {self.what:40} {self.own:8.3f}  {self.anchor_name:22}"
-            f" {self.anchor:8.3f}  {ratio:5.3f}  {self.aim:4g}  {self.floor:5g}  {verdict}"
-        )
+            f"{self.what:50} {self.own:9.3f}  {self.anchor_name:22} {self.anchor:8.3f}"
+            f"  {ratio:5.2f}  {limit:>5}  {goal:>5}  {verdict}"
+        ).rstrip()
 
 
 @final
@@ -51,7 +62,6 @@ class Row:
 class Bound:
     """A value of lvskeeper that must not exceed its own limit; the anchor's is for comparison."""
 
-    goal: str
     what: str
     own: float
     anchor: float
@@ -63,22 +73,44 @@ class Bound:
         return self.own <= self.limit
 
     def __str__(self) -> str:
-        verdict = "ok" if self.holds else "ABOVE"
         return (
-            f"{self.goal:4} {self.what:40} {self.own:8.4f}  {self.anchor_name:22}"
-            f" {self.anchor:8.4f}  limit {self.limit:g}  {verdict}"
+            f"{self.what:50} {self.own:9.4f}  {self.anchor_name:22} {self.anchor:8.4f}"
+            f"  at most {self.limit:g}{'' if self.holds else '  ABOVE THE LIMIT'}"
         )
 
 
+SHOWN: Final[list[Row | Bound]] = []
 MISSED: Final[list[Row | Bound]] = []
 """What :func:`show` has printed above its limit."""
 
 
 def show(row: Row | Bound) -> None:
-    """Print *row*, and remember it if it misses its limit."""
+    """Print *row*, and remember it for the summary."""
     print(row, flush=True)
+    SHOWN.append(row)
     if not row.holds:
         MISSED.append(row)
+
+
+def show_confirmed(measure: Callable[[], Sequence[Row | Bound]]) -> None:
+    """Show the rows of *measure*. If one misses its limit, two of three measurements decide."""
+    rows = measure()
+    if not all(row.holds for row in rows):
+        print(*(f"{row}; measuring twice more" for row in rows if not row.holds), sep="\n")
+        rows = [
+            sorted(three, key=lambda row: row.own / (row.anchor if isinstance(row, Row) else 1))[1]
+            for three in zip(rows, measure(), measure(), strict=True)
+        ]
+    for row in rows:
+        show(row)
+
+
+def summary() -> str:
+    """Return a table of the rows that have a goal or miss their limit, and the result."""
+    rows = [row for row in SHOWN if not row.holds or (isinstance(row, Row) and row.goal)]
+    limited = sum(row.limit is not None for row in SHOWN)
+    result = f"{len(MISSED)} of {limited} rows with a limit are above it."
+    return "\n".join([HEADING, *map(str, rows), result])
 
 
 def with_console_file(argv: Sequence[str], file: Path) -> tuple[list[str], dict[str, str]]:
@@ -102,21 +134,29 @@ def console_text() -> str:
         return lines.readline().rstrip()
 
 
-HEADING = (
-    f"{'goal':4} {'what':40} {'ours, s':>8}  {'anchor':22} {'s':>8}"
-    f"  {'ratio':>5}  {'aim':>4}  {'floor':>5}  verdict"
-)
-"""Line above rows."""
-
-
 def cpu_of(argv: Sequence[str], *, stdin: bytes = b"", statuses: Sequence[int] = (0,)) -> float:
     """Return the CPU seconds of one run of *argv* with all its children."""
-    before = resource.getrusage(resource.RUSAGE_CHILDREN)
-    done = subprocess.run(argv, input=stdin, capture_output=True, check=False)
-    after = resource.getrusage(resource.RUSAGE_CHILDREN)
-    if done.returncode not in statuses:
-        sys.exit(f"{argv[0]} ended with {done.returncode}: {done.stderr.decode()[-2000:]}")
-    return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
+    with tempfile.TemporaryFile() as given, tempfile.TemporaryFile() as errors:
+        given.write(stdin)
+        given.seek(0)
+        process = subprocess.Popen(argv, stdin=given, stdout=subprocess.DEVNULL, stderr=errors)
+        _, status, used = os.wait4(process.pid, 0)
+        process.returncode = os.waitstatus_to_exitcode(status)
+        if process.returncode not in statuses:
+            errors.seek(0)
+            sys.exit(f"{argv[0]} ended with {process.returncode}: {errors.read().decode()[-2000:]}")
+    return used.ru_utime + used.ru_stime
+
+
+def at_once(work: Callable[[T], R], items: Sequence[T]) -> list[R]:
+    """Return the result of *work* for each of *items*, all begun at the same time."""
+    with ThreadPoolExecutor(len(items)) as threads:
+        return list(threads.map(work, items))
+
+
+def middle_pair(count: int, measure: Callable[[], Sequence[float]]) -> Sequence[float]:
+    """Measure a pair of values *count* times, and return the pair with the median ratio."""
+    return sorted((measure() for _ in range(count)), key=lambda pair: pair[0] / pair[1])[count // 2]
 
 
 def cpu_of_tree(pid: int) -> dict[int, float]:

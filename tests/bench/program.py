@@ -127,19 +127,19 @@ def main() -> None:
     start = "keepalived, from start"
     save = "ipvsadm -Sn"
     for row in (
-        Row("P1", f"program {size}", programmed, start, anchor, 1, 0.6),
-        Row("P2", f"program {size}", programmed, "ipvsadm -R", restoring, 0.5, 0.3),
-        Row("P3", f"start, load, program {size}", sum(whole.values()), start, anchor, 2.5, 1.5),
-        Row("P4", f"first read and compare of {size}", first, save, saving, 1.5, 0.9),
-        Row("P4", f"later read and compare of {size}", later, save, saving, 1.5, 0.9),
-        Row("-", f"sample for the graphs of {size}", sampling, save, saving, 1.5, 0.9),
-        Bound("-", "graphs of the page, share of a core", sampling / pause, saving / pause,
+        Row(f"program {size}", programmed, start, anchor, 1, 0.6),
+        Row(f"program {size}", programmed, "ipvsadm -R", restoring, 0.5, 0.3),
+        Row(f"start, load, program {size}", sum(whole.values()), start, anchor, 2.5, 1.5),
+        Row(f"first read and compare of {size}", first, save, saving, 1.5, 0.9),
+        Row(f"later read and compare of {size}", later, save, saving, 1.5, 0.9),
+        Row(f"sample for the graphs of {size}", sampling, save, saving, 1.5, 0.9),
+        Bound("graphs of the page, share of a core", sampling / pause, saving / pause,
               0.0025, f"{save}, as often"),
     ):  # fmt: skip
         show(row)
     for who, seconds in (("ours", whole), ("keepalived's", theirs)):
         parts = " + ".join(f"{part:.2f}" for part in seconds.values())
-        print(f"     P3 by process, {who}: {parts} s", flush=True)
+        print(f"by process, {who}: {parts} s", flush=True)
 
 
 if __name__ == "__main__":

@@ -93,7 +93,7 @@ def failures(who: str, method: str) -> list[Visits]:
 
 
 def show_failures() -> None:
-    print("     a real server dies: failed / delayed connections, longest successful wait")
+    print("a real server dies: failed / delayed connections, longest successful wait")
     print(f"     {'':22}" + "".join(f"{', '.join(case):>20}" for case in CASES))
     own = Visits()
     for who, method in PROGRAMS:
@@ -104,8 +104,8 @@ def show_failures() -> None:
             own += visits if who == "lvskeeper" else ()
         name = who if "HAProxy" in who else f"{who}, {method}"
         print(f"     {name:22}" + "".join(f"{cell:>20}" for cell in cells), flush=True)
-    show(Bound("", "redispatch: failed connections", sum(own.errors.values()), 0, 0, "HAProxy"))
-    show(Bound("", "redispatch: longest wait", own.longest, 1, MAX_WAIT, "a repeated SYN"))
+    show(Bound("redispatch: failed connections", sum(own.errors.values()), 0, 0, "HAProxy"))
+    show(Bound("redispatch: longest wait", own.longest, 1, MAX_WAIT, "a repeated SYN"))
 
 
 def request_cost(lab: Laboratory, url: str) -> float:
@@ -141,7 +141,7 @@ def show_cost() -> None:
             url = f"http://{real_server(1)[0]}:{throughput.SERVER_PORT}/"
             costs[keyword] = cost - request_cost(lab, url)
     what = "redispatch: the director's share, FULLNAT"
-    show(Row("", what, costs["redispatch"], "without it", costs[""], MAX_SHARE, MAX_SHARE))
+    show(Row(what, costs["redispatch"], "without it", costs[""], MAX_SHARE, MAX_SHARE))
 
 
 def idle_cost(servers: int, keyword: str) -> float:

@@ -260,7 +260,7 @@ def main() -> None:
     """Print the table."""
     columns = {who: column(who) for who in ("keepalived", "lvskeeper", "with the options")}
     print(f"     clients of {CLIENTS} with an error, longest wait; share of a server that returns")
-    print("     overslept: the longest delay of a client after a pause; such delays add to waits")
+    print("overslept: the longest delay of a client after a pause; such delays add to waits")
     print(f"     {'':16}" + "".join(f"{who:>18}" for who in columns))
     for service in SERVICES:
         for row in ("refuses", "stops", "hangs", "returns", "overslept"):

@@ -31,7 +31,7 @@ def main() -> None:
     """Print the row."""
     (own, count), (theirs, their_count) = _walk(own=True), _walk(own=False)
     assert count == their_count, (count, their_count)
-    show(Row("", f"SNMP walk of {count} OIDs", own, "keepalived", theirs, LIMIT, 1.0))
+    show(Row(f"SNMP walk of {count} OIDs", own, "keepalived", theirs, LIMIT, 1.0))
 
 
 if __name__ == "__main__":

@@ -57,13 +57,13 @@ MANY = 1_000
 SECONDS = 1
 """Of the guest, for one measurement: the least that wrk takes, and some thousand requests."""
 PRECISE_SECONDS = 3
-"""For rows with an aim of a few per cent: single seconds differ by half a per cent."""
+"""For rows with an goal of a few per cent: single seconds differ by half a per cent."""
 WAIT_TIMEOUT = 36_000
 """Seconds of the guest for a program: its clock leaps ahead whenever it waits for a disk."""
 CONNECTIONS = 8
 MSS = 1460
-AIM, FLOOR = 1.11, 1.2
-"""The aim is that of the original FULLNAT: at most a tenth fewer connections than with NAT."""
+GOAL, MAX_RATIO = 1.11, 1.2
+"""The goal is that of the original FULLNAT: at most a tenth fewer connections than with NAT."""
 SYNPROXY_AIM, SYNPROXY_FLOOR = 1.33, 1.5
 TOA_AIM, TOA_FLOOR = 1.2, 1.3
 """It also passes the client's address on, and removes forged options."""
@@ -328,11 +328,11 @@ def measure() -> Iterator[tuple[str, Cost]]:
 
 def main() -> None:
     """Print each mode as soon as it is measured, the rows, and what each part costs."""
-    print("     D1: 1,000 requests on new connections each, and on kept ones; a guest's CPU in all")
+    print("1,000 requests on new connections each, and on kept ones; a guest's CPU in all")
     costs: dict[str, Cost] = {}
     for name, cost in measure():
         costs[name] = cost
-        print(f"     D1 {name:36} {1e3 * cost.fresh:7.1f} {1e3 * cost.kept:7.1f} ms", flush=True)
+        print(f"{name:36} {1e3 * cost.fresh:7.1f} {1e3 * cost.kept:7.1f} ms", flush=True)
         if name == VIP_CHECKS:
             print_pair(name, cost, costs["router"], VIP_CHECKS_AIM, VIP_CHECKS_AIM)
         if name == RATED:
@@ -341,14 +341,14 @@ def main() -> None:
             print_pair(name, cost, costs["FULLNAT"], LISTED_AIM, LISTED_AIM)
         if name == PROXIED:
             base = costs["FULLNAT"]
-            for what, spent, anchor, aim in zip(
+            for what, spent, anchor, goal in zip(
                 ("new", "kept"), astuple(cost), astuple(base), PROXIED_AIMS, strict=True
             ):
-                show(Row("D1", f"{what}: {name}", spent, "FULLNAT", anchor, aim + 0.05, aim))
+                show(Row(f"{what}: {name}", spent, "FULLNAT", anchor, goal + 0.05, goal))
         if name.startswith("FULLNAT"):
             print_rows(name, cost, costs["NAT"])
     router = costs["router"]
-    print("     D1 beyond a router, in 1,000 instructions a request: new connection, kept one")
+    print("beyond a router, in 1,000 instructions a request: new connection, kept one")
     for name, cost in costs.items():
         fresh, kept = 1e3 * (cost.fresh - router.fresh), 1e3 * (cost.kept - router.kept)
         print(f"          {name:36} {fresh:6.1f} {kept:6.1f}", flush=True)
@@ -356,21 +356,21 @@ def main() -> None:
 
 def print_rows(name: str, cost: Cost, nat: Cost) -> None:
     """Print how a mode compares with plain NAT."""
-    aim, floor = AIM, FLOOR
+    goal, limit = GOAL, MAX_RATIO
     if SYNPROXY in name:
-        aim, floor = SYNPROXY_AIM, SYNPROXY_FLOOR
+        goal, limit = SYNPROXY_AIM, SYNPROXY_FLOOR
     elif TOA in name:
-        aim, floor = TOA_AIM, TOA_FLOOR
-    print_pair(name, cost, nat, floor, aim)
+        goal, limit = TOA_AIM, TOA_FLOOR
+    print_pair(name, cost, nat, limit, goal)
 
 
-def print_pair(name: str, cost: Cost, other: Cost, floor: float, aim: float) -> None:
+def print_pair(name: str, cost: Cost, other: Cost, limit: float, goal: float) -> None:
     """Print the rows of a mode for new and for kept connections."""
     against = {VIP_CHECKS: "a router", RATED: "FULLNAT", LISTED: "FULLNAT"}.get(
         name, "IPVS NAT, 1,000 times"
     )
     for what, spent, anchor in (("new", cost.fresh, other.fresh), ("kept", cost.kept, other.kept)):
-        show(Row("D1", f"{what}: {name}", spent, against, anchor, floor, aim))
+        show(Row(f"{what}: {name}", spent, against, anchor, limit, goal))
 
 
 if __name__ == "__main__":

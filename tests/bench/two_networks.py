@@ -75,7 +75,7 @@ def planned() -> None:
             master.start()
     for what, gaps in (("handover", handovers), ("stop", stops)):
         own, anchor = statistics.median(gaps), statistics.median(theirs)
-        show(Bound("", f"{what}: no answer, median", own, anchor, MAX_GAP, "keepalived's stop"))
+        show(Bound(f"{what}: no answer, median", own, anchor, MAX_GAP, "keepalived's stop"))
 
 
 def outage(link: str, *, at_master: bool, own: bool) -> float:
@@ -99,7 +99,7 @@ def silent_links() -> None:
         for at_master, who in ((True, "master"), (False, "backup")):
             own, theirs = (outage(link, at_master=at_master, own=own) for own in (True, False))
             what = f"the {who}'s link to the {side} is silent"
-            show(Bound("", what, own, theirs, MAX_OUTAGE if at_master else MAX_GAP))
+            show(Bound(what, own, theirs, MAX_OUTAGE if at_master else MAX_GAP))
 
 
 def false_alarms() -> None:
@@ -110,7 +110,7 @@ def false_alarms() -> None:
         since = time.monotonic()
         time.sleep(CALM)
         alarms = sum(len(director.daemon.events(*ALARMS, since=since)) for director in both)
-    show(Bound("", f"false alarms of links in {CALM:.0f} s", alarms, CHECKS, 0, "checks a second"))
+    show(Bound(f"false alarms of links in {CALM:.0f} s", alarms, CHECKS, 0, "checks a second"))
 
 
 def main() -> None:

@@ -19,8 +19,8 @@ from typing import Final, final
 from bench.measure import Bound, Row, show
 from bench.vrrp_link import Frame, Kind, Link, link, wait_for
 
-LIMIT, AIM = 1.02, 1.01
-"""Ratios of the medians (P11)."""
+LIMIT, GOAL = 1.02, 1.01
+"""Ratios of the medians."""
 GARP_LIMIT = 0.005
 SKEW: Final = (256 - 100) / 256
 """Of the second router, in advert intervals."""
@@ -131,20 +131,20 @@ def main(rounds: dict[float, tuple[int, int]] = ROUNDS) -> None:
             (own,) = _of(cases, interval, Kind.LVSKEEPER, dead)
             (theirs,) = _of(cases, interval, keepalived, dead)
             what = f"kill -9 of {dead.value}, {interval:g} s, {count} rounds"
-            row = Row("P11", what, median(own.killed), "keepalived takes over",
-                      median(theirs.killed), LIMIT, AIM)  # fmt: skip
+            row = Row(what, median(own.killed), "keepalived takes over",
+                      median(theirs.killed), LIMIT, GOAL)  # fmt: skip
             show(row)
         mine, others = _of(cases, interval, Kind.LVSKEEPER), _of(cases, interval, keepalived)
         stops = [gap - SKEW * interval for case in mine for gap in case.stopped]
         anchors = [gap - SKEW * interval for case in others for gap in case.stopped]
         for word, of in (("median", median), ("longest", max)):
             what = f"SIGTERM, {interval:g} s: beyond the skew, {word}"
-            show(Bound("P11", what, of(stops), of(anchors), STOP_LIMIT))
+            show(Bound(what, of(stops), of(anchors), STOP_LIMIT))
         garps = [gap for case in mine for gap in case.garps]
         anchors = [gap for case in others for gap in case.garps]
         for word, of in (("median", median), ("longest", max)):
             what = f"advert to first GARP, {interval:g} s, {word}"
-            show(Bound("P11", what, of(garps), of(anchors), GARP_LIMIT))
+            show(Bound(what, of(garps), of(anchors), GARP_LIMIT))
 
 
 if __name__ == "__main__":

@@ -84,7 +84,7 @@ def _paused(pair: Link) -> bool:
     """
     if "vrrp_bfd_false_alarm" not in pair.second.log.read_text():
         return False
-    print("     a false alarm before this round", flush=True)
+    print("a false alarm before this round", flush=True)
     pair.second.terminate()
     pair.second.wait()
     pair.second.start()
@@ -154,11 +154,11 @@ def main() -> None:
     for fault, mine, others in zip(FAULTS, own, theirs, strict=True):
         for word, of in (("median", statistics.median), ("longest", max)):
             what = f"{fault.what} to the first GARP, {word}"
-            show(Bound("P11", what, of(mine), of(others), LIMIT, "keepalived, 0.1 s"))
+            show(Bound(what, of(mine), of(others), LIMIT, "keepalived, 0.1 s"))
     with tempfile.TemporaryDirectory() as name:
         alarms = _false_alarms(Path(name))
     verdict = "ABOVE" if alarms else "ok"
-    print(f"P11  false take-overs in {CALM:.0f} s beside {CHECKS} checks/s: {alarms}  {verdict}")
+    print(f"false take-overs in {CALM:.0f} s beside {CHECKS} checks/s: {alarms}  {verdict}")
 
 
 if __name__ == "__main__":

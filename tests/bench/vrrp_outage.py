@@ -240,7 +240,7 @@ def main() -> None:
             ]
             own, theirs = (statistics.median(one.result()) for one in running)
             what = f"{incident.what}: no answer"
-            show(Bound("P11", what, own, theirs, theirs + SLACK))
+            show(Bound(what, own, theirs, theirs + SLACK))
 
 
 if __name__ == "__main__":

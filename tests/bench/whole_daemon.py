@@ -2,6 +2,9 @@
 
 Without ip_vs, lvskeeper gets ``bench.memory_table``, and keepalived is made to believe in a table
 (``no_ipvs.c``). So the CPU time of both then lacks the kernel's part.
+
+The speed of a shared machine varies by a third within seconds. So a row with a narrow limit runs
+lvskeeper and its last release at the same time on one processor, where both have the same speed.
 """
 
 import compileall
@@ -15,12 +18,12 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from pathlib import Path
 from typing import Final
 
-from bench.measure import wait_until
+from bench.measure import Row, at_once, wait_until
 from support.keepalived_program import pid_files
 from support.paths import ROOT, TESTS
 
@@ -29,7 +32,10 @@ from lvskeeper.lab.netns import Namespace
 
 OWN: Final = "lvskeeper"
 KEEPALIVED: Final = "keepalived"
-"""Besides these two, a program may be a commit of this repository."""
+HAPROXY: Final = "HAProxy"
+RELEASE: Final = "28ba09f5"
+"""The commit of the release that the limits refer to."""
+ON_ONE_PROCESSOR: Final = ("taskset", "--cpu-list", str(max(os.sched_getaffinity(0))))
 PER_SERVICE: Final = 20
 PORTS: Final = {"TCP_CHECK": 8080, "HTTP_GET": 8080, "SSL_GET": 8443}
 NEVER: Final = 36_000
@@ -39,7 +45,7 @@ HAS_IPVS: Final = Path("/proc/net/ip_vs").exists()
 LIMIT: Final = 600.0
 NGINX: Final = """
 daemon off; master_process off; error_log /dev/null; pid {0}/pid; worker_rlimit_nofile 20000;
-events {{ worker_connections 8192; }}
+events {{ worker_connections 16384; }}
 http {{
   access_log off;
   server {{
@@ -47,6 +53,7 @@ http {{
     ssl_certificate {0}/certificate; ssl_certificate_key {0}/key;
     location / {{ return 200 "well"; }}
   }}
+  server {{ listen unix:{0}/status; location / {{ stub_status; }} }}
 }}
 """
 
@@ -64,6 +71,7 @@ def services(
     check: str = "TCP_CHECK",
     every: float = NEVER,
     first_weight: int = 10,
+    in_check: str = "",
 ) -> str:
     """Return *count* virtual servers with *lines*; neighbouring addresses are in different ones."""
     url = "url {\npath /\nstatus_code 200\n}\n" if check.endswith("GET") else ""
@@ -76,7 +84,8 @@ def services(
         parts += (
             f"real_server {server_address(place * count + number)} {port} {{\n"
             f"weight {10 if number or place else first_weight}\n"
-            f"{check} {{\n{url}connect_timeout 3\nretry 1\ndelay_before_retry 1\n}}\n}}\n"
+            f"{check} {{\n{in_check}\n{url}"
+            f"connect_timeout 3\nretry 1\ndelay_before_retry 1\n}}\n}}\n"
             for place in range(per)
         )
         parts.append("}\n")
@@ -89,15 +98,16 @@ def _scratch() -> tempfile.TemporaryDirectory:
 
 
 @cache
-def _source(program: str) -> Path:
+def source_of(program: str) -> Path:
     """Return the folder with the compiled package of *program*."""
     if program == OWN:
         return ROOT
     folder = Path(_scratch().name, program)
     folder.mkdir()
-    archive = ["git", "-C", ROOT, "archive", program, "lvskeeper"]
+    archive = ["git", "-C", ROOT, "archive", program, "lvskeeper", "packaging/bpf.sh"]
     packed = subprocess.run(archive, check=True, stdout=subprocess.PIPE).stdout
     subprocess.run(["tar", "-x", "-C", folder], input=packed, check=True)
+    subprocess.run(["packaging/bpf.sh"], cwd=folder, check=True, stdout=subprocess.DEVNULL)
     compileall.compile_dir(folder, quiet=1)
     return folder
 
@@ -107,6 +117,12 @@ def _without_ipvs() -> Path:
     made, source = Path(_scratch().name, "no_ipvs.so"), Path(__file__).with_name("no_ipvs.c")
     subprocess.run(["clang", "-shared", "-fPIC", "-O2", "-o", made, source, "-ldl"], check=True)
     return made
+
+
+def command_of(program: str) -> list[str]:
+    """Return the command that runs Python with the package of *program*, and with its bytecode."""
+    variables = ["-u", "PYTHONDONTWRITEBYTECODE", f"PYTHONPATH={source_of(program)}"]
+    return ["env", *variables, sys.executable, "-P"]
 
 
 def tree(pid: int) -> list[int]:
@@ -138,31 +154,36 @@ def share_of_memory(pids: Sequence[int]) -> float:
 class Daemon:
     """A running daemon."""
 
-    def __init__(self, program: str, host: Namespace, folder: Path, text: str) -> None:
+    def __init__(
+        self, program: str, host: Namespace, folder: Path, text: str, prefix: Sequence[str]
+    ) -> None:
         self.program, self.host, self.folder = program, host, folder
         self.file, self.log = folder / "conf", folder / "log"
         self.file.write_text(text)
-        words, environment = self._keepalived() if program == KEEPALIVED else self._lvskeeper()
+        commands = {KEEPALIVED: self._keepalived, HAPROXY: self._haproxy}
+        words, environment = commands.get(program, self._lvskeeper)()
         environment |= {"PYTHONDONTWRITEBYTECODE": "", "OPENSSL_CONF": os.devnull}
         self.began = time.monotonic()
         with self.log.open("w") as log:
-            self.process = host.popen(words, stdout=log, stderr=log, env=environment)
+            self.process = host.popen([*prefix, *words], stdout=log, stderr=log, env=environment)
 
     def _keepalived(self) -> tuple[list[str], dict[str, str]]:
         words = ["keepalived", "-n", "-G", "-l", "-f", str(self.file), *pid_files(self.folder)]
         return words, {} if HAS_IPVS else {"LD_PRELOAD": str(_without_ipvs())}
 
+    def _haproxy(self) -> tuple[list[str], dict[str, str]]:
+        return ["haproxy", "-W", "-db", "-f", str(self.file)], {}
+
     def _lvskeeper(self) -> tuple[list[str], dict[str, str]]:
-        source, folder, start = _source(self.program), self.folder, ["-P", "-m", "lvskeeper"]
+        source, folder, start = source_of(self.program), self.folder, ["-P", "-m", "lvskeeper"]
         if not HAS_IPVS:
             words = [sys.executable, "-m", "bench.memory_table", str(folder)]
             self.host.popen(["chrt", "-r", "30", *words], env={"PYTHONPATH": str(TESTS)})
             wait_until((folder / "table").exists, LIMIT, pause=0.05)
             start = [str(Path(__file__).with_name("on_memory_table.py")), str(folder / "table")]
         options = ["-f", str(self.file), "--run-dir", str(folder / "run"), "--log-format", "json"]
-        if "--state-dir" in (source / "lvskeeper/cli/defaults.py").read_text():
-            (folder / "state").mkdir()
-            options += ["--state-dir", str(folder / "state")]
+        (folder / "state").mkdir()
+        options += ["--state-dir", str(folder / "state")]
         return [sys.executable, *start, "run", *options], {"PYTHONPATH": str(source)}
 
     def cpu(self) -> float:
@@ -233,9 +254,17 @@ class Daemon:
         self.host.run([sys.executable, "-m", "lvskeeper", *words, "--run-dir", run_dir])
 
     def connections(self) -> int:
-        """Return how many the real servers have accepted."""
+        """Return how many connections its checks have begun."""
         counters = Path(f"/proc/{self.process.pid}/net/snmp").read_text()
-        return int(counters.split("\nTcp: ")[2].split()[5])
+        return int(counters.split("\nTcp: ")[2].split()[4])
+
+    def requests(self) -> int:
+        """Return how many requests the real servers have got."""
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.connect(str(self.folder / "nginx/status"))
+            connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
+            with connection.makefile() as reader:
+                return int(reader.read().partition("requests\n")[2].split()[2])
 
 
 def _start_servers(host: Namespace, folder: Path) -> None:
@@ -251,7 +280,9 @@ def _start_servers(host: Namespace, folder: Path) -> None:
 
 
 @contextlib.contextmanager
-def daemon(program: str, text: str, *, servers: bool = False) -> Iterator[Daemon]:
+def daemon(
+    program: str, text: str, *, servers: bool = False, prefix: Sequence[str] = ()
+) -> Iterator[Daemon]:
     """Start *program* with the file *text*; with *servers*, one nginx answers all checks."""
     host = Namespace(f"{netns.laboratory_prefix()}-bench")
     netns.run_ip(batch=[f"netns add {host.name}"])
@@ -265,7 +296,33 @@ def daemon(program: str, text: str, *, servers: bool = False) -> Iterator[Daemon
             if servers:
                 (Path(name) / "nginx").mkdir()
                 _start_servers(host, Path(name) / "nginx")
-            yield Daemon(program, host, Path(name), text)
+            yield Daemon(program, host, Path(name), text, prefix)
         finally:
             netns.delete([host.name])
             host.reap()
+
+
+@contextlib.contextmanager
+def beside_release(
+    text: str, *, servers: bool = False, text_of_release: str = ""
+) -> Iterator[list[Daemon]]:
+    """Start lvskeeper and its last release on one processor, and wait until both are ready."""
+    source_of(RELEASE)
+    with contextlib.ExitStack() as stack:
+        both = [
+            stack.enter_context(daemon(program, file, servers=servers, prefix=ON_ONE_PROCESSOR))
+            for program, file in ((OWN, text), (RELEASE, text_of_release or text))
+        ]
+        for running in both:
+            running.wait_until_ready()
+        yield both
+
+
+def costs(both: Sequence[Daemon], work: Callable[[Daemon], object]) -> list[float]:
+    """Return the CPU seconds that each daemon needs for *work*; they do it at the same time."""
+    return at_once(lambda running: running.cost(lambda: work(running)), both)
+
+
+def against_release(what: str, values: Sequence[float], limit: float) -> Row:
+    """Return the row for the *values* of lvskeeper and of its last release."""
+    return Row(what, values[0], f"lvskeeper {RELEASE}", values[1], limit)
