@@ -22,11 +22,12 @@ from lvskeeper.observe.logs.keepalived_log import lines_of
 DOCS = ROOT / "docs"
 GUIDES = (
     "install.md", "pair.md", "forwarding.md", "protection.md", "operate.md", "commands.md",
-    "take-over.md", "monitoring.md", "client-address.md",
+    "take-over.md", "monitoring.md", "client-address.md", "redispatch.md",
 )  # fmt: skip
 TEXTS = {name: (DOCS / name).read_text() for name in GUIDES}
 NO_KEYWORDS = {
-    "arp_announce", "arp_ignore", "rp_filter", "be_liberal", "ignore_invalid_rst",
+    "arp_announce", "arp_ignore", "rp_filter", "nf_conntrack_max", "rule_files", "be_liberal",
+    "ignore_invalid_rst",
     "extern_learn", "timeout_max_retrans", "timeout_unacknowledged",
     "proxy_protocol_networks", "real_ip_header", "set_real_ip_from",
     "postscreen_upstream_proxy_protocol", "smtpd_upstream_proxy_protocol",
@@ -40,12 +41,12 @@ BLOCKS = [
 ]
 
 
-@pytest.mark.parametrize("number", range(9))
+@pytest.mark.parametrize("number", range(len(BLOCKS)))
 def test_the_configurations_are_right(tmp_path: Path, number: int) -> None:
-    assert len(BLOCKS) == 10
+    assert len(BLOCKS) >= 13
     file = tmp_path / "guide.conf"
     file.write_text(BLOCKS[number])
-    loaded = load(str(file), LocalFiles(), local_surroundings(""), allow_empty=True)
+    loaded = load(str(file), LocalFiles(), local_surroundings("lb1"), allow_empty=True)
     assert loaded.config is not None
     assert not loaded.errors
     assert not loaded.warnings

@@ -6,9 +6,10 @@ import sys
 from pathlib import Path
 
 import pytest
+from support.console import differences, is_as_shown, steps_of
 from support.paths import ROOT
 
-from lvskeeper.cli.main import COMMANDS, build_parser
+from lvskeeper.cli.main import COMMANDS, build_parser, main
 from lvskeeper.config.load import load
 from lvskeeper.errors import ExitStatus
 from lvskeeper.kernel.system.config_files import LocalFiles
@@ -26,6 +27,7 @@ def test_the_first_configuration_is_right(tmp_path: Path) -> None:
     assert loaded.config is not None
     assert loaded.diagnostics == ()
     assert (ROOT / "conf/first.conf").read_text().endswith(f"\n\n{block}")
+    assert block in (ROOT / "docs/pair.md").read_text()
 
 
 def test_the_commands_exist() -> None:
@@ -47,16 +49,39 @@ def test_the_figures_match_the_page_on_performance() -> None:
         text = page.partition(f"\n## {section}\n")[2]
         return re.search(rf"^\| {name} \| (.*) \|$", text, re.MULTILINE)[1].split(" | ")
 
-    def rounded(cells: list[str], digits: int) -> str:
-        return r".*\| ".join(rf"{float(cell):.{digits}f} s" for cell in cells)
-
+    dead = "New connections when a server dies"
+    failed = row(dead, "keepalived, NAT")[1].strip("*").split()[0]
+    _, waited, wait = row(dead, r"lvskeeper with \[`redispatch`.*?, NAT")[1].split(", ")
+    silent = row("A silent link", "from the master to the real servers")
+    handover, stop = row("Planned work", "the daemon is stopped")
+    own, theirs = row("State sync", "lost connections of 520")
     for shown in (
-        rounded(row("Fail-over", "`kill -9` of the VRRP process"), 1),
-        rounded(row("Fail-over", "its links are cut"), 1),
-        rounded(row("Fast fail-over", "its link is cut"), 2),
-        r",.*\| ".join(row("State sync", "lost connections of 520")),
+        f"| {failed} of 600 new connections fail | none fails, {waited} wait for {wait} ",
+        f"| no service {silent[1]} | service is back in {silent[0]} ",
+        f"| no answer for {stop} | {handover} ",
+        f"| {theirs} are lost, with conntrackd | {own} are lost ",
     ):
-        assert re.search(rf"\| {shown}", README), shown
+        assert shown in README
+
+    price = " ".join(README.partition("**The price:**")[2].partition("\n\n")[0].split())
+    for name in ("memory with one VRRP instance", "memory with 10,000 real servers"):
+        assert all(cell in price for cell in row("CPU time and memory", name)[:2])
+    assert all(cell in price for cell in row("Checks", "`HTTP_GET`")[:2])
+
+
+def test_the_error_of_check_is_as_shown(tmp_path, monkeypatch, capsys) -> None:
+    """tests/e2e/test_first_configuration.py compares the other output."""
+    (block,) = re.findall(r"^```\n(vrrp_instance.*?)^```", README, re.DOTALL | re.MULTILINE)
+    (tmp_path / "lvskeeper.conf").write_text(block.replace("delay_loop 5", "delay_loop 5s"))
+    monkeypatch.chdir(tmp_path)
+    (step,) = [step for step in steps_of(README) if " check " in step.command]
+    assert main([*step.command.split()[1:], "--elsewhere"]) == ExitStatus.CONFIG
+    printed = "".join(capsys.readouterr()).splitlines()
+    assert is_as_shown(step.shown, printed), differences(step, printed)
+
+
+def test_it_is_short() -> None:
+    assert len(README.splitlines()) <= 170
 
 
 def test_the_make_targets_exist() -> None:

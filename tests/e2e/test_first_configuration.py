@@ -1,9 +1,11 @@
-"""The README's first configuration, copied as it stands, serves a client, and makes a pair."""
+"""The README's first configuration serves a client, and prints what is shown."""
 
 import re
+import sys
 import time
 
 import pytest
+from support.console import differences, is_as_shown, steps_of
 from support.forwarding_net import answers
 from support.paths import ROOT
 from support.scraping import get
@@ -18,6 +20,7 @@ from lvskeeper.observe.page.history import HOUR
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
 
 README = (ROOT / "README.md").read_text()
+MONITORING = (ROOT / "docs/monitoring.md").read_text()
 CONFIGURATION = re.search(r"^```\n(vrrp_instance.*?)^```", README, re.DOTALL | re.MULTILINE)
 HOSTS = {"client": 100, "one": 1, "two": 2, "web1": 21, "web2": 22}
 """Hosts of one network, and the last number of their addresses."""
@@ -52,7 +55,8 @@ def network():
 def test_a_client_is_served_by_one_director_and_then_by_the_other(network, tmp_path):
     file = tmp_path / "lvskeeper.conf"
     file.write_text(CONFIGURATION[1])
-    start_servers([Server(network[name], name, http=[80]) for name in ("web1", "web2")])
+    servers = [Server(network[name], name, http=[80]) for name in WEB]
+    start_servers(servers)
     with (
         Daemon(network["one"], file, tmp_path / "one") as one,
         Daemon(network["two"], file, tmp_path / "two") as two,
@@ -68,6 +72,15 @@ def test_a_client_is_served_by_one_director_and_then_by_the_other(network, tmp_p
             if daemon is one:
                 one.stop()
                 two.wait_for("vrrp_state_changed", new="MASTER", timeout=60)
+
+        servers[1].kill()
+        two.wait_for("real_server_down")
+        for command in ("lvskeeper status", "lvskeeper explain 192.0.2.22"):
+            words = [sys.executable, "-m", *command.split(), f"--run-dir={two.run_dir}"]
+            printed = network["two"].run(words, check=False).stdout.splitlines()
+            for page in (README, MONITORING):
+                (step,) = [step for step in steps_of(page) if step.command == command]
+                assert is_as_shown(step.shown, printed), differences(step, printed)
 
 
 @pytest.mark.long

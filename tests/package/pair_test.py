@@ -23,7 +23,7 @@ pytestmark = [
     pytest.mark.skipif(platform.machine() != "x86_64", reason="needs an x86-64 host"),
 ]
 
-SECTION = PAGE.partition("\n#")[0]
+SECTION = PAGE.partition("\n## Join the directors\n")[2].partition("\n#")[0]
 CONNTRACKD = "apt-get install -y conntrackd && systemctl disable conntrackd"
 SERVICE = f"tcp {VIP} 80"
 DRAINED, OTHER = SERVERS.values()
