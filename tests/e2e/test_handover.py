@@ -150,9 +150,10 @@ def test_the_peer_must_serve_the_same_virtual_servers(tmp_path, monkeypatch):
         Shape(group=True, lines="nopreempt"),
         Shape(family=6),
         Shape(lines="use_vmac"),
+        Shape(lines="use_vmac", group=True),
         Shape(unicast=True, directors=3, joined=False),
     ],
-    ids=["plain", "nopreempt", "ipv6", "vmac", "three"],
+    ids=["plain", "nopreempt", "ipv6", "vmac", "vmac-group", "three"],
 )
 def test_a_client_misses_hardly_an_answer(tmp_path, record_property, shape):
     with two_networks(tmp_path, shape, interval=0.005) as (site, first, second, *_):

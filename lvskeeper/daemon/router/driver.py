@@ -23,7 +23,7 @@ from lvskeeper.core.vrrp.machine.router import Effects, Faults, Router
 from lvskeeper.core.vrrp.machine.timers import LOWEST
 from lvskeeper.core.vrrp.recording import Tape
 from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
-from lvskeeper.core.vrrp.states import Fault, FaultKind, State
+from lvskeeper.core.vrrp.states import Cause, Fault, FaultKind, State
 from lvskeeper.core.vrrp.tracking.priority import Status, TrackId
 from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.core.vrrp.wire.packet import NO_VRID
@@ -54,6 +54,7 @@ MIN_SUSPENSION: Final = 0.5
 """Seconds. Shorter suspensions of the machine are ignored."""
 SUCCESSOR_TIMEOUT: Final = 10.0
 """Seconds that a stop waits for the next master at most, however long the advert interval is."""
+_YIELDED: Final = frozenset({Cause.HIGHER_PRIORITY, Cause.HIGHER_ADDRESS})
 _MUTE: Final = Fault(FaultKind.MUTE)
 
 
@@ -525,6 +526,7 @@ class VrrpDriver:
         """Apply *effects* in their order; then return the results to the state machines."""
         held: dict[InstanceKey, Fault | None] = {}
         due: list[InstanceKey] = []
+        released = False
         for effect in effects:
             if type(effect) is fx.SendAdvert:  # a `match` class pattern costs a microsecond
                 self._send(self.runtimes[effect.key], effect.priority)
@@ -535,6 +537,7 @@ class VrrpDriver:
                 case fx.ReleaseAddresses(key):
                     self.planner.stop(key)
                     self._callbacks.release(self.runtimes[key])
+                    released = True
                 case fx.Announce(key, occasion):
                     runtime = self.runtimes[key]
                     spec = runtime.config.spec.announce
@@ -543,11 +546,28 @@ class VrrpDriver:
                     due.append(key)
                 case _:
                     self._report_effect(effect, now)
+        if released:
+            self._send_last_adverts(effects)
         if held:
             self._restrain(due, now)
             self._answer(held, now)
         if due:
             self._recheck_timers(due)
+
+    def _send_last_adverts(self, effects: Effects) -> None:
+        """Make the new master announce the virtual MACs again that *effects* have yielded to it.
+
+        This kernel has answered its first announcements, so switches send those MACs to this port.
+        """
+        changes = [effect for effect in effects if isinstance(effect, fx.StateChanged)]
+        if not any(change.cause in _YIELDED for change in changes):
+            return
+        sent = {effect.key for effect in effects if isinstance(effect, fx.SendAdvert)}
+        for change in changes:
+            runtime = self.runtimes[change.key]
+            wanted = runtime.config.vmac and (self.heartbeats or runtime.handover)
+            if wanted and change.old is State.MASTER and change.key not in sent:
+                self._send(runtime, LOWEST)
 
     def _answer(self, held: dict[InstanceKey, Fault | None], now: float) -> None:
         """Report to the state machines whether the kernel installed everything they requested."""
