@@ -149,7 +149,8 @@ def test_the_manual_reboots_both_under_traffic_and_prometheus_scrapes_them(pair,
     network.serves()
     network.wait(lambda: all(on_both(machines, keeps)), "a fail-over would cut connections")
 
-    handover = commands(PAGE.partition("## Reboot both directors")[2].partition("\n#")[0])
+    procedure = commands(PAGE.partition("## Reboot both directors")[2].partition("\n#")[0])
+    handover = procedure.removesuffix(" && reboot")
     with contextlib.ExitStack() as stack:
         connections = [stack.enter_context(network.connect(SERVICE)) for _ in range(CONNECTIONS)]
         servers = [who(connection)["server"] for connection in connections]

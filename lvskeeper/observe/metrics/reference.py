@@ -10,8 +10,9 @@ _HEAD = """\
 [keepalived-exporter](#names-of-keepalived-exporter-nameskeepalived) ·
 [node_exporter](#names-of-node_exporters-ipvs-collector-namesnode)
 
-lvskeeper serves these metrics at `/metrics` of the control socket. `lvskeeper run --web` also
-serves them on a loopback address or another unix socket. Names and labels are stable.
+Prometheus scrapes these metrics at `/metrics` on the address of
+[`web_listen`](monitoring.md#prometheus). Names and labels are stable. The control
+socket has them too:
 
     curl --unix-socket /run/lvskeeper/control.sock http://lvskeeper/metrics
 
