@@ -77,6 +77,8 @@ def test_mariadb_never_blocks_the_example_but_blocks_a_check_of_its_greeting(fol
     with running("mariadbd", *options, *more, before=named):
         wait_until(lambda: ask(3306).ok, lambda: ask(3306).detail)
         assert all(ask(3306).ok for _ in range(20))
+        assert all(ask(3306, exchange=None, half_open=True).ok for _ in range(20))
+        assert ask(3306).ok
         greeting = Exchange(expect=b"mysql_native_password")
         wait_until(lambda: "blocked" in ask(3306, exchange=greeting).detail)
         assert not ask(3306).ok

@@ -1,6 +1,7 @@
 """The loop of checks: what asks the same is one probe, and nothing comes all at once."""
 
 import asyncio
+import contextlib
 import socket
 import time
 from collections import Counter
@@ -9,6 +10,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
+from support import waiting
 from support.fullnat_net import empty_namespace, run
 from support.http_servers import answer, blackhole, http, serving, tcp
 from support.replacing import replace
@@ -587,3 +589,28 @@ async def test_checks_that_cannot_keep_up_are_late_and_reported_once(monkeypatch
         await until(lambda: not loop.lateness.seconds)
     assert [event.NAME for event in events] == ["checks_late", "checks_on_time"]
     assert not any(isinstance(effect, ServerDown) for _, effect in emitted)
+
+
+@pytest.mark.parametrize("cause", ["refusal", "suspect"])
+async def test_a_kept_connection_does_not_hide_a_closed_port(cause: str) -> None:
+    answered = asyncio.Event()
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError):
+            while await reader.readuntil(b"\r\n\r\n"):
+                writer.write(b"HTTP/1.1 204 None\r\n\r\n")
+                answered.set()
+
+    server = await asyncio.start_server(serve, "127.0.0.1", 0)
+    spec = http(server.sockets[0].getsockname()[1])
+    spec = replace(spec, reconnect_interval=1e9, delay_loop=0.05, retry=0)
+    async with running() as (loop, effects):
+        await loop.replace({"web": pool_of(spec)})
+        await answered.wait()
+        server.close()
+        for _ in range(2):
+            answered.clear()
+            await answered.wait()
+        assert not effects
+        loop.on_refusal(spec.address) if cause == "refusal" else loop.check_now({spec.address})
+        await waiting.until(lambda: any(isinstance(effect, ServerDown) for _, effect in effects))
