@@ -26,8 +26,8 @@ GUIDES = (
 )  # fmt: skip
 TEXTS = {name: (DOCS / name).read_text() for name in GUIDES}
 NO_KEYWORDS = {
-    "arp_announce", "arp_ignore", "rp_filter", "nf_conntrack_max", "rule_files", "be_liberal",
-    "ignore_invalid_rst",
+    "arp_announce", "arp_ignore", "rp_filter", "nf_conntrack_max", "rule_files", "job_name",
+    "be_liberal", "ignore_invalid_rst",
     "extern_learn", "timeout_max_retrans", "timeout_unacknowledged",
     "proxy_protocol_networks", "real_ip_header", "set_real_ip_from",
     "postscreen_upstream_proxy_protocol", "smtpd_upstream_proxy_protocol",

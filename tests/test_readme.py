@@ -50,13 +50,14 @@ def test_the_figures_match_the_page_on_performance() -> None:
         return re.search(rf"^\| {name} \| (.*) \|$", text, re.MULTILINE)[1].split(" | ")
 
     dead = "New connections when a server dies"
-    failed = row(dead, "keepalived, NAT")[1].strip("*").split()[0]
+    _, rr, _, wlc = (cell.strip("*").split()[0] for cell in row(dead, "keepalived, NAT"))
     _, waited, wait = row(dead, r"lvskeeper with \[`redispatch`.*?, NAT")[1].split(", ")
     silent = row("A silent link", "from the master to the real servers")
     handover, stop = row("Planned work", "the daemon is stopped")
     own, theirs = row("State sync", "lost connections of 520")
     for shown in (
-        f"| {failed} of 600 new connections fail | none fails, {waited} wait for {wait} ",
+        f"| {rr} of 600 new connections fail with `rr`, and {wlc} with `wlc` | ",
+        f"| none fails, {waited} wait for {wait} ",
         f"| no service {silent[1]} | service is back in {silent[0]} ",
         f"| no answer for {stop} | {handover} ",
         f"| {theirs} are lost, with conntrackd | {own} are lost ",
