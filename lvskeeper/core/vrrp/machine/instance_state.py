@@ -280,6 +280,11 @@ class InstanceState(Struct, eq=False):
         """
         self.deadline = self.offer_ends = now + offer_time(self.spec.version, self.spec.interval)
 
+    def forget_past_offer(self, now: float) -> None:
+        """Let no offer of an earlier impairment delay the first offer of the next."""
+        if self.offer_ends <= now:
+            self.offer_ends = -inf
+
     def expect_last_advert(self, former: Address, now: float) -> None:
         """Expect one more advert from *former*: it yields, and does not contend."""
         self.former, self.former_until = former, now + self.known

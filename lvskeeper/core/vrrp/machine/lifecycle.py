@@ -129,6 +129,7 @@ def _apply_faults(r: InstanceState, before: _Standing, now: float) -> None:
     if bool(impairments) is not bool(before.impairments) and r.state is State.MASTER:
         # Offer the role to healthy routers, or show them the normal priority
         r.deadline = now
+        r.forget_past_offer(now)
     if faults and r.state is not State.FAULT:
         if r.state is State.MASTER:
             r.give_up(resign=True)
