@@ -59,6 +59,8 @@ class Announced:
 
 
 Seen: TypeAlias = Advert | Announced
+_ADVERT: Final = 1
+"""The type of an advert; lvskeeper's other messages have the same IP protocol."""
 
 
 def read_frame(frame: bytes, at: float) -> Seen | None:
@@ -68,8 +70,9 @@ def read_frame(frame: bytes, at: float) -> Seen | None:
         return Announced(at, str(ip_address(body[14:18])), source)
     if kind == b"\x08\x00" and body[9] == 112:
         advert = body[(body[0] & 15) * 4 :]
-        return Advert(at, str(ip_address(body[12:16])), 4, advert[2])
-    if kind == b"\x86\xdd" and body[6] == 112:
+        if advert[0] & 15 == _ADVERT:
+            return Advert(at, str(ip_address(body[12:16])), 4, advert[2])
+    if kind == b"\x86\xdd" and body[6] == 112 and body[40] & 15 == _ADVERT:
         return Advert(at, str(ip_address(body[8:24])), 6, body[42])
     if kind == b"\x86\xdd" and body[6] == 58 and body[40] == 136 and body[24] == 0xFF:
         return Announced(at, str(ip_address(body[48:64])), source)

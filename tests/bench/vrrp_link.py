@@ -111,7 +111,7 @@ class Capture:
 
     def _take(self, data: bytes, ancillary: list[tuple[int, int, bytes]]) -> None:
         kind, body = data[12:14], data[14:]
-        if kind == b"\x08\x00" and body[9] == 112:
+        if kind == b"\x08\x00" and body[9] == 112 and body[(body[0] & 15) * 4] & 15 == 1:
             start = (body[0] & 15) * 4
             vrid, priority = body[start + 1], body[start + 2]
         elif kind == b"\x08\x06" and body[14:18] == body[24:28]:

@@ -230,7 +230,7 @@ def test_two_masters_that_could_not_reach_each_other_become_one(site: Site) -> N
     assert site.through(site.more()) == {1}
 
 
-def test_a_clean_stop_costs_the_skew(site: Site) -> None:
+def test_a_clean_stop_keeps_the_addresses_until_the_peer_has_them(site: Site) -> None:
     active, mark, day = site.active, time.monotonic(), time.time()
     successor = 3 - active
     seen = site.pair.take_over(successor, site.traffic[VIP4], site.pair.daemons[active].stop)
@@ -238,6 +238,6 @@ def test_a_clean_stop_costs_the_skew(site: Site) -> None:
     assert {event.fields["cause"] for event in seen.log(site.pair.daemons[successor])} == {
         "the master resigned"
     }
-    site.judge(seen, mark, takes=skew(successor), lost_at_most=skew(successor) + SLACK)
+    site.judge(seen, mark, takes=skew(successor), lost_at_most=SLACK)
     assert site.pair.holders() == [successor]
-    assert site.times.both(VIP4, day) == 0
+    assert 0 < site.times.both(VIP4, day) < SLACK

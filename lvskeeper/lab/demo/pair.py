@@ -146,7 +146,7 @@ class PairDemonstration:
     def _stop(self, active: int, other: int) -> None:
         self.stage.open(
             f"a clean stop of director{active}, the active one",
-            "it resigns with an advert of priority 0, so the peer waits for the skew alone",
+            "it resigns with priority 0, and keeps the addresses until the peer has them",
         )
         self._take_over(
             f"clean stop of director{active}",
