@@ -56,14 +56,14 @@ class Kind(NamedTuple):
 
 
 TCP, HTTP, SSL = Kind("TCP_CHECK"), Kind("HTTP_GET"), Kind("SSL_GET")
-HALF_OPEN = Kind("TCP_CHECK", "half_open", goal=0.9, limit=1.0)
+HALF_OPEN = Kind("TCP_CHECK", "half_open", goal=0.9, limit=0.85)
 KINDS: Final = (
     TCP,
     HTTP,
     SSL,
     HALF_OPEN,
-    Kind("HTTP_GET", "keep_connection", goal=0.6, limit=0.7),
-    Kind("SSL_GET", "keep_connection", goal=0.1, limit=0.2),
+    Kind("HTTP_GET", "keep_connection", goal=0.6, limit=0.6),
+    Kind("SSL_GET", "keep_connection", goal=0.1, limit=0.19),
 )
 
 

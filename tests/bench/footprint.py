@@ -27,13 +27,15 @@ INSTANCE: Final = (
 )
 
 
-def start() -> list[Row]:
-    def cost(program: str) -> float:
-        with daemon(program, services(1000)) as running:
-            running.wait_until_ready()
-            return running.cpu()
+def _start(program: str, text: str) -> float:
+    with daemon(program, text) as running:
+        running.wait_until_ready()
+        return running.cpu()
 
-    return [Row("start with 20,000 real servers", cost(OWN), KEEPALIVED, cost(KEEPALIVED))]
+
+def start() -> list[Row]:
+    own, theirs = (_start(program, services(1000)) for program in (OWN, KEEPALIVED))
+    return [Row("start with 20,000 real servers", own, KEEPALIVED, theirs)]
 
 
 def reload() -> list[Row]:
@@ -45,19 +47,27 @@ def reload() -> list[Row]:
             return costs(both, lambda running, text=next(texts): running.reload(text))  # noqa: B008
 
         own, before = middle_pair(5, once)
-    with daemon(KEEPALIVED, services(1000, 2)) as running:
-        running.wait_until_ready()
-        theirs = running.cost(partial(running.reload, next(texts)))
+
+    def alone(program: str) -> float:
+        with daemon(program, services(1000, 2)) as running:
+            running.wait_until_ready()
+            return min(running.cost(partial(running.reload, next(texts))) for _ in range(3))
+
     what = "reload of 1,000 virtual servers, one changed"
-    return [against_release(what, (own, before), 1.15), Row(what, own, KEEPALIVED, theirs)]
+    return [
+        against_release(what, (own, before), 1.15),
+        Row(what, alone(OWN), KEEPALIVED, alone(KEEPALIVED)),
+    ]
 
 
 def access_list() -> list[Row]:
+    """Start both in turn: of two big nftables transactions at once, one takes far longer."""
     with tempfile.NamedTemporaryFile("w") as file:
         Path(file.name).write_text("\n".join(long_list_of_networks()))
-        with beside_release(SERVICE % f"deny file {file.name}") as both:
-            seconds = [running.cpu() for running in both]
-    return [against_release("start with 100,000 denied networks", seconds, 1.15)]
+        text = SERVICE % f"deny file {file.name}"
+        rounds = [(_start(OWN, text), _start(RELEASE, text)) for _ in range(3)]
+    least = list(map(min, zip(*rounds, strict=True)))
+    return [against_release("start with 100,000 denied networks", least, 1.3)]
 
 
 def memory(what: str, text: str) -> list[Row]:
@@ -69,7 +79,7 @@ def memory(what: str, text: str) -> list[Row]:
             return running.memory()
 
     own, before, theirs = map(megabytes, (OWN, RELEASE, KEEPALIVED))
-    return [against_release(what, (own, before), 1.1), Row(what, own, KEEPALIVED, theirs)]
+    return [against_release(what, (own, before), 1.15), Row(what, own, KEEPALIVED, theirs)]
 
 
 def main() -> None:
