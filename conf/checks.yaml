@@ -23,7 +23,7 @@ virtual_servers:
         port: 443
         SSL_GET: # HTTP over TLS
           connect_timeout: 2 # for each url
-          http_protocol: 1.1
+          keep_connection: true # no new handshake for each probe
           verify: yes # valid, and for www.example.com
           ca: /etc/ssl/certs/our-ca.pem
           urls:
@@ -41,6 +41,7 @@ virtual_servers:
             - path: /health
         TCP_CHECK: # and the port itself has to be open
           connect_timeout: 1
+          half_open: true # the server's program sees no connection
         MISC_CHECK: # and a script has to end well; it may say how much
           misc_path: /usr/local/bin/load-of 198.51.100.12
           misc_timeout: 4 # the server is to get: a status of 2 + weight

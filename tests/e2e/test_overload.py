@@ -155,6 +155,8 @@ def test_all_packets_of_peers_pass_a_full_conntrack_table(pair, firewall):
 
 def test_a_backup_that_misses_adverts_by_a_full_table_leaves_the_master_alone(pair):
     one, two = pair
+    for director in pair:  # heartbeats would bring copies of the adverts
+        director.block.write_text(director.block.read_text().replace("watch_links", ""))
     two.host.run(["nft", TRACKING])
     start(one, two)
     with full_table(two.host):

@@ -68,8 +68,8 @@ async def short_silence(service, daemon, lab):
     command = [sys.executable, "-m", "lvskeeper", "metrics", "--run-dir", str(daemon.run_dir)]
     metrics = (await asyncio.to_thread(lab.director.run, command)).stdout
     labels = f'{{real_server="{first.name}",virtual_server="{service.name}"}}'
-    assert f"lvskeeper_real_server_moved_clients_total{labels} {moved}\n" in metrics
-    assert f"lvskeeper_real_server_suspect{labels} 0\n" in metrics
+    assert f"lvskeeper_real_server_moved_clients_total{labels} {moved}.0\n" in metrics
+    assert f"lvskeeper_real_server_suspect{labels} 0.0\n" in metrics
     assert 1 in {visit.server for visit in await service.visits(0.5)}
     return visits
 

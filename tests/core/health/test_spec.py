@@ -43,7 +43,7 @@ def test_only_done_is_ok(phase: Phase) -> None:
 def test_only_times_and_the_start_policy_leave_the_target_as_it_is(field):
     policy = {
         "connect_timeout", "check_timeout", "delay_loop", "retry", "delay_before_retry", "warmup",
-        "alpha", "damping",
+        "alpha", "damping", "reconnect_interval", "half_open",
     }  # fmt: skip
     spec = CheckSpec(CheckKind.TCP, bytes(4), 80)
     changed = msgspec.structs.replace(spec, **{field: "another value"})
