@@ -9,6 +9,7 @@ from typing import Final, final
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.netlink.monitor import Overrun
 from lvskeeper.kernel.nft.monitor import Commit, NftMonitor
+from lvskeeper.kernel.system.programs import RECENT_CHILDREN
 
 REMEMBERED: Final = 32
 """Number of transactions whose authors are remembered."""
@@ -76,4 +77,6 @@ class RulesetWatch:
 
 
 def _is_own(commit: Commit) -> bool:
+    if commit.process in RECENT_CHILDREN:
+        return True
     return bool(commit.process) and Path(f"/proc/self/task/{commit.process}").exists()

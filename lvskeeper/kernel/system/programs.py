@@ -11,6 +11,7 @@ import ctypes
 import os
 import signal
 import sys
+from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache
@@ -23,6 +24,9 @@ KILL_TIMEOUT: Final = 1.0
 
 SEARCH_PATH: Final = "/usr/local/sbin:/usr/sbin:/sbin"
 """The administrator's folders, which PATH may lack."""
+
+RECENT_CHILDREN: Final[deque[int]] = deque(maxlen=32)
+"""The process ids of the last programs that were started, also of those that have ended."""
 
 _SET_DEFAULT_SIGNALS: Final = 0x04
 _SET_PRIORITY: Final = 0x10
@@ -86,6 +90,7 @@ def start_program(
         library.posix_spawn_file_actions_destroy(actions)
     if failed:
         raise OSError(failed, os.strerror(failed), argv[0])
+    RECENT_CHILDREN.append(process.value)
     return process.value
 
 
