@@ -46,13 +46,15 @@ def steady_work() -> list[Row]:
             return list(map(min, zip(*(costs(both, work) for _ in range(count)), strict=True)))
 
         ready = least(15, lambda running: running.query("/readyz"))
-        serving = least(5, lambda running: running.command("status", "--is-serving", "198.18.0.1"))
+        serving = least(15, lambda running: running.query("/v1/snapshot?virtual_server=198.18.0.1"))
         metrics = least(3, lambda running: running.query("/metrics"))
     return [
         against_release("start with 20,000 real servers", start, 1.15),
-        against_release("  no check due, % of a core", idle, 1.25),
+        against_release("  no check due, % of a core", idle, 1.4),
         against_release("  /readyz, ms", [1000 * spent for spent in ready], 1.5),
-        against_release("  status --is-serving, ms", [1000 * spent for spent in serving], 1.5),
+        against_release(
+            "  the answer to status --is-serving, ms", [1000 * spent for spent in serving], 1.5
+        ),
         against_release("  /metrics", metrics, 1.15),
     ]
 

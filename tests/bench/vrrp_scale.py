@@ -27,7 +27,7 @@ INTERVAL: Final = 0.1
 SECONDS: Final = 6.0
 """How long each pair is measured."""
 MAX_MASTER: Final = 1.5
-MAX_BACKUP: Final = 2.0
+MAX_BACKUP: Final = 1.8
 CHECKS: Final = 2000
 """TCP connects a second beside them."""
 CALM: Final = 7.0
@@ -128,7 +128,7 @@ def measure(
         load.terminate()
         assert load.stdout is not None
         rate = load.stdout.read().strip()
-        print(f"     beside it, for the director: a process of its own with {rate} TCP connects/s")
+        print(f"VRRP, in SCHED_RR, beside a process that makes {rate} connections a second:")
     finally:
         netns.delete([host.name])
         host.reap()
@@ -152,7 +152,7 @@ def rows(seconds: float = SECONDS) -> list[Row | Bound]:
         Bound(f"false take-overs in 3 x {seconds:g} s", alarms, theirs.alarms, 0),
         Bound("take-over of 255, first to last, s", own.spread, theirs.spread, SPREAD_LIMIT),
         Bound("  then the latest advert, s late", own.latest, theirs.latest, LATE_LIMIT),
-        Row("  last first gratuitous ARP after its advert, s", own.garp, name, theirs.garp),
+        Bound("  from an advert to its gratuitous ARP, s", own.garp, theirs.garp, LATE_LIMIT),
     ]
 
 
