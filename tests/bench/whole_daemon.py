@@ -249,10 +249,6 @@ class Daemon:
             sys.exit(f"{path}: {answer[:2000]!r}")
         return answer
 
-    def command(self, *words: str) -> None:
-        run_dir = str(self.folder / "run")
-        self.host.run([sys.executable, "-m", "lvskeeper", *words, "--run-dir", run_dir])
-
     def connections(self) -> int:
         """Return how many connections its checks have begun."""
         counters = Path(f"/proc/{self.process.pid}/net/snmp").read_text()

@@ -170,5 +170,5 @@ def test_the_manual_reboots_both_under_traffic_and_prometheus_scrapes_them(pair,
     curl = ["curl", "-s", "--noproxy", "*"]
     query = f"http://{client}:9090/api/v1/query?query=count(lvskeeper_info)"
     network.wait(lambda: '"2"]' in network.client.run([*curl, query], check=False).stdout, "scrape")
-    stranger = network.vm.host("servers").run([*curl, "http://192.0.2.2:9650/metrics"], check=False)
+    stranger = network.servers_host.run([*curl, "http://192.0.2.2:9650/metrics"], check=False)
     assert stranger.returncode in {52, 56}, "the connection was not closed at once"

@@ -60,7 +60,7 @@ class InstalledDirector:
         authority = (vm.folder / "ca.pem").read_text()
         self.certificate: Final = vm.folder / "server.pem"
         self.certificate.write_text(authority + (vm.folder / "key.pem").read_text())
-        host = vm.host("servers")
+        host = self.servers_host = vm.host("servers")
         set_sysctls(host.name, SERVER_SYSCTLS)
         host.ip(*ip_commands((" ".join((site.server_device, *site.real_servers)), *site.servers)))
         self.servers: Final = SiteServers(host, self.certificate)
