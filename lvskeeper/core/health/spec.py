@@ -410,6 +410,8 @@ class Phase(Enum):
     DONE = "done"
     """It completed successfully."""
 
+    __hash__ = object.__hash__  # as in CheckKind
+
 
 @final
 class TcpOffer(msgspec.Struct, frozen=True):
