@@ -28,7 +28,7 @@ kernels: ready-servers ## the long tests, and all that need ip_vs, on the oldest
 lint: ready-test ## ruff, mypy, import-linter
 	@packaging/lint.sh
 
-bench: ready-test ## CPU time and memory of the whole daemon, beside keepalived (7 minutes)
+bench: ready-test ## CPU time and memory of the whole daemon, beside keepalived (6 minutes)
 	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m bench $(PARTS)
 
 bench-long: ready-test ## fail-over times, and the kernel's part in a VM (2 hours)
