@@ -22,7 +22,7 @@ from lvskeeper.observe.logs.keepalived_log import lines_of
 DOCS = ROOT / "docs"
 GUIDES = (
     "install.md", "pair.md", "forwarding.md", "protection.md", "operate.md", "commands.md",
-    "take-over.md", "monitoring.md", "client-address.md", "redispatch.md",
+    "take-over.md", "monitoring.md", "client-address.md", "redispatch.md", "cluster.md",
 )  # fmt: skip
 TEXTS = {name: (DOCS / name).read_text() for name in GUIDES}
 NO_KEYWORDS = {
@@ -46,7 +46,9 @@ def test_the_configurations_are_right(tmp_path: Path, number: int) -> None:
     assert len(BLOCKS) >= 13
     file = tmp_path / "guide.conf"
     file.write_text(BLOCKS[number])
-    loaded = load(str(file), LocalFiles(), local_surroundings("lb1"), allow_empty=True)
+    node = re.search(r"^ +node (\w+)", BLOCKS[number], re.MULTILINE)
+    surroundings = local_surroundings(node[1] if node else "lb1")
+    loaded = load(str(file), LocalFiles(), surroundings, allow_empty=True)
     assert loaded.config is not None
     assert not loaded.errors
     assert not loaded.warnings
