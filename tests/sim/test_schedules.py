@@ -3,7 +3,6 @@
 LVSKEEPER_SCHEDULES sets the number of schedules a test (nightly: hundreds of thousands).
 """
 
-import os
 from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import pairwise
@@ -19,6 +18,7 @@ from sim.world import (
     LOOP_LAG,
     MAX_DELAY,
     OVERLAP,
+    SCHEDULES,
     World,
     transitions_are_declared,
 )
@@ -31,7 +31,6 @@ from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.units import Address
 
-SCHEDULES = int(os.environ.get("LVSKEEPER_SCHEDULES", "300"))
 thorough = settings(
     max_examples=SCHEDULES,
     deadline=None,

@@ -1,11 +1,11 @@
 """`watch_links` in the simulator: single cases with their times, and random schedules."""
 
-import os
 from itertools import combinations, product
 from random import Random
 
 import pytest
 from sim.links import BACK, FRONT, IN, LINKS, MAX_DELAY, OUT, Network
+from sim.world import SCHEDULES
 
 from lvskeeper.core.vrrp.links.comparison import MIN_RETURN_DELAY
 from lvskeeper.core.vrrp.links.link import YOUNG_TIMEOUT
@@ -14,7 +14,6 @@ from lvskeeper.core.vrrp.machine.timers import master_down_time
 from lvskeeper.core.vrrp.spec import FastFailover
 from lvskeeper.core.vrrp.states import Fault, FaultKind
 
-SCHEDULES = int(os.environ.get("LVSKEEPER_SCHEDULES", "40"))
 MASTER_DOWN = master_down_time(3, 100, 1.0)
 SETTLED = 10.0
 """Seconds after a change in which a test, an offer and a take-over are over."""
@@ -241,7 +240,7 @@ def assert_settled(network):
 @pytest.mark.parametrize("size", [2, 3])
 @pytest.mark.timeout(12 * SCHEDULES)
 def test_random_schedules_end_with_one_master_that_has_its_links(size):
-    for seed in range(SCHEDULES):
+    for seed in range(max(1, SCHEDULES // 4)):  # heartbeats are many packets
         chooser = Random(seed)
         priorities = [chooser.choice([100, 150, 254]) for _ in range(size)]
         group, preempt = (chooser.random() < 0.5 for _ in range(2))

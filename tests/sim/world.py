@@ -7,6 +7,7 @@ node holds the addresses of each instance, the neighbour knows which, and a sync
 split. A node behind a switch port that does not forward is a link of its own.
 """
 
+import os
 from collections.abc import Callable, Iterable
 from functools import partial
 from heapq import heappop, heappush
@@ -31,6 +32,8 @@ from lvskeeper.core.vrrp.states import Fault, FaultKind, Occasion, State
 from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.units import Address
 
+SCHEDULES = int(os.environ.get("LVSKEEPER_SCHEDULES", "300"))
+"""The number of random schedules that a test plays."""
 VIP = Address(bytes([192, 0, 2, 100]))
 MAX_DELAY = 0.02
 """Of a packet on a link that works, in seconds."""
