@@ -58,7 +58,8 @@ _OPEN_HINTS: Final = {
     errno.ENOBUFS: "Raise net.ipv4.igmp_max_memberships: there are too many multicast groups.",
 }
 _SEND_HINTS: Final = {
-    errno.EPERM: "Let IP protocols 112 and 51 out: a firewall rule drops them.",
+    errno.EPERM: "Let IP protocols 112 and 51 out: a firewall rule drops them. If there is no such "
+    "rule, see whether the conntrack table is full.",
     errno.EINVAL: "The source is no address of this host, or still tentative.",
     errno.EADDRNOTAVAIL: "The source is no address of this host, or still tentative.",
     errno.ENETDOWN: "The interface is down.",
