@@ -8,8 +8,8 @@ import os
 import re
 import socket
 import sys
-import threading
 import time
+from pathlib import Path
 
 import pytest
 from support.commands import command
@@ -508,7 +508,9 @@ async def test_conntrack_keeps_idle_connections_and_notices_their_end(site):
 @contextlib.contextmanager
 def on_one_cpu():
     """veth has a queue for each CPU, so packets that two CPUs send change their order anyway."""
-    allowed, threads = os.sched_getaffinity(0), [one.native_id for one in threading.enumerate()]
+    allowed = os.sched_getaffinity(0)
+    # After a fork, Thread.native_id of the main thread is still that of the parent.
+    threads = [int(task.name) for task in Path("/proc/self/task").iterdir()]
     for thread in threads:
         os.sched_setaffinity(thread, {min(allowed)})
     try:
