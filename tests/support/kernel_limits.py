@@ -4,6 +4,7 @@ import contextlib
 from functools import partial
 from pathlib import Path
 
+from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.system.namespace import inside_ipvs_namespace
 from lvskeeper.lab.netns import FOLDER, inside, run_ip
 
@@ -35,16 +36,26 @@ def without_conntrack(_lab):
     return lowered(CONNTRACK_LIMIT, "1")
 
 
+def _flush_neighbours(*place):
+    flush = ("neighbour flush nud reachable nud stale nud delay nud probe nud noarp nud failed",)
+    while True:
+        try:
+            return run_ip(*place, batch=flush)
+        except OperatorError as error:
+            # ip gives up if the kernel removes an entry between the dump and its deletion
+            if "flush request: No such file" not in str(error):
+                raise
+
+
 @contextlib.contextmanager
 def without_neighbours(_lab):
     # The kernel gives up any old entry for a new one, also of another namespace: leave none
-    flush = ("neighbour flush nud reachable nud stale nud delay nud probe nud noarp nud failed",)
     with lowered(NEIGHBOUR_LIMITS[0], "0"), lowered(NEIGHBOUR_LIMITS[1], "0"):
         # During the first pass, a director can still take an entry from a real server. That server
         # would then be unable to answer, although the director lacks nothing.
         for _ in range(2):
             for place in ((), *(("-n", path.name) for path in FOLDER.iterdir())):
-                run_ip(*place, batch=flush)
+                _flush_neighbours(*place)
         yield
 
 
