@@ -179,11 +179,6 @@ def visit(service, port=0):
         _exchange(sock, service, bytes(REQUEST), first=True)
 
 
-def visit_all(port):
-    for service in SERVICES:
-        visit(service, port)
-
-
 class Clients:
     """New and lasting connections to all services from *host*."""
 

@@ -10,7 +10,7 @@ from math import inf
 
 from chaos.faults import FAULTS, MASTER, REPAIR
 from chaos.kernel_state import kernel_state
-from chaos.traffic import NEW_TIMEOUT, PAUSE, visit_all
+from chaos.traffic import NEW_TIMEOUT, PAUSE, SERVICES, visit
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.core.fullnat.sync_readiness import FAILURE_TIMEOUT
@@ -77,8 +77,8 @@ class Trials:
         lasts = max(0 if outage == inf else outage, *(fault.lasts for fault in faults))
 
         # A client that comes from one port before and after, as behind a NAT gateway
-        returning = partial(inside, site.client.name, partial(visit_all, next(self._ports)))
-        returning()
+        port = next(self._ports)
+        self._visit_from(port)
         site.clients.results.clear()
         self.began = time.monotonic()
         with contextlib.ExitStack() as stack:
@@ -89,12 +89,26 @@ class Trials:
         deadline = min(struck + outage, time.monotonic() + REPAIR) if outage else self.began
         self._wait_for_calm()
         self._wait_until_none(self._differences)
-        returning()
+        self._visit_from(port)
 
         cuts = any(fault.cuts or (moves and fault.unsyncs) for fault in felt)
         self._judge_clients(deadline, cuts=cuts)
         self._judge_logs(faults, moves=moves)
         return self._summary(site.clients.failures(self.began)) or "no client failed"
+
+    def _visit_from(self, port):
+        for service in SERVICES:
+            try:
+                inside(self._site.client.name, partial(visit, service, port))
+            except OSError as error:
+                lines = [f"{service.name} from port {port}: {error}", *self._entries(port)]
+                raise AssertionError("\n".join(lines)) from None
+
+    def _entries(self, port):
+        for director in self._site.directors:
+            for table, word in (("nf_conntrack", f"port={port} "), ("ip_vs_conn", f" {port:04X} ")):
+                lines = director.read(table).splitlines()
+                yield from (f"{director.name} {line}" for line in lines if word in line)
 
     def _judge_clients(self, deadline, *, cuts):
         def is_allowed(result):
