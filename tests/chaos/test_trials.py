@@ -31,3 +31,9 @@ def test_a_pair_with_all_features_outlives_faults(tmp_path):
         # Copies of checks would come back, and make later checks from their ports time out
         for director, peer in itertools.permutations(site.directors):
             assert f"src=10.0.0.{peer.number} " not in director.read("nf_conntrack")
+
+
+@pytest.mark.long
+def test_a_director_takes_over_while_its_ipvs_process_starts(tmp_path):
+    with Site(tmp_path).running() as site:
+        Trials(site).run("kill_director@backup+silent_back@master")

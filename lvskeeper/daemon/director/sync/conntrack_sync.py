@@ -118,6 +118,13 @@ class ConntrackSync(Component):
         self._process.retry_at_once()
         if self._must_switch:
             self._new_role.set()
+            self._free_ports()  # a take-over can come before the configuration of a new process
+
+    def _free_ports(self) -> None:
+        """Have the ports of ended connections freed, unless this director only receives."""
+        spec = self._wanted
+        if spec is not None and spec.tracks and self._part(spec) is not ExchangeRole.BACKUP:
+            self._ended.due.set()
 
     @override
     def jobs(self) -> Iterator[Job]:
@@ -186,13 +193,12 @@ class ConntrackSync(Component):
         if active and self._active is False and self._spec is not None:
             self._report_take_over(self._spec)
         if (active, others) != (self._active, self._others):
-            if (active or others) and self._wanted is not None and self._wanted.tracks:
-                self._ended.due.set()
             self._role_changed |= active is not self._active
             # The first role is no take-over: this director has served all the time.
             self._role_since = -inf if self._active is None else asyncio.get_running_loop().time()
+            self._active, self._others = active, others
             self._new_role.set()
-        self._active, self._others = active, others
+            self._free_ports()
 
     def _part(self, spec: StateSyncSpec) -> ExchangeRole:
         if self._active:
@@ -259,18 +265,15 @@ class ConntrackSync(Component):
                 return
             now = asyncio.get_running_loop().time()
             self._holds.poll(now)
+            received = self._received
             try:
                 if not self._running and now >= self._process.next_try:
                     await self._come_up(self._spec)
                 if self._running:
-                    received = self._received
                     await self._take_figures(now)
                     await self._follow_part(self._spec, now)
-                    if (
-                        self._received != received
-                        and self._part(self._spec) is not ExchangeRole.BACKUP
-                    ):
-                        self._ended.due.set()
+                    if self._received != received:
+                        self._free_ports()
             except (OperatorError, OSError) as error:
                 self._process.lose(for_operator(error), now)
                 if self._process.part is not self._part(self._spec):

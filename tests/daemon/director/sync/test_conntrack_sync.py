@@ -683,3 +683,21 @@ def test_the_daemon_runs_it_and_a_killed_director_takes_it_along(pair: Pair) -> 
     finally:
         daemon.kill()
         daemon.wait(LIMIT)
+
+
+@pytest.mark.asyncio
+@pytest.mark.parametrize("role_first", [False, True], ids=["configured", "starting"])
+@pytest.mark.parametrize("active", [False, True], ids=["backup", "master"])
+async def test_a_new_master_frees_the_ports_of_ended_connections(tmp_path, active, role_first):
+    """A take-over can come while a restarted IPVS process still applies its configuration."""
+    director = director_for([].append, tmp_path)
+    keeper = ConntrackSync(director, IpvsSync(director), held=lambda: None)
+    if role_first:
+        keeper.follow_role(active=active)
+    await keeper.after_table(DirectorSpec(state_sync=spec("a", by_vrrp=True)))
+    keeper.follow_role(active=active)
+    (job,) = (job for job in keeper.jobs() if job.name == "ended connections")
+    waiting = asyncio.ensure_future(job.wait())
+    await asyncio.sleep(0)
+    assert waiting.done() is active
+    waiting.cancel()
