@@ -163,7 +163,7 @@ class VirtualServers:
         self._changed: set[str] = set()
         self._changed_since = 0.0
         self._steps: dict[str, dict[DestKey, int]] = {}
-        """By name: the steps of ``slow_start`` that the kernel has."""
+        """By name, while the kernel has reduced weights: the reported steps of ``slow_start``."""
 
     def __len__(self) -> int:
         return len(self._items)
@@ -351,6 +351,7 @@ class VirtualServers:
     def take_steps(self, names: Iterable[str], now: float) -> None:
         """Mark each of *names* as changed if its ``slow_start`` needs new weights."""
         for name in names:
+            was_reduced = name in self._steps
             before = self._steps.pop(name, {})
             self._stirred.discard(name)
             if (item := self._items.get(name)) is None:
@@ -359,7 +360,7 @@ class VirtualServers:
                 self._steps[name] = steps
             if steps != before:
                 self._report_steps(item, before, steps)
-            if steps != before or (item.wlc and item.wlc.parts):
+            if steps != before or (was_reduced and not steps) or (item.wlc and item.wlc.parts):
                 self._mark_changed(name)
 
     def _mark_changed(self, name: str) -> None:
@@ -425,6 +426,9 @@ class VirtualServers:
                 group = self._groups.get(item.spec.pool)
                 gone = self._orders(item.spec).gone
                 item.measure(client, now)
+                if item.steps(now):
+                    # Servers that return together differ for moments that take_steps may miss.
+                    self._steps.setdefault(item.spec.name, {})
                 table.want(entries(item.spec, item.serving(now), group, gone))
             await time_slice.yield_if_used()
 

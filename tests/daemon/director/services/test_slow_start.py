@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Iterator
+from math import inf
 from pathlib import Path
 
 import pytest
@@ -52,3 +53,29 @@ async def test_weights_rise_and_end_as_configured(tmp_path: Path) -> None:
     assert steps[:-1] == sorted(set(steps[:-1]))
     assert len(steps) >= 4
     assert steps[0] <= 200
+
+
+@pytest.mark.usefixtures("namespace")
+@pytest.mark.asyncio
+async def test_servers_that_return_together_end_with_their_weights(tmp_path: Path) -> None:
+    """Their steps differ only for moments, and a delayed write to the kernel can meet one."""
+    kernel = FakeIpvs(MAINLINE)
+    text = configuration(*PORTS[:2], extra="  slow_start 5").replace("lb_algo rr", "lb_algo wrr")
+
+    def weights() -> list[int]:
+        (entry,) = kernel.table.values()
+        return sorted(server.weight for server in entry.destinations.values())
+
+    async with listening(*PORTS[:2]), site(kernel, tmp_path) as here:
+        await here.applied(text)
+        reconciler = here.director._reconciler
+        await here.until(lambda: not reconciler.virtual_servers.starting())
+        (virtual,) = reconciler.virtual_servers
+        first, second = virtual.pool.servers.values()
+        now = asyncio.get_running_loop().time()
+        first.since, second.since = now - 0.501, now - 0.4
+        first.weighted_since = second.weighted_since = -inf
+        reconciler.virtual_servers.return_changed([virtual])
+        await reconciler.flush()
+        assert weights() == [5, 10]
+        await here.until(lambda: weights() == [1, 1])
