@@ -22,7 +22,7 @@ test: ready-test ## lint, the tests of the host, and those on a kernel with ip_v
 quick: ready-test ## lint, and the tests that need neither root nor a VM, with few examples (a minute)
 	@packaging/quick.sh
 
-kernels: ready-servers ## the long tests, and all that need ip_vs, on the oldest and newest Debian kernel (an hour)
+kernels: ready-servers ## the long tests, and all that need ip_vs, on the oldest and newest Debian kernel (several hours)
 	@$(AS_ROOT) packaging/test.sh kernels
 
 lint: ready-test ## ruff, mypy, import-linter
@@ -51,7 +51,7 @@ commands: ready-test ## 500 random commands of scripts in keepalived and in lvsk
 	@$(AS_ROOT) $(COMMANDS) -m 'not ipvs'
 	@$(PYTHON) -m lvskeeper.lab run -- env $(COMMANDS) -m ipvs
 
-chaos: ready-test ## random faults, alone and in pairs, on two directors with all features (30 minutes)
+chaos: ready-test ## random faults, alone and in pairs, on two directors with all features (an hour)
 	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m chaos
 
 soak: ready-test ## random connections and changes through a pair, with and without fast_path (2 hours)
