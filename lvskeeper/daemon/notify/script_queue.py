@@ -1,8 +1,8 @@
 """Runs the scripts of events: in order for each subject, without a shell.
 
 The scripts of one subject (a real server, a VRRP instance) run one after the other, so that *down*
-never overtakes *up*. When the daemon runs under the name keepalived, a script waits only briefly,
-and then runs in parallel with the earlier ones.
+never overtakes *up*. When the daemon runs under the name keepalived, a script waits until the
+earlier ones have started and then only briefly, and runs in parallel with them.
 
 The script host runs them (:mod:`lvskeeper.daemon.scripts.runner`). If this process dies they go on
 to their time limit, because no other process would run them again. Each has its own session; at the
@@ -14,7 +14,7 @@ itself ends.
 import asyncio
 import contextlib
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, final
 
 from msgspec import Struct, field
@@ -78,7 +78,8 @@ class _Event(Struct):
     scripts: Sequence[Script]
     facts: Mapping[str, str]
     passing: bool
-    submitted: float
+    waiting_since: float
+    """When it was submitted, plus the time in which its subject could not start a script."""
     skipped: int = 0
 
 
@@ -89,6 +90,13 @@ class _Subject(Struct):
     task: asyncio.Task[None] | None = None
     running: Script | None = None
     """The script that later ones wait for."""
+
+
+def _discount_delay(events: Iterable[_Event], since: float) -> None:
+    """Do not count the time after *since* as waiting of *events*: no script could start in it."""
+    now = asyncio.get_running_loop().time()
+    for event in events:
+        event.waiting_since += now - max(since, event.waiting_since)
 
 
 @final
@@ -201,23 +209,29 @@ class ScriptQueue:
         while state.waiting:
             requested_at = loop.time()
             async with self._slots[state.urgent]:
+                _discount_delay(state.waiting, requested_at)
                 # Take the event only now: later events may have replaced it during the wait.
                 event = state.waiting.popleft()
-                due = event.submitted + loop.time() - requested_at + ORDER_TIMEOUT
                 while event.scripts and not self._stop.is_set():
-                    await self._start_next(subject, state, event, due)
+                    await self._start_next(subject, state, event)
                 self._drop(subject, event)
         del self._subjects[subject]
 
-    async def _start_next(self, subject: str, state: _Subject, event: _Event, due: float) -> None:
-        """Start the next script of *event* and await it; as keepalived, wait only until *due*."""
+    async def _start_next(self, subject: str, state: _Subject, event: _Event) -> None:
+        """Start the next script of *event* and await it; as keepalived, only for a short time."""
         loop = asyncio.get_running_loop()
         script, *event.scripts = event.scripts
-        run = loop.create_task(self._run(subject, script, event.facts, event.skipped))
+        requested_at, started = loop.time(), asyncio.Event()
+        run = loop.create_task(self._run(subject, script, event.facts, event.skipped, started.set))
         self._runs.add(run)
         run.add_done_callback(self._runs.discard)
         event.skipped = 0
         if script.rules is not None:
+            # A new script host or the lookup of a user can take longer than ORDER_TIMEOUT.
+            run.add_done_callback(lambda _: started.set())
+            await started.wait()
+            _discount_delay((event, *state.waiting), requested_at)
+            due = event.waiting_since + ORDER_TIMEOUT
             await asyncio.wait({run}, timeout=max(0.0, due - loop.time()))
             return
         state.running = script
@@ -233,9 +247,16 @@ class ScriptQueue:
             event.skipped = 0
 
     async def _run(
-        self, subject: str, script: Script, facts: Mapping[str, str], skipped: int
+        self,
+        subject: str,
+        script: Script,
+        facts: Mapping[str, str],
+        skipped: int,
+        on_start: Callable[[], None],
     ) -> None:
         limit = self._timeout
         options = RunOptions(secure=self._secure, stays=limit, detached=not limit)
-        end = await self._runner.run(script, limit or None, facts, stop=self._stop, options=options)
+        end = await self._runner.run(
+            script, limit or None, facts, stop=self._stop, options=options, on_start=on_start
+        )
         self._on_done(outcome_of(subject, script, end, skipped))

@@ -43,7 +43,8 @@ class ScriptResult(Struct, frozen=True):
 class _Run:
     """The state of one run."""
 
-    def __init__(self) -> None:
+    def __init__(self, on_start: Callable[[], None]) -> None:
+        self._on_start: Final = on_start
         self.begun: Final = asyncio.Event()
         """It has started, or never will."""
         self.ended: Final[asyncio.Future[ScriptResult]] = asyncio.get_running_loop().create_future()
@@ -53,6 +54,7 @@ class _Run:
         match answer:
             case Started():
                 self.started = True
+                self._on_start()
             case Ended(code=code, output=output):
                 self._end(ScriptResult(code, output=output))
             case Unstarted(reason=reason):
@@ -95,11 +97,12 @@ class ScriptRunner:
         text: str = "",
         stop: asyncio.Event | None = None,
         options: RunOptions = PLAIN,
+        on_start: Callable[[], None] = lambda: None,
     ) -> ScriptResult:
         """Run *script* for *limit* seconds at most, then end its process group; return the result.
 
         *facts* become its environment, *text* is its standard input. *stop* ends it earlier.
-        Cancelling ends it without waiting.
+        Cancelling ends it without waiting. *on_start* is called when its process exists.
         """
         stop = stop or asyncio.Event()
 
@@ -107,10 +110,12 @@ class ScriptRunner:
             self._host.start()
             return self._host.run(script, options, on_answer, facts=dict(facts or {}), text=text)
 
-        result = await self._run_once(start, limit, stop, detached=options.detached)
+        result = await self._run_once(_Run(on_start), start, limit, stop, detached=options.detached)
         if result.host and not result.begun and not stop.is_set():
             # It has not started yet, so the next host can run it.
-            result = await self._run_once(start, limit, stop, detached=options.detached)
+            result = await self._run_once(
+                _Run(on_start), start, limit, stop, detached=options.detached
+            )
         return result
 
     async def run_program(
@@ -132,16 +137,16 @@ class ScriptRunner:
 
     async def _run_once(
         self,
+        run: _Run,
         start: Callable[[Callable[[Answer], None]], int],
         limit: float | None,
         stop: asyncio.Event,
         *,
         detached: bool,
     ) -> ScriptResult:
-        """Start a run and return its result; end it by force at the limit."""
+        """Start *run* and return its result; end it by force at the limit."""
         if self._closed:
             return ScriptResult(error="scripts are no longer run", host=True, begun=False)
-        run = _Run()
         loop = asyncio.get_running_loop()
         began = loop.time()
         number = start(run.on_answer)

@@ -17,6 +17,7 @@ from support.processes import alive
 from support.waiting import LIMIT, until
 
 from lvskeeper.daemon.ipc.packets import PacketSocket, packet_pair
+from lvskeeper.daemon.notify import script_queue
 from lvskeeper.daemon.notify.script_queue import MAX_WAITING, ScriptOutcome, ScriptQueue
 from lvskeeper.daemon.scripts import host as script_host
 from lvskeeper.daemon.scripts.child import MAX_OUTPUT, OURSELVES, Identity
@@ -202,6 +203,24 @@ async def test_under_the_name_keepalived_a_slow_script_delays_no_later_one(
     for file in files:
         runner.submit("a", [as_keepalived(f"touch {file}; {until_there(files[-1])}")], {})
     assert all(outcome.ok for outcome in await outcomes.wait_for(len(files)))
+
+
+async def test_under_the_name_keepalived_a_late_start_does_not_shorten_the_wait(
+    runner, outcomes, tmp_path, monkeypatch
+):
+    """The script host is frozen for longer than the wait; each script is quicker than the last."""
+    monkeypatch.setattr(script_queue, "ORDER_TIMEOUT", 2.0)
+    monkeypatch.setattr(script_queue, "REPORT_DELAY", 2.1)
+    runner.submit("a", [sh("echo $PPID")], {})
+    host = int((await outcomes.wait_for(1))[0].output)
+    os.kill(host, signal.SIGSTOP)
+    for state, seconds in (("FAULT", 0.1), ("BACKUP", 0.05), ("MASTER", 0)):
+        runner.submit("a", [as_keepalived(f"sleep {seconds}; echo {state} >>{tmp_path}/log")], {})
+    runner.submit("b", [sh("true"), sh("true")], {})
+    await until(lambda: outcomes.waiting)
+    os.kill(host, signal.SIGCONT)
+    await outcomes.wait_for(6)
+    assert (tmp_path / "log").read_text().split() == ["FAULT", "BACKUP", "MASTER"]
 
 
 async def test_without_a_limit_no_subject_waits_for_another(outcomes, tmp_path):
