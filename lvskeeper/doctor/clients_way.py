@@ -3,14 +3,13 @@
 import asyncio
 from collections.abc import Iterator, Mapping
 from ipaddress import ip_address, ip_interface
-from itertools import islice
 from typing import Final
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, ForwardingPath, Tunnel
 from lvskeeper.core.health.vip_findings import ANSWER_TIMEOUT, VipFinding, comparisons, find_cause
 from lvskeeper.core.ipvs.types import Forward, Protocol, TunnelType
 from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec
-from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
+from lvskeeper.doctor.findings import Finding, Needs, ok, problem, sampled, warning
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.device_programs import detach, read_filters
 from lvskeeper.kernel.bpf.obstacles import devices_toward, find_obstacles, receiving_devices
@@ -40,13 +39,12 @@ def clients_way(needs: Needs, network: Network) -> Iterator[Finding]:
     During the checks, eBPF programs are attached to the devices that lead to these servers.
     """
     virtuals = needs.director.virtual_servers if needs.director else ()
-    checks = list(
-        islice((check for virtual in virtuals for check in _checks(virtual)), MAX_SERVERS)
-    )
+    checks = [check for virtual in virtuals for check in _checks(virtual)]
     if not checks:
         return
+    yield from sampled("real servers", MAX_SERVERS, len(checks), "with DR or TUN")
     try:
-        wrong, offers = asyncio.run(_examine(checks))
+        wrong, offers = asyncio.run(_examine(checks[:MAX_SERVERS]))
     except OperatorError as error:
         text = f"real servers with DR or TUN cannot be checked as clients use them: {error.message}"
         yield warning("real servers", text, f"({error.hint})" if error.hint else "")

@@ -14,8 +14,6 @@ from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.units import Address, format_address
 
-MAX_ROUTES: Final = 200
-"""The largest number of real servers whose route is read."""
 _PART: Final = "fast_path"
 
 
@@ -28,7 +26,7 @@ def fast_path(needs: Needs) -> Iterator[Finding]:
         devices = devices_with_addresses()
         require_room(devices)
         addresses = list(dict.fromkeys(server.address for _, server in servers))
-        found = list(_ways(addresses[:MAX_ROUTES], devices))
+        found = list(_ways(addresses, devices))
     except OperatorError as error:
         text = f"packets will take the kernel's path: {error.message}"
         yield warning(_PART, text, f"({error.hint})" if error.hint else "")

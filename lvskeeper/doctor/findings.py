@@ -3,7 +3,7 @@
 The checks are in the other modules of this package. They leave the machine unchanged.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final, final
@@ -167,6 +167,15 @@ def warning(topic: str, text: str, command: str = "") -> Finding:
 def problem(topic: str, text: str, command: str = "") -> Finding:
     """Return a finding about something that does not work."""
     return Finding(topic, Verdict.PROBLEM, text, command)
+
+
+def sampled(topic: str, limit: int, total: int, what: str) -> Iterator[Finding]:
+    """Yield that only *limit* of *total* were checked, if there are more.
+
+    It is no warning, because an operator can do nothing about it.
+    """
+    if total > limit:
+        yield ok(topic, f"checked only the first {limit:,} of {total:,} {what}")
 
 
 SYSCTL_FILE: Final = "/etc/sysctl.d/90-lvskeeper.conf"

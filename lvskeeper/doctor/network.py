@@ -13,7 +13,7 @@ from lvskeeper.core.vrrp.wire.packet import NO_VRID
 from lvskeeper.core.vrrp.wire.validate import Received
 from lvskeeper.daemon.compile.service import DROP_IN
 from lvskeeper.daemon.runtime.fork import PROCESS_PREFIX
-from lvskeeper.doctor.findings import Finding, Needs, Router, ok, problem, warning
+from lvskeeper.doctor.findings import Finding, Needs, Router, ok, problem, sampled, warning
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.netlink.rtnetlink import ways_out
 from lvskeeper.kernel.network.addresses import Network
@@ -25,8 +25,6 @@ from lvskeeper.units import Address, format_address
 
 MAX_LINKS: Final = 16
 """The largest number of interfaces to listen on."""
-MAX_SERVERS: Final = 256
-"""Highest number of real servers whose route is checked."""
 NETWORKD: Final = "systemd-network"
 SYSTEMD_FOLDERS: Final = tuple(
     f"{place}/systemd" for place in ("etc", "run", "usr/local/lib", "usr/lib", "lib")
@@ -66,7 +64,7 @@ def reverse_paths(needs: Needs, network: Network, root: Path = ROOT) -> Iterator
     strict = [device for device in needs.behind if strict_filter(device, root)]
     wrong = False
     for device in strict:
-        outgoing = ways_out(needs.behind[device][:MAX_SERVERS])
+        outgoing = ways_out(needs.behind[device])
         if others := set(map(network.name, outgoing.values())) - {"", device, "lo"}:
             wrong = True
             yield problem(
@@ -155,7 +153,7 @@ def ways(needs: Needs, network: Network) -> Iterator[Finding]:
             "through this director",
             "(set the interface in local_address_group, or add that route on the real servers)",
         )
-    outgoing = ways_out(needs.servers[:MAX_SERVERS])
+    outgoing = ways_out(needs.servers)
     unreached = [server for server, index in outgoing.items() if not index]
     if unreached:
         more = f" and {len(unreached) - 1} more" if len(unreached) > 1 else ""
@@ -164,7 +162,7 @@ def ways(needs: Needs, network: Network) -> Iterator[Finding]:
             "routes", f"no route to real server {first}{more}", f"ip route add {first} via GATEWAY"
         )
     elif needs.servers:
-        yield ok("routes", f"to all real servers ({min(len(needs.servers), MAX_SERVERS)})")
+        yield ok("routes", f"to all real servers ({len(needs.servers)})")
     if needs.lips and not away:
         yield ok(
             "LIPs", f"{len(needs.lips)}, each on an interface of this machine or added by VRRP"
@@ -178,9 +176,11 @@ def virtual_routers(needs: Needs, network: Network, seconds: float) -> Iterator[
     devices = needs.devices or tuple(
         name for name, link in network.links.items() if link.running and name != "lo"
     )
-    devices = tuple(device for device in devices[:MAX_LINKS] if device in network.links)
+    devices = tuple(device for device in devices if device in network.links)
     if not devices:
         return
+    yield from sampled("VRRP", MAX_LINKS, len(devices), "interfaces for adverts")
+    devices = devices[:MAX_LINKS]
     try:
         adverts = _listen(devices, seconds)
     except OperatorError as error:

@@ -2,13 +2,12 @@
 
 import asyncio
 from collections.abc import Iterator
-from itertools import islice
 from typing import Final
 
+from lvskeeper.core.health.spec import CheckSpec
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.programs.proxy_headers import header_servers
-from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.doctor.findings import Finding, Needs, problem
+from lvskeeper.doctor.findings import Finding, Needs, problem, sampled
 from lvskeeper.probes.proxy_mismatch import Mismatch, misses_header, refuses_header
 
 MAX_SERVERS: Final = 200
@@ -18,25 +17,31 @@ _PART: Final = "proxy_protocol"
 
 def proxy_servers(needs: Needs) -> Iterator[Finding]:
     """Yield the real servers that do not expect the header that they get, or miss one."""
-    if needs.director is not None:
-        for server, found in asyncio.run(_examine(needs.director)).items():
-            yield problem(_PART, f"{server}: {found.text}", f"({found.hint})")
-
-
-async def _examine(spec: DirectorSpec) -> dict[DestKey, Mismatch]:
-    sending = (key for key, expects in header_servers(spec).items() if expects and key.port)
-    checks = (
+    if (spec := needs.director) is None:
+        return
+    sending = [key for key, expects in header_servers(spec).items() if expects and key.port]
+    checks = [
         (check, not server.proxy_protocol and server.port in {0, check.port})
         for virtual in spec.virtual_servers
         for server in virtual.real_servers
         for check in server.checks
         if not check.proxy_header
-    )
+    ]
+    yield from sampled(_PART, MAX_SERVERS, len(sending), "real servers that get the header")
+    if sending:  # a file without the keyword gets no line about it
+        yield from sampled(_PART, MAX_SERVERS, len(checks), "checks without the header")
+    for server, found in asyncio.run(_examine(sending[:MAX_SERVERS], checks[:MAX_SERVERS])).items():
+        yield problem(_PART, f"{server}: {found.text}", f"({found.hint})")
+
+
+async def _examine(
+    sending: list[DestKey], checks: list[tuple[CheckSpec, bool]]
+) -> dict[DestKey, Mismatch]:
     questions = [
-        *((key, refuses_header(key)) for key in islice(sending, MAX_SERVERS)),
+        *((key, refuses_header(key)) for key in sending),
         *(
             (DestKey(check.address, check.port), misses_header(check, of_clients=own))
-            for check, own in islice(checks, MAX_SERVERS)
+            for check, own in checks
         ),
     ]
     answers = await asyncio.gather(*(question for _, question in questions))

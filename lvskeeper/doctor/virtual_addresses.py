@@ -8,7 +8,7 @@ from itertools import islice
 from typing import Final
 
 from lvskeeper.core.ipvs.types import Forward
-from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
+from lvskeeper.doctor.findings import Finding, Needs, ok, problem, sampled, warning
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.netlink.rtnetlink import ways_out
 from lvskeeper.kernel.network.address_probe import find_holders
@@ -129,6 +129,9 @@ def holders(needs: Needs, network: Network, seconds: float) -> Iterator[Finding]
             by_link[place.device].append(place.address)
     twice = False
     direct = _direct_servers(needs)
+    if by_link:
+        yield from sampled("VIPs", MAX_SERVERS, len(direct), "real servers with DR for ARP replies")
+    del direct[MAX_SERVERS:]
     for device, addresses in by_link.items():
         try:
             found = find_holders(device, [*addresses, *direct], min(seconds, ANSWER_TIMEOUT))
@@ -150,7 +153,7 @@ def holders(needs: Needs, network: Network, seconds: float) -> Iterator[Finding]
 
 
 def _direct_servers(needs: Needs) -> list[Address]:
-    """Return the real servers with DR, at most :data:`MAX_SERVERS`."""
+    """Return the real servers with DR."""
     virtuals = needs.director.virtual_servers if needs.director else ()
     found = dict.fromkeys(
         server.address
@@ -158,7 +161,7 @@ def _direct_servers(needs: Needs) -> list[Address]:
         for server in virtual.servers
         if server.forward is Forward.DR
     )
-    return list(islice(found, MAX_SERVERS))
+    return list(found)
 
 
 def _answering_servers(

@@ -158,6 +158,16 @@ def test_silence_is_reported_as_such(here: Namespace) -> None:
     assert found == Finding("VRRP", Verdict.OK, "received no adverts on eth0 in 0.2 s")
 
 
+def test_it_says_when_it_listens_on_only_some_interfaces(here: Namespace) -> None:
+    here.ip(*(f"link add a{number} type veth peer name b{number}" for number in range(10)))
+    names = [f"{end}{number}" for end in "ab" for number in range(10)]
+    needs = Needs(routers=tuple(Router(name, name, 1, 4, frozenset()) for name in names))
+    limit, _ = ask(here, lambda: doctor_net.virtual_routers(needs, look(), 0.01))
+    assert limit == Finding(
+        "VRRP", Verdict.OK, "checked only the first 16 of 20 interfaces for adverts"
+    )
+
+
 def test_interfaces_have_to_be_there_and_up(here: Namespace) -> None:
     needs = Needs(routers=(ROUTER, Router("b", "eth9", 1, 4, frozenset())))
 
@@ -291,6 +301,13 @@ def test_servers_without_a_way_and_lips_on_no_device_are_reported(here: Namespac
     assert (servers.verdict, servers.text) == (
         Verdict.PROBLEM, "no route to real server 203.0.113.9",
     )  # fmt: skip
+
+
+def test_the_route_to_the_last_of_many_servers_is_checked(here: Namespace) -> None:
+    local = (parse_address(f"127.0.{number // 250}.{number % 250 + 1}") for number in range(1000))
+    needs = Needs(servers=(*local, parse_address("203.0.113.9")))
+    found = only(ask(here, lambda: doctor_net.ways(needs, look())))
+    assert found.text == "no route to real server 203.0.113.9"
 
 
 def test_lips_that_vrrp_adds_need_no_interface_yet(here: Namespace) -> None:
