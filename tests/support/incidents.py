@@ -147,7 +147,7 @@ class Incident:
     def report(self, event: Event) -> None:
         """Note an event with its time, as the diary of the daemon does."""
         fields = msgspec.Raw(msgspec.json.encode(event_fields(event)))
-        level = LEVEL_NAMES[event.LEVEL]
+        level = LEVEL_NAMES[event.level]
         moment = 1.8e9 + self.now - START
         self.diary.note("", ForwardedEvent(moment, self.now, level, event.NAME, fields))
 

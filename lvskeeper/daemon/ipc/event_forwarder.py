@@ -22,7 +22,7 @@ def forwarded(event: Event) -> ForwardedEvent:
     return ForwardedEvent(
         time.time(),
         time.monotonic(),
-        LEVEL_NAMES[event.LEVEL],
+        LEVEL_NAMES[event.level],
         event.NAME,
         msgspec.Raw(msgspec.json.encode(event_fields(event))),
     )

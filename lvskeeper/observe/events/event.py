@@ -25,3 +25,8 @@ class Event(msgspec.Struct, frozen=True):
     CURE: ClassVar[str] = ""
     PRIVATE: ClassVar[frozenset[str]] = frozenset()
     """Fields that the control socket shows, and no log: they may hold a secret."""
+
+    @property
+    def level(self) -> Level:
+        """Its severity: ``LEVEL``, unless the same event also reports the end of a problem."""
+        return self.LEVEL

@@ -6,6 +6,7 @@
 from typing import Annotated, ClassVar, final
 
 from lvskeeper.observe.events.event import Event, Level
+from lvskeeper.typing_compat import override
 
 
 @final
@@ -45,7 +46,12 @@ class VrrpFaultsChanged(Event, frozen=True):
     LEVEL: ClassVar = Level.WARNING
     CURE: ClassVar = "Remove the causes in `faults`; the instance then leaves FAULT by itself."
     instance: Annotated[str, "name of the instance"]
-    faults: Annotated[str, "all current reasons; `none` if there are none left"]
+    faults: Annotated[str, "all current reasons; `none`, as a notice, if there are none left"]
+
+    @property
+    @override
+    def level(self) -> Level:
+        return Level.NOTICE if self.faults == "none" else self.LEVEL
 
 
 @final
@@ -59,7 +65,14 @@ class VrrpImpaired(Event, frozen=True):
     LEVEL: ClassVar = Level.ERROR
     CURE: ClassVar = "Remove the causes in `impairments`; the normal priority then returns."
     instance: Annotated[str, "name of the instance"]
-    impairments: Annotated[str, "all current impairments; `none` if there are none left"]
+    impairments: Annotated[
+        str, "all current impairments; `none`, as a notice, if there are none left"
+    ]
+
+    @property
+    @override
+    def level(self) -> Level:
+        return Level.NOTICE if self.impairments == "none" else self.LEVEL
 
 
 @final

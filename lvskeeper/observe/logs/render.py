@@ -115,7 +115,7 @@ def make_emit(
             if compat is not Compat.INSTEAD:
                 fields = event_fields(event)
                 shown = {name: fields[name] for name in fields if name not in event.PRIVATE}
-                logger.msg(event.NAME, level=LEVEL_NAMES[event.LEVEL], **shown)
+                logger.msg(event.NAME, level=LEVEL_NAMES[event.level], **shown)
             if lines_of is not None:
                 for line in lines_of(event):
                     stream.write(_compat_line(line, role, chosen))
@@ -124,7 +124,7 @@ def make_emit(
     def emit(event: Event) -> None:
         if isinstance(stream, RoleStream | SyslogStream) and (lost := stream.take_lost()):
             write(LogLinesLost(lost))
-        if level >= event.LEVEL:
+        if level >= event.level:
             write(event)
 
     return emit

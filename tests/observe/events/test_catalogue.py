@@ -9,6 +9,7 @@ import pytest
 from lvskeeper.observe.events.catalogue import catalogue
 from lvskeeper.observe.events.event import Event, Level
 from lvskeeper.observe.events.health import QuorumLost, RealServerDown
+from lvskeeper.observe.events.vrrp import VrrpFaultsChanged, VrrpImpaired
 from lvskeeper.observe.logs.render import LogFormat, make_emit
 
 DOWN = RealServerDown(
@@ -79,6 +80,19 @@ def test_a_log_that_cannot_be_written_raises_nothing() -> None:
     emit = make_emit("director", LogFormat.JSON, Level.INFO, closed)
     closed.close()
     emit(DOWN)
+
+
+@pytest.mark.parametrize(
+    ("event", "level"),
+    [
+        (VrrpImpaired("web", "conntrack table full"), "error"),
+        (VrrpImpaired("web", "none"), "notice"),
+        (VrrpFaultsChanged("web", "interface down (eth0)"), "warning"),
+        (VrrpFaultsChanged("web", "none"), "notice"),
+    ],
+)
+def test_the_end_of_a_problem_is_a_notice(event: Event, level: str) -> None:
+    assert json.loads(written(event, LogFormat.JSON))["level"] == level
 
 
 def test_an_empty_field_is_left_out() -> None:
