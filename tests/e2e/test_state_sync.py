@@ -49,8 +49,8 @@ def test_talking_connections_outlive_planned_moves_and_all_timeouts_of_ipvs(
         wait_until(lambda: not site.in_ipvs(active), "IPVS of who gave up forgets them")
         time.sleep(3 * SHORT)
         assert clients.survivors() == expected
-        # What IPVS took along comes back with the next refresh.
-        site.knows(active, clients)
+        # IPVS has deleted their conntrack entries too, and a refresh has brought them back.
+        assert site.tracked(active) >= clients.streams
         assert site.move() == active
         assert clients.survivors() == expected
         time.sleep(3 * SHORT)

@@ -8,4 +8,4 @@ from lvskeeper.observe.logs.render import Emit
 
 
 def director_for(emit: Emit, run_dir: Path | None = None) -> SimpleNamespace:
-    return SimpleNamespace(emit=emit, run_dir=run_dir, spec=DirectorSpec())
+    return SimpleNamespace(emit=emit, run_dir=run_dir, spec=DirectorSpec(), is_open=lambda: False)

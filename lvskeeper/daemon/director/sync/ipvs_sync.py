@@ -1,5 +1,6 @@
 """Runs the kernel's IPVS connection-sync daemons as the configuration and VRRP require."""
 
+import contextlib
 from collections.abc import Iterator
 from typing import Final, final
 
@@ -11,6 +12,7 @@ from lvskeeper.daemon.director.base.sync_file import SyncFile
 from lvskeeper.daemon.director.sync.ipvs_link import IpvsLink
 from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec, SyncSpec
+from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.sync_socket import target_of
 from lvskeeper.kernel.netlink.rtnetlink import index_of
@@ -74,6 +76,14 @@ class IpvsSync(Component):
             return "no sync daemon is configured"
         group, port = target_of(self._spec.daemon)
         return f"{self._spec.daemon.interface} must carry multicast to {group}, UDP port {port}"
+
+    def longest_timeout(self) -> float:
+        """Return the seconds for which IPVS keeps an entry without packets; 0 without IPVS."""
+        if self._director.is_open():
+            with contextlib.suppress(OperatorError):  # the table's own jobs report that
+                timeouts = self._director.client.timeouts()
+                return max(timeouts.tcp, timeouts.tcp_fin, timeouts.udp)
+        return 0.0
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
