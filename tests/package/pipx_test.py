@@ -11,7 +11,7 @@ from support.packaged import CONFIG, FILE, UNIT, addresses, becomes_master
 pytestmark = [pytest.mark.root, pytest.mark.timeout(1200)]
 
 README = (ROOT / "README.md").read_text()
-INSTALL, SETUP = re.findall(r"^    sudo (.*pipx install .*|lvskeeper setup)$", README, re.MULTILINE)
+INSTALL, SETUP = re.findall(r"^    sudo (.*pipx install .*|lvskeeper setup)", README, re.MULTILINE)
 HEADERS = """virtual_server 192.0.2.10 80 {
     protocol TCP
     lb_kind NAT
