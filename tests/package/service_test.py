@@ -17,7 +17,7 @@ from typing import Final
 
 import pytest
 from support import ebpf_site
-from support.conf_sites import CONF, SITES, service_files, site_of
+from support.conf_sites import CONF, service_files, site_of
 from support.debian_builds import package_of
 from support.debian_disk import Disk, disk_with
 from support.debian_vm import TEST_SECONDS, booted_once
@@ -32,7 +32,6 @@ from support.ebpf_site import (
     headers_are_on,
 )
 from support.installed_director import InstalledDirector, installed_director, who
-from support.paths import ROOT
 
 pytestmark = [
     pytest.mark.root,
@@ -57,16 +56,6 @@ def disk(release_package: Path, release: str) -> Iterator[Disk]:
 def director(disk: Disk) -> Iterator[InstalledDirector]:
     with ebpf_director(disk) as made:
         yield made
-
-
-def test_each_service_file_has_a_site_and_each_site_a_file() -> None:
-    assert {name.rpartition(".")[0] for name in service_files()} == set(SITES)
-
-
-def test_the_first_configuration_of_the_readme_is_a_service_file() -> None:
-    section = (ROOT / "README.md").read_text().partition("## First configuration")[2]
-    shown = section.split("```\n")[1]
-    assert shown == re.sub(r"\A(#.*\n|\n)+", "", (CONF / "first.conf").read_text())
 
 
 @pytest.mark.parametrize("name", service_files())

@@ -111,6 +111,12 @@ SITES: Final = {
         servers=("route add default via 198.51.100.1",),
         scripts={"/usr/local/bin/load-of": SUCCESS},
     ),
+    "databases": Site(
+        _each("tcp 192.0.2.10 {}", 3306, 5432, 6379, 389),
+        (_VIP, _BACK),
+        _each("198.51.100.{}/24", 11, 21, 31, 41),
+        servers=("route add default via 198.51.100.1",),
+    ),
     "dns-ipv6": Site(
         ("udp 2001:db8:f::53 53", "tcp 2001:db8:f::53 53"),
         (_FRONT, "lo 2001:db8:f::53/128", "eth1 2001:db8:1::1/64"),

@@ -21,9 +21,22 @@ from typing import Any, Final
 from lvskeeper.lab.netns import Namespace, inside
 from lvskeeper.lab.servers import listening_socket, plain
 
-TCP_PORTS: Final = (25, 53, 80, 81, 82, 83, 443, 587, 3333, 6379, 8080, 8081, 8443)
-GREETINGS: Final = {25: b"220 mail\r\n", 587: b"220 mail\r\n", 3333: b"up 100%\n"}
-REPLIES: Final = {b"HELO": b"250 mail\r\n", b"QUIT": b"221 bye\r\n", b"PING": b"+PONG\r\n"}
+TCP_PORTS: Final = (25, 53, 80, 81, 82, 83, 389, 443, 587, 3306, 3333, 5432, 6379, 8080, 8081, 8443)
+GREETINGS: Final = {
+    25: b"220 mail\r\n",
+    587: b"220 mail\r\n",
+    3333: b"up 100%\n",
+    # What the checks of conf/databases.conf expect; tests/probes has the real databases.
+    389: b"\x0a\1\0\4\0\4\0",
+    3306: b"\7\0\0\2\0\0\0",
+    5432: b"R\0\0\0",
+}
+REPLIES: Final = {
+    b"HELO": b"250 mail\r\n",
+    b"QUIT": b"221 bye\r\n",
+    b"PING": b"+PONG\r\n",
+    b"INFO": b"role:master\r\n",
+}
 PAGE: Final = b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\nConnection: close\r\n\r\nrelease 1\n"
 RECORD: Final = bytes.fromhex("c00c 0001 0001 0000003c 0004 c000020a")
 """An answer of DNS: the name of the question has the address 192.0.2.10."""
