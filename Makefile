@@ -70,7 +70,7 @@ package: ready-build ## build the wheel and the Debian package into dist/
 bundle: ready-build ## build dist/lvskeeper-VERSION-x86_64.tar.gz, which brings its own Python, for old systems
 	@packaging/bundle.sh
 
-package-test: ready-package ## install each package in a clean machine, serve clients, upgrade, remove (1 hour)
+package-test: ready-package ## install each package in a clean machine, serve clients, upgrade, remove (1 to 2 hours)
 	@$(AS_ROOT) $(PYTHON) -m pytest -p no:cacheprovider tests/package/*_test.py
 
 releases: ready-package ## test, demo, package-test and bench in clean Debian 12 and 13, for a night (7 hours)
