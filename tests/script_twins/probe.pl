@@ -6,9 +6,6 @@ use Fcntl qw(:DEFAULT :flock);
 
 sub slurp { local $/; open(my $file, '<', $_[0]) or return ''; return <$file> }
 
-# `notify` runs for each state, and on a busy machine a later run can overtake the first
-exit 0 if "@ARGV" =~ / (INSTANCE|GROUP) \S+ MASTER \d+$/;
-
 my $found = "/run/case/found/$ARGV[0]";
 my @descriptors = grep { !/\/proc\/\d+\/fd$|probe$/ }
     map { s{.*/}{}r . '=' . readlink } grep { -l } glob('/proc/self/fd/*');
