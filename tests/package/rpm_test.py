@@ -17,12 +17,12 @@ from support.debian_box import ROOT, Machine
 from support.packaged import (
     CONFIG,
     FILE,
+    RPM,
     UNIT,
     addresses,
     becomes_master,
     build_version,
     journal,
-    rpm_command,
     show,
     with_director,
 )
@@ -30,7 +30,6 @@ from support.packaged import (
 pytestmark = [pytest.mark.root, pytest.mark.timeout(1200)]
 
 SPEC = ROOT / "packaging/lvskeeper.spec"
-RPM = (*rpm_command(), "--dbpath", "/var/lib/rpm")
 NEEDED = ("rpm", "python3", "iproute2", "kmod", "nftables", "libpcre2-8-0")
 """What the dependencies are called in Debian."""
 CONFIG_FILES = ["/etc/default/lvskeeper", "/etc/logrotate.d/lvskeeper", f"/{FILE}"]
@@ -61,7 +60,7 @@ class Release:
 
     def query(self, *question: str) -> list[str]:
         done = subprocess.run(
-            [*rpm_command(), "-qp", *question, self.file],
+            ["rpm", "-qp", *question, self.file],
             check=True, capture_output=True, text=True,
         )  # fmt: skip
         return done.stdout.splitlines()

@@ -15,7 +15,7 @@ import pytest
 from support.debian_box import ROOT, Machine
 from support.fullnat_net import run
 from support.handshake import Handshake, mac_address, toa
-from support.packaged import rpm_command
+from support.packaged import RPM
 from support.waiting import wait_until
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(1200)]
@@ -76,7 +76,6 @@ def rpm(folder: Path) -> Path:
     return made
 
 
-RPM: Final = (*rpm_command(), "--dbpath", "/var/lib/rpm")
 WAYS: Final = {
     "deb": (
         debian_package, ("python3", "libbpf1"),

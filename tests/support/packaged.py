@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from functools import cache
 from typing import Final
 
-from support.debian_box import Machine
+from support.debian_box import Machine, host_release
 from support.paths import ROOT
 from support.waiting import wait_until
 
@@ -30,14 +30,9 @@ vrrp_instance VI_1 {
 """
 FILE: Final = "etc/lvskeeper/lvskeeper.conf"
 UNIT: Final = "lvskeeper.service"
-
-
-@cache
-def rpm_command() -> tuple[str, ...]:
-    """Return the command that installs and examines: Debian's rpm before 4.20 needs an option."""
-    command = ("rpm", "--force-debian")
-    known = subprocess.run([*command, "--version"], check=False, capture_output=True)
-    return command if known.returncode == 0 else command[:1]
+FORCE: Final = ("--force-debian",) if host_release() == "bookworm" else ()
+"""Debian's rpm before 4.20 installs only with this option."""
+RPM: Final = ("rpm", *FORCE, "--dbpath", "/var/lib/rpm")
 
 
 @cache
