@@ -2,6 +2,7 @@
 
 import subprocess
 import time
+from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
@@ -173,9 +174,13 @@ def announced_aside(folder: Path) -> None:
         now = time.time()
         it.daemon.start()
         it.wait("MASTER")
-        wait_until(lambda: len(it.announcements(since=now)) >= 4, "it falls silent")
-        times = it.announcements(since=now)
-        assert times[-1] - times[1] > 1.5, "they come one after the other"
+
+        def pauses():
+            times = it.announcements(since=now)
+            return sum(later - earlier > 0.5 for earlier, later in pairwise(times))
+
+        # A stall of the machine causes further announcements, so their number says nothing
+        wait_until(lambda: pauses() >= 3, "they do not come one after the other")
 
 
 STORIES: Final[tuple[Story, ...]] = (

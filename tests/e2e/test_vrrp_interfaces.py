@@ -240,11 +240,12 @@ def test_clients_are_served_through_four_changes_of_roles(
 
 
 def test_a_backup_says_that_it_lacks_its_session(tmp_path: Path) -> None:
-    with site(tmp_path, instance(priority=200), instance("one", "fast_failover")) as it:
+    slow = partial(instance, "one", interval=1)  # so that a stall of the machine moves nothing
+    with site(tmp_path, slow(priority=200), slow("fast_failover")) as it:
         it.daemon.start()
         it.wait("MASTER")
         it.peer.start()
         assert it.peer.wait_for("vrrp_bfd_missing").fields["master"] == "192.0.2.1"
         assert [one.fast for one in instances(it.peer)] == [False]
-        it.reload(instance("one", "fast_failover", priority=200))
+        it.reload(slow("fast_failover", priority=200))
         wait_until(lambda: instances(it.peer)[0].fast, "it still relies on adverts", pause=0.2)

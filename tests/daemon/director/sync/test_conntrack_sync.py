@@ -14,6 +14,7 @@ from typing import Any, Final, TypeVar
 import pytest
 from msgspec.structs import replace
 from support.lone_component import director_for
+from support.processes import alive
 from support.sync_pair import (
     DOWNLOAD,
     ECHO,
@@ -658,10 +659,16 @@ def test_the_daemon_runs_it_and_a_killed_director_takes_it_along(pair: Pair) -> 
     command += ["--run-dir", str(run_dir)]
     with log.open("wb") as output, pair.inside("a"):
         daemon = subprocess.Popen(command, stdout=output, stderr=output)
+    orphans = []
+
+    def kill_parent(pid: int) -> bool:
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            status = Path("/proc", str(pid), "status").read_text()
+            os.kill(int(status.partition("PPid:")[2].split()[0]), signal.SIGKILL)
+            orphans.append(pid)
+        return bool(orphans)
 
     async def work() -> None:
-        await until(control.process)
-        before = control.process()
         await until(lambda: log.read_text().count("state_sync_started") == 1)
         daemon.send_signal(signal.SIGUSR1)
         await until(lambda: "state_sync_report" in log.read_text())
@@ -670,10 +677,11 @@ def test_the_daemon_runs_it_and_a_killed_director_takes_it_along(pair: Pair) -> 
         text = (await asyncio.to_thread(subprocess.check_output, shown)).decode()
         assert "State sync (as of" in text
         assert "not configured" not in text
-        status = Path("/proc", str(before), "status").read_text()  # noqa: ASYNC240 - in memory
-        os.kill(int(status.partition("PPid:")[2].split()[0]), signal.SIGKILL)
+        # The daemon itself restarts conntrackd when its role changes, so any process ID can be old
+        await until(lambda: (pid := control.process()) and kill_parent(pid))
         await until(lambda: log.read_text().count("state_sync_started") == 2)
-        assert control.process() not in {0, before}
+        await until(lambda: control.process() not in {0, *orphans})
+        await until(lambda: not any(map(alive, orphans)))
         daemon.terminate()
         await until(lambda: not control.process())
         await until(lambda: daemon.poll() is not None)
