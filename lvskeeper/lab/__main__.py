@@ -46,7 +46,7 @@ def main() -> int:
     for command in (run, where):
         command.add_argument(
             "--kernel",
-            metavar="oldest|newest|IMAGE",
+            metavar="usual|oldest|newest|IMAGE",
             help=f"always use a VM, with this kernel; same as the variable {KERNEL_VARIABLE}",
         )
     options = parser.parse_args()

@@ -13,17 +13,17 @@ from typing import Final
 from lvskeeper.errors import ExitStatus, OperatorError
 
 KERNEL_VARIABLE: Final = "LVSKEEPER_KERNEL"
-"""Environment variable with the kernel for the VM: ``oldest`` or ``newest`` of the available ones,
-or the path of an image. It forces a VM, even if the running kernel has ip_vs."""
+"""Environment variable with the kernel for the VM: the ``usual``, the ``oldest`` or the ``newest``
+of the available ones, or the path of an image. It forces a VM, even if the running kernel has
+ip_vs."""
 VM_VARIABLE: Final = "LVSKEEPER_VM"
 """Environment variable inside the VM: how it runs (``emulation`` or ``KVM``)."""
 
 FETCHED: Final = Path(__file__).resolve().parents[3] / ".cache" / "kernels"
-"""Folder where ``packaging/kernel.sh`` unpacks a Debian kernel that is not installed."""
-WHERE_FROM: Final = (
-    "apt-get install linux-image-amd64, or run packaging/kernel.sh for a newer one. Only the VM"
-    " boots it."
-)
+"""Folder where ``packaging/kernel.sh`` unpacks kernels that are not installed."""
+RELEASE: Final = "release"
+"""Its subfolder with the usual kernel of this system's release."""
+WHERE_FROM: Final = "Run `packaging/kernel.sh release`. Only the VM boots that kernel."
 
 NETLINK_GENERIC: Final = 16
 GENL_ID_CTRL: Final = 16
@@ -81,7 +81,7 @@ def lab_kernel() -> str:
 
 def kernel_images() -> list[Path]:
     """Return the available kernel images that have the module ip_vs, the oldest first."""
-    roots = [Path("/"), *FETCHED.glob("[0-9]*")]
+    roots = [Path("/"), *FETCHED.glob("[!.]*")]
     found = [image for root in roots for image in root.glob("boot/vmlinuz-*") if _serves(image)]
     return sorted(found, key=_version)
 
@@ -106,12 +106,13 @@ def _version(image: Path) -> list[int]:
 
 
 def find_kernel_image() -> Path:
-    """Return the kernel image for the VM: the requested one, or else an installed one.
+    """Return the kernel image for the VM: the requested one, or else the release's usual one.
 
+    An installed kernel comes second, because a cloud kernel lacks drivers that the VM needs.
     Raises :class:`OperatorError` if no image has the module ip_vs.
     """
     wanted = os.environ.get(KERNEL_VARIABLE, "")
-    if wanted not in ("", "oldest", "newest"):
+    if wanted not in ("", "usual", "oldest", "newest"):
         return _named(Path(wanted))
     images = kernel_images()
     if not images:
@@ -120,6 +121,7 @@ def find_kernel_image() -> Path:
             status=ExitStatus.UNSUPPORTED,
             hint=WHERE_FROM,
         )
+    usual = [image for image in images if image.is_relative_to(FETCHED / RELEASE)]
     installed = [image for image in images if image.parent == Path("/boot")]
     match wanted:
         case "oldest":
@@ -127,7 +129,7 @@ def find_kernel_image() -> Path:
         case "newest":
             return images[-1]
         case _:
-            return (installed or images)[-1]
+            return (usual or installed or images)[-1]
 
 
 def _named(image: Path) -> Path:
@@ -135,6 +137,6 @@ def _named(image: Path) -> Path:
         raise OperatorError(
             f"{KERNEL_VARIABLE} names {image}, which is not a file",
             status=ExitStatus.UNSUPPORTED,
-            hint="Use oldest, newest, or the path of an image: /boot/vmlinuz-6.1.0-56-amd64.",
+            hint="Use usual, oldest, newest, or an image, such as /boot/vmlinuz-VERSION.",
         )
     return image.resolve()

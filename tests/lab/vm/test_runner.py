@@ -76,6 +76,17 @@ def test_unless_another_is_asked_for_the_installed_kernel_goes_before_a_fetched_
     assert kernels.find_kernel_image() == (others or [new])[-1]
 
 
+def test_the_kernel_of_the_release_goes_before_all_others(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.delenv(kernels.KERNEL_VARIABLE, raising=False)
+    monkeypatch.setattr(kernels, "FETCHED", tmp_path)
+    usual = unpack(tmp_path / "release", "5.0.0-amd64")
+    unpack(tmp_path / "newest", "999.12.1+deb12-amd64")
+
+    assert kernels.find_kernel_image() == usual
+
+
 def test_a_missing_qemu_is_named_with_its_package(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
