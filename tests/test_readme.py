@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from support.console import differences, is_as_shown, steps_of
-from support.paths import ROOT
+from support.paths import ROOT, TESTS
 
 from lvskeeper.cli.main import COMMANDS, build_parser, main
 from lvskeeper.config.load import load
@@ -81,13 +81,23 @@ def test_the_error_of_check_is_as_shown(tmp_path, monkeypatch, capsys) -> None:
     assert is_as_shown(step.shown, printed), differences(step, printed)
 
 
+def test_each_claim_has_a_test_in_make_test() -> None:
+    section = README.partition("\n## Why switch from keepalived\n")[2].partition("\n## ")[0]
+    links = set(re.findall(r"\]\((docs/\S+?\.md\S*?)\)", section)) - {"docs/performance.md"}
+    tests = "".join(file.read_text() for file in TESTS.rglob("test_*.py"))
+    assert len(links) > 10
+    assert links <= set(re.findall(r'^@pytest.mark.claim\("(.*)"\)$', tests, re.MULTILINE))
+
+
 def test_it_is_short() -> None:
     assert len(README.splitlines()) <= 170
 
 
 def test_the_make_targets_exist() -> None:
     makefile = (ROOT / "Makefile").read_text()
-    for target in sorted(set(re.findall(r"make (demo|test|lint|bench|boots)\b", README))):
+    for target in sorted(
+        set(re.findall(r"make (demo|test|integration|lint|bench|boots)\b", README))
+    ):
         assert re.search(rf"^{target}:", makefile, re.MULTILINE), target
 
 

@@ -52,6 +52,7 @@ def network():
             host.reap()
 
 
+@pytest.mark.claim("docs/pair.md")
 def test_a_client_is_served_by_one_director_and_then_by_the_other(network, tmp_path):
     file = tmp_path / "lvskeeper.conf"
     file.write_text(CONFIGURATION[1])

@@ -119,6 +119,7 @@ def test_a_good_pair_gets_one_line():
     assert done.status == 0
 
 
+@pytest.mark.claim("docs/pair.md#rehearse-failures")
 def test_a_mistake_gets_its_place_its_story_and_a_hint():
     text = script(2) + instance(TRACK)
     done = rehearse(text)

@@ -1,0 +1,401 @@
+"""Each claim of the README serves a client once on a real IPVS.
+
+Most tests share one pair, because a start takes long in emulation. Each leaves a master and a
+backup, except the last of them. `make bench` measures the README's figures.
+"""
+
+import contextlib
+import subprocess
+import time
+from dataclasses import dataclass
+from ipaddress import ip_network
+from pathlib import Path
+
+import pytest
+from support import asking, proxy_servers
+from support.forwarding_net import FAR, answers, forwarding_network
+from support.joined_pair import SERVERS, STATE_SYNC, VIP, joined_pair
+from support.paths import ROOT
+from support.scraping import get, scrape
+from support.snmp_site import ASK
+from support.tracing import Trace, connection
+from support.waiting import LIMIT, wait_until
+
+from lvskeeper.kernel.bpf.toa_server import enable
+from lvskeeper.lab.clients.longlived import connect_in
+from lvskeeper.lab.clients.survivors import Idle
+from lvskeeper.lab.daemon import Daemon
+from lvskeeper.lab.netns import inside, set_sysctls
+from lvskeeper.lab.servers import Server, nginx_server, start_servers
+from lvskeeper.lab.synced import OpenConnections
+from lvskeeper.lab.toa import toa_place
+
+pytestmark = [pytest.mark.root, pytest.mark.ipvs]
+
+CLIENT, LIP, GATEWAY = "192.0.2.100", "198.51.100.200", "198.51.100.1"
+WEB, COOKIES, LIMITED, TOA, PROXY, NAT, DR, TUN = range(80, 88)
+"""Ports of the virtual servers."""
+IDLE = 20
+"""Open connections at a fail-over."""
+NO_SYNS = "table ip wall { chain in { type filter hook input priority 0; tcp flags syn drop; }; }"
+MASTER_DOWN = 3.0
+"""Seconds. The least time after which VRRP alone notices a dead master."""
+
+
+def service(port, lines, server="198.51.100.21", server_port=None):
+    return (
+        f"virtual_server {VIP} {port} {{\nprotocol TCP\nlb_algo rr\n{lines}\n"
+        f"real_server {server} {server_port or port} {{\n}}\n}}\n"
+    )
+
+
+FULLNAT = "lb_kind FNAT\nladdr_group_name lips"
+HTTP_GET = "HTTP_GET {\nkeep_connection\nurl {\npath /\n}\n}"
+TEXT = f"""
+global_defs {{
+    enable_snmp_vrrp
+    snmp_socket tcp:127.0.0.1:705
+    # The directors share one processor with their clients.
+    vrrp_rt_priority 20
+}}
+{STATE_SYNC}
+vrrp_instance web {{
+    interface eth0
+    virtual_router_id 51
+    nopreempt
+    virtual_ipaddress {{
+        {VIP}
+    }}
+    virtual_ipaddress_excluded {{
+        {LIP} dev eth1
+        {GATEWAY} dev eth1
+    }}
+}}
+local_address_group lips {{
+    {LIP}
+}}
+virtual_server {VIP} {WEB} {{
+    protocol TCP
+    lb_algo rr
+    {FULLNAT}
+    delay_loop 5
+    redispatch
+    real_server 198.51.100.21 {WEB} {{
+        {HTTP_GET}
+    }}
+    real_server 198.51.100.22 {WEB} {{
+        {HTTP_GET}
+    }}
+}}
+""" + "".join((
+    service(COOKIES, f"{FULLNAT}\nsyn_proxy"),
+    service(LIMITED, f"{FULLNAT}\nclient_rate 1/m"),
+    service(TOA, f"{FULLNAT}\ntoa"),
+    service(PROXY, f"{FULLNAT}\nproxy_protocol v2", "198.51.100.22", proxy_servers.NGINX),
+    service(NAT, "lb_kind NAT"),
+    service(DR, "lb_kind DR", SERVERS["near1"]),
+    service(TUN, "lb_kind TUN", SERVERS["near2"]),
+))  # fmt: skip
+
+
+@dataclass
+class Site:
+    hosts: dict
+    directors: tuple
+    folder: Path
+
+    @property
+    def client(self):
+        return self.hosts["client"]
+
+    def roles(self):
+        """Return the master and the backup."""
+
+        def holds(director):
+            addresses = inside(director.host.name, Path("/proc/thread-self/net/fib_trie").read_text)
+            return f" {VIP}\n" in addresses
+
+        wait_until(lambda: sum(map(holds, self.directors)) == 1, "there is no single master")
+        return sorted(self.directors, key=holds, reverse=True)
+
+    def ask(self, port=WEB):
+        return asking.ask(self.client, VIP, port)
+
+    def servers(self):
+        """Return the servers that answer the next requests."""
+        return {self.ask().server for _ in range(2 * len(FAR))}
+
+    def silence(self, *ports):
+        """Let the switch lose all frames of its *ports*, until :meth:`repair`."""
+        drops = "".join(f"iifname {port} drop; oifname {port} drop; " for port in ports)
+        chain = f"chain lose {{ type filter hook forward priority 0; {drops}}}"
+        self.hosts["switch"].run(["nft", f"table bridge fault {{ {chain}; }}"])
+
+    def repair(self):
+        self.hosts["switch"].run(["nft", "delete table bridge fault"])
+
+    def wait_until_ready(self):
+        """Wait until the backup could take over, with all connections."""
+
+        def is_ready(director):
+            (instance,) = director.snapshot().router.instances
+            return instance.state in {"MASTER", "BACKUP"} and not instance.impairments
+
+        for director in self.directors:
+            wait_until(lambda it=director: is_ready(it), pause=1)
+            director.wait_for_outlook(keeps=True)
+
+
+def port_of(director, device):
+    return f"{director.host.name.rpartition('-')[2]}-{device}"
+
+
+def succeeds(director, *words):
+    done = director.command(*words)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def prepare_servers(hosts):
+    hosts["far1"].ip(f"route add 192.0.2.0/24 via {GATEWAY}")
+    subprocess.run(["modprobe", "ipip"], check=True)
+    quiet = {"arp_ignore": "1", "arp_announce": "2", "rp_filter": "0"}
+    for name, device in (("near1", "lo"), ("near2", "tunl0")):
+        set_sysctls(hosts[name].name, {f"ipv4/conf/all/{key}": quiet[key] for key in quiet})
+        hosts[name].ip(f"link set {device} up", f"address add {VIP}/32 dev {device}")
+    start_servers(
+        [Server(hosts[name], name, http=range(WEB, TUN + 1)) for name in (*FAR, *SERVERS)]
+    )
+
+
+@pytest.fixture(scope="module")
+def pair(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("claims")
+    with toa_place(folder) as place, joined_pair(folder, TEXT) as (hosts, *directors):
+        enable([ip_network(LIP)], place.cgroup, place.pins)
+        with place.joined():
+            prepare_servers(hosts)
+        for director, master in zip(directors, (True, False), strict=True):
+            director.daemon.options += ["--web", f"unix:{director.state_dir}/web"]
+            director.start(master=master)
+        yield Site(hosts, tuple(directors), folder)
+
+
+@pytest.fixture
+def site(pair):
+    pair.wait_until_ready()
+    return pair
+
+
+@pytest.mark.claim("docs/forwarding.md")
+def test_each_forwarding_method_serves(pair):
+    assert answers(pair.client, VIP, FAR) == dict.fromkeys(FAR, LIP)
+    for port, server in ((NAT, "far1"), (DR, "near1"), (TUN, "near2")):
+        page = pair.ask(port)
+        assert (page.server, page.peer) == (server, CLIENT)
+
+
+@pytest.mark.claim("docs/performance.md#checks")
+def test_a_check_keeps_its_connection(pair):
+    def ports():
+        listing = pair.hosts["far1"].run(["ss", "-Htn", "state", "established", f"sport {WEB}"])
+        return sorted(line.split()[-1] for line in listing.stdout.splitlines())
+
+    def was_probed_since(mark):
+        (check,) = pair.directors[0].snapshot().director.virtual_servers[0].servers[0].checks
+        return check.ok and check.age < time.monotonic() - mark - 1
+
+    wait_until(lambda: len(ports()) == len(pair.directors), lambda: str(ports()), pause=1)
+    before, mark = ports(), time.monotonic()
+    wait_until(lambda: was_probed_since(mark), pause=1)
+    assert ports() == before
+
+
+@pytest.mark.claim("docs/protection.md")
+def test_syn_cookies_and_limits_let_good_clients_through(pair):
+    assert pair.ask(COOKIES).server == "far1"
+    master, _ = pair.roles()
+    counters = inside(master.host.name, Path("/proc/thread-self/net/stat/synproxy").read_text)
+    names, *processors = map(str.split, counters.splitlines())
+    assert sum(int(row[names.index("cookie_valid")], 16) for row in processors) == 1
+
+    assert pair.ask(LIMITED).server == "far1"
+    with pytest.raises(ConnectionRefusedError):
+        pair.ask(LIMITED)
+
+
+@pytest.mark.claim("docs/client-address.md")
+def test_servers_behind_fullnat_see_the_client(pair):
+    assert pair.ask(TOA).own
+    uploads = pair.folder / "nginx"
+    with (
+        proxy_servers.proxy_servers(pair.hosts["far2"], uploads),
+        connect_in(pair.client, VIP, PROXY, LIMIT) as client,
+    ):
+        proxy_servers.put(client, uploads)
+
+
+@pytest.mark.claim("docs/monitoring.md")
+def test_the_page_the_metrics_snmp_and_trace_show_the_service(pair):
+    master, _ = pair.roles()
+    settings = pair.folder / "snmpd.conf"
+    settings.write_text(
+        "agentaddress 127.0.0.1:161\nrocommunity public\nmaster agentx\n"
+        "agentXSocket tcp:127.0.0.1:705\n"
+    )
+    snmp = ["env", "MIBS=", f"SNMP_PERSISTENT_DIR={pair.folder}/net-snmp"]
+    modules = "vacm_conf,agentx_config,master"
+    master.host.popen([*snmp, "snmpd", "-f", "-C", "-c", str(settings), "-I", modules])
+
+    with Trace(master.host, CLIENT) as trace, connection(pair.client, VIP, WEB) as port:
+        assert "this connection works" in trace.explain(port).text
+
+    web = master.state_dir / "web"
+    assert "8 services up" in get(web, "/")[2].decode()
+    samples = scrape(web)["lvskeeper_real_server_new_connections_total"]
+    assert any(count for labels, count in samples if labels["virtual_server"].endswith(f":{WEB}"))
+
+    master.daemon.wait_for("snmp_connected")
+    state = ".1.3.6.1.4.1.9586.100.5.2.3.1.4.1"
+    assert master.host.run([*snmp, "snmpget", *ASK, "-Oqv", state]).stdout == "2\n"  # master
+
+
+@pytest.mark.claim("docs/operate.md")
+def test_a_change_is_planned_and_rolled_back_and_a_server_is_drained(pair):
+    master, _ = pair.roles()
+    file = master.daemon.file
+    text = file.read_text()
+    first = f"real_server 198.51.100.21 {WEB} {{"
+    file.write_text(text.replace(first, f"{first}\nweight 0"))
+    assert f"198.51.100.21:{WEB}" in master.command("plan", str(file), "-i", "lb1").stdout
+    assert pair.servers() == set(FAR)
+    succeeds(master, "reload", "--confirm", "5s")
+    assert pair.servers() == {"far2"}
+    master.daemon.wait_for("reload_rolled_back")
+    answers(pair.client, VIP, FAR)
+    file.write_text(text)
+
+    succeeds(master, "drain", f"198.51.100.22:{WEB}")
+    assert pair.servers() == {"far1"}
+    succeeds(master, "undrain", f"198.51.100.22:{WEB}")
+    assert pair.servers() == set(FAR)
+
+
+@pytest.mark.claim("docs/redispatch.md")
+def test_no_connection_fails_while_a_real_server_does_not_answer(pair):
+    master, _ = pair.roles()
+    mark = time.monotonic()
+    pair.hosts["far1"].run(["nft", NO_SYNS])
+    assert pair.servers() == {"far2"}
+    master.daemon.wait_for("clients_moved", since=mark)
+    pair.hosts["far1"].run(["nft", "delete table ip wall"])
+    answers(pair.client, VIP, FAR)
+
+
+@pytest.mark.claim("docs/pair.md#reboot-both-directors-under-traffic")
+def test_a_handover_loses_no_request(site):
+    master, backup = site.roles()
+    with contextlib.closing(Idle(site.client, VIP, WEB)) as idle:
+        handover = master.host.popen(master.command_line("handover"), stdout=subprocess.DEVNULL)
+        while handover.poll() is None:
+            site.ask()
+            time.sleep(0.2)
+        assert handover.returncode == 0
+        assert site.roles() == [backup, master]
+        assert site.servers() == set(FAR)
+        assert OpenConnections([("idle", idle)], ()).survivors() == {"idle": 1}
+    succeeds(master, "handover", "--cancel")
+
+
+@pytest.mark.claim("docs/pair.md#a-link-that-fails-in-silence")
+def test_the_service_returns_while_the_link_to_the_real_servers_is_silent(site):
+    master, backup = site.roles()
+    mark = time.monotonic()
+    site.silence(port_of(master, "eth1"))
+    backup.daemon.wait_for("vrrp_state_changed", since=mark, new="MASTER")
+    answers(site.client, VIP, FAR)
+    assert site.roles() == [backup, master]
+    site.repair()
+
+
+@pytest.mark.claim("docs/state-sync.md")
+@pytest.mark.claim("docs/pair.md#fail-over-in-less-than-100-ms")
+def test_open_connections_outlive_the_master_and_bfd_notices_its_death(site):
+    mark = time.monotonic()
+    for director in site.directors:
+        file = director.daemon.file
+        file.write_text(file.read_text().replace("nopreempt", "nopreempt\nfast_failover 100"))
+        director.daemon.wait_for("reload_applied", since=director.daemon.reload())
+    master, backup = site.roles()
+    backup.daemon.wait_for("bfd_session_up", since=mark)
+    site.wait_until_ready()
+    with contextlib.ExitStack() as stack:
+        members = [
+            ("idle", stack.enter_context(contextlib.closing(Idle(site.client, VIP, WEB))))
+            for _ in range(IDLE)
+        ]
+        listing = ["conntrack", "-L", "-p", "tcp", "-d", VIP, "--state", "ESTABLISHED"]
+        wait_until(lambda: backup.host.run(listing).stdout.count("\n") >= IDLE)
+        site.silence(port_of(master, "eth0"), port_of(master, "eth1"))
+        mark = time.monotonic()
+        master.daemon.kill()
+        took_over = backup.daemon.wait_for("vrrp_state_changed", since=mark, new="MASTER")
+        assert took_over.seen - mark < MASTER_DOWN / 3, took_over
+        assert OpenConnections(members, ()).survivors() == {"idle": IDLE}
+    assert site.servers() == set(FAR)
+    assert backup.daemon.stop() == 0
+
+
+@pytest.mark.claim("docs/pair.md#a-vip-for-haproxy-or-nginx")
+def test_a_file_of_keepalived_moves_a_vip_for_nginx(tmp_path):
+    file = tmp_path / "keepalived.conf"
+    file.write_text(
+        "vrrp_instance VI_1 {\n@one state MASTER\n@one priority 150\ninterface eth0\n"
+        "virtual_router_id 51\nauthentication {\nauth_type PASS\nauth_pass 1111\n}\n"
+        f"virtual_ipaddress {{\n{VIP}/24\n}}\n}}\n"
+    )
+    with forwarding_network() as hosts, contextlib.ExitStack() as stack:
+        daemons = {}
+        for name in ("one", "two"):
+            nginx_server(hosts[name], name, 80, tmp_path / f"nginx-{name}")
+            daemons[name] = stack.enter_context(Daemon(hosts[name], file, tmp_path / name))
+            daemons[name].options += ["-i", name]
+            daemons[name].start()
+        answers(hosts["client"], VIP, ["one"])
+        hosts["switch"].ip("link set one-eth0 down")
+        answers(hosts["client"], VIP, ["two"])
+
+
+@pytest.mark.claim("docs/cluster.md")
+def test_each_director_of_a_cluster_serves_the_clients_that_a_router_sends(tmp_path):
+    page = (ROOT / "docs/cluster.md").read_text()
+    text = page.partition("```\n")[2].partition("```")[0]
+    vip = "203.0.113.1"
+    for old, new in (
+        ("198.51.100.1", vip), ("8080", "80"),
+        ("10.0.0.${_NODE}0-${_NODE}3 back", "198.51.100.1${_NODE}0 eth1"),
+        ("10.1.1.2", "198.51.100.21"), ("10.1.2.2", "198.51.100.22"),
+    ):  # fmt: skip
+        text = text.replace(old, new)
+    (tmp_path / "cluster.conf").write_text(text)
+    with forwarding_network() as hosts, contextlib.ExitStack() as stack:
+        start_servers([Server(hosts[name], name, http=[80]) for name in FAR])
+        for number, name in enumerate(("one", "two"), 1):
+            daemon = Daemon(hosts[name], tmp_path / "cluster.conf", tmp_path / name)
+            daemon.options += ["-i", f"director{number}"]
+            stack.enter_context(daemon).start()
+            wait_until(lambda it=hosts[name]: vip in it.run(["ip", "address", "show", "lo"]).stdout)
+        router = hosts["gateway"]
+        set_sysctls(router.name, {"ipv4/fib_multipath_hash_policy": "1"})
+        for name in ("all", "eth0"):
+            set_sysctls(router.name, {f"ipv4/conf/{name}/send_redirects": "0"})
+        router.ip(f"route add {vip} nexthop via 192.0.2.1 nexthop via 192.0.2.2")
+        hosts["client"].ip(f"route add {vip} via 192.0.2.254")
+        nodes = set()
+
+        def both_have_served():
+            # The local address of node N is 198.51.100.1N0
+            nodes.add(asking.ask(hosts["client"], vip, 80).peer[-2])
+            return nodes == {"1", "2"}
+
+        wait_until(both_have_served, lambda: f"only these nodes serve: {nodes}")
