@@ -8,7 +8,7 @@ KEPT := $(foreach name,$(filter CI LVSKEEPER_% PYTEST_ADDOPTS,$(.VARIABLES)),$(n
 AS_ROOT := $(SUDO) env $(KEPT)
 COMMANDS := LVSKEEPER_COMMANDS=500 $(PYTHON) -m pytest -p no:cacheprovider tests/as_keepalived/test_scripts.py
 
-.PHONY: help demo test quick kernels lint bench bench-long boots schedules services twins commands chaos soak fuzz lock package bundle package-test releases ready-build ready-demo ready-test ready-servers ready-package clean
+.PHONY: help demo test integration quick kernels lint bench bench-long boots schedules services twins commands chaos soak fuzz lock package bundle package-test releases ready-build ready-demo ready-test ready-integration ready-servers ready-package clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -16,10 +16,13 @@ help: ## this list
 demo: ready-demo ## watch a director, then a pair: failures, repairs, fail-overs (3 to 4 minutes in a VM)
 	@$(AS_ROOT) .venv/bin/lvskeeper demo
 
-test: ready-test ## lint, the tests of the host, and those on a kernel with ip_vs (10 to 25 minutes)
+test: ready-test ## lint, the tests that depend only on the code, and the README's claims on IPVS (7 minutes)
 	@$(AS_ROOT) packaging/test.sh
 
-quick: ready-test ## lint, and the tests that need neither root nor a VM, with few examples (a minute)
+integration: ready-integration ## the other short tests: real clocks, other programs, more on IPVS (25 minutes)
+	@$(AS_ROOT) packaging/test.sh integration
+
+quick: ready-test ## lint, and the part of `make test` that needs no root, with few examples (a minute)
 	@packaging/quick.sh
 
 kernels: ready-servers ## the long tests, and all that need ip_vs, on the oldest and newest Debian kernel (several hours)
@@ -28,10 +31,10 @@ kernels: ready-servers ## the long tests, and all that need ip_vs, on the oldest
 lint: ready-test ## ruff, mypy, import-linter
 	@packaging/lint.sh
 
-bench: ready-test ## CPU time and memory of the whole daemon, beside keepalived (6 minutes)
+bench: ready-integration ## CPU time and memory of the whole daemon, beside keepalived (6 minutes)
 	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m bench $(PARTS)
 
-bench-long: ready-test ## fail-over times, and the kernel's part in a VM (2 hours)
+bench-long: ready-integration ## fail-over times, and the kernel's part in a VM (2 hours)
 	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m bench long
 
 boots: ready-test ## boot the laboratory's VM 20 times and check each
@@ -41,20 +44,20 @@ schedules: ready-test ## 200,000 schedules of the VRRP simulator, for a night (4
 	@LVSKEEPER_SCHEDULES=34000 $(PYTHON) -m pytest -p no:cacheprovider -o timeout=0 \
 		--hypothesis-profile=night tests/sim
 
-services: ready-test ## the checks of 500 random services, beside keepalived (20 minutes)
+services: ready-integration ## the checks of 500 random services, beside keepalived (20 minutes)
 	@PYTHONPATH=tests $(PYTHON) -m differential
 
-twins: ready-test ## 500 random VRRP files in keepalived and in lvskeeper (1 hour)
+twins: ready-integration ## 500 random VRRP files in keepalived and in lvskeeper (1 hour)
 	@$(AS_ROOT) LVSKEEPER_TWINS=500 $(PYTHON) -m pytest -p no:cacheprovider -s tests/core/vrrp/test_twins.py
 
-commands: ready-test ## 500 random commands of scripts in keepalived and in lvskeeper (3 minutes)
+commands: ready-integration ## 500 random commands of scripts in keepalived and in lvskeeper (3 minutes)
 	@$(AS_ROOT) $(COMMANDS) -m 'not ipvs'
 	@$(PYTHON) -m lvskeeper.lab run -- env $(COMMANDS) -m ipvs
 
-chaos: ready-test ## random faults, alone and in pairs, on two directors with all features (an hour)
+chaos: ready-integration ## random faults, alone and in pairs, on two directors with all features (an hour)
 	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m chaos
 
-soak: ready-test ## random connections and changes through a pair, with and without fast_path (2 hours)
+soak: ready-integration ## random connections and changes through a pair, with and without fast_path (2 hours)
 	@$(PYTHON) -m lvskeeper.lab run --memory 3000 --timeout 9000 -- env LVSKEEPER_SOAK=7200 \
 		$(PYTHON) -m pytest -p no:cacheprovider -s tests/e2e/test_fast_path_soak.py
 
@@ -73,7 +76,7 @@ bundle: ready-build ## build dist/lvskeeper-VERSION-x86_64.tar.gz, which brings 
 package-test: ready-package ## install each package in a clean machine, serve clients, upgrade, remove (1 to 2 hours)
 	@$(AS_ROOT) $(PYTHON) -m pytest -p no:cacheprovider tests/package/*_test.py
 
-releases: ready-package ## test, demo, package-test and bench in clean Debian 12 and 13, for a night (7 hours)
+releases: ready-package ## all of CI, package-test and bench in clean Debian 12 and 13, and on a kernel with ip_vs (a night and a day)
 	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m releases
 
 ready-build:
@@ -84,6 +87,9 @@ ready-demo:
 
 ready-test:
 	@packaging/bootstrap.sh test
+
+ready-integration:
+	@packaging/bootstrap.sh integration
 
 ready-servers:
 	@packaging/bootstrap.sh servers

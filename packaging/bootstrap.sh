@@ -1,13 +1,15 @@
 #!/bin/bash
-# Makes a machine ready for `make package` (bootstrap.sh build), `make demo` (bootstrap.sh demo),
-# `make test` (bootstrap.sh test), `make kernels` (bootstrap.sh servers) or `make package-test`
-# (bootstrap.sh package): missing Debian packages, then the virtual environment in .venv.
+# Makes a machine ready for `make package` (bootstrap.sh build), `make demo` (demo), `make test`
+# (test), `make integration` (integration), `make kernels` (servers) or `make package-test`
+# (package): missing Debian packages, a kernel for the VM, and the virtual environment in .venv.
 # Quick where nothing is missing.
-# It changes nothing on the machine but packages, and no service is started or left enabled.
+# It changes nothing on the machine but packages. No service is started or left enabled, and no
+# kernel is installed.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-purpose=${1:?build, demo, test, servers or package}
+purpose=${1:?build, demo, test, integration, servers or package}
 python=/usr/bin/python3
+PATH=$PATH:/usr/sbin:/sbin
 
 say() { echo "bootstrap: $*"; }
 fail() { echo "bootstrap: $1" >&2; echo "hint: $2" >&2; exit "${3:-4}"; }
@@ -16,21 +18,21 @@ as_root() {
     if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi
 }
 
+# The tests run in a VM on every machine, so that neither its kernel nor its load can change them.
 needs_vm() {
-    [ -n "${LVSKEEPER_KERNEL:-}" ] && return 0
-    [ -e /proc/net/ip_vs ] && return 1
-    ! { command -v modprobe >/dev/null && modprobe --quiet --dry-run ip_vs; }
+    [ "$purpose" != build ] || return 1
+    [ "$purpose" = demo ] && [ -z "${LVSKEEPER_KERNEL:-}" ] || return 0
+    [ ! -e /proc/net/ip_vs ] && ! modprobe --quiet --dry-run ip_vs 2>/dev/null
 }
 
 wanted_packages() {
-    local purposes="python build" architecture
-    [ "$purpose" = build ] || purposes+=" all"
-    case $purpose in test | package | servers) purposes+=" test test-host $purpose" ;; esac
-    if [ "$purpose" != build ] && needs_vm; then
-        architecture=$(dpkg --print-architecture)
-        purposes+=" vm vm-$architecture kernel-$(. /etc/os-release && [[ "$ID ${ID_LIKE:-}" = *ubuntu* ]] &&
-            echo ubuntu || echo "$architecture")"
-    fi
+    local purposes="python build"
+    case $purpose in
+        demo) purposes+=" all" ;;
+        test) purposes+=" all test" ;;
+        integration | package | servers) purposes+=" all test integration integration-host $purpose" ;;
+    esac
+    if needs_vm; then purposes+=" vm vm-$(dpkg --print-architecture)"; fi
     awk -v wanted=" $purposes " '!/^#/ && index(wanted, " " $1 " ") { print $2 }' packaging/apt.txt
 }
 
@@ -40,7 +42,7 @@ missing_packages() {
     # shellcheck disable=SC2086 # one word a package
     installed=$(dpkg-query --show --showformat '${db:Status-Status} ${Package}\n' $wanted 2>/dev/null |
         awk '$1 == "installed" { print $2 }') || true
-    comm -23 <(sort <<<"$wanted") <(sort <<<"$installed")
+    comm -23 <(sort -u <<<"$wanted") <(sort <<<"$installed")
 }
 
 # Services of the packages that we bring: neither started by the installation nor enabled after it.
@@ -68,7 +70,7 @@ install_packages() {
             nginx-light) service=nginx ;;
             bird2) service=bird ;;
             ipvsadm | nftables | frr | conntrackd | prometheus | haproxy) service=$package ;;
-            postgresql | redis-server | slapd | vsftpd) service=$package ;;
+            postgresql | redis-server | slapd | snmpd | snmptrapd | vsftpd) service=$package ;;
             *) continue ;;
         esac
         if command -v systemctl >/dev/null; then
@@ -95,15 +97,26 @@ debian_packages() {
 other_system() {
     local tool missing=() tools=("$python")
     [ "$purpose" = build ] || tools+=(ip nft conntrack conntrackd ipvsadm modprobe)
-    case $purpose in test | package | servers) tools+=(keepalived haproxy nginx tshark vrrpd bird) ;; esac
+    case $purpose in
+        test) tools+=(haproxy nginx openssl snmpd snmpget) ;;
+        integration | package | servers) tools+=(haproxy nginx keepalived tshark vrrpd bird) ;;
+    esac
     [ "$purpose" = package ] && tools+=(buildah debootstrap dpkg-deb rpmbuild rpmlint)
-    [ "$purpose" != build ] && needs_vm && tools+=("qemu-system-$(uname -m)" busybox)
-    PATH=$PATH:/usr/sbin:/sbin:/usr/lib/frr:/usr/libexec/frr
+    needs_vm && tools+=("qemu-system-$(uname -m)" busybox)
+    PATH=$PATH:/usr/lib/frr:/usr/libexec/frr
     for tool in "${tools[@]}"; do
         command -v "$tool" >/dev/null || missing+=("$tool")
     done
     [ "${#missing[@]}" = 0 ] || fail "not on this system: ${missing[*]}" \
         "install them with your package manager; on Debian 12 or newer it happens by itself"
+}
+
+vm_kernel() {
+    needs_vm && ! compgen -G '.cache/kernels/release/boot/vmlinuz-*' >/dev/null || return 0
+    # Package lists that are old or missing name no file that the mirror has
+    packaging/kernel.sh release 2>/dev/null && return
+    as_root apt-get update -qq || true
+    packaging/kernel.sh release || say "going on with the kernels in /boot"
 }
 
 # Without these programs everything else works, and their tests are skipped with a reason.
@@ -137,8 +150,10 @@ virtual_environment() {
 
 if command -v apt-get >/dev/null && command -v dpkg-query >/dev/null; then
     debian_packages
+    vm_kernel &
 else
     other_system
 fi
 bpf_programs
 virtual_environment
+wait

@@ -1,10 +1,14 @@
 #!/bin/bash
-# Runs the test layers at once, and reports each: lint, the host's tests, and those that need ip_vs.
-# `test.sh kernels` is for a night. It runs the host's long tests, and then all that need ip_vs on the
-# oldest and on the newest kernel, one layer after the other, with two processors and the real clock.
-# A layer that cannot run is reported with its reason; with CI=true that is a failure.
+# Runs the layers of a target at once, and reports each. tests/tiers.py gives each test its target.
+#   test.sh              lint, the host's steady tests, and the README's claims in a VM
+#   test.sh integration  the host's other tests, and all others that need ip_vs in two VMs
+#   test.sh kernels      for a night: the host's long tests, and then all that need ip_vs on the oldest
+#                        and on the newest kernel, one after the other, with two processors and the real clock
+# A layer or a test that cannot run is reported with its reason. With CI=true that is a failure,
+# unless a test lacks something that no package brings.
 set -uo pipefail
 cd "$(dirname "$0")/.."
+target=${1:-test}
 # The VM reads the tests that pytest has compiled on the host; it would take long to do that again
 unset PYTHONDONTWRITEBYTECODE
 export PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
@@ -14,9 +18,11 @@ python=.venv/bin/python
 options=(-p no:cacheprovider --durations 20 --durations-min 5)
 pytest=("$python" -m lvskeeper.lab.warm_server pytest "${options[@]}")
 host_lanes=6
-machines=2
+# What no package brings: features of the kernel or the processor, and the public files
+excused='kernel|Linux [0-9]|x86.64|/dev/net/tun|/shared/'
 # The VMs get the files in turn. These take four fifths of the time, so they come first, in even pairs.
 slowest=(
+    tests/lab/demo/test_own_kernel.py
     tests/chaos/test_trials.py tests/e2e/test_{ebpf_networks,pair,state_sync,director}.py
     tests/core/snmp/test_like_keepalived.py tests/kernel/ipvs/test_client_kernel.py
     tests/e2e/test_{refusals,syn_rate,unit,fast_path,joined_pair,firewalls,no_fork,secrets,access}.py
@@ -76,12 +82,13 @@ finish() {
     done
 }
 
-# ipvs_files MARKS: the files with such tests. To import the others would take a minute in emulation.
+# ipvs_files MARKS WORD: the files with such tests, among those with mark.WORD.
+# To import the others would take a minute in emulation.
 # It also fills the caches of pytest and Hypothesis for the VM.
 ipvs_files() {
     # shellcheck disable=SC2046 # one word a file
     "${pytest[@]}" --collect-only -q -m "$1" \
-        $(grep -rl --include='test_*.py' 'mark\.ipvs' tests | sort) >"$work/collected" ||
+        $(grep -rl --include='test_*.py' "mark\.$2" tests | sort) >"$work/collected" ||
         { cat "$work/collected" >&2 && exit 1; }
     grep :: "$work/collected" | cut -d: -f1 >"$work/files"
     mapfile -t files < <(printf '%s\n' "${slowest[@]}" | grep -Fxf "$work/files" | awk '!seen[$0]++' - "$work/files")
@@ -98,38 +105,51 @@ in_lab() {
         "${pytest[@]}" -o timeout=300 "${@:2}"
 }
 
-short_layers() {
-    local marks="ipvs and not long" number index share
-    start lint "this machine" packaging/lint.sh
-    start host "this machine" "${pytest[@]}" -q --lanes $host_lanes -m "not ipvs and not long"
+# host_layer MARKS OPTION...
+host_layer() {
+    start host "this machine" "${pytest[@]}" -q --lanes $host_lanes -m "$1 and not ipvs and not long" "${@:2}"
     [ -z "$no_root" ] || skip root "$no_root: its tests are among the skipped ones of layer host"
-    [ -n "$where" ] || return
-    ipvs_files "$marks"
-    if [[ $where != "a VM"* ]] || ! command -v dpkg-query >/dev/null; then
-        # Its clock is real, so nothing runs beside it
+}
+
+# vm_layers MACHINES MARKS WORD PURPOSE...: always in VMs, also if the running kernel has ip_vs
+vm_layers() {
+    local machines=$1 marks="$2 and ipvs and not long" where number index share
+    where=$(LVSKEEPER_KERNEL=${LVSKEEPER_KERNEL:-usual} "$python" -m lvskeeper.lab where 2>&1) ||
+        { skip ipvs "$where" && return; }
+    ipvs_files "$marks" "$3"
+    if ! command -v dpkg-query >/dev/null; then
+        # No root image can be made, so the VM's clock is real and nothing runs beside it
         finish
-        start ipvs "$where" in_lab "${kernel[@]}" -- --lanes 1 -m "$marks" "${files[@]}"
+        start ipvs "$where" in_lab --kernel "${LVSKEEPER_KERNEL:-usual}" -- --lanes 1 -m "$marks" "${files[@]}"
         return
     fi
-    LVSKEEPER_KERNEL=${kernel[1]} PYTHONPATH=tests "$python" -m root_image "$work/root.img"
+    PYTHONPATH=tests "$python" -m root_image "$work/root.img" "${@:4}"
     for ((number = 0; number < machines && number < ${#files[@]}; number++)); do
         share=()
         for ((index = number; index < ${#files[@]}; index += machines)); do
             # For the name of a file, pytest would list its whole folder again
             mapfile -t -O ${#share[@]} share < <(grep -oP "^${files[index]}::\w+" "$work/collected" | awk '!seen[$0]++')
         done
-        start "ipvs$((number + 1))" "$where" in_lab "${kernel[@]}" --root-image "$work/root.img" -- \
+        start "ipvs$((number + 1))" "$where" in_lab --root-image "$work/root.img" -- \
             --lanes 1 -m "$marks" "${share[@]}"
     done
 }
 
 long_layers() {
-    local newest
+    local kernel=() where newest
+    packaging/kernel.sh 2>&1 | tee "$work/kernel"
     pytest+=(--hypothesis-profile=night)
     start long "this machine" "${pytest[@]}" -m "long and not ipvs"
     finish
-    ipvs_files ipvs
-    [ -z "$where" ] || start ipvs "$where" in_lab "${kernel[@]}" -- -m ipvs "${files[@]}"
+    ipvs_files ipvs ipvs
+    if [[ $("$python" -m lvskeeper.lab where 2>&1) != "this kernel"* ]] || [ -n "$no_root" ]; then
+        kernel=(--kernel "${LVSKEEPER_KERNEL:-oldest}")
+    fi
+    if where=$("$python" -m lvskeeper.lab where "${kernel[@]}" 2>&1); then
+        start ipvs "$where" in_lab "${kernel[@]}" -- -m ipvs "${files[@]}"
+    else
+        skip ipvs "$where"
+    fi
     finish
     if ! newest=$("$python" -m lvskeeper.lab where --kernel newest 2>&1); then
         skip newest "$newest"
@@ -140,23 +160,25 @@ long_layers() {
     fi
 }
 
-[ -z "${1:-}" ] || packaging/kernel.sh 2>&1 | tee "$work/kernel"
 no_root=$(PYTHONPATH=tests "$python" -m support.privileges)
-kernel=()
-if ! where=$("$python" -m lvskeeper.lab where 2>&1); then
-    if [ -n "$no_root" ] && { [ -e /proc/net/ip_vs ] || modprobe -qn ip_vs 2>/dev/null; }; then
-        where=$no_root
-    fi
-    skip ipvs "$where"
-    where=""
-elif [[ $where == "a VM"* ]]; then
-    kernel=(--kernel "${LVSKEEPER_KERNEL:-oldest}")
-    where=$("$python" -m lvskeeper.lab where "${kernel[@]}")
-elif [ -n "$no_root" ]; then
-    skip ipvs "$no_root"
-    where=""
-fi
-if [ -z "${1:-}" ]; then short_layers; else long_layers; fi
+case $target in
+    test)
+        start lint "this machine" packaging/lint.sh
+        host_layer "not integration"
+        vm_layers 1 "not integration" claim python all test
+        rest='`make integration`, the long tests (`make kernels`) and the packages (`make package-test`)'
+        ;;
+    integration)
+        host_layer integration --repeat-after-stall
+        vm_layers 2 integration ipvs
+        rest='`make test`, the long tests (`make kernels`) and the packages (`make package-test`)'
+        ;;
+    kernels)
+        long_layers
+        rest='the short tests of the host (`make test`, `make integration`) and the packages (`make package-test`)'
+        ;;
+    *) echo "test.sh: no target $target; use integration, kernels, or none" >&2 && exit 2 ;;
+esac
 finish
 
 for name in "${layers[@]}"; do cat "$work/$name.end"; done >"$work/summary"
@@ -168,10 +190,15 @@ cat "$work/summary"
 grep -hE '^(FAILED|ERROR|REPEATED) ' "$work"/*.log | cut -c 1-200
 sed -nE 's/^SKIPPED \[([0-9]+)\] [^ ]+ /\1 /p' "$work"/*.log |
     awk '{ n = $1; $1 = ""; count[$0] += n } END { for (why in count) print "skipped " count[why] ":" why }' |
-    sort -k2,2nr
-[ -n "${1:-}" ] || echo 'Not in this run: the long tests (`make kernels`) and the packages (`make package-test`).'
+    sort -k2,2nr | tee "$work/skipped"
+echo "Not in this run: $rest."
 if [ "${CI:-}" = true ] && [ "$skipped" != 0 ]; then
     echo "With CI=true, a skipped layer is a failure."
+    exit 1
+fi
+if [ "${CI:-}" = true ] && [ "$target" != kernels ] && grep -qvE "$excused" "$work/skipped"; then
+    echo "With CI=true, these are failures. Does packaging/apt.txt lack a package?"
+    grep -vE "$excused" "$work/skipped"
     exit 1
 fi
 [ "$failed" = 0 ]

@@ -14,7 +14,7 @@ from lvskeeper.lab.vm.kernels import ipvs_is_here, lab_kernel
 
 # Let their assertions show the compared values, as assertions in tests do
 pytest.register_assert_rewrite("support")
-pytest_plugins = ["lanes", "support.steady_clock"]
+pytest_plugins = ["lanes", "tiers", "support.steady_clock"]
 
 open_checkout()
 
@@ -46,8 +46,9 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.enable()
 
 
-@pytest.hookimpl(tryfirst=True)
+@pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    # Only for the selected tests, because the question for ip_vs loads that module
     reasons: dict[tuple[bool, bool], str] = {}
     for item in items:
         root, ipvs = (item.get_closest_marker(name) is not None for name in ("root", "ipvs"))

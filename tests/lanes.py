@@ -1,9 +1,11 @@
 """A pytest plugin: ``--lanes N`` collects once, and runs each file in a fork of its own.
 
 N files that wait for timers run side by side. Files that only compute come last: they fill the
-processor that the first VM to end leaves. A failure counts at once, unless the machine stalled
-during a test on the real clock: real VRRP routers then act as if their peer were dead. Such a test
-runs once more, alone, and the summary shows its first failure.
+processor that the first VM to end leaves. A failure counts at once.
+
+With ``--repeat-after-stall``, it does not if the machine stalled during a test on the real clock:
+real VRRP routers then act as if their peer were dead. Such a test runs once more, alone, and the
+summary shows its first failure.
 """
 
 import contextlib
@@ -32,8 +34,6 @@ from lvskeeper.lab.vm.kernels import inside_vm
 COMPUTING_LANES: Final = 2
 TIMED_NICENESS: Final = -10
 """Files that wait for timers get a processor before lint, the VMs and other programs."""
-COMPUTING_NICENESS: Final = 5
-"""Behind the VMs, which cannot share their work."""
 COMPUTING_GC: Final = 50000
 """New objects between two searches for garbage, instead of 700."""
 REPEATED: Final = pytest.StashKey[list[pytest.TestReport]]()
@@ -48,6 +48,7 @@ def is_timed(file: Path) -> bool:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--lanes", type=int, default=0, help="files with timers that run at once")
+    parser.addoption("--repeat-after-stall", action="store_true", help="with --lanes: see lanes.py")
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -60,8 +61,8 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
     computing = [one for one in files if not is_timed(one[0].path) and lanes > 1]
     config._tmp_path_factory.getbasetemp()
     gc.collect()
-    # The clock of the VM counts instructions, so it never stalls
-    with Stalls(TIMED_NICENESS, watch=not inside_vm()) as stalls:
+    watch = Stalls(TIMED_NICENESS) if config.option.repeat_after_stall else contextlib.nullcontext()
+    with watch as stalls:
         first = Lanes(session, stalls)
         first.run(timed, lanes)
     config.stash[REPEATED] = list(first.doubtful.values())
@@ -171,12 +172,11 @@ class Lanes:
     ) -> NoReturn:
         try:
             timed = is_timed(items[0].path)
-            if not inside_vm():
-                with contextlib.suppress(PermissionError):
-                    niceness = TIMED_NICENESS if timed else COMPUTING_NICENESS
-                    os.setpriority(os.PRIO_PROCESS, 0, niceness)
             if not timed:
                 gc.set_threshold(COMPUTING_GC)
+            elif not inside_vm():
+                with contextlib.suppress(PermissionError):
+                    os.setpriority(os.PRIO_PROCESS, 0, TIMED_NICENESS)
             if not why_no_namespaces():
                 isolate_files()
                 if items[0].get_closest_marker("first_namespaces") is None:

@@ -1,7 +1,7 @@
 """``python -m root_image FILE`` writes the files of the tests' VM: packages, modules and checkout.
 
 The packages are the installed ones that packaging/apt.txt names for the VM, with all that they
-depend on. It needs dpkg.
+depend on. Further words after FILE replace the purposes of these packages. It needs dpkg.
 """
 
 import os
@@ -11,7 +11,7 @@ import sys
 import sysconfig
 import tempfile
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -19,7 +19,7 @@ from support.paths import ROOT
 
 from lvskeeper.lab.vm.kernels import find_kernel_image, modules_folder
 
-PURPOSES: Final = ("python", "all", "test")
+PURPOSES: Final = ("python", "all", "test", "integration")
 GENERATED: Final = (
     "/bin", "/lib", "/lib64", "/sbin", "/etc/group", "/etc/ld.so.cache", "/etc/nsswitch.conf",
     "/etc/passwd", "/etc/hosts", "/etc/localtime", "/var/run", "/var/lock",
@@ -35,12 +35,12 @@ MIB: Final = 1 << 20
 BLOCK: Final = 4096
 
 
-def packages() -> set[str]:
+def packages(purposes: Sequence[str]) -> set[str]:
     fields = "${db:Status-Status}\t${Package}\t${Essential}\t${Provides}\t${Depends},${Pre-Depends}"
     wanted = [
         words[1]
         for words in map(str.split, (ROOT / "packaging/apt.txt").read_text().splitlines())
-        if words and words[0] in PURPOSES
+        if words and words[0] in purposes
     ]
     providers, needs = defaultdict(list), {}
     for line in _output("dpkg-query", "--show", "--showformat", f"{fields}\n").splitlines():
@@ -62,8 +62,9 @@ def _names(relations: str) -> list[str]:
     return re.findall(r"(?:^|[,|])\s*([\w.+-]+)", relations)
 
 
-def files() -> list[str]:
-    names = _output("dpkg-query", "--show", "--showformat", "${binary:Package}\n", *packages())
+def files(purposes: Sequence[str]) -> list[str]:
+    chosen = packages(purposes)
+    names = _output("dpkg-query", "--show", "--showformat", "${binary:Package}\n", *chosen)
     listed = [*_output("dpkg-query", "--listfiles", *names.split()).splitlines(), *GENERATED]
     for folder in ("/usr/bin", "/usr/sbin"):
         links = (link for link in Path(folder).iterdir() if link.is_symlink())
@@ -90,8 +91,8 @@ def _without_links(path: str) -> str:
     return f"{os.path.realpath(folder).rstrip('/')}/{name}"
 
 
-def write(target: Path) -> None:
-    chosen = files()
+def write(target: Path, purposes: Sequence[str] = PURPOSES) -> None:
+    chosen = files(purposes)
     size = sum(os.lstat(one).st_size + BLOCK for one in chosen) // MIB + 64
     with tempfile.TemporaryDirectory(dir=target.parent) as stage:
         pack = "tar -c --format=posix --ignore-failed-read --no-recursion -C / -T -"
@@ -110,4 +111,4 @@ def _output(*argv: str) -> str:
 
 
 if __name__ == "__main__":
-    write(Path(sys.argv[1]))
+    write(Path(sys.argv[1]), sys.argv[2:] or PURPOSES)

@@ -33,8 +33,9 @@ from pathlib import Path
 from support.stalls import Stalls
 
 def stall():
-    (stalls,) = (one for one in (gc.unfreeze() or gc.get_objects()) if type(one) is Stalls)
-    stalls._last.value = time.monotonic()
+    for stalls in gc.unfreeze() or gc.get_objects():
+        if type(stalls) is Stalls:
+            stalls._last.value = time.monotonic()
 
 @pytest.mark.root
 def test_once():
@@ -52,12 +53,12 @@ def test_without_a_real_peer():
 """
 
 
-def run(folder: Path, **files: str) -> str:
+def run(folder: Path, *options: str, **files: str) -> str:
     for name, text in (files | {"conftest": (TESTS / "conftest.py").read_text()}).items():
         (folder / f"{name}.py").write_text(text)
     command = [
         sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "--lanes", "2", "--rootdir",
-        folder, "-c", ROOT / "pyproject.toml", "--basetemp", folder / "tmp", folder,
+        folder, "-c", ROOT / "pyproject.toml", "--basetemp", folder / "tmp", *options, folder,
     ]  # fmt: skip
     done = subprocess.run(command, capture_output=True, text=True, check=False, cwd=folder)
     return f"{done.stdout}{done.stderr}status {done.returncode}"
@@ -81,8 +82,15 @@ def test_files_share_no_process_no_network_and_no_run_folder(tmp_path: Path) -> 
 
 @pytest.mark.root
 def test_a_failure_during_a_stall_is_repeated_once_and_shown(tmp_path: Path) -> None:
-    said = run(tmp_path, test_stalled=STALLED)
+    said = run(tmp_path, "--repeat-after-stall", test_stalled=STALLED)
     repeated = [line.rpartition("::")[2] for line in said.splitlines() if "REPEATED" in line]
     assert repeated == ["test_once", "test_always"]
     assert "the first time" in said
     assert "2 failed, 1 passed" in said
+
+
+@pytest.mark.root
+def test_without_the_option_nothing_is_repeated(tmp_path: Path) -> None:
+    said = run(tmp_path, test_stalled=STALLED)
+    assert "REPEATED" not in said
+    assert "3 failed" in said

@@ -38,8 +38,10 @@ def run(program, case):
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("case", SHARED)
 def test_keepalived(case):
+    """Show that the cases expect what keepalived does."""
     run(PROGRAM, case)
 
 

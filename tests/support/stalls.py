@@ -15,12 +15,12 @@ STALL: Final = 0.03
 class Stalls:
     """A context manager for the sleepers, which run with *niceness* if they may."""
 
-    def __init__(self, niceness: int, *, watch: bool = True) -> None:
+    def __init__(self, niceness: int) -> None:
         context = multiprocessing.get_context("fork")
         self._last = context.RawValue("d", 0.0)
         self._sleepers = [
             context.Process(target=self._sleep, args=(processor, niceness, os.getpid()))
-            for processor in (os.sched_getaffinity(0) if watch else ())
+            for processor in os.sched_getaffinity(0)
         ]
 
     def __enter__(self) -> Self:

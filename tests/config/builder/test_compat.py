@@ -115,6 +115,7 @@ def test_a_fault_that_is_logged_refuses_the_file_or_is_a_warning(
 
 
 @pytest.mark.skipif(shutil.which("keepalived") is None, reason="needs keepalived")
+@pytest.mark.long
 @pytest.mark.parametrize(("place", "line", "code"), FAULTS, ids=str)
 def test_keepalived_would_start_with_it(place: str, line: str, code: Code, tmp_path: Path) -> None:
     path = tmp_path / "a.conf"

@@ -60,6 +60,7 @@ def test_every_keyword_is_documented_and_typed() -> None:
 
 
 @pytest.mark.skipif(shutil.which("keepalived") is None, reason="needs keepalived")
+@pytest.mark.long
 def test_keepalived_knows_what_is_written_down_of_it(tmp_path: Path) -> None:
     version = subprocess.run(["keepalived", "-v"], capture_output=True, text=True, check=False)
     if "v2.2.7" not in version.stderr:
