@@ -1,47 +1,67 @@
-"""``make releases``: the README's commands from a fresh clone in clean Debian machines.
+"""Runs targets of make as a newcomer does: in a clean Debian, from a clone of the current commit.
 
-``python -m releases trixie test`` runs one of them in one release. It clones the current commit.
+``python3 -m releases trixie test`` runs one target in one release, as root. Without a release it
+takes each, and without a target it runs all. Nothing of this machine but its kernel gets in.
 """
 
+import shutil
 import sys
+import tempfile
 import time
+from collections.abc import Iterator, Sequence
+from pathlib import Path
 from typing import Final
 
-from support.debian_box import Machine
-from support.debian_builds import clone_into
+from support.clean_debian import CLONE, bootstrap, clone_into, enter
 from support.paths import ROOT
 
 RELEASES: Final = ("bookworm", "trixie")
-TARGETS: Final = ("test", "demo", "package-test", "bench")
-LOGS: Final = ROOT / ".cache/releases"
+IN_A_VM: Final = ".venv/bin/python -m lvskeeper.lab run --memory 8000 -- env PYTHONPATH=tests"
+COMMANDS: Final = {
+    "demo": "make demo",
+    "test": "make test",
+    "integration": "make integration",
+    "package-test": "make package-test",
+    "bench": "make bench",
+    # Most users have a kernel with ip_vs
+    "with-ipvs": f"make ready-test && {IN_A_VM} .venv/bin/python -m support.users_machine"
+    " make demo test",
+}
+OF_THE_README: Final = ("demo", "test")
+PUBLIC_FILES: Final = ROOT.parent / "shared/cases"
+"""Some tests read these if they exist. The README's commands run without them."""
 
 
-def run(machine: Machine, release: str, target: str) -> bool:
-    """Run a target of make, report how it ended, and return whether it passed."""
-    file, started = LOGS / f"{release}-{target}.log", time.monotonic()
-    with file.open("w") as log:
-        status = machine.enter("env", "-C", "/root/lvskeeper", "make", target, log=log)
-    last = (file.read_text().splitlines() or [""])[-1]
-    print(f"{release} {target}: {'FAILED' if status else 'ok'}, "
-          f"{(time.monotonic() - started) / 60:.0f} min, {file.relative_to(ROOT)}: {last}",
-          flush=True)  # fmt: skip
-    return status == 0
+def run(release: str, targets: Sequence[str]) -> Iterator[tuple[bool, str]]:
+    """Run *targets* in one new machine; yield whether each has passed, and a line about it."""
+    with tempfile.TemporaryDirectory(prefix="lvskeeper-debian-", dir="/var/tmp") as folder:
+        root = Path(folder, "root")
+        print(f"== installing a clean Debian {release}", flush=True)
+        bootstrap(release, root)
+        public = clone_into(root).parent / PUBLIC_FILES.relative_to(ROOT.parent)
+        for target in targets:
+            if target not in OF_THE_README and PUBLIC_FILES.is_dir() and not public.exists():
+                shutil.copytree(PUBLIC_FILES, public)
+            print(f"\n== {release}: {target}", flush=True)
+            began = time.monotonic()
+            status = enter(root, "env", "-C", f"/{CLONE}", "CI=true", "sh", "-c", COMMANDS[target])
+            minutes, seconds = divmod(round(time.monotonic() - began), 60)
+            result = "FAILED" if status else "ok"
+            yield status == 0, f"{release} {target}: {result} after {minutes} min {seconds} s"
 
 
 def main() -> int:
-    """Run all targets in each release; return the exit status."""
+    """Run the targets in each release; return the exit status."""
     words = set(sys.argv[1:])
-    if unknown := words.difference(RELEASES, TARGETS):
-        print(f"releases: not in {RELEASES} or {TARGETS}: {unknown}", file=sys.stderr)
+    if unknown := words.difference(RELEASES, COMMANDS):
+        known = ", ".join((*RELEASES, *COMMANDS))
+        print(f"releases: {', '.join(sorted(unknown))}: use {known}", file=sys.stderr)
         return 2
-    LOGS.mkdir(parents=True, exist_ok=True)
-    passed = []
-    for release in [one for one in RELEASES if one in words] or RELEASES:
-        with Machine(release) as machine:
-            clone_into(machine)
-            targets = [one for one in TARGETS if one in words] or TARGETS
-            passed += [run(machine, release, target) for target in targets]
-    return 0 if all(passed) else 1
+    releases = [release for release in RELEASES if release in words] or RELEASES
+    targets = [target for target in COMMANDS if target in words] or list(COMMANDS)
+    results = [result for release in releases for result in run(release, targets)]
+    print("\n== in clean machines", *(line for _, line in results), sep="\n")
+    return 0 if all(passed for passed, _ in results) else 1
 
 
 if __name__ == "__main__":

@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterator
 
 import pytest
+from support.clean_debian import clone_into
 from support.debian_box import ROOT, Machine
-from support.debian_builds import clone_into
 from support.packaged import CONFIG, FILE, UNIT, addresses, becomes_master
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(1200)]
@@ -25,7 +25,7 @@ HEADERS = """virtual_server 192.0.2.10 80 {
 @pytest.fixture(scope="module")
 def machine() -> Iterator[Machine]:
     with Machine() as made:
-        clone_into(made)
+        clone_into(made.root)
         made.install("iproute2", "nftables", "pipx")
         (made.root / "root/headers.conf").write_text(HEADERS)
         install(made)

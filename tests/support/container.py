@@ -6,11 +6,11 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
+from support.clean_debian import PATH
 from support.waiting import wait_until
 
 from lvskeeper.kernel.bpf.toa_server import root_cgroup
 
-PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
 BOOT: Final = """
 set -e
 root=$1

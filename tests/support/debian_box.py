@@ -9,27 +9,13 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import IO, Final, Self
 
-from support.container import PATH, Container
+from support.clean_debian import bootstrap, enter
+from support.container import Container
 from support.paths import ROOT
 
-MIRROR: Final = "http://deb.debian.org/debian"
 PACKAGES: Final = (
     "ca-certificates", "dbus", "iputils-ping", "logrotate", "psmisc", "systemd", "systemd-sysv",
 )  # fmt: skip
-ENTER: Final = """
-set -e
-root=$1
-shift
-mount --make-rprivate /
-mount --bind "$root" "$root"
-for one in dev proc sys; do mount --rbind "/$one" "$root/$one"; done
-mount -t tmpfs tmpfs "$root/run"
-cd "$root"
-pivot_root . .
-umount -l .
-exec "$@"
-"""
-"""Runs a command in the machine, which has the host's devices, processes and network."""
 
 
 def host_release() -> str:
@@ -44,10 +30,7 @@ def base(release: str) -> Path:
     if not file.exists():
         with tempfile.TemporaryDirectory(prefix="lvskeeper-base-") as folder:
             made = Path(folder) / "made"
-            subprocess.run(
-                ["debootstrap", "--variant=minbase", release, made, MIRROR],
-                check=True, stdout=subprocess.DEVNULL,
-            )  # fmt: skip
+            bootstrap(release, made)
             _pack(made, file)
     return file
 
@@ -114,8 +97,4 @@ class Machine(Container):
 
     def enter(self, *argv: str, log: IO[str]) -> int:
         """Run a command with the host's devices, processes and network; return its exit status."""
-        command = ["unshare", "--mount", "sh", "-c", ENTER, "enter", str(self.root), *argv]
-        environment = {"PATH": PATH, "HOME": "/root", "LANG": "C.UTF-8"}
-        return subprocess.run(
-            command, check=False, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment
-        ).returncode
+        return enter(self.root, *argv, log=log)

@@ -8,25 +8,13 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
+from support.clean_debian import clone_into
 from support.debian_box import Machine, host_release
 from support.paths import ROOT
 
 RELEASED: Final = "28ba09f5"
 """The last release."""
 CACHE: Final = ROOT / ".cache/service"
-CERTIFICATES: Final = "usr/local/share/ca-certificates"
-"""Of a proxy, through which the machine may get its packages."""
-
-
-def clone_into(machine: Machine) -> Path:
-    """Install what the README names, and clone the repository; return the clone."""
-    own = Path("/", CERTIFICATES)
-    subprocess.run(["cp", "-r", f"{own}/.", machine.root / CERTIFICATES], check=own.exists())
-    machine.chroot("update-ca-certificates")
-    machine.install("git", "make")
-    clone = machine.root / "root/lvskeeper"
-    _git("clone", "--quiet", "--no-local", ROOT, clone)
-    return clone
 
 
 def package_of(commit: str, release: str) -> Path:
@@ -46,7 +34,7 @@ def package_of(commit: str, release: str) -> Path:
                 subprocess.run(command, check=False, stdout=output, stderr=output)
                 return _keep(Path(clone), file, log)
         with Machine(release) as machine:
-            inner = clone_into(machine)
+            inner = clone_into(machine.root)
             _git("-C", inner, "checkout", "--quiet", commit)
             machine.enter("make", "-C", "/root/lvskeeper", "package", log=output)
             return _keep(inner, file, log)

@@ -8,8 +8,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from support.clean_debian import clone_into
 from support.debian_box import Machine
-from support.debian_builds import CACHE, clone_into
+from support.debian_builds import CACHE
 
 from lvskeeper.lab.vm.boot import initramfs, module_files, unpack_kernel
 
@@ -83,7 +84,7 @@ def disk_with(package: Path, release: str, script: str = "") -> Disk:
             shutil.copy(package, machine.root / "tmp/package.deb")
             machine.install("--install-recommends", "/tmp/package.deb")
             if script:
-                clone_into(machine)
+                clone_into(machine.root)
                 assert machine.enter("sh", "-ec", script, log=sys.stderr) == 0, "the script failed"
             machine.chroot("sh", "-c", "apt-get clean; rm -r /tmp/* /var/lib/apt/lists/*")
             _make_bootable(machine, kernel)
