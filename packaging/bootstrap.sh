@@ -98,7 +98,7 @@ other_system() {
     local tool missing=() tools=("$python")
     [ "$purpose" = build ] || tools+=(ip nft conntrack conntrackd ipvsadm modprobe)
     case $purpose in
-        test) tools+=(haproxy nginx openssl snmpd snmpget) ;;
+        test) tools+=(haproxy killall nginx openssl snmpd snmpget sysctl) ;;
         integration | package | servers) tools+=(haproxy nginx keepalived tshark vrrpd bird) ;;
     esac
     [ "$purpose" = package ] && tools+=(buildah debootstrap dpkg-deb rpmbuild rpmlint)
