@@ -32,7 +32,9 @@ wanted_packages() {
         test) purposes+=" all test" ;;
         integration | package | servers) purposes+=" all test integration integration-host $purpose" ;;
     esac
-    if needs_vm; then purposes+=" vm vm-$(dpkg --print-architecture)"; fi
+    if needs_vm; then
+        purposes+=" $(. /etc/os-release && printf 'vm-%s ' "$(dpkg --print-architecture)" "$ID" ${ID_LIKE:-})"
+    fi
     awk -v wanted=" $purposes " '!/^#/ && index(wanted, " " $1 " ") { print $2 }' packaging/apt.txt
 }
 
@@ -45,9 +47,15 @@ missing_packages() {
     comm -23 <(sort -u <<<"$wanted") <(sort <<<"$installed")
 }
 
+enabled_services() {
+    systemctl list-unit-files --state=enabled --type=service,socket --no-legend 2>/dev/null |
+        awk '{ print $1 }' | sort
+}
+
 # Services of the packages that we bring: neither started by the installation nor enabled after it.
 install_packages() {
-    local guard=/usr/sbin/policy-rc.d own_guard="" service package
+    local guard=/usr/sbin/policy-rc.d own_guard="" enabled service
+    enabled=$(enabled_services) || enabled=""
     say "installing the Debian packages $* (a minute or two)"
     if [ ! -e $guard ]; then
         own_guard=$guard
@@ -64,19 +72,12 @@ install_packages() {
         tail -n 20 .cache/apt.log >&2
         fail "apt-get did not install: $*" "the whole of its output is in .cache/apt.log"
     }
-    for package in "$@"; do
-        case $package in
-            keepalived) service=keepalived ;;
-            nginx-light) service=nginx ;;
-            bird2) service=bird ;;
-            ipvsadm | nftables | frr | conntrackd | prometheus | haproxy) service=$package ;;
-            postgresql | redis-server | slapd | snmpd | snmptrapd | vsftpd) service=$package ;;
-            *) continue ;;
-        esac
-        if command -v systemctl >/dev/null; then
-            as_root systemctl disable --quiet "$service.service" >/dev/null 2>&1 || true
-        fi
-    done
+    # Without an enabled service before, the machine does not run systemd
+    if [ -n "$enabled" ]; then
+        comm -13 <(echo "$enabled") <(enabled_services) | while read -r service; do
+            as_root systemctl disable --quiet "$service" >/dev/null 2>&1 || true
+        done
+    fi
     if [ -n "$own_guard" ]; then
         as_root rm -f "$own_guard"
         trap - EXIT

@@ -1,7 +1,8 @@
 #!/bin/bash
 # Fetches a kernel for the VM. It is unpacked in .cache/kernels and never installed, so the machine
 # boots as before. If it cannot be fetched, an earlier one is used. Needs no root.
-#   kernel.sh release   the usual kernel of this system, from the machine's package lists
+#   kernel.sh release   the usual kernel of this system, from the machine's package lists, and the VM's
+#                       busybox, whose package would replace the one that the machine boots with
 #   kernel.sh [SUITE]   the newest kernel of a Debian suite, by default of this release's backports;
 #                       the machine's own package sources stay as they are
 set -euo pipefail
@@ -62,7 +63,9 @@ for tool in apt-get dpkg-deb depmod; do
 done
 mkdir -p "$apt"
 meta=linux-image-$(dpkg --print-architecture)
+further=(busybox-static)
 if [ "$suite" != release ]; then
+    further=()
     use_own_lists
 elif (. /etc/os-release && [[ "$ID ${ID_LIKE:-}" = *ubuntu* ]]); then
     meta=linux-image-generic
@@ -76,8 +79,8 @@ if [ ! -e "$folder/boot/vmlinuz-$version" ]; then
     mkdir -p $draft/package
     # Linux 7 and Ubuntu's kernels come in parts, such as linux-modules-VERSION
     # shellcheck disable=SC2046 # one word a package
-    (cd $draft/package &&
-        apt-get "${apt_options[@]}" download $(dependencies "-$version" "$meta" "$package") 2>"$apt/log") ||
+    (cd $draft/package && apt-get "${apt_options[@]}" download "${further[@]}" \
+        $(dependencies "-$version" "$meta" "$package") 2>"$apt/log") ||
         give_up "$package did not come: $(head -n 1 "$apt/log")"
     for part in $draft/package/*.deb; do
         dpkg-deb -x "$part" $draft

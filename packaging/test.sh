@@ -18,8 +18,8 @@ python=.venv/bin/python
 options=(-p no:cacheprovider --durations 20 --durations-min 5)
 pytest=("$python" -m lvskeeper.lab.warm_server pytest "${options[@]}")
 host_lanes=6
-# What no package brings: features of the kernel or the processor, and the public files
-excused='kernel|Linux [0-9]|x86.64|/dev/net/tun|/shared/'
+# What no package brings: features of the kernel or the processor, a newer version, the public files
+excused='kernel|needs [A-Za-z]+ [0-9]|x86.64|/dev/net/tun|/shared/'
 # The VMs get the files in turn. These take four fifths of the time, so they come first, in even pairs.
 slowest=(
     tests/lab/demo/test_own_kernel.py

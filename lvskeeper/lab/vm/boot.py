@@ -2,6 +2,7 @@
 
 import gzip
 import lzma
+import os
 import shutil
 import subprocess
 from collections.abc import Iterable, Iterator, Mapping
@@ -9,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.lab.vm.kernels import FETCHED, RELEASE
 
 XZ: Final = b"\xfd7zXZ\0"
 SETUP_SECTS: Final = 0x1F1
@@ -48,11 +50,21 @@ def module_files(folder: Path, names: Iterable[str]) -> list[Path]:
     return [folder / file for file in files]
 
 
+def find_busybox() -> Path:
+    """Return the fetched busybox, or else the installed one, which must be static too."""
+    folders = (FETCHED / RELEASE / "usr/bin", FETCHED / RELEASE / "bin", *os.get_exec_path())
+    if program := shutil.which("busybox", path=os.pathsep.join(map(str, folders))):
+        return Path(program)
+    raise OperatorError(
+        "a VM needs a static busybox, and there is none",
+        status=ExitStatus.UNSUPPORTED,
+        hint="Run `packaging/kernel.sh release`, or install it with your package manager.",
+    )
+
+
 def initramfs(init: str, modules: Iterable[Path]) -> bytes:
     """Return an initramfs with /busybox, the script *init*, and *modules* as /*.ko in order."""
-    busybox = shutil.which("busybox")
-    assert busybox is not None
-    files = {"init": init.encode(), "busybox": Path(busybox).read_bytes()}
+    files = {"init": init.encode(), "busybox": find_busybox().read_bytes()}
     for number, module in enumerate(modules):
         files[f"{number:02}.ko"] = _unpack_module(module)
     return b"".join(_cpio(files))

@@ -20,6 +20,7 @@ from typing import Final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.lab.signals import signals_unwind
+from lvskeeper.lab.vm.boot import find_busybox
 from lvskeeper.lab.vm.kernels import (
     find_kernel_image,
     inside_vm,
@@ -76,7 +77,7 @@ def _run_here(argv: Sequence[str], timeout: float) -> int:
 def _need(name: str, package: str) -> None:
     if shutil.which(name) is None:
         raise OperatorError(
-            f"this kernel has no ip_vs, and a VM needs {name}, which is not installed",
+            f"the VM with ip_vs needs {name}, which is not installed",
             status=ExitStatus.UNSUPPORTED,
             hint=f"apt-get install {package}",
         )
@@ -93,7 +94,7 @@ def _prepare() -> Path:
     """Return the path of the kernel image; raise :class:`OperatorError` if a VM lacks something."""
     family = "x86" if platform.machine() == "x86_64" else "arm"
     _need(f"qemu-system-{platform.machine()}", f"qemu-system-{family}")
-    _need("busybox", "busybox-static")
+    find_busybox()
     return find_kernel_image()
 
 

@@ -87,6 +87,19 @@ def test_the_kernel_of_the_release_goes_before_all_others(
     assert kernels.find_kernel_image() == usual
 
 
+def test_the_fetched_busybox_goes_before_the_installed_one(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setattr(boot, "FETCHED", tmp_path)
+    monkeypatch.setenv("PATH", str(tmp_path / "installed"))
+    with pytest.raises(OperatorError, match="needs a static busybox"):
+        boot.find_busybox()
+    for folder in ("installed", "release/bin"):
+        (tmp_path / folder).mkdir(parents=True)
+        (program := tmp_path / folder / "busybox").touch(0o755)
+        assert boot.find_busybox() == program
+
+
 def test_a_missing_qemu_is_named_with_its_package(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
