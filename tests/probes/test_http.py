@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 import pytest_asyncio
 from support.http_servers import answer, blackhole, free_port, http, nginx, serving
+from support.loopback import NEEDS_IPV6
 from support.probing import Prober
 from support.replacing import replace
 
@@ -83,6 +84,7 @@ async def test_no_url_means_the_root(web: int, prober: Prober) -> None:
     assert (await prober.probe(http(web))).ok
 
 
+@NEEDS_IPV6
 async def test_ipv6(web: int, prober: Prober) -> None:
     assert (await prober.probe(http(web, Url(digest=MD5), host="::1"))).ok
 

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 from aiosmtpd.smtp import SMTP, Envelope, Session
 from support.http_servers import Handler, blackhole, free_port, serving
+from support.loopback import LOOPBACKS, NEEDS_IPV6
 from support.probing import probed
 from support.replacing import replace
 
@@ -51,7 +52,7 @@ def check(port: int, *hosts: Host, host: str = "127.0.0.1", limit: float = 5.0) 
     )  # fmt: skip
 
 
-@pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
+@pytest.mark.parametrize("host", LOOPBACKS)
 async def test_a_mail_server_answers(host: str) -> None:
     post = Post()
     async with mail_server(post, host) as port:
@@ -69,6 +70,7 @@ async def test_a_refused_helo_fails() -> None:
     )  # fmt: skip
 
 
+@NEEDS_IPV6
 async def test_all_hosts_are_asked_from_where_they_say() -> None:
     first, second = Post(), Post()
     async with mail_server(first) as one, mail_server(second, "::1") as two:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from support.http_servers import answer, blackhole, free_port, serving, tcp
+from support.loopback import LOOPBACKS, NEEDS_IPV6
 from support.probing import Prober, probed
 from support.replacing import replace
 from support.waiting import until
@@ -33,12 +34,13 @@ async def test_a_listener_is_well() -> None:
     assert 0 < result.elapsed < 3
 
 
+@NEEDS_IPV6
 async def test_ipv6() -> None:
     with socket.create_server(("::1", 0), family=socket.AF_INET6) as server:
         assert (await probed(tcp(server.getsockname()[1], host="::1"))).ok
 
 
-@pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
+@pytest.mark.parametrize("host", LOOPBACKS)
 async def test_refused(host: str) -> None:
     result = await probed(tcp(free_port(), host=host))
     assert (result.phase, result.detail) == (Phase.CONNECT, "connection refused")
@@ -181,7 +183,7 @@ async def test_no_route_in_an_empty_namespace() -> None:
     assert output.strip() == b"network unreachable"
 
 
-@pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
+@pytest.mark.parametrize("host", LOOPBACKS)
 async def test_the_program_of_a_server_sees_no_half_open_probe(host: str) -> None:
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     prober = Prober()

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 from support.http_servers import answer, blackhole, certificates, free_port, nginx, serving
+from support.loopback import LOOPBACKS, NEEDS_IPV6
 from support.probing import Prober
 from support.replacing import replace
 
@@ -60,7 +61,7 @@ def saying(path: str, text: str, *, host: str = "", sni: str = "") -> Url:
     return Url(path, digest=md5, virtualhost=host, sni=sni)
 
 
-@pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
+@pytest.mark.parametrize("host", LOOPBACKS)
 async def test_nginx(web: int, prober: Prober, host: str) -> None:
     result = await prober.probe(check(web, Tls(), saying("/", "hello"), host=host))
     assert (result.phase, result.detail) == (Phase.DONE, "")
@@ -83,9 +84,14 @@ async def test_the_server_receives_the_requested_name(web: int, prober: Prober) 
     [
         ("ca.pem", ("127.0.0.1", ""), ""),
         ("ca.pem", ("127.0.0.1", "www.example.com"), ""),
-        ("ca.pem", ("::1", "www.example.com"), ""),
+        pytest.param("ca.pem", ("::1", "www.example.com"), "", marks=NEEDS_IPV6),
         ("ca.pem", ("127.0.0.1", "other.example"), "Hostname mismatch, certificate is not valid"),
-        ("ca.pem", ("::1", ""), "IP address mismatch, certificate is not valid for '::1'"),
+        pytest.param(
+            "ca.pem",
+            ("::1", ""),
+            "IP address mismatch, certificate is not valid for '::1'",
+            marks=NEEDS_IPV6,
+        ),
         ("client.pem", ("127.0.0.1", ""), "unable to get local issuer certificate"),
         ("", ("127.0.0.1", ""), "unable to get local issuer certificate"),
     ],

@@ -10,6 +10,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path
 
+from support.loopback import HAS_IPV6
 from support.waiting import LIMIT
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, Url
@@ -85,7 +86,8 @@ def nginx(root: Path, *, tls_port: int = 0) -> Iterator[int]:
     assert program is not None, "nginx is not installed"
     port = free_port()
     tls = NGINX_TLS.format(root=root, port=tls_port) if tls_port else ""
-    (root / "nginx.conf").write_text(NGINX_CONF.format(root=root, port=port, tls=tls))
+    text = NGINX_CONF.format(root=root, port=port, tls=tls)
+    (root / "nginx.conf").write_text(text if HAS_IPV6 else text.replace("listen [::1]", "#"))
     # Where root starts it, the files belong to root; the worker is the same process.
     command = [program, "-p", str(root), "-e", f"{root}/error.log", "-c", f"{root}/nginx.conf"]
     with subprocess.Popen(command) as process:
