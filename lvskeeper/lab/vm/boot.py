@@ -17,6 +17,9 @@ SETUP_SECTS: Final = 0x1F1
 PAYLOAD_OFFSET: Final = slice(0x248, 0x24C)
 """Fields of the image's header: Documentation/arch/x86/boot.rst."""
 SECTOR: Final = 512
+LOADER: Final = b"/ld-"
+HEADER_BYTES: Final = 4096
+"""A program that is not static names the dynamic loader right after its ELF headers."""
 ENTRY_NOTE: Final = b"\x12\0\0\0Xen\0"
 """The ELF note with the address at which qemu starts a kernel (CONFIG_PVH)."""
 
@@ -51,9 +54,10 @@ def module_files(folder: Path, names: Iterable[str]) -> list[Path]:
 
 
 def find_busybox() -> Path:
-    """Return the fetched busybox, or else the installed one, which must be static too."""
+    """Return the fetched busybox, or else an installed one if that is static."""
     folders = (FETCHED / RELEASE / "usr/bin", FETCHED / RELEASE / "bin", *os.get_exec_path())
-    if program := shutil.which("busybox", path=os.pathsep.join(map(str, folders))):
+    program = shutil.which("busybox", path=os.pathsep.join(map(str, folders)))
+    if program and LOADER not in Path(program).read_bytes()[:HEADER_BYTES]:
         return Path(program)
     raise OperatorError(
         "a VM needs a static busybox, and there is none",

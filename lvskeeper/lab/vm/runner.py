@@ -45,7 +45,7 @@ def run_where_ipvs_is(argv: Sequence[str], machine: Machine | None = None) -> in
     works.
     """
     machine = machine or Machine()
-    if ipvs_is_here() and not machine.counts_instructions:
+    if not machine.counts_instructions and ipvs_is_here():
         return _run_here(argv, machine.timeout)
     if inside_vm():
         raise OperatorError(

@@ -1,6 +1,7 @@
 """The VM runner, as far as it can be tested without a boot."""
 
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -92,11 +93,12 @@ def test_the_fetched_busybox_goes_before_the_installed_one(
 ) -> None:
     monkeypatch.setattr(boot, "FETCHED", tmp_path)
     monkeypatch.setenv("PATH", str(tmp_path / "installed"))
-    with pytest.raises(OperatorError, match="needs a static busybox"):
-        boot.find_busybox()
     for folder in ("installed", "release/bin"):
         (tmp_path / folder).mkdir(parents=True)
-        (program := tmp_path / folder / "busybox").touch(0o755)
+        shutil.copy("/bin/sh", tmp_path / folder / "busybox")
+        with pytest.raises(OperatorError, match="needs a static busybox"):
+            boot.find_busybox()
+        (program := tmp_path / folder / "busybox").write_bytes(b"static")
         assert boot.find_busybox() == program
 
 
